@@ -48,24 +48,6 @@ func New(file, base, method string, data ...Dataset) Spec {
 	return s
 }
 
-// HasKey reports whether the recipe in a file sets a top-level key.
-func HasKey(path, key string) (bool, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return false, err
-	}
-	root, err := parseYAML(text)
-	if err != nil {
-		return false, fmt.Errorf("%s: %w", path, err)
-	}
-	for i := 0; i+1 < len(root.Content); i += 2 {
-		if root.Content[i].Value == key {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
 // parseYAML returns the one YAML document in text.
 func parseYAML(text []byte) (*yaml.Node, error) {
 	d := yaml.NewDecoder(bytes.NewReader(text))

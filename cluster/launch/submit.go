@@ -53,7 +53,7 @@ func newSubmission(ctx context.Context, cfg Config, c *wire.Control) (*run, func
 	}
 	cfg.Spec.Store = cluster.Store
 	// The job starts with the nodes that are ready ten seconds after the first min_nodes.
-	cfg.Spec.Nodes = cmp.Or(cfg.Spec.MaxNodes, cfg.Spec.Lanes)
+	cfg.Spec.Nodes = max(cfg.Spec.MinNodes, min(cmp.Or(cfg.Spec.MaxNodes, cfg.Spec.Lanes), cfg.Spec.Lanes))
 	r, err := newRun(ctx, cfg)
 	if err != nil {
 		return nil, nil, err

@@ -47,8 +47,8 @@ file. Inside a Slurm allocation no host file is needed: srun starts everything.
 The store is a bucket, or a folder that all machines share. Ctrl-C and SIGTERM end the job
 with a checkpoint; --resume continues from it, also on other machines.
 
-The result has the same hash as with carillon train. If the recipe sets max_nodes but not
-lanes, the number of lanes is chosen and printed: pass it to carillon train as --set lanes=N.`,
+The result has the same hash as with carillon train. A job uses at most as many nodes as
+it has lanes: set lanes to use more than 8.`,
 		Example: `  carillon launch recipe.yaml --hosts hosts --store s3://bucket/team
   sbatch deploy/slurm/carillon.sbatch recipe.yaml`,
 		Args: arguments(1, 1, "RECIPE"),
@@ -82,7 +82,7 @@ func (f launchFlags) run(cmd *cobra.Command, recipe string) error {
 	v := newView(cmd.ErrOrStderr(), cfg.Spec.LoggingSteps)
 	defer v.end()
 	cfg.View = v
-	v.Note(efficiency(cfg.Spec))
+	v.Note(describeLanes(cfg.Spec))
 	notices := make(chan string, 64)
 	cfg.Notices = notices
 	rc, err := f.remote(cfg, hosts, runner)

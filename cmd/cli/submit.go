@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -44,8 +44,8 @@ With --wait the command shows the progress, and at the end writes the adapter (o
 and metrics.jsonl to the output directory. Ctrl-C then only stops watching; "carillon cancel"
 ends the job.
 
-The result has the same hash as with carillon train. If the recipe sets max_nodes but not
-lanes, the number of lanes is chosen and printed: pass it to carillon train as --set lanes=N.`,
+The result has the same hash as with carillon train. A job uses at most as many nodes as
+it has lanes: set lanes to use more than 8.`,
 		Example: `  carillon submit recipe.yaml --coordinators c1,c2,c3 --tls alice --wait`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -74,7 +74,7 @@ func (f submitFlags) run(cmd *cobra.Command, recipe string) error {
 	v := newView(cmd.ErrOrStderr(), cfg.Spec.LoggingSteps)
 	defer v.end()
 	cfg.View = v
-	v.Note(efficiency(cfg.Spec))
+	v.Note(describeLanes(cfg.Spec))
 	res, err := launch.Submit(cmd.Context(), cfg, c, f.wait)
 	v.end()
 	if errors.Is(err, launch.ErrStillRunning) && cmd.Context().Err() != nil {
@@ -117,39 +117,25 @@ func repeatedFlags(cmd *cobra.Command) string {
 	return b.String()
 }
 
-// chooseLanes chooses the number of lanes if the recipe sets max_nodes but not lanes.
-func (f submitFlags) chooseLanes(recipe string, s *job.Spec) error {
-	hasLanes, err := job.HasKey(recipe, "lanes")
-	if err != nil || hasLanes || s.MaxNodes == 0 || slices.ContainsFunc(f.set, func(kv string) bool { return strings.HasPrefix(kv, "lanes=") }) {
-		return err
-	}
-	return s.Set("lanes", strconv.Itoa(roster.ChooseLanes(s.MinNodes, s.MaxNodes)))
-}
-
-// efficiency describes the share of computing time that is used, by number of nodes.
-func efficiency(s job.Spec) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%d lanes, batch size %d; computing time used, by number of nodes:", s.Lanes, s.Lanes*s.MicroBatchSize)
-	least := max(1, s.MinNodes)
-	most := min(cmp.Or(s.MaxNodes, s.Lanes), least+maxNodeCounts-1)
-	for n := least; n <= most; n++ {
-		fmt.Fprintf(&b, " %d: %.0f %%", n, 100*roster.Efficiency(s.Lanes, n))
-		if n < most {
-			b.WriteByte(',')
+// describeLanes says how many nodes a job can keep busy. It only proposes other lanes: they change the
+// result, which must not depend on the number of machines.
+func describeLanes(s job.Spec) string {
+	var even []string
+	for n := 1; n <= s.Lanes; n++ {
+		if s.Lanes%n == 0 {
+			even = append(even, strconv.Itoa(n))
 		}
 	}
-	return b.String()
+	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
+	if s.MaxNodes > s.Lanes {
+		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which makes the batch larger", s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
+	}
+	return text
 }
-
-// maxNodeCounts limits the length of efficiency's line.
-const maxNodeCounts = 16
 
 func (f submitFlags) config(cmd *cobra.Command, recipe string) (cfg launch.Config, err error) {
 	cfg = launch.Config{Job: jobID(recipe), Resume: f.resume, Log: slog.New(slog.DiscardHandler)}
 	if cfg.Spec, err = loadRecipe(cmd, recipe, f.set); err != nil {
-		return cfg, err
-	}
-	if err := f.chooseLanes(recipe, &cfg.Spec); err != nil {
 		return cfg, err
 	}
 	if f.name != "" {
