@@ -100,6 +100,9 @@ func (c *Classifier) evaluate(rows Rows, labels []int) infer.Loss {
 		}
 		l.Add(float64(label), float64(slices.Index(y, slices.Max(y))))
 		l.Sum += floats.LogSumExp(y) - y[label]
+		if len(y) == 2 {
+			l.Scores = append(l.Scores, y[1]-y[0])
+		}
 	}
 	return l
 }
@@ -109,8 +112,8 @@ func labelValue(label int) float64 { return float64(math.Float32frombits(uint32(
 
 // chooseLogistic fits a logistic regression. Cross-validation chooses its C, and gives the
 // accuracy.
-func chooseLogistic(rows Rows, labels []int, classes int, seed uint64) ([]layer, float64, float64, error) {
-	m, c, accuracy, err := linear.Choose(rows, labels, classes, seed)
+func chooseLogistic(rows Rows, labels []int, weights linear.Weights, classes int, seed uint64) ([]layer, float64, float64, error) {
+	m, c, accuracy, err := linear.Choose(rows, labels, classes, weights, seed)
 	if err != nil {
 		return nil, 0, 0, err
 	}

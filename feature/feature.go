@@ -152,9 +152,9 @@ func (s *Source) fit(ctx context.Context, rows Rows, labels []int, r *Result) (c
 	case ridge:
 		c.layers, r.C, r.CrossValidated, err = chooseRidge(rows, labels, s.spec.Seed)
 	case "mlp":
-		c.layers, r.C, r.CrossValidated, err = chooseMLP(ctx, rows, labels, classes, f.HiddenSize, s.spec.Seed)
+		c.layers, r.C, r.CrossValidated, err = chooseMLP(ctx, rows, labels, s.spec.ClassWeights, classes, f.HiddenSize, s.spec.Seed)
 	default:
-		c.layers, r.C, r.CrossValidated, err = chooseLogistic(rows, labels, classes, s.spec.Seed)
+		c.layers, r.C, r.CrossValidated, err = chooseLogistic(rows, labels, s.spec.ClassWeights, classes, s.spec.Seed)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("fit a classifier: %w", err)

@@ -212,3 +212,16 @@ func read(t *testing.T, path string) []byte {
 	}
 	return data
 }
+
+// A class that weighs next to nothing is not worth predicting.
+func TestClassWeightsCount(t *testing.T) {
+	be := backendtest.Go(t)
+	for _, classifier := range []string{"logistic", "mlp"} {
+		spec := recipe(t, be, t.TempDir(), "feature: {classifier: "+classifier+"}")
+		plain, _ := train(t, be, spec)
+		spec.ClassWeights = []float64{1, 1e-9, 1e-9}
+		if weighted, _ := train(t, be, spec); weighted.Accuracy > 0.6 || plain.Accuracy < 0.9 {
+			t.Errorf("%s: accuracy %.2f, and with weights %.2f; want only one of three classes right then", classifier, plain.Accuracy, weighted.Accuracy)
+		}
+	}
+}

@@ -31,20 +31,20 @@ const (
 // to C times the negative log-likelihood of the labels, summed, plus half the squared
 // weights, as in package linear. Cross-validation chooses C, the smallest of equals. seed
 // draws the folds and the initial weights, uniform in ±1/√in.
-func chooseMLP(ctx context.Context, rows linear.Rows, labels []int, classes, hidden int, seed uint64) (layers []layer, c, accuracy float64, err error) {
+func chooseMLP(ctx context.Context, rows linear.Rows, labels []int, weights linear.Weights, classes, hidden int, seed uint64) (layers []layer, c, accuracy float64, err error) {
 	hidden = cmp.Or(hidden, defaultHidden)
 	for _, strength := range strengths {
-		right, err := linear.CrossValidate(labels, linear.FoldKey(seed), func(train []int) (func(i int) int, error) {
+		share, err := linear.CrossValidate(labels, weights, linear.FoldKey(seed), func(train []int) (func(i int) int, error) {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			m, err := fitMLP(rows, labels, train, classes, hidden, strength, seed, validationIterations)
+			m, err := fitMLP(rows, labels, train, weights, classes, hidden, strength, seed, validationIterations)
 			return func(i int) int { return m.predict(i) }, err
 		})
 		if err != nil {
 			return nil, 0, 0, err
 		}
-		if share := float64(right) / float64(len(labels)); c == 0 || share > accuracy {
+		if c == 0 || share > accuracy {
 			c, accuracy = strength, share
 		}
 	}
@@ -52,7 +52,7 @@ func chooseMLP(ctx context.Context, rows linear.Rows, labels []int, classes, hid
 	for i := range all {
 		all[i] = i
 	}
-	m, err := fitMLP(rows, labels, all, classes, hidden, c, seed, finalIterations)
+	m, err := fitMLP(rows, labels, all, weights, classes, hidden, c, seed, finalIterations)
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -64,6 +64,7 @@ func chooseMLP(ctx context.Context, rows linear.Rows, labels []int, classes, hid
 type mlp struct {
 	rows                   linear.Rows
 	labels, train          []int
+	weights                linear.Weights
 	width, hidden, outputs int
 	c                      float64
 	x                      []float64 // W₁ [hidden, width], b₁, W₂ [outputs, hidden], b₂
@@ -75,8 +76,8 @@ type mlp struct {
 const chunk = 256
 
 // fitMLP fits by L-BFGS. It is no error if the minimum is not quite reached.
-func fitMLP(rows linear.Rows, labels, train []int, classes, hidden int, c float64, seed uint64, iterations int) (*mlp, error) {
-	m := &mlp{rows: rows, labels: labels, train: train, width: rows.Width(), hidden: hidden, outputs: linear.Outputs(classes), c: c}
+func fitMLP(rows linear.Rows, labels, train []int, weights linear.Weights, classes, hidden int, c float64, seed uint64, iterations int) (*mlp, error) {
+	m := &mlp{rows: rows, labels: labels, train: train, weights: weights, width: rows.Width(), hidden: hidden, outputs: linear.Outputs(classes), c: c}
 	m.x = make([]float64, hidden*(m.width+1)+m.outputs*(hidden+1))
 	w1, _, w2, _ := m.split(m.x)
 	initUniform(w1, m.width, job.NewRandomKey(seed, job.ForInit, job.HashName("hidden.weight")))
@@ -143,16 +144,16 @@ func (m *mlp) chunkLoss(at []int, x, grad []float64) (sum float64) {
 	for r, i := range at {
 		hidden := h.Data[r*m.hidden:][:m.hidden]
 		m.scores(hidden, w2, b2, scores)
-		norm := floats.LogSumExp(scores)
-		sum += m.c * (norm - scores[m.labels[i]])
+		norm, c := floats.LogSumExp(scores), m.c*m.weights.Of(m.labels[i])
+		sum += c * (norm - scores[m.labels[i]])
 		if grad == nil {
 			continue
 		}
 		for o := range m.outputs {
 			k := len(scores) - m.outputs + o
-			e := m.c * math.Exp(scores[k]-norm)
+			e := c * math.Exp(scores[k]-norm)
 			if k == m.labels[i] {
-				e -= m.c
+				e -= c
 			}
 			gb2[o] += e
 			floats.AddScaled(g2[o*m.hidden:][:m.hidden], e, hidden)

@@ -103,6 +103,8 @@ func checkTask(spec job.Spec) error {
 		return fmt.Errorf("feature.classifier: mlp is for classes, and the data is for task_type %s: want logistic, which means a ridge regression for numbers", spec.TaskType)
 	case generatesText(spec) && spec.Feature.Classifier == "mlp":
 		return fmt.Errorf("feature.classifier: mlp is for classes, and the data is for task_type %s: want logistic, which means the output layer for text", spec.TaskType)
+	case spec.Balance == "sampling":
+		return errors.New("balance: sampling; method feature uses all examples in each step: want balance: weights")
 	case spec.TaskType == job.MaskedLM:
 		return fmt.Errorf("method: feature, and the data is for task_type %s; want %s, %s, %s or %s, or method lora or prefix", spec.TaskType, job.SeqCls, job.Regression, job.CausalLM, job.Seq2SeqLM)
 	}

@@ -11,16 +11,17 @@ var Strengths = []float64{0.001, 0.01, 0.1, 1, 10, 100, 1000}
 //
 // C is the one among Strengths that has the best accuracy in five-fold cross-validation,
 // the smallest of equals. Choose stops after two strengths in a row that are worse than the
-// best. seed draws the folds.
-func Choose(rows Rows, labels []int, n int, seed uint64) (m *Model, c, accuracy float64, err error) {
+// best. seed draws the folds. The weights count in the loss and in the accuracy.
+func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Model, c, accuracy float64, err error) {
 	if err := check(rows, labels, n); err != nil {
 		return nil, 0, 0, err
 	}
-	w, c, wrong, err := choose(rows, classes{labels, n}, seed)
+	w, c, wrong, err := choose(rows, classes{labels, n, weights}, seed)
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	return modelOf(w, rows.Width(), n), c, (float64(len(labels)) - wrong) / float64(len(labels)), nil
+	all := weights.Of(labels...)
+	return modelOf(w, rows.Width(), n), c, (all - wrong) / all, nil
 }
 
 // ChooseRidge fits a ridge regression (Hoerl and Kennard, 1970) to all rows, with the C

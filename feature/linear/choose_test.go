@@ -21,8 +21,8 @@ func (r rowByRow) Add(i int, x float64, w []float64) { r.denseRows.Add(i, x, w[:
 func TestRowsNeedNotBeAMatrix(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		rows, labels := cloud(100, 6, n, 1.5)
-		want, c, a, err := Choose(rows, labels, n, 3)
-		got, c2, a2, err2 := Choose(rowByRow{rows}, labels, n, 3)
+		want, c, a, err := Choose(rows, labels, n, nil, 3)
+		got, c2, a2, err2 := Choose(rowByRow{rows}, labels, n, nil, 3)
 		if err != nil || err2 != nil || c != c2 || math.Abs(a-a2) > 0.02 {
 			t.Fatalf("%d classes: C %v with %v (%v), and row by row %v with %v (%v)", n, c, a, err, c2, a2, err2)
 		}
@@ -41,7 +41,7 @@ func TestThreadsDoNotChangeBits(t *testing.T) {
 	var first *Model
 	for _, threads := range []int{1, 3} {
 		before := runtime.GOMAXPROCS(threads)
-		m, _, _, err := Choose(rows, labels, 3, 5)
+		m, _, _, err := Choose(rows, labels, 3, nil, 5)
 		runtime.GOMAXPROCS(before)
 		if err != nil {
 			t.Fatal(err)

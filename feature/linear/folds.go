@@ -3,9 +3,9 @@ package linear
 import (
 	"runtime"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/mat"
 
 	"carillon/job"
@@ -54,12 +54,12 @@ func (v *validation) totalError(c float64) (sum float64, err error) {
 	return sum, err
 }
 
-// CrossValidate returns the number of right predictions in five-fold cross-validation.
+// CrossValidate returns the weighted accuracy in five-fold cross-validation.
 // fit gets the numbers of the rows in four folds, and returns a function that predicts
 // the class of a row in the fifth. key draws the folds, which run in parallel.
-func CrossValidate(labels []int, key job.RandomKey, fit func(train []int) (predict func(i int) int, err error)) (int, error) {
-	var right atomic.Int64
+func CrossValidate(labels []int, weights Weights, key job.RandomKey, fit func(train []int) (predict func(i int) int, err error)) (float64, error) {
 	folds := foldsOf(len(labels), key)
+	right := make([]float64, len(folds))
 	err := eachFold(len(folds), func(fold int) error {
 		predict, err := fit(slices.Concat(slices.Concat(folds[:fold]...), slices.Concat(folds[fold+1:]...)))
 		if err != nil {
@@ -67,12 +67,12 @@ func CrossValidate(labels []int, key job.RandomKey, fit func(train []int) (predi
 		}
 		for _, i := range folds[fold] {
 			if predict(i) == labels[i] {
-				right.Add(1)
+				right[fold] += weights.Of(labels[i])
 			}
 		}
 		return nil
 	})
-	return int(right.Load()), err
+	return floats.Sum(right) / weights.Of(labels...), err
 }
 
 // foldsOf draws a fold for each row, and leaves out empty folds.

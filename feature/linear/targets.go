@@ -22,22 +22,43 @@ type targets interface {
 	subset(at []int) targets
 }
 
+// Weights say how much a row of each class counts, as scikit-learn's class_weight; nil: all count 1.
+type Weights []float64
+
+// Of returns the summed weight of rows with these labels.
+func (w Weights) Of(labels ...int) (sum float64) {
+	if len(w) == 0 {
+		return float64(len(labels))
+	}
+	for _, label := range labels {
+		sum += w[label]
+	}
+	return sum
+}
+
 // classes are labels in [0, n).
 type classes struct {
-	labels []int
-	n      int
+	labels  []int
+	n       int
+	weights Weights
 }
 
 func (y classes) len() int           { return len(y.labels) }
 func (y classes) outputs() int       { return Outputs(y.n) }
 func (y classes) curvature() float64 { return 0.25 }
 func (y classes) subset(at []int) targets {
-	return classes{pick(y.labels, at), y.n}
+	return classes{pick(y.labels, at), y.n, y.weights}
 }
 
-// loss is the negative log-likelihood of the label.
+// loss is the negative log-likelihood of the label, times the weight of its class.
 func (y classes) loss(i int, s []float64) float64 {
-	label := y.labels[i]
+	loss, weight := labelLoss(y.labels[i], s), y.weights.Of(y.labels[i])
+	floats.Scale(weight, s)
+	return weight * loss
+}
+
+// labelLoss returns the negative log-likelihood of a label, and replaces s by the gradient.
+func labelLoss(label int, s []float64) float64 {
 	if len(s) == 1 {
 		return binaryLoss(label, s)
 	}
@@ -69,7 +90,7 @@ func binaryLoss(label int, s []float64) float64 {
 	return max(-margin, 0) + math.Log1p(e)
 }
 
-// errorOf is 1 if another class is likelier, the first of equals.
+// errorOf is the weight of the row's class if another class is likelier, the first of equals.
 func (y classes) errorOf(i int, s []float64) float64 {
 	predicted := slices.Index(s, slices.Max(s))
 	if len(s) == 1 {
@@ -79,7 +100,7 @@ func (y classes) errorOf(i int, s []float64) float64 {
 		}
 	}
 	if predicted != y.labels[i] {
-		return 1
+		return y.weights.Of(y.labels[i])
 	}
 	return 0
 }

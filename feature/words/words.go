@@ -50,7 +50,7 @@ const format = 1
 func Fit(examples []data.Labelled, labels []string, seed uint64) (*Classifier, error) {
 	texts, classes := split(examples, false)
 	v := fitVocabulary(texts)
-	m, _, _, err := linear.Choose(v.rows(texts), classes, len(labels), seed)
+	m, _, _, err := linear.Choose(v.rows(texts), classes, len(labels), nil, seed)
 	if err != nil {
 		return nil, err
 	}
