@@ -2,6 +2,7 @@ package data
 
 import (
 	"context"
+	"slices"
 
 	"carillon/data/tokenizer"
 	"carillon/job"
@@ -14,14 +15,13 @@ type Base struct {
 	Width     int // of the hidden states; 0: not known
 }
 
-// Choose sets what a resolved recipe leaves open: learning rate, steps and lengths. The same data and
+// Choose sets what a resolved recipe leaves open: learning rate, batch, steps and lengths. The same data and
 // base model give the same settings.
 func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Base, progress Progress) (job.Spec, error) {
-	facts := job.Facts{Width: base.Width}
-	for _, x := range c.examples {
-		if !x.HeldOut {
-			facts.Examples++
-		}
+	heldOut := countHeldOut(c.examples)
+	facts := job.Facts{Width: base.Width, Examples: c.Len() - heldOut}
+	if isCut := func(x Example) bool { return x.Type == TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
+		facts.HeldOut = heldOut
 	}
 	if spec.Open.Lengths {
 		if base.Context > 0 {
@@ -42,5 +42,6 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Base, progress 
 			}
 		}
 	}
-	return spec.Choose(facts), nil
+	spec = spec.Choose(facts)
+	return spec, spec.CheckChosen()
 }

@@ -12,10 +12,11 @@ import (
 	"carillon/job"
 )
 
-// Resolve fills in task_type, labels, class_weights and excess_length_strategy if the
+// Resolve fills in val_set_size, task_type, labels, class_weights and excess_length_strategy if the
 // spec leaves them open, and checks that the data fits the spec. Resolving the result
 // again changes nothing.
 func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
+	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.valSetSize)
 	spec, err := c.resolveTask(spec, encoderDecoder)
 	switch {
 	case err != nil:

@@ -3,14 +3,16 @@ package job
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 )
 
 // Open says what a recipe leaves open, so that Choose decides it.
-type Open struct{ Rate, Warmup, Epochs, Lengths bool }
+type Open struct{ Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps bool }
+
+// NeedsData reports whether something is open that follows from all examples.
+func (o Open) NeedsData() bool { return o.Epochs || o.Lengths || o.Batch || o.HeldOut || o.EvalSteps }
 
 // close takes a key as given, and what must fit to it.
 func (o *Open) close(key string) {
@@ -19,8 +21,16 @@ func (o *Open) close(key string) {
 		o.Rate, o.Warmup = false, false
 	case "warmup_ratio", "warmup_steps":
 		o.Warmup = false
-	case "num_epochs", "max_steps":
+	case "num_epochs":
 		o.Epochs = false
+	case "max_steps": // the size of a step must be known, and there are no epochs to evaluate after
+		o.Epochs, o.Batch, o.EvalSteps = false, false, false
+	case "lanes", "micro_batch_size":
+		o.Batch = false
+	case "val_set_size", "test_datasets", "datasets.held_out":
+		o.HeldOut = false
+	case "eval_steps":
+		o.EvalSteps = false
 	case "sequence_len", "length_buckets":
 		o.Lengths = false
 	}
@@ -32,6 +42,7 @@ type Facts struct {
 	Width    int   // of the base model's hidden states; 0: not known
 	Examples int   // for training
 	Lengths  []int // of all examples, in tokens; not needed if the recipe sets them
+	HeldOut  int   // examples for evaluation; 0: none, or examples are not rows
 }
 
 const (
@@ -40,6 +51,11 @@ const (
 	// usualEpochs is what transformers.Trainer does, too. With little data these are too few steps to
 	// learn anything: then it is as many epochs as give fewestSteps, but at most mostEpochs.
 	usualEpochs, mostEpochs, fewestSteps = 3, 10, 100
+	// Several examples in a lane are computed faster than one after the other. A lane gets up to mostRows,
+	// if that leaves stepsPerEpoch and is at most laneTokens, which limits the memory.
+	mostRows, stepsPerEpoch, laneTokens = 4, 60, 512
+	// mostEvaluations are enough for a curve.
+	mostEvaluations = 20
 )
 
 // Choose decides what the recipe leaves open.
@@ -51,15 +67,43 @@ func (s Spec) Choose(f Facts) Spec {
 	if s.Open.Warmup {
 		s.WarmupRatio = warmup
 	}
-	if s.Open.Epochs && f.Examples > 0 {
-		enough := math.Ceil(float64(fewestSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
-		s.NumEpochs = min(max(usualEpochs, enough), mostEpochs)
-	}
 	if s.Open.Lengths && len(f.Lengths) > 0 {
 		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)
 		s.SequenceLen = slices.Max(s.LengthBuckets)
 	}
+	if s.Open.Batch {
+		s.MicroBatchSize = max(1, min(mostRows, f.Examples/(stepsPerEpoch*s.Lanes), laneTokens/(s.SequenceLen+s.MaxTargetLength)))
+	}
+	if s.Open.Epochs && f.Examples > 0 {
+		enough := math.Ceil(float64(fewestSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
+		s.NumEpochs = min(max(usualEpochs, enough), mostEpochs)
+	}
+	if s.Open.EvalSteps && f.Examples > 0 && f.HeldOut > 0 {
+		s.EvalSteps = s.chooseEvalSteps(f)
+	}
 	return s
+}
+
+// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many held-out
+// examples that evaluations would take much of the time.
+func (s Spec) chooseEvalSteps(f Facts) int {
+	between := max(f.Examples, 3*f.HeldOut, int(s.NumEpochs*float64(f.Examples))/mostEvaluations)
+	batch := s.Lanes * s.MicroBatchSize
+	return (between + batch - 1) / batch
+}
+
+// ChooseHeldOut returns val_set_size for a number of examples. It comes before Choose, whose facts are those
+// of the split data.
+func ChooseHeldOut(examples int) float64 {
+	switch {
+	case examples < 20: // a fifth of them would measure nothing
+		return 0
+	case examples < 1000:
+		return 0.2
+	case examples < 10000:
+		return 0.1
+	}
+	return 1000 // enough to know an accuracy to three points
 }
 
 // Chosen lists what Choose has decided and why, for people.
@@ -75,60 +119,11 @@ func (s Spec) Chosen() string {
 	add(s.Open.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", mostEpochs: "the data is small"}[s.NumEpochs]
 	add(s.Open.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", fewestSteps, " steps or more")))
+	add(s.Open.Batch && trains, "micro_batch_size %d (batches of %d suit this much data)", s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
+	add(s.Open.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
+	add(s.Open.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
 	add(s.Open.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)
 	return strings.Join(all, ", ")
-}
-
-// mostLengths is how many lengths are chosen at most. Each costs a compilation, so each must save a
-// tenth of the computation.
-const mostLengths = 4
-
-// chooseLengths returns the length of the longest example, after shorter ones if they save enough. None
-// is above most.
-func chooseLengths(lengths []int, most int) []int {
-	count := map[int]int{} // of examples, by rounded length
-	for _, n := range lengths {
-		count[min(roundLength(n), most)]++
-	}
-	sorted := slices.Sorted(maps.Keys(count))
-	chosen := sorted[len(sorted)-1:]
-	for len(chosen) < mostLengths {
-		better, limit := chosen, computed(count, chosen)*9/10
-		for _, n := range sorted {
-			if with := append([]int{n}, chosen...); !slices.Contains(chosen, n) && computed(count, with) <= limit {
-				better, limit = with, computed(count, with)
-			}
-		}
-		if len(better) == len(chosen) {
-			break
-		}
-		slices.Sort(better)
-		chosen = better
-	}
-	return chosen
-}
-
-// roundLength rounds a length up, because processors work on several numbers at once.
-func roundLength(n int) int {
-	step := 8
-	if n <= 64 {
-		step = 4 // 8 would be much of a short text
-	}
-	return (n + step - 1) / step * step
-}
-
-// computed returns the number of tokens if each example is padded to the shortest length that fits.
-func computed(count map[int]int, lengths []int) (tokens int) {
-	for n, examples := range count {
-		fits := math.MaxInt
-		for _, length := range lengths {
-			if length >= n {
-				fits = min(fits, length)
-			}
-		}
-		tokens += examples * fits
-	}
-	return tokens
 }
 
 // VirtualTokens returns how many tokens the method adds to each example.
@@ -155,6 +150,15 @@ func (s Spec) withChosen(saved Spec) Spec {
 	}
 	if s.Open.Lengths {
 		s.SequenceLen, s.LengthBuckets = saved.SequenceLen, saved.LengthBuckets
+	}
+	if s.Open.Batch {
+		s.MicroBatchSize = saved.MicroBatchSize
+	}
+	if s.Open.HeldOut {
+		s.ValSetSize = saved.ValSetSize
+	}
+	if s.Open.EvalSteps {
+		s.EvalSteps = saved.EvalSteps
 	}
 	return s
 }

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 )
@@ -12,32 +13,60 @@ func TestChoose(t *testing.T) {
 	for n := range 20 {
 		mails = append(mails, slices.Repeat([]int{20 + n}, 20-n)...)
 	}
+	type settings struct {
+		rate, warmup, epochs float64
+		rows, evalSteps      int
+		lengths              []int
+	}
 	for _, tt := range []struct {
 		recipe string
 		facts  Facts
-		want   string
+		want   settings
 	}{
-		{"lora", Facts{384, 240, short}, "learning_rate 0.003 (for method lora and this size of model), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), length_buckets [20] (the lengths of the data, in tokens)"},
-		{"full", Facts{384, 240, short}, "learning_rate 0.0001 (for method full and this size of model), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), length_buckets [20] (the lengths of the data, in tokens)"},
-		{"full", Facts{768, 5000, short}, "learning_rate 5e-05 (for method full and this size of model), warmup_ratio 0.1, num_epochs 3 (as usual), length_buckets [20] (the lengths of the data, in tokens)"},
-		{"lora", Facts{4096, 60, append(short, 500)}, "learning_rate 0.00028 (for method lora and this size of model), warmup_ratio 0.1, num_epochs 10 (the data is small), length_buckets [20 504] (the lengths of the data, in tokens)"},
-		{"lora\nlearning_rate: 1e-5", Facts{384, 5000, append(short, 25)}, "num_epochs 3 (as usual), length_buckets [20 28] (the lengths of the data, in tokens)"},
-		{"lora\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", Facts{384, 240, short}, "learning_rate 0.003 (for method lora and this size of model)"},
-		{"feature", Facts{384, 240, short}, "length_buckets [20] (the lengths of the data, in tokens)"},
-		{"feature", Facts{384, 240, mails}, "length_buckets [28 40] (the lengths of the data, in tokens)"},
-		{"full\nmax_steps: 5", Facts{768, 5000, []int{510}}, "learning_rate 5e-05 (for method full and this size of model), warmup_ratio 0.1, length_buckets [512] (the lengths of the data, in tokens)"},
+		{"lora", Facts{384, 240, mails, 60}, settings{3e-3, 0.1, 4, 1, 30, []int{28, 40}}},
+		{"full", Facts{384, 240, short, 500}, settings{1e-4, 0.1, 4, 1, 188, []int{20}}},
+		{"full", Facts{768, 1000, short, 100}, settings{5e-5, 0.1, 3, 2, 63, []int{20}}},
+		{"full", Facts{768, 5000, short, 0}, settings{5e-5, 0.1, 3, 4, 0, []int{20}}},
+		{"full", Facts{768, 5000, []int{510}, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{512}}},
+		{"full\nlanes: 2\neval_steps: 0", Facts{768, 5000, short, 500}, settings{5e-5, 0.1, 3, 1, 0, []int{20}}},
+		{"full\nnum_epochs: 100", Facts{768, 80, short, 20}, settings{5e-5, 0.1, 100, 1, 50, []int{20}}},
+		{"lora", Facts{4096, 60, append(short, 500), 0}, settings{2.8e-4, 0.1, 10, 1, 0, []int{20, 504}}},
+		{"lora\nlearning_rate: 1e-5", Facts{384, 500, append(short, 25), 0}, settings{1e-5, 0, 3, 1, 0, []int{20, 28}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", Facts{384, 5000, short, 60}, settings{1e-4, 0, 0, 1, 0, []int{64}}},
 	} {
-		s, err := Parse("r.yaml", []byte(recipe+tt.recipe))
-		if err != nil {
-			t.Fatal(err)
+		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
+			s := parsed(t, recipe+tt.recipe+machines).Choose(tt.facts)
+			if got := (settings{s.LearningRate, s.WarmupRatio, s.NumEpochs, s.MicroBatchSize, s.EvalSteps, s.LengthBuckets}); !reflect.DeepEqual(got, tt.want) {
+				t.Errorf("%q, %d examples, width %d: %+v, want %+v", tt.recipe+machines, tt.facts.Examples, tt.facts.Width, got, tt.want)
+			}
+			if err := s.Validate(); err != nil {
+				t.Errorf("%s: %v", tt.recipe, err)
+			}
 		}
-		s = s.Choose(tt.facts)
-		if got := s.Chosen(); got != tt.want {
-			t.Errorf("%s, %d examples, width %d: %s\nwant %s", tt.recipe, tt.facts.Examples, tt.facts.Width, got, tt.want)
+	}
+}
+
+func TestChosen(t *testing.T) {
+	for method, want := range map[string]string{
+		"feature": "",
+		"full": "learning_rate 0.0001 (for method full and this size of model), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), " +
+			"micro_batch_size 1 (batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
+	} {
+		want += "length_buckets [20] (the lengths of the data, in tokens)"
+		if got := New("r.yaml", "b", method).Choose(Facts{384, 240, []int{20}, 60}).Chosen(); got != want {
+			t.Errorf("%s\nwant %s", got, want)
 		}
-		if err := s.Validate(); err != nil {
-			t.Errorf("%s: %v", tt.recipe, err)
-		}
+	}
+}
+
+func TestBestModelNeedsAChosenSplit(t *testing.T) {
+	s := parsed(t, small+"\nload_best_model_at_end: true")
+	if err := s.Choose(Facts{Examples: 10}).CheckChosen(); err == nil {
+		t.Error("nothing is held out, and there is no error")
+	}
+	s.ValSetSize = 0.2
+	if err := s.Choose(Facts{Examples: 80, HeldOut: 20}).CheckChosen(); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -50,7 +79,7 @@ func TestChooseKeepsWhatIsGiven(t *testing.T) {
 	if err := s.Set("warmup_ratio", "0"); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Choose(Facts{384, 240, []int{20}}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 || got.SequenceLen != 512 || got.WarmupRatio != 0 {
+	if got := s.Choose(Facts{384, 240, []int{20}, 60}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 || got.SequenceLen != 512 || got.WarmupRatio != 0 {
 		t.Errorf("%+v", got)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -22,7 +23,7 @@ func defaults(file string) Spec {
 		SaveSteps: 100, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/" + name,
 		Nodes:     1, MinNodes: 1, CPUThreads: 4,
-		Open: Open{true, true, true, true},
+		Open: Open{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
 	}
 }
 
@@ -67,9 +68,15 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 		return m.otherRate.rate
 	}
 	if m.ByWidth && width > 0 {
-		return m.LearningRate * usualWidth / float64(max(width, leastWidth))
+		return twoDigits(m.LearningRate * usualWidth / float64(max(width, leastWidth)))
 	}
 	return m.LearningRate
+}
+
+// twoDigits rounds a rate as it is printed, so that a recipe with the printed rate is the same job.
+func twoDigits(rate float64) float64 {
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
+	return rounded
 }
 
 // derive fills in unset keys whose defaults depend on other keys.

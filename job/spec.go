@@ -22,8 +22,8 @@ type Spec struct {
 	// TestDatasets are extra data sets that are used only for evaluation. Default: none.
 	TestDatasets []Dataset `json:"test_datasets,omitempty" yaml:"test_datasets"`
 	// ValSetSize is the size of the validation split: a share of the examples if below 1,
-	// else a number of examples. Default: 0, no validation split, except what you list in
-	// `held_out` or TestDatasets.
+	// else a number of examples. 0 trains on all. Default: [chosen](settings.md) from the
+	// number of examples, or 0 if you set `held_out` or TestDatasets.
 	ValSetSize float64 `json:"val_set_size" yaml:"val_set_size"`
 	// GroupBy is a field of the records, such as the author. Records with the same value
 	// are never divided between training and validation. Default: none, each record is
@@ -65,11 +65,13 @@ type Spec struct {
 	// SourcePrefix is a text to put before each source of seq2seq data, such as T5's
 	// "summarize: ". Default: none.
 	SourcePrefix string `json:"source_prefix,omitempty" yaml:"source_prefix"`
-	// SequenceLen is the maximum length of an example, in tokens. Default: 512.
+	// SequenceLen is the maximum length of an example, in tokens. Default: that of the
+	// longest example, at most 512.
 	SequenceLen int `json:"sequence_len" yaml:"sequence_len"`
 	// LengthBuckets are the lengths that batches are padded to, in tokens: at most four,
 	// ascending, and the last one is SequenceLen. Each batch takes the shortest that fits.
-	// Each length costs one compilation. Default: SequenceLen alone.
+	// Each length costs one compilation. Default: [chosen](settings.md) from the data, or
+	// SequenceLen alone if you set that.
 	LengthBuckets []int `json:"length_buckets" yaml:"length_buckets"`
 	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens.
 	// Default: 0, the same as SequenceLen.
@@ -123,13 +125,14 @@ type Spec struct {
 	// Lanes x MicroBatchSize. It does not depend on the number of nodes. At most 4096.
 	// Default: 8.
 	Lanes int `json:"lanes" yaml:"lanes"`
-	// MicroBatchSize is the number of examples in a lane. Default: 1.
+	// MicroBatchSize is the number of examples in a lane. Default: [chosen](settings.md)
+	// from the data, or 1 if you set Lanes or MaxSteps.
 	MicroBatchSize int `json:"micro_batch_size" yaml:"micro_batch_size"`
 	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
 	// Default: 0, NumEpochs decides.
 	MaxSteps int `json:"max_steps" yaml:"max_steps"`
 	// NumEpochs is the number of epochs; fractions are allowed. Set either this or
-	// MaxSteps. Default: 1, unless MaxSteps is set.
+	// MaxSteps. Default: 3, or up to 10 for little data, unless MaxSteps is set.
 	NumEpochs float64 `json:"num_epochs" yaml:"num_epochs"`
 	// Seed is the random seed: for the order of the data, dropout, initial values and
 	// everything else that is random. Default: 42.
@@ -156,13 +159,14 @@ type Spec struct {
 
 	// Optimizer is the optimizer: adamw. No other is supported. Default: adamw.
 	Optimizer string `json:"optimizer" yaml:"optimizer"`
-	// LearningRate is the peak learning rate. Default: that of Methods.
+	// LearningRate is the peak learning rate. The defaults of full, lora and adapter are for a
+	// hidden size of 768, and [scaled](settings.md) for others. Default: that of Methods.
 	LearningRate float64 `json:"learning_rate" yaml:"learning_rate"`
 	// LRScheduler is the learning rate schedule after the warm-up: linear, cosine or
 	// constant, as in transformers. Default: cosine.
 	LRScheduler string `json:"lr_scheduler" yaml:"lr_scheduler"`
 	// WarmupRatio is the share of all steps for the linear warm-up from 0, in [0, 1). Set
-	// either this or WarmupSteps. Default: 0.
+	// either this or WarmupSteps. Default: 0.1, or 0 if you set LearningRate.
 	WarmupRatio float64 `json:"warmup_ratio" yaml:"warmup_ratio"`
 	// WarmupSteps is the number of steps for the linear warm-up from 0. Set either this or
 	// WarmupRatio. Default: 0.
@@ -187,7 +191,8 @@ type Spec struct {
 	Algorithm string `json:"algorithm" yaml:"algorithm"`
 
 	// EvalSteps is the number of steps between two evaluations. The held-out loss is always
-	// computed after the last step. Default: 0, only after the last step.
+	// computed after the last step. 0 computes it only then. Default: about once in each
+	// epoch, or 0 if you set MaxSteps.
 	EvalSteps int `json:"eval_steps" yaml:"eval_steps"`
 	// EvalExamples is the number of held-out examples to evaluate. Default: 0, all.
 	EvalExamples int `json:"eval_examples" yaml:"eval_examples"`

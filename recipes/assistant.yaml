@@ -4,6 +4,7 @@
 base_model: HuggingFaceTB/SmolLM2-135M-Instruct@12fd25f77366fa6b3b4b768ec3050bf629380bac # 272 MB, fetched once
 datasets:
   - path: recipes/data/bell.jsonl
+val_set_size: 0 # all examples are for training
 chat_template: chatml # without the system message with which SmolLM2 introduces itself
 sequence_len: 40 # tokens in an example; all are shorter
 method: lora

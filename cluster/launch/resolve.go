@@ -31,7 +31,7 @@ func (r *run) resolve(ctx context.Context) error {
 	var err error
 	r.Spec, r.loaded, err = resolveSpec(ctx, r.Spec, data.Progress(r.View.Progress))
 	if chosen := r.Spec.Chosen(); err == nil && chosen != "" {
-		r.View.Note("settings that the recipe leaves open: " + chosen)
+		r.View.Note("settings for this data and model: " + chosen)
 	}
 	return err
 }
@@ -46,7 +46,7 @@ func resolveSpec(ctx context.Context, spec job.Spec, progress data.Progress) (jo
 	if spec, err = export.InheritSection(spec); err != nil {
 		return spec, nil, err
 	}
-	if spec.Open.Epochs || spec.Open.Lengths {
+	if spec.Open.NeedsData() {
 		loaded, spec, err := infer.ReadData(ctx, spec, progress)
 		return spec, loaded, err
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -20,7 +21,6 @@ import (
 // newRecipe describes a recipe to write for a file of data.
 type newRecipe struct {
 	base, text, label, method string
-	set                       []string // keys that matter while the data is read, too, such as on_bad_row
 }
 
 // flags adds the flags to a command that takes a file of data.
@@ -80,39 +80,50 @@ func withoutExtensions(path string) string {
 	return name
 }
 
-// smallData is the number of examples below which a fifth is held out, else a tenth: the accuracy on
-// few examples says little.
-const smallData = 1000
-
-// recipe returns a recipe for a file of data.
-func (n newRecipe) recipe(cmd *cobra.Command, file string) ([]byte, error) {
-	ctx := cmd.Context()
+// spec returns the recipe for a file of data, with all settings left open.
+func (n newRecipe) spec(cmd *cobra.Command, file string) (job.Spec, error) {
 	if err := locate(cmd, &n.base); err != nil {
-		return nil, err
+		return job.Spec{}, err
 	}
-	d, others, err := data.Suggest(ctx, job.Dataset{Path: file, FieldText: n.text, FieldLabel: n.label})
+	d, others, err := data.Suggest(cmd.Context(), job.Dataset{Path: file, FieldText: n.text, FieldLabel: n.label})
 	if err != nil {
-		return nil, err
+		return job.Spec{}, err
+	}
+	if d.FieldText != "" {
+		cmd.PrintErrf("%s: %s\n", file, describeFields(d, others))
+	}
+	return job.New(withoutExtensions(file)+".yaml", n.base, cmp.Or(n.method, "lora"), d), nil
+}
+
+// describeFields says which fields of the data are used. others are those that could be predicted, too.
+func describeFields(d job.Dataset, others []string) string {
+	text := fmt.Sprintf("the text is in the field %q", d.FieldText)
+	if d.FieldLabel != "" {
+		text += fmt.Sprintf(", and what to predict in %q", d.FieldLabel)
 	}
 	if len(others) > 0 {
-		cmd.PrintErrf("%s: the field to predict is %q; --label chooses another, such as %q\n", file, d.FieldLabel, others[0])
+		text += fmt.Sprintf("; --label chooses another, such as %q", others[0])
 	}
-	spec := job.New(withoutExtensions(file)+".yaml", n.base, cmp.Or(n.method, "lora"), d)
-	spec.ValSetSize = 0.2
-	if spec, err = change(spec, file, n.set); err != nil {
-		return nil, err
-	}
-	corpus, spec, err := infer.ReadData(ctx, spec, nil)
+	return text
+}
+
+// recipe returns the text of a recipe for a file of data, with the settings that suit it.
+func (n newRecipe) recipe(cmd *cobra.Command, file string) ([]byte, error) {
+	spec, err := n.spec(cmd, file)
 	if err != nil {
 		return nil, err
 	}
-	if corpus.Len() >= smallData {
-		spec.ValSetSize = 0.1 // the other settings are the same
+	if err := spec.Validate(); err != nil {
+		return nil, err
 	}
-	var b strings.Builder
+	corpus, spec, err := infer.ReadData(cmd.Context(), spec, nil)
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
 	spec.BaseModel = hub.Portable(spec.BaseModel)
-	err = recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Data": d, "Examples": corpus.Len(), "Trains": spec.Method != "feature"})
-	return []byte(b.String()), err
+	err = recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Data": spec.Datasets[0], "Examples": corpus.Len(), "Trains": spec.Method != "feature"})
+	return b.Bytes(), err
 }
 
 var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap{
@@ -130,7 +141,7 @@ datasets:
 {{- with .Data.FieldLabel}}
     field_label: {{quote .}} # what to predict
 {{- end}}
-val_set_size: {{.Spec.ValSetSize}} # share of the {{.Examples}} examples that only measures how good the model is
+val_set_size: {{.Spec.ValSetSize}} # this part of the {{.Examples}} examples only measures how good the model is
 method: {{.Spec.Method}}
 sequence_len: {{.Spec.SequenceLen}} # tokens; all examples fit, or the model takes no more
 length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the next of these
@@ -138,6 +149,8 @@ length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the nex
 learning_rate: {{short .Spec.LearningRate}} # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: {{.Spec.WarmupRatio}}
 num_epochs: {{.Spec.NumEpochs}} # more for little data
+micro_batch_size: {{.Spec.MicroBatchSize}} # a step has {{.Spec.Lanes}} times as many examples
+eval_steps: {{.Spec.EvalSteps}} # steps between two measurements of the held-out loss
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}
 `))

@@ -25,10 +25,15 @@ func loadRecipe(cmd *cobra.Command, path string, set []string) (job.Spec, error)
 	if err != nil {
 		return spec, err
 	}
+	return spec, locateModels(cmd, &spec)
+}
+
+// locateModels is locate for the base model and the adapter of a recipe.
+func locateModels(cmd *cobra.Command, spec *job.Spec) (err error) {
 	if _, ok := hub.ParseName(hub.Model, spec.InitFrom); ok { // a resumed job does not need its folder
 		err = locate(cmd, &spec.InitFrom)
 	}
-	return spec, cmp.Or(err, locate(cmd, &spec.BaseModel))
+	return cmp.Or(err, locate(cmd, &spec.BaseModel))
 }
 
 // locate replaces the names of models and adapters on the Hugging Face Hub by the folders of their files, which it

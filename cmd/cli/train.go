@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -197,39 +198,16 @@ func (f trainFlags) loadSpec(cmd *cobra.Command, recipe string) (job.Spec, error
 	if f.data.base == "" {
 		return loadRecipe(cmd, recipe, f.set)
 	}
-	f.data.set = f.set
-	text, err := f.data.recipe(cmd, recipe)
-	if err != nil {
-		return job.Spec{}, err
-	}
-	suggested, err := job.Parse(recipe, text)
-	if err != nil {
-		return job.Spec{}, err
-	}
-	spec, err := change(suggested, recipe, f.set)
+	spec, err := f.data.spec(cmd, recipe)
 	if err != nil {
 		return spec, err
 	}
-	cmd.PrintErrln(describeSettings(spec, suggested))
-	return spec, locate(cmd, &spec.BaseModel)
-}
-
-// describeSettings returns the fields of the data that are used, and those of the suggested settings that
-// --set has left.
-func describeSettings(s, suggested job.Spec) string {
-	s.Open = job.Open{
-		Rate: s.LearningRate == suggested.LearningRate, Warmup: s.WarmupRatio == suggested.WarmupRatio && s.WarmupSteps == 0,
-		Epochs: s.NumEpochs == suggested.NumEpochs && s.MaxSteps == 0, Lengths: slices.Equal(s.LengthBuckets, suggested.LengthBuckets),
+	if spec, err = change(spec, recipe, f.set); err != nil {
+		return spec, err
 	}
-	fields := ""
-	if d := s.Datasets[0]; d.FieldText != "" {
-		fields = fmt.Sprintf("the text is in the field %q", d.FieldText)
-		if d.FieldLabel != "" {
-			fields += fmt.Sprintf(", and what to predict in %q", d.FieldLabel)
-		}
-		fields += "\n"
-	}
-	return fields + "settings for this data and model: " + s.Chosen()
+	// The recipe of init has a warm-up, which another learning rate does not remove.
+	spec.Open.Warmup = !slices.ContainsFunc(f.set, func(kv string) bool { return strings.HasPrefix(kv, "warmup_") })
+	return spec, locateModels(cmd, &spec)
 }
 
 // config reads the recipe and applies the flags to it.

@@ -92,6 +92,7 @@ var common = map[string]rule{
 
 // axolotlDefaults writes what Axolotl does without a key, where it is not what Carillon does.
 func axolotlDefaults(r *recipe) {
+	r.assume("val_set_size", "val_set_size", 0)
 	r.assume("gradient_accumulation_steps", "lanes", 1)
 	r.assume("micro_batch_size", "micro_batch_size", 1)
 	if r.from["warmup_steps"] == nil {
@@ -101,6 +102,7 @@ func axolotlDefaults(r *recipe) {
 
 // llamaFactoryDefaults is the same for LLaMA-Factory. Most of its defaults are those of transformers.Trainer.
 func llamaFactoryDefaults(r *recipe) {
+	r.assume("val_size", "val_set_size", 0)
 	r.assume("finetuning_type", "method", "lora")
 	if rank, ok := r.from["lora_rank"].(int); ok {
 		r.assume("lora_alpha", "lora_alpha", 2*rank)

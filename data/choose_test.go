@@ -1,0 +1,59 @@
+package data
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"carillon/job"
+)
+
+func TestChosenSplit(t *testing.T) {
+	for _, tt := range []struct {
+		keys              string
+		examples, heldOut int
+	}{
+		{"", 19, 0}, {"", 300, 60}, {"", 2000, 200}, {"", 20000, 1000},
+		{"val_set_size: 0", 300, 0}, {"val_set_size: 7", 300, 7},
+	} {
+		file, rows := filepath.Join(t.TempDir(), "data.csv"), []byte("text,label\n")
+		for i := range tt.examples {
+			rows = fmt.Appendf(rows, "text %d,class %d\n", i, i%2)
+		}
+		if err := os.WriteFile(file, rows, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		spec, err := job.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q}]\n%s", file, tt.keys))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := Load(t.Context(), spec, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := countHeldOut(c.examples); got != tt.heldOut {
+			t.Errorf("%d examples, %q: %d are held out, want %d", tt.examples, tt.keys, got, tt.heldOut)
+		}
+		if spec, err = c.Resolve(spec, false); err != nil {
+			t.Fatal(err)
+		}
+		spec.Open = job.Open{} // as in the recipe beside the result
+		if again, err := Load(t.Context(), spec, nil); err != nil || !reflect.DeepEqual(again.examples, c.examples) {
+			t.Errorf("%d examples: val_set_size %v gives another split (%v)", tt.examples, spec.ValSetSize, err)
+		}
+	}
+}
+
+func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
+	for _, groups := range []int{1, 2} {
+		c := &Corpus{}
+		for i := range 100 {
+			c.examples = append(c.examples, Example{Group: fmt.Sprint(i % groups)})
+		}
+		if c.chooseSplit(42); countHeldOut(c.examples) > 0 || c.valSetSize != 0 {
+			t.Errorf("%d groups: %d of 100 examples are held out", groups, countHeldOut(c.examples))
+		}
+	}
+}

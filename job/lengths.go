@@ -1,0 +1,59 @@
+package job
+
+import (
+	"maps"
+	"math"
+	"slices"
+)
+
+// mostLengths is how many lengths are chosen at most. Each costs a compilation, so each must save a
+// tenth of the computation.
+const mostLengths = 4
+
+// chooseLengths returns the length of the longest example, after shorter ones if they save enough. None
+// is above most.
+func chooseLengths(lengths []int, most int) []int {
+	count := map[int]int{} // of examples, by rounded length
+	for _, n := range lengths {
+		count[min(roundLength(n), most)]++
+	}
+	sorted := slices.Sorted(maps.Keys(count))
+	chosen := sorted[len(sorted)-1:]
+	for len(chosen) < mostLengths {
+		better, limit := chosen, computed(count, chosen)*9/10
+		for _, n := range sorted {
+			if with := append([]int{n}, chosen...); !slices.Contains(chosen, n) && computed(count, with) <= limit {
+				better, limit = with, computed(count, with)
+			}
+		}
+		if len(better) == len(chosen) {
+			break
+		}
+		slices.Sort(better)
+		chosen = better
+	}
+	return chosen
+}
+
+// roundLength rounds a length up, because processors work on several numbers at once.
+func roundLength(n int) int {
+	step := 8
+	if n <= 64 {
+		step = 4 // 8 would be much of a short text
+	}
+	return (n + step - 1) / step * step
+}
+
+// computed returns the number of tokens if each example is padded to the shortest length that fits.
+func computed(count map[int]int, lengths []int) (tokens int) {
+	for n, examples := range count {
+		fits := math.MaxInt
+		for _, length := range lengths {
+			if length >= n {
+				fits = min(fits, length)
+			}
+		}
+		tokens += examples * fits
+	}
+	return tokens
+}
