@@ -16,11 +16,12 @@ import (
 
 // records are the reported steps on their way to metrics.jsonl.
 type records struct {
-	written  uint64                  // the file is complete through this step
-	pending  map[uint64]train.Record // records of later steps
-	gapSince time.Time               // since when the next record is missing; zero: it is not
-	last     *train.Record           // of the highest step
-	digests  map[uint64]digestReport // of the last keptDigests steps
+	written   uint64                  // the file is complete through this step
+	pending   map[uint64]train.Record // records of later steps
+	gapSince  time.Time               // since when the next record is missing; zero: it is not
+	last      *train.Record           // of the highest step
+	evaluated *train.Record           // of the highest step with an evaluation
+	digests   map[uint64]digestReport // of the last keptDigests steps
 }
 
 // digestReport is the first digest that was reported for a step.
@@ -52,6 +53,9 @@ func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
 		}
 		if r.last == nil || rec.Step > r.last.Step {
 			r.last = &rec
+		}
+		if rec.EvalCounters != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
+			r.evaluated = &rec
 		}
 		if a := r.compareDigest(hb.ID, rec.Step, rec.Digest); a != "" {
 			return a

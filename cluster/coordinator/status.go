@@ -45,10 +45,11 @@ type Status struct {
 	Version      int                   `json:"version"`
 	Job          job.ID                `json:"job"`
 	Phase        string                `json:"phase"`
-	Step         uint64                `json:"step"`             // the highest that a node has finished
-	Steps        uint64                `json:"steps"`            // the job's number of steps
-	Record       *train.Record         `json:"record,omitempty"` // the newest
-	RecordedStep uint64                `json:"recorded"`         // metrics.jsonl ends with this step
+	Step         uint64                `json:"step"`                // the highest that a node has finished
+	Steps        uint64                `json:"steps"`               // the job's number of steps
+	Record       *train.Record         `json:"record,omitempty"`    // the newest
+	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest with an evaluation
+	RecordedStep uint64                `json:"recorded"`            // metrics.jsonl ends with this step
 	Roster       roster.Roster         `json:"roster"`
 	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
 	Advice       string                `json:"advice,omitempty"`
@@ -121,6 +122,7 @@ func (c *Coordinator) newStatus(now time.Time, j *ledger.Job) Status {
 	}
 	if j == nil || j.ID == l.job {
 		s.Record, s.RecordedStep, s.Waiting, s.SavedStep = l.records.last, l.records.written, l.waiting, l.memory.savedStep
+		s.Evaluated = l.records.evaluated
 	}
 	if j != nil {
 		s.Nodes = c.nodeStatuses(now, j)

@@ -1,67 +1,77 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+
+	"gonum.org/v1/gonum/stat"
 
 	"carillon/cluster/coordinator"
 )
 
 // health notices when a training goes wrong. Each warning comes once.
 type health struct {
-	step     uint64    // the last one seen
-	recent   []float64 // losses of the last steps seen
-	first    float64   // mean of the first ones
-	diverged bool
+	from, step    uint64    // the first and the last one seen
+	recent        []float64 // losses of the last steps seen
+	first, lowest float64   // of the means of recent
+	jumped, flat  bool
 
-	best     float64 // lowest held-out loss
-	bestStep uint64  // 0: there was none
-	rising   int     // evaluations since then
+	evaluated uint64  // step of the last evaluation seen
+	best      float64 // lowest held-out loss
+	bestStep  uint64  // 0: there was none
+	rising    int     // evaluations since then that were clearly worse
 }
 
 const (
-	healthWindow  = 10  // steps whose mean loss is compared
-	muchHigher    = 1.3 // times the first loss: then the model has got worse than at its start
-	risingTooLong = 3   // evaluations
+	healthWindow  = 20   // steps whose mean loss is compared
+	muchHigher    = 1.3  // times the first loss: the model is worse than at its start
+	jump          = 0.6  // times the first loss, above the lowest: most of what was learned is lost
+	hardlyLower   = 0.95 // times the first loss
+	clearlyWorse  = 1.1  // times the lowest held-out loss
+	risingTooLong = 3    // evaluations
 )
 
-// see takes the metrics of a step, and returns a warning or "".
-func (h *health) see(m coordinator.Metrics) string {
+// seeStep takes the metrics of one of a job's steps, and returns a warning or "".
+func (h *health) seeStep(m coordinator.Metrics, steps uint64) string {
 	if m.Step <= h.step {
 		return ""
 	}
-	h.step = m.Step
-	if warning := h.seeHeldOut(m); warning != "" {
-		return warning
-	}
+	h.from, h.step = cmp.Or(h.from, m.Step), m.Step
 	if h.recent = append(h.recent, m.Loss); len(h.recent) < healthWindow {
 		return ""
 	}
-	mean := 0.0
-	for _, loss := range h.recent {
-		mean += loss / healthWindow
-	}
-	h.recent = h.recent[1:]
+	mean := stat.Mean(h.recent, nil)
+	h.recent, h.first, h.lowest = h.recent[1:], cmp.Or(h.first, mean), min(cmp.Or(h.lowest, mean), mean)
+	return h.judge(mean, steps)
+}
+
+// judge returns a warning about the mean loss of the last steps, or "".
+func (h *health) judge(mean float64, steps uint64) string {
 	switch {
-	case h.first == 0:
-		h.first = mean
-	case mean > muchHigher*h.first && !h.diverged:
-		h.diverged = true
-		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.first, mean)
+	case h.jumped, h.from > healthWindow: // a resumed run has no first loss to compare with
+	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
+		h.jumped = true
+		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
+	case !h.flat && h.step >= max(steps*2/3, 3*healthWindow) && h.lowest > hardlyLower*h.first:
+		h.flat = true
+		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f now): --find-lr tries other learning rates", h.first, mean)
 	}
 	return ""
 }
 
-// seeHeldOut is see for the held-out loss, if it was computed after this step.
+// seeHeldOut is seeStep for a step with an evaluation.
 func (h *health) seeHeldOut(m coordinator.Metrics) string {
-	if m.EvalLoss == nil {
+	if m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
-	if h.bestStep == 0 || *m.EvalLoss < h.best {
+	switch h.evaluated = m.Step; {
+	case h.bestStep == 0 || *m.EvalLoss < h.best:
 		h.best, h.bestStep, h.rising = *m.EvalLoss, m.Step, 0
+	case *m.EvalLoss > clearlyWorse*h.best:
+		h.rising++
+	}
+	if h.rising < risingTooLong {
 		return ""
 	}
-	if h.rising++; h.rising != risingTooLong {
-		return ""
-	}
-	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model learns the examples by heart; load_best_model_at_end: true keeps the best state", h.bestStep, h.best, *m.EvalLoss)
+	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; load_best_model_at_end: true keeps the best state", h.bestStep, h.best, *m.EvalLoss)
 }

@@ -82,14 +82,12 @@ func (v *view) Status(s coordinator.Status) {
 		v.saved = s.SavedStep
 		v.Note(fmt.Sprintf("checkpoint of step %d saved", s.SavedStep))
 	}
-	v.line = statusLine(s)
+	v.line = v.statusLine(s, time.Now())
 	if r := s.Record; r != nil {
-		if warning := v.health.see(coordinator.NewMetrics(*r)); warning != "" {
-			v.Note("warning: " + warning)
-		}
-		if left := v.pace.left(time.Now(), r.Step, s.Steps); left > 0 {
-			v.line += "  " + formatLeft(left) + " left"
-		}
+		v.warn(v.health.seeStep(coordinator.NewMetrics(*r), s.Steps))
+	}
+	if r := s.Evaluated; r != nil {
+		v.warn(v.health.seeHeldOut(coordinator.NewMetrics(*r)))
 	}
 	if v.terminal {
 		v.clear()
@@ -106,9 +104,15 @@ func (v *view) Status(s coordinator.Status) {
 	}
 }
 
+func (v *view) warn(warning string) {
+	if warning != "" {
+		v.Note("warning: " + warning)
+	}
+}
+
 // statusLine describes a job in one line: its progress, or before the first step the
-// states of its nodes.
-func statusLine(s coordinator.Status) string {
+// states of its nodes. What matters most comes first, because a terminal cuts the line.
+func (v *view) statusLine(s coordinator.Status, now time.Time) string {
 	if s.Record == nil {
 		var states []string
 		for _, m := range s.Nodes {
@@ -118,14 +122,27 @@ func statusLine(s coordinator.Status) string {
 	}
 	m := coordinator.NewMetrics(*s.Record)
 	line := fmt.Sprintf("step %d/%d  loss %.4f", s.Record.Step, s.Steps, m.Loss)
-	if m.EvalLoss != nil {
-		line += fmt.Sprintf("  held-out loss %.4f", *m.EvalLoss)
+	if v.terminal {
+		line = bar(m.Step, s.Steps) + " " + line
+	}
+	if s.Evaluated != nil {
+		line += fmt.Sprintf("  held-out %.4f", coordinator.MeanLoss(*s.Evaluated.EvalCounters))
+	}
+	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
+		line += "  " + formatLeft(left) + " left"
 	}
 	line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, countedUnit(s.Record.Counters))
 	if len(s.Roster.Members) > 1 {
 		line += fmt.Sprintf("  %s, %s sent per step and node", memberNames(s), humanize.Bytes(m.BytesSent))
 	}
 	return line
+}
+
+// bar draws the share of the steps that are done.
+func bar(step, steps uint64) string {
+	const width = 10
+	done := int(min(width, width*step/max(1, steps)))
+	return strings.Repeat("█", done) + strings.Repeat("░", width-done)
 }
 
 // formatLeft writes a time with its two largest units: 3h20m, 2m5s, 40s.
