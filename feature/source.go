@@ -159,6 +159,9 @@ func (s *Source) loadModel(be *backend.Backend) (*model.Model, error) {
 	return m, nil
 }
 
+// Spec returns the recipe with what it leaves to the data.
+func (s *Source) Spec() job.Spec { return s.spec }
+
 // Close frees the model.
 func (s *Source) Close() error {
 	var errs []error

@@ -3,6 +3,7 @@ package predict
 import (
 	"context"
 	"errors"
+	"math"
 
 	"carillon/data/tokenizer"
 	"carillon/job"
@@ -21,6 +22,20 @@ type Answered struct {
 // its last message. Without config.MaxNewTokens an answer has at most as many tokens as the longest one of the
 // data, if they fit.
 func HeldOut(ctx context.Context, a *infer.Model, set *shard.Set, n int, config infer.GenerationConfig) ([]Answered, error) {
+	all, err := answer(ctx, a, set, n, math.MaxInt, config)
+	if err == nil && len(all) == 0 {
+		err = errors.New("no held-out example has a prompt to answer")
+	}
+	return all, err
+}
+
+// Samples is HeldOut for a quick look: answers end after 64 tokens, and data without prompts gives none.
+func Samples(ctx context.Context, a *infer.Model, set *shard.Set, n int) ([]Answered, error) {
+	return answer(ctx, a, set, n, 64, infer.GenerationConfig{})
+}
+
+// answer is HeldOut with a limit of the default length.
+func answer(ctx context.Context, a *infer.Model, set *shard.Set, n, mostTokens int, config infer.GenerationConfig) ([]Answered, error) {
 	session, err := a.Session()
 	if err != nil {
 		return nil, err
@@ -35,11 +50,11 @@ func HeldOut(ctx context.Context, a *infer.Model, set *shard.Set, n int, config 
 			continue
 		}
 		prompts = append(prompts, p)
-		longest, longestPrompt = max(longest, len(reference)), max(longestPrompt, len(p.Tokens))
+		longest, longestPrompt = max(longest, min(len(reference), mostTokens)), max(longestPrompt, len(p.Tokens))
 		all = append(all, Answered{Prompt: tok.DecodeText(p.Tokens), Reference: tok.DecodeText(reference)})
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no held-out example has a prompt to answer")
+		return nil, nil
 	}
 	if config.MaxNewTokens == 0 {
 		config.MaxNewTokens = longest

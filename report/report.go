@@ -8,15 +8,16 @@
 //
 // # Failure
 //
-// A run without a step has nothing to draw, which is an error. The files are replaced whole.
+// A run without steps, such as one of method feature, gets only the page. The files are replaced whole.
 //
 // # Who decides
 //
-// The caller, who has evaluated the model. This package only shows it.
+// The caller evaluates the model. Verdict, a pure function, says whether it has learned, and what to try if not.
 package report
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/metrics"
@@ -44,36 +46,55 @@ const (
 // Run is a finished run.
 type Run struct {
 	launch.Result
-	Steps   []coordinator.Metrics
-	Recipe  string      // its text
-	Summary string      // how good the model is, in some lines
-	HeldOut *infer.Loss // of a classifier or a regression; nil: it was not evaluated
-	Samples []Sample    // of a language model
-	Ended   time.Time
+	Spec     job.Spec
+	Width    int // of the base model; 0: not known
+	Steps    []coordinator.Metrics
+	Recipe   string      // its text
+	Summary  string      // how good the model is, in some lines
+	HeldOut  *infer.Loss // of a classifier or a regression; nil: it was not evaluated
+	BaseLoss *float64    // of a language model: the held-out loss of its base; nil: not known
+	Samples  []Sample    // of a language model
+	Command  string      // that has trained, without its recipe; "": carillon train
+	Ended    time.Time
 }
 
 // Sample is a held-out example, and what the model answers before and after the training.
 type Sample struct{ Prompt, Reference, Before, After string }
 
+// Read reads the recipe and the metrics that a run has left in its output directory.
+func Read(res launch.Result) (r Run, err error) {
+	file := filepath.Join(res.OutputDir, launch.RecipeFile(res.Job))
+	r = Run{Result: res, Ended: time.Now()}
+	text, err := bounded.ReadFile(file, bounded.Config)
+	if err != nil {
+		return r, err
+	}
+	r.Recipe = string(text)
+	if r.Spec, err = job.Parse(file, text); err != nil || res.Steps == 0 {
+		return r, err
+	}
+	r.Steps, err = launch.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+	if errors.Is(err, os.ErrNotExist) { // all steps were made on another machine
+		err = nil
+	}
+	return r, err
+}
+
 // Write writes the files into the run's output directory.
-func Write(r Run) error {
-	if len(r.Steps) == 0 {
-		return errors.New("there are no steps to report")
+func Write(r Run) (err error) {
+	files := map[string][]byte{}
+	if len(r.Steps) > 0 {
+		files[EventsFile] = events(r.Steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
+		if files[CurveFile], err = curve(r.Steps); err != nil {
+			return err
+		}
 	}
-	svg, err := curve(r.Steps)
-	if err != nil {
+	if files[PageFile], err = r.page(files[CurveFile]); err != nil {
 		return err
 	}
-	page, err := r.page(svg)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Join(r.OutputDir, filepath.Dir(EventsFile)), 0o755); err != nil {
-		return err
-	}
-	began := float64(r.Ended.UnixMilli())/1000 - r.Seconds
-	for name, data := range map[string][]byte{CurveFile: svg, PageFile: page, EventsFile: events(r.Steps, began)} {
-		if err := durable.WriteFile(filepath.Join(r.OutputDir, name), data, 0o644); err != nil {
+	for name, data := range files {
+		path := filepath.Join(r.OutputDir, name)
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), durable.WriteFile(path, data, 0o644)); err != nil {
 			return err
 		}
 	}
@@ -103,10 +124,7 @@ type cell struct {
 const mostClasses = 30
 
 func (r Run) page(svg []byte) ([]byte, error) {
-	at := bytes.Index(svg, []byte("<svg"))
-	if at < 0 {
-		return nil, fmt.Errorf("the curve is no SVG: %.40q", svg)
-	}
+	at := max(0, bytes.Index(svg, []byte("<svg"))) // after the XML declaration
 	var out bytes.Buffer
 	heldOut := ""
 	if r.HeldOutLoss != nil {

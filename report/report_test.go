@@ -60,7 +60,7 @@ func TestWrite(t *testing.T) {
 		}
 	}
 	r.Steps = nil
-	if err := Write(r); err == nil {
-		t.Error("a run without steps has a report")
+	if err := Write(r); err != nil {
+		t.Errorf("a run without steps: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint"
@@ -125,7 +126,22 @@ func (r *run) longerHint(diff []string) string {
 	if job.MethodNamed(r.Spec.Method).WholeModel {
 		start = "base_model=" + filepath.Join(r.dir, ModelDir)
 	}
-	return fmt.Sprintf(". To train longer, start another run from its result: --set %s --out DIR (a run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end)", start)
+	steps := fmt.Sprint("num_epochs=", r.Spec.NumEpochs)
+	if r.Spec.MaxSteps > 0 {
+		steps = fmt.Sprint("max_steps=", r.Spec.MaxSteps)
+	}
+	command := []string{"carillon", "train", filepath.Join(r.dir, RecipeFile(r.Job)), "--set", start, "--set", steps, "--out", r.dir + "-longer"}
+	if r.Spec.InitSHA256 != "" { // of the adapter that this run began with
+		command = append(command, "--set", "init_sha256=")
+	}
+	if r.Spec.ReinitWeights {
+		command = append(command, "--set", "reinit_weights=false")
+	}
+	if r.Spec.Store != "" { // it holds this job
+		command = append(command, "--set", "store=")
+	}
+	return ". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
+		"To train longer, start another run from its result: " + shellescape.QuoteCommand(command)
 }
 
 // checkFormat refuses a job of this recipe, base model and data that another version of this program

@@ -51,6 +51,9 @@ func newSubmission(ctx context.Context, cfg Config, c *wire.Control) (*run, func
 	if err != nil {
 		return nil, nil, err
 	}
+	if cfg.Spec.Store != "" && cfg.Spec.Store != cluster.Store {
+		return nil, nil, fmt.Errorf("store is %s, but the cluster's is %s: leave the key out", cfg.Spec.Store, cluster.Store)
+	}
 	cfg.Spec.Store = cluster.Store
 	// The job starts with the nodes that are ready ten seconds after the first min_nodes.
 	cfg.Spec.Nodes = max(cfg.Spec.MinNodes, min(cmp.Or(cfg.Spec.MaxNodes, cfg.Spec.Lanes), cfg.Spec.Lanes))

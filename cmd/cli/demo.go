@@ -299,16 +299,13 @@ func (d *demo) show(r launch.Result, base, tuned demoOutput) error {
 }
 
 // report writes the run's page and loss curve.
-func (d *demo) report(r launch.Result, summary string) error {
-	steps, err := launch.ReadMetrics(filepath.Join(r.OutputDir, launch.MetricsFile))
+func (d *demo) report(res launch.Result, summary string) error {
+	r, err := report.Read(res)
 	if err != nil {
 		return err
 	}
-	recipe, err := os.ReadFile(filepath.Join(r.OutputDir, launch.RecipeFile(r.Job)))
-	if err != nil {
-		return err
-	}
-	return report.Write(report.Run{Result: r, Steps: steps, Recipe: string(recipe), Summary: summary, Ended: time.Now()})
+	r.Summary = summary
+	return report.Write(r)
 }
 
 // checkResults compares the two adapters. It returns an error if the demo has failed.

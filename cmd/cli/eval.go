@@ -19,7 +19,8 @@ type evalFlags struct {
 	predictions   string // a file
 	adapters, set []string
 	json          bool
-	answers       int // number of held-out examples to answer
+	answers       int  // number of held-out examples to answer
+	samples       bool // the answers are only to look at: short ones, or none if the data has no prompts
 	maxNewTokens  int
 	shard         string // file with the tokenized data; "": the recipe's data is read
 }

@@ -154,10 +154,13 @@ func (e evaluation) evaluateAdapter(ctx context.Context, s *infer.Adapters, r *e
 	if r.loss, err = a.HeldOutLoss(ctx, set, shard.PlanOf(e.spec), nil); err != nil {
 		return err
 	}
-	if e.answers > 0 {
-		if r.answers, err = predict.HeldOut(ctx, a, set, e.answers, infer.GenerationConfig{MaxNewTokens: e.maxNewTokens}); err != nil {
-			return err
-		}
+	if e.samples {
+		r.answers, err = predict.Samples(ctx, a, set, e.answers)
+	} else if e.answers > 0 {
+		r.answers, err = predict.HeldOut(ctx, a, set, e.answers, infer.GenerationConfig{MaxNewTokens: e.maxNewTokens})
+	}
+	if err != nil {
+		return err
 	}
 	return r.addParts(e.parts, func(c *data.Corpus) (infer.Loss, error) {
 		part, err := e.openSet(ctx, s, c)

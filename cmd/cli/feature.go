@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,7 +32,7 @@ func (f trainFlags) runFeature(cmd *cobra.Command, cfg launch.Config) error {
 	}
 	v := newView(cmd.ErrOrStderr(), cfg.Spec.LoggingSteps)
 	defer v.end()
-	be, err := openBackend(cmd, f.backend, cfg.Spec.CPUThreads)
+	be, err := backend.Open(cmd.Context(), f.backendOptions(cmd, cfg.Spec))
 	if err != nil {
 		return err
 	}
@@ -42,13 +43,30 @@ func (f trainFlags) runFeature(cmd *cobra.Command, cfg launch.Config) error {
 		return err
 	}
 	v.end()
-	if err := launch.WriteRecipe(cfg.Job, cfg.Spec); err != nil {
+	return f.showFeature(cmd, cfg, r)
+}
+
+// showFeature is showResult for method feature.
+func (f trainFlags) showFeature(cmd *cobra.Command, cfg launch.Config, fit feature.Result) error {
+	r, err := readResult(launch.Result{
+		Job: cfg.Job, Task: fit.Task, Loss: fit.TrainLoss, Seconds: fit.EncodeSeconds + fit.FitSeconds, OutputDir: fit.OutputDir, Export: fit.Export,
+	}, cfg.Spec.BaseModel)
+	if err != nil {
+		return err
+	}
+	if fit.HeldOut > 0 {
+		r.HeldOutLoss = &fit.Loss
+		if !isLabelled(fit.Task) {
+			r.BaseLoss = &fit.BaseLoss
+		}
+	}
+	if err := f.judge(cmd, r); err != nil {
 		return err
 	}
 	if f.json {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(fit)
 	}
-	return printFeature(cmd.OutOrStdout(), r)
+	return cmp.Or(printFeature(cmd.OutOrStdout(), fit), r.printVerdict(cmd))
 }
 
 // fitFeature encodes the examples, in as many processes as the recipe has nodes, and trains
@@ -65,7 +83,14 @@ func (f trainFlags) fitFeature(cmd *cobra.Command, be *backend.Backend, cfg laun
 		},
 		func(err error) { v.Note(err.Error()) },
 	)
-	return s.Train(cmd.Context())
+	if chosen := s.Spec().Chosen(); chosen != "" {
+		v.Note("settings for this data and model: " + chosen)
+	}
+	r, err := s.Train(cmd.Context())
+	if err != nil {
+		return r, err
+	}
+	return r, launch.WriteRecipe(cfg.Job, s.Spec())
 }
 
 // encodeShare encodes a share of the examples in another process.

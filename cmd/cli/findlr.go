@@ -11,7 +11,6 @@ import (
 	"carillon/compare"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 // trialSteps is the number of steps with each learning rate.
@@ -43,7 +42,7 @@ func (f trainFlags) withBestRate(cmd *cobra.Command, spec job.Spec) (job.Spec, e
 	table, err := compare.Run(cmd.Context(), compare.Config{
 		Spec: spec, Methods: []string{spec.Method}, Seeds: 1, Trial: true, Program: exe, View: v, Out: unused(spec.OutputDir + "-find-lr"),
 		Settings: map[string][]string{spec.Method: {fmt.Sprintf("max_steps=%d", trialSteps), "learning_rate=" + strings.Join(rates, ",")}},
-		Backend:  backend.Options{Name: f.backend, Threads: spec.CPUThreads, Offline: f.offline, Progress: cmd.ErrOrStderr(), Prober: prober()},
+		Backend:  f.backendOptions(cmd, spec),
 	})
 	if err != nil {
 		return spec, err

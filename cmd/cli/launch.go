@@ -105,7 +105,7 @@ func (f launchFlags) run(cmd *cobra.Command, recipe string) error {
 	if err != nil {
 		return err
 	}
-	return f.submit.printResult(cmd, res)
+	return f.submit.showResult(cmd, res, cfg.Spec.BaseModel)
 }
 
 // train submits the job to the started cluster, and waits until it has ended or the

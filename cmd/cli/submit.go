@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -41,8 +42,8 @@ recipe's max_nodes (or lanes). A job starts when min_nodes are ready, after wait
 for more.
 
 With --wait the command shows the progress, and at the end writes the adapter (or the model)
-and metrics.jsonl to the output directory. Ctrl-C then only stops watching; "carillon cancel"
-ends the job.
+with its metrics and report to the output directory. Ctrl-C then only stops watching;
+"carillon cancel" ends the job.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes: set lanes to use more than 8.`,
@@ -84,7 +85,24 @@ func (f submitFlags) run(cmd *cobra.Command, recipe string) error {
 	if err != nil {
 		return err
 	}
-	return f.printResult(cmd, res)
+	return f.showResult(cmd, res, cfg.Spec.BaseModel)
+}
+
+// showResult prints a result, and writes the report of a job that was watched to its end. It evaluates no
+// model, because this machine may be too small for it.
+func (f submitFlags) showResult(cmd *cobra.Command, res launch.Result, base string) error {
+	if err := f.printResult(cmd, res); err != nil || !f.wait {
+		return err
+	}
+	r, err := readResult(res, base)
+	if err != nil {
+		return err
+	}
+	r.Command = fmt.Sprintf("%s%s --name %s-2", cmd.CommandPath(), repeatedFlags(cmd), res.Job)
+	if err := r.writeReport(); err != nil || f.json {
+		return err
+	}
+	return r.printVerdict(cmd)
 }
 
 func (f submitFlags) printResult(cmd *cobra.Command, res launch.Result) error {
@@ -108,10 +126,8 @@ func repeatedFlags(cmd *cobra.Command) string {
 		case slices.Contains([]string{"set", "out", "name", "resume"}, f.Name):
 		case f.Value.Type() == "bool":
 			fmt.Fprintf(&b, " --%s", f.Name)
-		case strings.ContainsAny(value, " &?*$;"):
-			fmt.Fprintf(&b, " --%s '%s'", f.Name, value)
 		default:
-			fmt.Fprintf(&b, " --%s %s", f.Name, value)
+			fmt.Fprintf(&b, " --%s %s", f.Name, shellescape.Quote(value))
 		}
 	})
 	return b.String()
@@ -146,7 +162,7 @@ func (f submitFlags) config(cmd *cobra.Command, recipe string) (cfg launch.Confi
 	if f.out != "" {
 		cfg.Spec.OutputDir = f.out
 	}
-	if cfg.Spec.Store != "" {
+	if cfg.Spec.Store != "" && !f.resume { // the recipe beside a result names the cluster's store
 		return cfg, fmt.Errorf("%s: store is %s, but a cluster has its own store: leave the key out", recipe, cfg.Spec.Store)
 	}
 	return cfg, nil

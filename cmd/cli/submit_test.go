@@ -39,3 +39,15 @@ func TestTheNumberOfMachinesDoesNotChangeTheJob(t *testing.T) {
 		}
 	}
 }
+
+// The command that continues a job takes the recipe beside its result, which names the cluster's store.
+func TestOnlyAResumedJobMayNameAStore(t *testing.T) {
+	cmd := submitCommand()
+	cmd.SetContext(t.Context())
+	for _, resume := range []bool{false, true} {
+		f := submitFlags{set: []string{"base_model=../../demo/base", "store=s3://b/team"}, resume: resume}
+		if _, err := f.config(cmd, "../../recipes/mails.yaml"); (err == nil) != resume {
+			t.Errorf("resume %t: %v", resume, err)
+		}
+	}
+}

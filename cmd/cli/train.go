@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/launch"
@@ -81,7 +82,7 @@ the cache.`,
 	flags.StringVar(&f.drill, "drill", "", "failures to rehearse, such as kill=n2@7,kill=coordinator@9,join=n4@12")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the predicted memory use, item by item, and start nothing")
 	flags.BoolVar(&f.force, "force", false, "start even if the job is predicted not to fit into memory")
-	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out examples that a language model answers at the end, for the report")
+	flags.IntVar(&f.answers, "answers", 3, "`number` of held-out examples that a language model answers at the end, for the report")
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first, for 60 steps each, and train with the best")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the newest checkpoint in the store")
 	return cmd
@@ -130,32 +131,26 @@ func runTrain(cmd *cobra.Command, recipe string, f trainFlags) error {
 		return err
 	}
 	v.end()
-	return f.showResult(cmd, res)
+	return f.showResult(cmd, res, cfg.Spec.BaseModel)
 }
 
 // showResult evaluates a run's result, and writes and prints it.
-func (f trainFlags) showResult(cmd *cobra.Command, res launch.Result) error {
-	quality, err := judge(cmd, f.backend, f.answers, res)
+func (f trainFlags) showResult(cmd *cobra.Command, res launch.Result, base string) error {
+	r, err := readResult(res, base)
 	if err != nil {
-		cmd.PrintErrln("the result is not evaluated:", err)
+		return err
 	}
-	if err := quality.report(); err != nil {
+	if err := f.judge(cmd, r); err != nil {
 		return err
 	}
 	if f.json {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			launch.Result
-			HeldOut map[string]any `json:"held_out,omitempty"`
-		}{res, quality.facts()})
+			HeldOut  map[string]any `json:"held_out,omitempty"`
+			BaseLoss *float64       `json:"base_loss,omitempty"`
+		}{res, r.facts(), r.BaseLoss})
 	}
-	if err := printResult(cmd.OutOrStdout(), res, "carillon train "+res.OutputDir); err != nil {
-		return err
-	}
-	quality.write(cmd.OutOrStdout())
-	if next := quality.next(); next != "" {
-		cmd.PrintErrln(next)
-	}
-	return nil
+	return cmp.Or(printResult(cmd.OutOrStdout(), res, "carillon train "+shellescape.Quote(res.OutputDir)), r.printVerdict(cmd))
 }
 
 // recipeOf returns the recipe's file. If the argument is the output directory of a run, that is the
@@ -245,9 +240,13 @@ func (f trainFlags) config(cmd *cobra.Command, recipe string) (launch.Config, er
 	}, err
 }
 
+func (f trainFlags) backendOptions(cmd *cobra.Command, spec job.Spec) backend.Options {
+	return backend.Options{Name: f.backend, Threads: spec.CPUThreads, Offline: f.offline, Progress: cmd.ErrOrStderr(), Prober: prober()}
+}
+
 // chooseBackend chooses the compute backend once, for all nodes.
 func (f trainFlags) chooseBackend(cmd *cobra.Command, cfg *launch.Config, v *view) error {
-	c, err := backend.Choose(cmd.Context(), backend.Options{Name: f.backend, Threads: cfg.Spec.CPUThreads, Offline: f.offline, Progress: cmd.ErrOrStderr(), Prober: prober()})
+	c, err := backend.Choose(cmd.Context(), f.backendOptions(cmd, cfg.Spec))
 	if err != nil {
 		return err
 	}
