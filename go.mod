@@ -3,6 +3,7 @@ module carillon
 go 1.26.5
 
 require (
+	al.essio.dev/pkg/shellescape v1.6.0
 	cloud.google.com/go/compute/metadata v0.10.0
 	github.com/agnivade/levenshtein v1.2.2
 	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.9
@@ -49,7 +50,6 @@ require (
 )
 
 require (
-	al.essio.dev/pkg/shellescape v1.6.0 // indirect
 	codeberg.org/go-fonts/liberation v0.5.0 // indirect
 	codeberg.org/go-latex/latex v0.2.0 // indirect
 	codeberg.org/go-pdf/fpdf v0.11.1 // indirect

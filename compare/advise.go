@@ -1,12 +1,16 @@
 package compare
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/metrics"
 )
 
 // Advice recommends a method, or a baseline, and says why in two sentences.
@@ -21,30 +25,90 @@ type Advice struct {
 // asks for more.
 const minDifference = 0.005
 
-// Advise recommends the fastest of the methods that are as good as the best one, and do not forget much
-// more than the others; if two take the same time, the one with the smaller file. If no method beats the
-// base model, it recommends that.
+// Advise recommends a baseline that no method beats, if it can be used; otherwise the row that choose returns.
 func (t Table) Advise() Advice {
-	trained, baselines := t.split()
-	if len(trained) == 0 {
+	best, ok := t.Best()
+	if !ok {
 		return Advice{Reason: "No method could be run. The rows say why."}
 	}
-	best, note := slices.MaxFunc(trained, t.compare), ""
-	if len(baselines) > 0 {
+	note := ""
+	if _, baselines := t.split(); len(baselines) > 0 {
 		b := slices.MaxFunc(baselines, t.compare)
 		switch {
 		case t.better(best, b):
 		case b.Saved != "":
-			return Advice{b.Technique, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
+			return Advice{b.Technique, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
 				b.Technique, t.Metric, b.Quality, best.Technique, best.Quality) + t.unfinished(), b.Saved}
 		default:
 			note = fmt.Sprintf(" But %s, which needs no language model, has %.4f.", b.Technique, b.Quality)
 		}
 	}
-	equals := slices.DeleteFunc(slices.Clone(trained), func(r Row) bool { return t.better(best, r) })
-	equals = withoutForgetful(equals)
-	choice := slices.MinFunc(equals, cheaper)
-	return Advice{choice.Technique, t.reason(choice, best, len(equals)) + note + t.unfinished(), choice.Saved}
+	choice, why := t.choose()
+	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Technique, t.Metric, why)
+	return Advice{choice.Technique, reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), choice.Saved}
+}
+
+// choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.
+// It prefers rows that forget little, then language models that can be merged, then the cheapest.
+func (t Table) choose() (choice Row, why string) {
+	best, _ := t.Best()
+	trained, _ := t.split()
+	equals := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
+	careful := withoutForgetful(equals)
+	usable := prefer(careful, func(r Row) bool { return r.Merges || !t.Generates })
+	choice = slices.MinFunc(usable, cheaper)
+	isBest := func(r Row) bool { return r.Technique == best.Technique }
+	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Technique, best.Quality)
+	switch {
+	case len(trained) == 1:
+		return choice, fmt.Sprintf("is %.4f", choice.Quality)
+	case !slices.ContainsFunc(trained, func(r Row) bool { return !isBest(r) && !t.better(best, r) }):
+		return choice, fmt.Sprintf("of %.4f is clearly the best of the trained methods", choice.Quality)
+	case isBest(choice):
+		return choice, fmt.Sprintf("of %.4f is the best, though others are about as good", choice.Quality)
+	case !slices.ContainsFunc(careful, isBest):
+		return choice, why + "forgets less"
+	case !slices.ContainsFunc(usable, isBest):
+		return choice, why + "can be merged"
+	}
+	return choice, why + "costs less"
+}
+
+// bestOfEachMethod returns the trained rows, but of a method with several settings only the best: their
+// times differ by little more than noise.
+func (t Table) bestOfEachMethod() []Row {
+	rows, _ := t.split()
+	slices.SortStableFunc(rows, func(a, b Row) int { return t.compare(b, a) })
+	var best []Row
+	for _, r := range rows {
+		if !slices.ContainsFunc(best, func(b Row) bool { return b.method() == r.method() }) {
+			best = append(best, r)
+		}
+	}
+	return best
+}
+
+// prefer returns the rows that are wanted, or all if none is.
+func prefer(rows []Row, wanted func(Row) bool) []Row {
+	if !slices.ContainsFunc(rows, wanted) {
+		return rows
+	}
+	return slices.DeleteFunc(slices.Clone(rows), func(r Row) bool { return !wanted(r) })
+}
+
+// drawbacks says what speaks against a choice.
+func (t Table) drawbacks(choice Row) (text string) {
+	if forgotten := valueOrZero(choice.Forgetting); forgotten > muchForgotten {
+		text += fmt.Sprintf(" It forgets: its loss on an unrelated text has grown by %.2f.", forgotten)
+	}
+	if !t.Generates || choice.Merges {
+		return text
+	}
+	text += " It cannot be merged, so vLLM, llama.cpp and Ollama cannot run it."
+	if r := prefer(t.bestOfEachMethod(), func(r Row) bool { return r.Merges })[0]; r.Merges {
+		text += fmt.Sprintf(" For those take %s (%.4f).", r.Technique, r.Quality)
+	}
+	return text
 }
 
 // muchForgotten is how much more the loss on an unrelated text may grow than with another method, in nats
@@ -57,7 +121,7 @@ func withoutForgetful(rows []Row) []Row {
 	for _, r := range rows {
 		least = min(least, valueOrZero(r.Forgetting))
 	}
-	return slices.DeleteFunc(rows, func(r Row) bool { return valueOrZero(r.Forgetting) > max(least, 0)+muchForgotten })
+	return prefer(rows, func(r Row) bool { return valueOrZero(r.Forgetting) <= max(least, 0)+muchForgotten })
 }
 
 // unfinished names the methods that need more steps before anybody can judge them.
@@ -88,19 +152,12 @@ func (t Table) split() (trained, baselines []Row) {
 	return trained, baselines
 }
 
-// compare orders rows by quality, the worst first.
+// compare orders rows by quality, the worst first. The loss decides between equal accuracies.
 func (t Table) compare(a, b Row) int {
-	d := a.Quality - b.Quality
-	if !t.HigherIsBetter {
-		d = -d
+	if t.HigherIsBetter {
+		return cmp.Or(cmp.Compare(a.Quality, b.Quality), cmp.Compare(b.Loss, a.Loss))
 	}
-	switch {
-	case d < 0:
-		return -1
-	case d > 0:
-		return 1
-	}
-	return 0
+	return cmp.Compare(b.Quality, a.Quality)
 }
 
 // better reports whether a is clearly better than b: by more than minDifference, by more than half the sum
@@ -113,9 +170,14 @@ func (t Table) better(a, b Row) bool {
 	return t.compare(a, b) > 0 && math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, t.chance(a, b))
 }
 
-// chance returns the difference of two accuracies that chance alone exceeds in one of twenty cases.
+// chance returns the difference of two qualities that chance alone exceeds in one of twenty cases.
 func (t Table) chance(a, b Row) float64 {
-	if !t.HigherIsBetter || t.Examples == 0 {
+	switch {
+	case !t.HigherIsBetter && len(a.deviations) == len(b.deviations): // of the same batches
+		return metrics.Margin(floats.SubTo(make([]float64, len(a.deviations)), a.deviations, b.deviations))
+	case !t.HigherIsBetter:
+		return math.Hypot(metrics.Margin(a.deviations), metrics.Margin(b.deviations))
+	case t.Examples == 0:
 		return 0
 	}
 	variance := func(r Row) float64 { return r.Quality * (1 - r.Quality) / float64(t.Examples) }
@@ -133,25 +195,14 @@ func cheaper(a, b Row) int {
 	return int(max(-1, min(1, a.FileBytes-b.FileBytes)))
 }
 
-// reason explains the choice. equals is the number of methods that are as good as the best.
-func (t Table) reason(choice, best Row, equals int) string {
-	first := fmt.Sprintf("Take %s: its %s of %.4f is clearly the best of the trained methods.", choice.Technique, t.Metric, choice.Quality)
-	trained, _ := t.split()
-	switch {
-	case len(trained) == 1:
-		first = fmt.Sprintf("Take %s: its %s is %.4f.", choice.Technique, t.Metric, choice.Quality)
-	case equals > 1 && choice.Technique == best.Technique:
-		first = fmt.Sprintf("Take %s: its %s of %.4f is the best, and the others that are about as good cost more.", choice.Technique, t.Metric, choice.Quality)
-	case choice.Technique != best.Technique:
-		first = fmt.Sprintf("Take %s: its %s of %.4f is about as good as the best (%s, %.4f), and it costs the least.",
-			choice.Technique, t.Metric, choice.Quality, best.Technique, best.Quality)
-	}
-	second := fmt.Sprintf(" It took %.0f s", choice.Seconds)
+// cost says what a choice takes, and what the slowest row took if that is much more.
+func (t Table) cost(choice Row) string {
+	text := fmt.Sprintf(" It took %.0f s", choice.Seconds)
 	if choice.FileBytes > 0 {
-		second += fmt.Sprintf(" and saves %s", humanize.Bytes(uint64(choice.FileBytes)))
+		text += fmt.Sprintf(" and saves %s", humanize.Bytes(uint64(choice.FileBytes)))
 	}
-	if slowest := slices.MaxFunc(t.Rows, func(a, b Row) int { return cheaper(a, b) }); slowest.Technique != choice.Technique && slowest.Seconds > 2*choice.Seconds {
-		second += fmt.Sprintf("; %s took %.0f s", slowest.Technique, slowest.Seconds)
+	if slowest := slices.MaxFunc(t.Rows, cheaper); slowest.Seconds > 2*choice.Seconds {
+		text += fmt.Sprintf("; %s took %.0f s", slowest.Technique, slowest.Seconds)
 	}
-	return first + second + "."
+	return text + "."
 }

@@ -78,7 +78,7 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 		return err
 	}
 	c.neutralLoss = neutral
-	c.table.Rows = append(c.table.Rows, Row{Technique: "untuned base", Baseline: true, Saved: c.Spec.BaseModel, Quality: loss.Mean(), Use: "the starting point"})
+	c.table.Rows = append(c.table.Rows, Row{Technique: "untuned base", Baseline: true, Saved: c.Spec.BaseModel, Quality: loss.Mean(), deviations: loss.Deviations(), Use: "the starting point"})
 	return c.addFewShot(ctx, base)
 }
 
@@ -112,7 +112,7 @@ func (c *comparison) addFewShot(ctx context.Context, base job.Spec) error {
 		return err
 	}
 	c.table.Rows = append(c.table.Rows, Row{Technique: fmt.Sprintf("base, %d shots", shown), Baseline: true, Saved: c.Spec.BaseModel, Quality: loss.Mean(),
-		Seconds: time.Since(began).Seconds(), Use: "examples in the prompt"})
+		Seconds: time.Since(began).Seconds(), deviations: loss.Deviations(), Use: "examples in the prompt"})
 	return nil
 }
 

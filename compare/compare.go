@@ -100,8 +100,24 @@ func Run(ctx context.Context, cfg Config) (Table, error) {
 	}
 	if !c.Trial {
 		c.table.Advice = c.table.Advise()
+		if err := c.saveRecipe(); err != nil {
+			return c.table, err
+		}
 	}
 	return c.table, c.save()
+}
+
+// saveRecipe writes the recipe of the trained row that is the best choice.
+func (c *comparison) saveRecipe() error {
+	if _, ok := c.table.Best(); !ok {
+		return nil
+	}
+	const name = "best"
+	choice, _ := c.table.choose()
+	spec := choice.spec
+	spec.OutputDir = filepath.Join(c.Out, name)
+	c.table.Recipe = filepath.Join(c.Out, launch.RecipeFile(name))
+	return launch.WriteRecipe(c.Out, name, spec)
 }
 
 // save keeps the table in the output directory.

@@ -61,7 +61,14 @@ func (c *comparison) addFeature(ctx context.Context, spec job.Spec, r feature.Re
 	if row.Share, err = c.featureShare(ctx, spec, r); err != nil {
 		return err
 	}
-	row.Saved = r.Export
+	row.Saved, row.Loss = r.Export, r.Loss
+	if c.table.Generates { // a new output layer can forget, too
+		loss, neutral, err := c.evaluate(ctx, "", r.Export, spec)
+		if err != nil {
+			return err
+		}
+		c.addLosses(row, loss, neutral)
+	}
 	row.FileBytes, err = weightBytes(r.Export)
 	return err
 }

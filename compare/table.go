@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"carillon/job"
@@ -29,6 +30,10 @@ type Row struct {
 	Gap       float64   `json:"gap"`             // held-out loss minus training loss: overfitting
 
 	Unfinished bool `json:"unfinished,omitempty"` // it was still learning at its last step
+	Merges     bool `json:"merges"`               // it is an ordinary model, or can be merged into one
+
+	LearningRate float64 `json:"learning_rate,omitempty"`
+	Loss         float64 `json:"held_out_loss,omitempty"` // of the last run
 
 	Steps           uint64   `json:"steps,omitempty"` // steps after which the model was evaluated
 	Seconds         float64  `json:"seconds"`         // of one run
@@ -37,6 +42,15 @@ type Row struct {
 	BytesPerStep    float64  `json:"bytes_per_step"`       // sent by a node
 	FileBytes       int64    `json:"file_bytes"`           // of what is saved
 	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on neutralText
+
+	spec       job.Spec  // of a trained row
+	deviations []float64 // of the last run's held-out loss
+}
+
+// method returns the row's name without its settings.
+func (r Row) method() string {
+	name, _, _ := strings.Cut(r.Technique, " ")
+	return name
 }
 
 // Spread is the difference between the best and the worst run.
@@ -55,10 +69,12 @@ func (r Row) Spread() float64 {
 type Table struct {
 	Metric         string   `json:"metric"`
 	HigherIsBetter bool     `json:"higher_is_better"`
+	Generates      bool     `json:"generates_text"`
 	Examples       int      `json:"held_out_examples"`
 	Rows           []Row    `json:"rows"`
 	Warnings       []string `json:"warnings,omitempty"`
 	Advice         Advice   `json:"advice"`
+	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 }
 
 // Best returns the trained row with the best quality, if there is one.
@@ -78,6 +94,8 @@ func newTable(task string, warnings []string) Table {
 		t.Metric, t.HigherIsBetter = "accuracy", true
 	case job.Regression:
 		t.Metric = "squared error"
+	default:
+		t.Generates = task != job.MaskedLM
 	}
 	return t
 }
@@ -87,12 +105,13 @@ func (t Table) Write(w io.Writer) {
 	out := table.NewWriter()
 	out.SetOutputMirror(w)
 	out.SetStyle(table.StyleLight)
-	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", "tokens/s", "peak memory", "sent per step", "file", "forgets", "use"})
+	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", "tokens/s", "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"})
 	for _, r := range t.Rows {
 		out.AppendRow(t.cells(r))
 	}
 	out.Render()
 	fmt.Fprintln(w, "+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on an unrelated text has grown")
+	fmt.Fprintln(w, "rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need")
 	for _, s := range t.Warnings {
 		fmt.Fprintln(w, "warning:", s)
 	}
@@ -102,6 +121,9 @@ func (t Table) Write(w io.Writer) {
 	if t.Advice.Saved != "" {
 		fmt.Fprintln(w, "It is in", t.Advice.Saved)
 	}
+	if t.Recipe != "" {
+		fmt.Fprintln(w, "The recipe with the best settings is", t.Recipe)
+	}
 }
 
 // cells returns a row as text. Cells that do not apply are empty.
@@ -109,7 +131,7 @@ func (t Table) cells(r Row) table.Row {
 	if r.Failed != "" {
 		return table.Row{r.Technique, "", "", r.Failed}
 	}
-	cells := table.Row{r.Technique, "", "", fmt.Sprintf("%.4f", r.Quality), "", "", "", "", "", "", "", "", "", r.Use}
+	cells := table.Row{r.Technique, "", "", fmt.Sprintf("%.4f", r.Quality), "", "", "", "", "", "", "", "", "", "", "", r.Use}
 	set := func(i int, applies bool, format string, args ...any) {
 		if applies {
 			cells[i] = fmt.Sprintf(format, args...)
@@ -126,6 +148,8 @@ func (t Table) cells(r Row) table.Row {
 	set(10, r.BytesPerStep > 0, "%s", humanize.Bytes(uint64(r.BytesPerStep)))
 	set(11, r.FileBytes > 0, "%s", humanize.Bytes(uint64(r.FileBytes)))
 	set(12, r.Forgetting != nil, "%+.3f", valueOrZero(r.Forgetting))
+	set(13, r.LearningRate > 0, "%.2g", r.LearningRate)
+	set(14, !r.Baseline, "%s", map[bool]string{true: "yes", false: "no"}[r.Merges])
 	return cells
 }
 

@@ -2,9 +2,12 @@ package compare
 
 import (
 	"math"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"carillon/job"
 )
 
 func TestBudget(t *testing.T) {
@@ -39,6 +42,7 @@ func TestAdvise(t *testing.T) {
 		{"a baseline that is saved nowhere is no advice", []Row{{Technique: "bag of words", Baseline: true, Quality: 0.9}, full}, false, "full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no language model, has 0.9000."},
 		{"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false, "full", "change the order: lora."},
 		{"the one that forgets less", []Row{baseline, with(lora, func(r *Row) { r.Seconds, r.Forgetting = 10, new(0.5) }), with(adapter, func(r *Row) { r.Forgetting = new(0.0) })}, false, "adapter", ""},
+		{"the best rate, not the fastest", []Row{{Technique: "lora learning_rate=1", Quality: 0.9, Loss: 0.5, Seconds: 5}, {Technique: "lora learning_rate=2", Quality: 0.9, Loss: 0.2, Seconds: 9}}, false, "lora learning_rate=2", "others are about as good"},
 		{"failed methods are ignored", []Row{baseline, with(full, func(r *Row) { r.Failed = "out of memory" }), feature}, false, "feature", "its accuracy is 0.8240."},
 		{"nothing ran", []Row{baseline, with(full, func(r *Row) { r.Failed = "x" })}, false, "", "No method"},
 		{"NaN is ignored", []Row{baseline, with(full, func(r *Row) { r.Quality = math.NaN() }), feature}, false, "feature", ""},
@@ -64,6 +68,28 @@ func TestAdviseCountsExamples(t *testing.T) {
 	for examples, want := range map[int]string{60: "lora", 6000: "full"} {
 		if got := (Table{Metric: "accuracy", HigherIsBetter: true, Examples: examples, Rows: rows}).Advise(); got.Technique != want {
 			t.Errorf("%d examples: %+v, want %s", examples, got, want)
+		}
+	}
+}
+
+func TestAdviseLanguageModels(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		deviations []float64 // of the adapter
+		forgets    float64
+		want       string
+	}{
+		{"better on each example", []float64{-1, 1, -1, 1}, 0.56, "^Take adapter.*grown by 0.56. It cannot be merged.* take lora"},
+		{"better by chance", []float64{-1.5, 1.5, -0.5, 0.5}, 0, "^Take lora.*and it can be merged"},
+		{"better by chance, and forgets", []float64{-1.5, 1.5, -0.5, 0.5}, 0.56, "^Take lora.*and it forgets less"},
+	} {
+		table := newTable(job.CausalLM, nil)
+		table.Rows = []Row{
+			{Technique: "lora", Quality: 2.6, Seconds: 90, Merges: true, deviations: []float64{-1, 1, -1, 1}},
+			{Technique: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, deviations: tt.deviations},
+		}
+		if got := table.Advise().Reason; !regexp.MustCompile(tt.want).MatchString(got) {
+			t.Errorf("%s: %s\nwant %s", tt.name, got, tt.want)
 		}
 	}
 }

@@ -11,12 +11,13 @@ import (
 
 	"carillon/cluster/launch"
 	"carillon/job"
+	"carillon/model/infer"
 )
 
 // train trains a variant with each seed.
 func (c *comparison) train(ctx context.Context, v variant) (Row, error) {
-	method := v.method
-	row := Row{Technique: v.name, Use: job.MethodNamed(method).Use, Settings: v.settings}
+	method, about := v.method, job.MethodNamed(v.method)
+	row := Row{Technique: v.name, Use: about.Use, Merges: about.Merges || about.WholeModel, Settings: v.settings}
 	spec, err := c.specOf(v)
 	if err != nil {
 		return row, err
@@ -28,8 +29,9 @@ func (c *comparison) train(ctx context.Context, v variant) (Row, error) {
 		row.Trainable, row.Share = p.Base.TrainableSize, float64(p.Base.TrainableSize)/float64(p.Base.Total)
 	}
 	train := c.trainOnNodes
+	row.spec, row.LearningRate = spec, spec.LearningRate
 	if method == "feature" {
-		train = c.trainFeature
+		train, row.LearningRate = c.trainFeature, 0
 	}
 	for i := range c.Seeds {
 		spec.Seed = c.Spec.Seed + uint64(i)
@@ -80,8 +82,9 @@ func (c *comparison) specOf(v variant) (job.Spec, error) {
 
 // trainOnNodes trains once, and adds the result to the row.
 func (c *comparison) trainOnNodes(ctx context.Context, spec job.Spec, row *Row) error {
-	spec.Store = "" // these checkpoints are not worth a bucket: only the table is kept
-	if spec.EvalSteps == 0 {
+	spec.Store = ""               // these checkpoints are not worth a bucket: only the table is kept
+	if !spec.LoadBestModelAtEnd { // only the end counts
+		spec.EvalSteps = 0
 		spec.EvalExamples = 1 // addResult evaluates all held-out examples
 	}
 	runCtx, cancel := c.withBudget(ctx)
@@ -119,12 +122,17 @@ func (c *comparison) addResult(ctx context.Context, spec job.Spec, res launch.Re
 	row.TokensPerSecond = res.TokensPerSecond
 	row.PeakBytes = max(row.PeakBytes, res.PeakBytes)
 	row.BytesPerStep = res.BytesPerStep
-	if c.neutralLoss > 0 {
-		forgetting := neutral - c.neutralLoss
-		row.Forgetting = &forgetting
-	}
+	c.addLosses(row, loss, neutral)
 	row.FileBytes, err = weightBytes(res.Export)
 	return err
+}
+
+// addLosses fills in what follows from a model's losses on the held-out examples and on the neutral text.
+func (c *comparison) addLosses(row *Row, heldOut infer.Loss, neutral float64) {
+	row.Loss, row.deviations = heldOut.Mean(), heldOut.Deviations()
+	if c.neutralLoss > 0 {
+		row.Forgetting = new(neutral - c.neutralLoss)
+	}
 }
 
 // unfinished reports whether a run has ended while it was still learning: its loss fell by a tenth or more

@@ -94,7 +94,8 @@ func (c *Classifier) evaluate(rows Rows, labels []int) infer.Loss {
 		rows.Row(i, x)
 		y := c.scores(slices.Clone(x))
 		if c.Task == job.Regression {
-			l.Sum += (y[0] - labelValue(label)) * (y[0] - labelValue(label))
+			squared := (y[0] - labelValue(label)) * (y[0] - labelValue(label))
+			l.Sum, l.Batches = l.Sum+squared, append(l.Batches, infer.BatchLoss{Sum: squared, Tokens: 1})
 			l.Add(labelValue(label), y[0])
 			continue
 		}

@@ -27,6 +27,7 @@ type Method struct {
 	otherRate *otherRate // nil: LearningRate is always the default
 
 	WholeModel    bool // its export is a whole model, not an adapter
+	Merges        bool // its adapter can be merged into the base model
 	InitFrom      bool // it can continue from an adapter
 	ChangesOutput bool // its initial values change what the model computes
 
@@ -60,7 +61,7 @@ var Methods = []Method{
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 1.5e-3, ByWidth: true, InitFrom: true,
+		Examples: 100, LearningRate: 1.5e-3, ByWidth: true, Merges: true, InitFrom: true,
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
@@ -82,7 +83,7 @@ var Methods = []Method{
 	},
 	{
 		Name: "ia3", Summary: "a scale for each channel", Use: "the smallest files", aliases: []string{"IA3"},
-		LearningRate: 1e-3, InitFrom: true,
+		LearningRate: 1e-3, Merges: true, InitFrom: true,
 		section: "ia3", settings: &IA3{},
 	},
 	{

@@ -18,7 +18,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Spec{
-		Open:      Open{Rate: true, Warmup: true, Epochs: true, Lengths: true},
+		Open:      Open{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
 		BaseModel: "demo/base", Datasets: []Dataset{{Path: "go:std"}},
 		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
 		Method: "lora", LoRA: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
@@ -177,8 +177,8 @@ func TestParseRefuses(t *testing.T) {
 		{small + "optimizer: adamw_torch\n", "r.yaml:4: optimizer: adamw_torch is spelled adamw here"},
 		{small + "excess_length_strategy: raise\n", "raise is spelled error here"},
 		{small + "early_stopping_patience: 3\n", "r.yaml:4: early_stopping_patience: needs load_best_model_at_end"},
-		{small + "load_best_model_at_end: true\n", "load_best_model_at_end: needs eval_steps"},
-		{small + "load_best_model_at_end: true\neval_steps: 5\n", "load_best_model_at_end: needs validation data"},
+		{small + "load_best_model_at_end: true\neval_steps: 0\n", "load_best_model_at_end: needs eval_steps"},
+		{small + "load_best_model_at_end: true\neval_steps: 5\nval_set_size: 0\n", "load_best_model_at_end: needs validation data"},
 		{small + "resume_from_checkpoint: out\n", "start train with --resume"},
 		{small + "max_steps: many\n", `r.yaml:4: max_steps: found "many"; want a whole number`},
 		{small + "max_steps: 1.5\n", `max_steps: found "1.5"; want a whole number`},

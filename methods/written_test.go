@@ -53,6 +53,9 @@ func (r row) outputsOfDir(t *testing.T, dir string) []float32 {
 // checkMerge merges an adapter, or expects an error if the method cannot be merged.
 func (r row) checkMerge(t *testing.T, adapter string, want []float32) {
 	t.Helper()
+	if m := job.MethodNamed(r.spec.Method); r.merges != (m.Merges || m.WholeModel) {
+		t.Errorf("job.Methods has Merges: %t for %s", m.Merges, m.Name)
+	}
 	out := filepath.Join(t.TempDir(), "merged")
 	switch _, err := export.Merge(out, r.dir(), adapter); {
 	case r.merges && err != nil:

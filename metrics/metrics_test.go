@@ -136,3 +136,10 @@ func TestAUC(t *testing.T) {
 		}
 	}
 }
+
+// The value is that of scipy.stats.t.interval.
+func TestMargin(t *testing.T) {
+	if got := Margin([]float64{1, 2, 3, 4, 5}); math.Abs(got-1.963243) > 1e-6 {
+		t.Errorf("%v, want 1.963243", got)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"gonum.org/v1/gonum/stat"
+	"gonum.org/v1/gonum/stat/distuv"
 )
 
 // Numbers is how near predicted numbers are to the true ones.
@@ -36,4 +37,14 @@ func correlation(x, y []float64) float64 {
 		return c
 	}
 	return 0
+}
+
+// Margin returns half the width of the 95 % confidence interval of the mean of x (Student's t). It is 0 for
+// fewer than two numbers.
+func Margin(x []float64) float64 {
+	n := float64(len(x))
+	if n < 2 {
+		return 0
+	}
+	return distuv.StudentsT{Sigma: 1, Nu: n - 1}.Quantile(0.975) * stat.StdErr(stat.StdDev(x, nil), n)
 }

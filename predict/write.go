@@ -160,3 +160,20 @@ func writeObject(w io.Writer, fields []newField) error {
 	_, err := w.Write(b.Bytes())
 	return err
 }
+
+// WriteAnswered writes held-out examples with their answers, as comma-separated values or as lines of JSON.
+func WriteAnswered(w io.Writer, all []Answered, asCSV bool) error {
+	if asCSV {
+		rows := [][]string{{"prompt", "reference", "answer"}}
+		for _, a := range all {
+			rows = append(rows, []string{a.Prompt, a.Reference, a.Answer})
+		}
+		return csv.NewWriter(w).WriteAll(rows)
+	}
+	for _, a := range all {
+		if err := json.NewEncoder(w).Encode(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -33,6 +33,8 @@ func (r Run) Verdict() string {
 	case doubt == "":
 	case r.Spec.Method == "feature":
 		text += "Try a method that trains the model itself:\n" + r.again("method=lora", fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora"}.DefaultLearningRate(r.Width)))
+	case r.Result.Steps < fewSteps && !r.rateIsFarTooLow():
+		text += "Try more steps:\n" + r.again("max_steps=100")
 	default:
 		text += "Try another learning rate:\n" + r.again(fmt.Sprintf("learning_rate=%.1g", r.otherRate()))
 	}
@@ -70,7 +72,7 @@ func (r Run) r2() float64 { return metrics.OfNumbers(r.HeldOut.Truth, r.HeldOut.
 const (
 	learnedNothing = "the model has learned nothing: "
 	leastGain      = 0.01 // share of the simplest answer's loss
-	fewSteps       = 20   // too few to say that the loss has not fallen
+	fewSteps       = 20   // too few to expect that the loss falls
 )
 
 // doubt says that the model is no better than the simplest answer, or is "".

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"regexp"
 	"testing"
 
@@ -54,10 +55,11 @@ func TestVerdict(t *testing.T) {
 		{"the mean", "lora", Run{HeldOut: &infer.Loss{Task: job.Regression, Truth: []float64{1, 3}, Predicted: []float64{2, 2}}}, `learned nothing: always answering the mean`},
 		{"better than the base", "lora", Run{BaseLoss: new(3.0)}, `^held-out loss 2.0000; the untuned base model has 3.0000\n$`},
 		{"like the base", "lora", Run{BaseLoss: new(2.001)}, `learned nothing: the untuned base`},
+		{"too short", "lora", Run{Result: launch.Result{Steps: 2}, BaseLoss: new(2.001)}, `--set max_steps=100`},
 		{"not evaluated", "lora", Run{}, `^$`},
 	} {
 		r := tt.run
-		r.Result = launch.Result{Job: "j", OutputDir: "my run", HeldOutLoss: new(2.0)}
+		r.Result = launch.Result{Job: "j", Steps: cmp.Or(r.Result.Steps, 100), OutputDir: "my run", HeldOutLoss: new(2.0)}
 		r.Spec, r.Steps = job.New("j.yaml", "base", tt.method, job.Dataset{}), steps()
 		if got := r.Verdict(); !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %q, want %s", tt.name, got, tt.want)

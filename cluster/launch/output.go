@@ -40,7 +40,7 @@ func (r *run) openOutputDir(ctx context.Context) (unlock func(), err error) {
 		err = r.compareWithStore(ctx)
 	}
 	if err == nil {
-		err = WriteRecipe(r.Job, r.Spec)
+		err = WriteRecipe(r.dir, r.Job, r.Spec)
 	}
 	if err != nil {
 		unlock()
@@ -52,15 +52,15 @@ func (r *run) openOutputDir(ctx context.Context) (unlock func(), err error) {
 // RecipeFile returns the name of a job's recipe in its output directory.
 func RecipeFile(id job.ID) string { return string(id) + ".yaml" }
 
-// WriteRecipe writes a job's recipe, with all defaults and changes, beside its result.
-func WriteRecipe(id job.ID, spec job.Spec) error {
+// WriteRecipe writes a job's recipe, with all defaults and changes, into dir.
+func WriteRecipe(dir string, id job.ID, spec job.Spec) error {
 	spec.BaseModel, spec.InitFrom = hub.Portable(spec.BaseModel), hub.Portable(spec.InitFrom)
 	text, err := spec.YAML()
 	if err != nil {
 		return err
 	}
 	head := fmt.Sprintf("# The recipe of job %s, with all settings.\n", id)
-	return durable.WriteFile(filepath.Join(spec.OutputDir, RecipeFile(id)), append([]byte(head), text...), 0o644)
+	return durable.WriteFile(filepath.Join(dir, RecipeFile(id)), append([]byte(head), text...), 0o644)
 }
 
 // openStore opens the store and checks that it can keep checkpoints.
@@ -99,7 +99,7 @@ func (r *run) compareWithStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if diff := r.Spec.IdentityDiff(saved); len(diff) > 0 {
+	if diff := differences(r.Spec, saved); len(diff) > 0 {
 		return fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s%s", r.location(), diff[0], r.locationFlag(), r.longerHint(diff))
 	}
 	if want := hex.EncodeToString(r.base.Hash[:]); m.BaseHash != want {
@@ -112,6 +112,15 @@ func (r *run) compareWithStore(ctx context.Context) error {
 		return err
 	}
 	return r.loadStoredData(ctx, m)
+}
+
+// differences returns why two specs are different jobs, without what only follows from setting max_steps:
+// batch and evaluations are not chosen then.
+func differences(spec, saved job.Spec) []string {
+	if spec.MaxSteps > 0 && saved.MaxSteps == 0 {
+		spec.MicroBatchSize, spec.EvalSteps = saved.MicroBatchSize, saved.EvalSteps
+	}
+	return spec.IdentityDiff(saved)
 }
 
 // longerHint says how to train a result further, if only the number of steps differs. The learning rate of

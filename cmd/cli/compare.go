@@ -37,13 +37,16 @@ class and a bag of words. Then it recommends a method, and says why. In the tabl
   +-       half the difference between the best and the worst run (with --seeds)
   gap      held-out loss minus training loss: a large gap means overfitting
   forgets  how much the loss on an unrelated text has grown: what the model has forgotten
+  rate     the learning rate
+  merges   the result can become an ordinary model, as vLLM, llama.cpp and Ollama need
 
 The recipe's own method uses the recipe's settings, the others their defaults, also for the
 learning rate. Data, steps, batch size and seed are the recipe's for all. --set key=value
 changes a setting for all methods, --set method:key=value for one, and several numbers, as in
 --set lora:learning_rate=1e-4,1e-3,1e-2, train that method with each.
 
-The output directory keeps the table and all trained models.
+The output directory keeps the table, all trained models, and best.yaml: the recipe with the
+best method and settings.
 
 With load_best_model_at_end, each method is scored with its best checkpoint. That checkpoint
 was chosen on the same held-out data, so the scores are slightly optimistic.`,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -60,7 +61,7 @@ gets a line.`,
 	adapterFlag(cmd, &f.adapters, ", or of a classifier of method feature")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object per adapter")
 	cmd.Flags().StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
-	cmd.Flags().StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the held-out records with what the model predicts (classes and numbers)")
+	cmd.Flags().StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the held-out records with what the model predicts")
 	cmd.Flags().IntVar(&f.answers, "answers", 0, "`number` of held-out examples that a language model answers")
 	cmd.Flags().IntVar(&f.maxNewTokens, "max-new-tokens", 0, "with --answers: length of an answer, in `tokens` (default: that of the longest answer in the data)")
 	setFlag(cmd, &f.set)
@@ -100,6 +101,9 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	if f.base == "" && len(adapters) == 0 && isLabelled(e.spec.TaskType) {
 		cmd.PrintErrln("this is the base model, as it is before the training; --adapter names a trained one")
 	}
+	if f.predictions != "" && !isLabelled(e.spec.TaskType) {
+		e.answers = cmp.Or(e.answers, math.MaxInt)
+	}
 	rows, err := e.evaluate(cmd.Context(), adapters)
 	if err != nil {
 		return err
@@ -108,7 +112,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 		return err
 	}
 	if f.predictions != "" {
-		return e.writePredictions(cmd, rows[0].Dir)
+		return e.writePredictions(cmd, rows[0])
 	}
 	if l := rows[0].loss; len(rows) == 1 && !f.json && l.Task == job.SeqCls && l.Correct < l.Examples {
 		cmd.PrintErrln("add --predictions predicted.csv to see the wrong predictions; sometimes it is the label that is wrong")

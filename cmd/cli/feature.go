@@ -90,7 +90,7 @@ func (f trainFlags) fitFeature(cmd *cobra.Command, be *backend.Backend, cfg laun
 	if err != nil {
 		return r, err
 	}
-	return r, launch.WriteRecipe(cfg.Job, s.Spec())
+	return r, launch.WriteRecipe(r.OutputDir, cfg.Job, s.Spec())
 }
 
 // encodeShare encodes a share of the examples in another process.

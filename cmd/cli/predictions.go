@@ -1,8 +1,9 @@
 package cli
 
 import (
-	"fmt"
 	"io"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -23,11 +24,13 @@ func (f evalFlags) checkPredictions(cmd *cobra.Command, adapters []infer.Adapter
 }
 
 // writePredictions writes the held-out examples with what the model predicts to --predictions.
-func (e evaluation) writePredictions(cmd *cobra.Command, adapter string) error {
+func (e evaluation) writePredictions(cmd *cobra.Command, r evalRow) error {
+	out := predictFlags{out: e.predictions}
 	if !isLabelled(e.spec.TaskType) {
-		return fmt.Errorf("--predictions is for classes and numbers, and the task is %s: use --answers", e.spec.TaskType)
+		asCSV := strings.EqualFold(filepath.Ext(e.predictions), ".csv")
+		return out.print(cmd, func(w io.Writer) error { return predict.WriteAnswered(w, r.answers, asCSV) })
 	}
-	m, err := predict.Open(cmd.Context(), e.backend, predict.Options{Base: e.spec.BaseModel, Adapter: adapter})
+	m, err := predict.Open(cmd.Context(), e.backend, predict.Options{Base: e.spec.BaseModel, Adapter: r.Dir})
 	if err != nil {
 		return err
 	}
@@ -40,7 +43,6 @@ func (e evaluation) writePredictions(cmd *cobra.Command, adapter string) error {
 	if err != nil {
 		return err
 	}
-	out := predictFlags{out: e.predictions}
 	write, err := out.newWriter(cmd, "")
 	if err != nil {
 		return err

@@ -16,8 +16,11 @@ import (
 // isLabelled reports whether a task is to predict a class or a number.
 func isLabelled(task string) bool { return task == job.SeqCls || task == job.Regression }
 
-// addScores adds the scores of a classifier or a regression to JSON fields.
+// addScores adds the scores of a task to JSON fields.
 func addScores(facts map[string]any, l infer.Loss) {
+	if low, high := lossInterval(l); low < high {
+		facts["loss_interval"] = []float64{low, high}
+	}
 	switch l.Task {
 	case job.SeqCls:
 		c, classes := l.Confusion(), map[string]metrics.Score{}
@@ -49,7 +52,7 @@ func aucOf(l infer.Loss) (auc float64, ok bool) {
 	return metrics.AUC(l.Scores, second), true
 }
 
-// writeScores writes the scores of a classifier or a regression for people.
+// writeScores writes the scores of a task for people.
 func writeScores(w io.Writer, l infer.Loss) {
 	switch l.Task {
 	case job.SeqCls:
@@ -58,6 +61,15 @@ func writeScores(w io.Writer, l infer.Loss) {
 		n := metrics.OfNumbers(l.Truth, l.Predicted)
 		fmt.Fprintf(w, "mean absolute error %.6g, R2 %.4f (0: no better than the mean), correlation %.4f, of ranks %.4f\n", n.MAE, n.R2, n.Pearson, n.Spearman)
 	}
+	if low, high := lossInterval(l); low < high && l.Task != job.SeqCls {
+		fmt.Fprintf(w, "95 %% interval of the loss %.4g to %.4g\n", low, high)
+	}
+}
+
+// lossInterval returns the 95 % confidence interval of a loss. It is empty if there is only one batch.
+func lossInterval(l infer.Loss) (low, high float64) {
+	margin := metrics.Margin(l.Deviations())
+	return max(0, l.Mean()-margin), l.Mean() + margin
 }
 
 // mostColumns is the largest number of classes whose confusion is shown.

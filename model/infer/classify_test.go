@@ -70,6 +70,7 @@ func TestRightAnswersAreCounted(t *testing.T) {
 					t.Errorf("the loss is %v, want %v", got.Sum, want.Sum)
 				}
 				want.Sum, want.Truth, want.Predicted, want.Labels, want.Scores = got.Sum, got.Truth, make([]float64, 3), got.Labels, got.Scores
+				want.Batches = got.Batches
 				if !reflect.DeepEqual(got, want) {
 					t.Errorf("%+v, want %+v", got, want)
 				}

@@ -27,6 +27,24 @@ type Loss struct {
 	Truth, Predicted []float64
 	Labels           []string  // of the classes
 	Scores           []float64 // of two classes: how much likelier the second one is, for each example
+
+	Batches []BatchLoss // in the order of the evaluation
+}
+
+// BatchLoss is the part of a Loss that one batch adds.
+type BatchLoss struct {
+	Sum    float64
+	Tokens int64
+}
+
+// Deviations returns how far each batch pulls the mean loss up or down, for metrics.Margin: the linearized
+// terms of a ratio of two sums (Cochran, Sampling Techniques, 1977, section 2.11).
+func (l Loss) Deviations() (all []float64) {
+	meanTokens := float64(l.Tokens) / float64(len(l.Batches))
+	for _, b := range l.Batches {
+		all = append(all, (b.Sum-l.Mean()*float64(b.Tokens))/meanTokens)
+	}
+	return all
 }
 
 // Confusion counts a classifier's answers.
@@ -112,6 +130,7 @@ func (a *Model) addBatch(b *shard.Batch, counters *allreduce.Counters, loss *Los
 		return fmt.Errorf("the loss is %v", sum)
 	}
 	loss.Tokens += b.Predicted()
+	loss.Batches = append(loss.Batches, BatchLoss{float64(sum), b.Predicted()})
 	loss.Bytes += a.predictedBytes(b)
 	loss.Examples += a.examplesIn(b)
 	loss.addOutputs(in, outputs)
