@@ -7,6 +7,7 @@
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
 # make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/testing.md has the details)
+# make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and flask
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
@@ -74,7 +75,11 @@ interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=20m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
 
+newcomer: export CARILLON_PYTHON := $(CARILLON_PYTHON)
+newcomer:
+	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages)' ./cmd/cli -real
+
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu chaos resilience interop cluster-test
+.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu chaos resilience interop newcomer cluster-test

@@ -72,7 +72,13 @@ func TestScripts(t *testing.T) {
 			"nan":    nan,
 			"exits":  exits,
 			"taken":  taken,
+			"clone":  clone,
+			"user":   user,
+			"follow": follow,
+			"page":   page,
+			"python": python,
 		},
+		Condition: isReal,
 	})
 }
 
