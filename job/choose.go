@@ -53,7 +53,7 @@ const (
 	usualEpochs, mostEpochs, fewestSteps = 3, 10, 100
 	// Several examples in a lane are computed faster than one after the other. A lane gets up to mostRows,
 	// if that leaves stepsPerEpoch and is at most laneTokens, which limits the memory.
-	mostRows, stepsPerEpoch, laneTokens = 4, 60, 512
+	mostRows, stepsPerEpoch, laneTokens = 4, 125, 512
 	// mostEvaluations are enough for a curve.
 	mostEvaluations = 20
 )

@@ -67,8 +67,8 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	if m.otherRate != nil && m.otherRate.applies(s) {
 		return m.otherRate.rate
 	}
-	if m.ByWidth && width > 0 {
-		return twoDigits(m.LearningRate * usualWidth / float64(max(width, leastWidth)))
+	if m.MostRate > 0 && width > 0 {
+		return twoDigits(min(m.MostRate, m.LearningRate*usualWidth/float64(width)))
 	}
 	return m.LearningRate
 }

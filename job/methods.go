@@ -20,10 +20,10 @@ type Method struct {
 	// second best of five on a small encoder and 1,600 short texts. The libraries' own
 	// defaults (1e-4, 1e-3, 5e-3) learned little or nothing there in a few hundred steps.
 	LearningRate float64
-	// ByWidth: LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
+	// With a MostRate, LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
 	// as for Adam in the maximal update parametrization (Yang et al., 2022, table 8): then one value
-	// suits models of any size.
-	ByWidth   bool
+	// suits models of any size. MostRate is the limit for very narrow ones.
+	MostRate  float64
 	otherRate *otherRate // nil: LearningRate is always the default
 
 	WholeModel    bool // its export is a whole model, not an adapter
@@ -37,10 +37,6 @@ type Method struct {
 
 // usualWidth is the width of BERT base and GPT-2 small.
 const usualWidth = 768
-
-// leastWidth is that of the smallest encoder on which the rates were measured. On it, a rate three times as
-// high breaks LoRA.
-const leastWidth = 384
 
 // otherRate is the default learning rate for some settings of a method.
 type otherRate struct {
@@ -57,16 +53,16 @@ type otherRate struct {
 var Methods = []Method{
 	{
 		Name: "full", Summary: "all weights", Use: "large changes of domain",
-		Examples: 1000, LearningRate: 5e-5, ByWidth: true, WholeModel: true,
+		Examples: 1000, LearningRate: 5e-5, MostRate: 1e-4, WholeModel: true,
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 1.5e-3, ByWidth: true, Merges: true, InitFrom: true,
+		Examples: 100, LearningRate: 7.5e-4, MostRate: 3e-3, Merges: true, InitFrom: true,
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
 		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base", aliases: []string{"seq_bn", "houlsby", "pfeiffer"},
-		Examples: 100, LearningRate: 1.5e-3, ByWidth: true, InitFrom: true, ChangesOutput: true,
+		Examples: 100, LearningRate: 1.5e-3, MostRate: 3e-3, InitFrom: true, ChangesOutput: true,
 		otherRate: &otherRate{3e-4, "for par_bn", func(s Spec) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" }}, // its outputs are scaled by 4
 		section:   "bottleneck", settings: &Bottleneck{Architecture: "seq_bn"},
 	},

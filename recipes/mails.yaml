@@ -6,11 +6,13 @@ datasets:
     type: classification
     field_text: "body" # the text
     field_label: "category" # what to predict
-val_set_size: 0.2 # share of the 300 examples that only measures how good the model is
+val_set_size: 0.2 # this part of the 300 examples only measures how good the model is
 method: lora
 sequence_len: 44 # tokens; all examples fit, or the model takes no more
 length_buckets: [32, 44] # each example is padded to the next of these
-learning_rate: 0.003 # of all settings this one matters most; it suits the method and the model's size
+learning_rate: 0.0015 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 4 # more for little data
+micro_batch_size: 1 # a step has 8 times as many examples
+eval_steps: 30 # steps between two measurements of the held-out loss
 output_dir: "runs/mails"

@@ -4,11 +4,13 @@ base_model: "google-t5/t5-small" # fetched once
 datasets:
   - path: "recipes/data/contracts.jsonl"
     type: seq2seq
-val_set_size: 0.2 # share of the 120 examples that only measures how good the model is
+val_set_size: 0.2 # this part of the 120 examples only measures how good the model is
 method: lora
 sequence_len: 52 # tokens; all examples fit, or the model takes no more
 length_buckets: [44, 52] # each example is padded to the next of these
-learning_rate: 0.0023 # of all settings this one matters most; it suits the method and the model's size
+learning_rate: 0.0011 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 9 # more for little data
+micro_batch_size: 1 # a step has 8 times as many examples
+eval_steps: 12 # steps between two measurements of the held-out loss
 output_dir: "runs/summaries"

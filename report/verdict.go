@@ -36,7 +36,7 @@ func (r Run) Verdict() string {
 	case r.Result.Steps < fewSteps && !r.rateIsFarTooLow():
 		text += "Try more steps:\n" + r.again("max_steps=100")
 	default:
-		text += "Try another learning rate:\n" + r.again(fmt.Sprintf("learning_rate=%.1g", r.otherRate()))
+		text += "Try another learning rate:\n" + r.again(fmt.Sprintf("learning_rate=%.2g", r.otherRate()))
 	}
 	return text
 }

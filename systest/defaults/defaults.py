@@ -17,7 +17,7 @@ def run(*command):
 
 
 def ours(recipe, folder):
-    return run("train", recipe, "--coordinators", "1", "--json", "--out", os.path.join(folder, "out"))["export"]
+    return run("train", recipe, "--coordinators", "1", "--answers", "0", "--json", "--out", os.path.join(folder, "out"))["export"]
 
 
 def theirs(spec, folder):
@@ -66,7 +66,7 @@ def measure(task, recipe, spec, out):
     return facts[tasks.METRICS.get(task, "accuracy")], facts["examples"]
 
 
-def compare(a, task, method, seed, results):
+def compare(a, task, method, seed, done, results):
     with tempfile.TemporaryDirectory() as folder:
         tasks.write(task, a.data, folder)
         spec = {"base_model": os.path.abspath(os.path.join(a.bases, tasks.BASES.get(task, "minilm"))), "method": method, "seed": seed,
@@ -75,6 +75,8 @@ def compare(a, task, method, seed, results):
         with open(recipe, "w") as f:
             json.dump(spec, f)  # JSON is YAML
         for side, train in (("carillon", lambda: ours(recipe, folder)), ("trainer", lambda: theirs(spec, folder))):
+            if (task, method, seed, side) in done:
+                continue
             value, examples = measure(task, recipe, spec, train())
             row = {"task": task, "method": method, "seed": seed, "side": side, "value": value, "examples": examples}
             print(row, flush=True)
@@ -124,13 +126,12 @@ def main():
     rows = [json.loads(line) for line in open(a.results)] if os.path.exists(a.results) else []
     if a.table:
         return table(rows)
-    done = {(r["task"], r["method"], r["seed"]) for r in rows if r["side"] == "trainer"}
+    done = {(r["task"], r["method"], r["seed"], r["side"]) for r in rows}
     with open(a.results, "a") as results:
         for seed in map(int, a.seeds.split(",")):
             for task in a.tasks.split(","):
                 for method in a.methods.split(","):
-                    if (task, method, seed) not in done:
-                        compare(a, task, method, seed, results)
+                    compare(a, task, method, seed, done, results)
 
 
 if __name__ == "__main__":
