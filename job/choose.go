@@ -71,17 +71,29 @@ func (s Spec) Choose(f Facts) Spec {
 		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)
 		s.SequenceLen = slices.Max(s.LengthBuckets)
 	}
-	if s.Open.Batch {
+	if s.Open.Batch && !s.SamplePacking { // a packed row has several examples already
 		s.MicroBatchSize = max(1, min(mostRows, f.Examples/(stepsPerEpoch*s.Lanes), laneTokens/(s.SequenceLen+s.MaxTargetLength)))
 	}
 	if s.Open.Epochs && f.Examples > 0 {
 		enough := math.Ceil(float64(fewestSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
 		s.NumEpochs = min(max(usualEpochs, enough), mostEpochs)
+		if s.Open.Rate {
+			s.LearningRate = s.rateForSteps(s.TotalSteps(f.Examples))
+		}
 	}
 	if s.Open.EvalSteps && f.Examples > 0 && f.HeldOut > 0 {
 		s.EvalSteps = s.chooseEvalSteps(f)
 	}
 	return s
+}
+
+// rateForSteps raises the rate of LoRA, at most to twice as much, if the data gives fewer than fewestSteps:
+// LoRA's update starts at zero, and would not get far enough.
+func (s Spec) rateForSteps(steps uint64) float64 {
+	if s.Method != "lora" || steps >= fewestSteps {
+		return s.LearningRate
+	}
+	return twoDigits(min(MethodNamed(s.Method).MostRate, s.LearningRate*min(2, fewestSteps/float64(steps))))
 }
 
 // chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many held-out
@@ -115,7 +127,7 @@ func (s Spec) Chosen() string {
 		}
 	}
 	trains := s.Method != "feature"
-	add(s.Open.Rate && trains, "learning_rate %.2g (for method %s and this size of model)", s.LearningRate, s.Method)
+	add(s.Open.Rate && trains, "learning_rate %.2g (for method %s and this size of model and data)", s.LearningRate, s.Method)
 	add(s.Open.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", mostEpochs: "the data is small"}[s.NumEpochs]
 	add(s.Open.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", fewestSteps, " steps or more")))

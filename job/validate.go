@@ -263,10 +263,10 @@ func (s Spec) checkBest() *keyError {
 	switch {
 	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
 		return &keyError{"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best"}
-	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Open.EvalSteps:
-		return &keyError{"load_best_model_at_end", "needs eval_steps, the number of steps between two evaluations"}
 	case s.LoadBestModelAtEnd && !s.hasHeldOut() && !s.Open.HeldOut:
 		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
+	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Open.EvalSteps:
+		return &keyError{"load_best_model_at_end", "needs eval_steps, the number of steps between two evaluations"}
 	}
 	return nil
 }
