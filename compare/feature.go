@@ -52,7 +52,6 @@ func (c *comparison) addFeature(ctx context.Context, spec job.Spec, r feature.Re
 	if r.Task == job.SeqCls {
 		quality = r.Accuracy
 	}
-	row.Runs = append(row.Runs, quality)
 	row.Gap, row.Trainable = r.Loss-r.TrainLoss, r.Trainable
 	row.Seconds = max(row.Seconds, r.EncodeSeconds+r.FitSeconds)
 	if r.Encoded > 0 {
@@ -61,14 +60,16 @@ func (c *comparison) addFeature(ctx context.Context, spec job.Spec, r feature.Re
 	if row.Share, err = c.featureShare(ctx, spec, r); err != nil {
 		return err
 	}
-	row.Saved, row.Loss = r.Export, r.Loss
+	row.Saved, row.Loss, row.deviations = r.Export, r.Loss, r.Deviations
 	if c.table.Generates { // a new output layer can forget, too
 		loss, neutral, err := c.evaluate(ctx, "", r.Export, spec)
 		if err != nil {
 			return err
 		}
 		c.addLosses(row, loss, neutral)
+		quality = loss.Mean() // of the same examples as in the other rows
 	}
+	row.Runs = append(row.Runs, quality)
 	row.FileBytes, err = weightBytes(r.Export)
 	return err
 }

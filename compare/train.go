@@ -85,7 +85,6 @@ func (c *comparison) trainOnNodes(ctx context.Context, spec job.Spec, row *Row) 
 	spec.Store = ""               // these checkpoints are not worth a bucket: only the table is kept
 	if !spec.LoadBestModelAtEnd { // only the end counts
 		spec.EvalSteps = 0
-		spec.EvalExamples = 1 // addResult evaluates all held-out examples
 	}
 	runCtx, cancel := c.withBudget(ctx)
 	defer cancel()

@@ -67,6 +67,8 @@ type Result struct {
 	Tokens        int     `json:"tokens"`   // of all examples
 	EncodeSeconds float64 `json:"encode_seconds"`
 	FitSeconds    float64 `json:"fit_seconds"`
+
+	Deviations []float64 `json:"-"` // of a regression's held-out loss: see infer.Loss
 }
 
 // Train fits the classifier that the spec names, and writes it.
@@ -112,7 +114,7 @@ func (s *Source) Train(ctx context.Context) (Result, error) {
 	r.TrainLoss = c.evaluate(train, labels).Mean()
 	if r.HeldOut > 0 {
 		l := c.evaluate(cache.Rows(s.set.Len(), r.Rows), s.labels(s.set.Len(), r.Rows))
-		r.Loss = l.Mean()
+		r.Loss, r.Deviations = l.Mean(), l.Deviations()
 		if s.spec.TaskType == job.SeqCls {
 			r.Accuracy = l.Accuracy()
 		}

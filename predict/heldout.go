@@ -3,6 +3,7 @@ package predict
 import (
 	"context"
 	"errors"
+	"iter"
 	"math"
 
 	"carillon/data/tokenizer"
@@ -44,9 +45,12 @@ func answer(ctx context.Context, a *infer.Model, set *shard.Set, n, mostTokens i
 	var all []Answered
 	var prompts []infer.Prompt
 	longest, longestPrompt := 0, 0
-	for i := range set.HeldOutLen() {
-		p, reference := split(tok, set.EvalExample(i), seq2seq)
-		if len(prompts) == n || len(p.Tokens) == 0 {
+	for x := range heldOutExamples(set) {
+		if len(prompts) == n {
+			break
+		}
+		p, reference := split(tok, x, seq2seq)
+		if len(p.Tokens) == 0 {
 			continue
 		}
 		prompts = append(prompts, p)
@@ -67,6 +71,30 @@ func answer(ctx context.Context, a *infer.Model, set *shard.Set, n, mostTokens i
 		all[i].Answer = answer.Text
 	}
 	return all, err
+}
+
+// heldOutExamples returns a language model's held-out examples, those of a packed row one by one.
+func heldOutExamples(set *shard.Set) iter.Seq[shard.Example] {
+	return func(yield func(shard.Example) bool) {
+		for i := range set.HeldOutLen() {
+			for _, x := range unpack(set.EvalExample(i)) {
+				if !yield(x) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func unpack(row shard.Example) (all []shard.Example) {
+	if len(row.Starts) == 0 || len(row.Labels) != len(row.Tokens) {
+		return []shard.Example{row}
+	}
+	from := int32(0)
+	for _, to := range append(row.Starts, int32(len(row.Tokens))) {
+		all, from = append(all, shard.Example{Tokens: row.Tokens[from:to], Labels: row.Labels[from:to]}), to
+	}
+	return all
 }
 
 // split divides an example into the prompt and its last answer.

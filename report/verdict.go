@@ -139,10 +139,10 @@ func (r Run) rateIsFarTooLow() bool {
 }
 
 // otherRate returns the learning rate to try if nothing was learned: the default if the recipe's is far
-// below it, unless the loss has clearly risen; otherwise a third of the recipe's.
+// below it, unless the loss has clearly risen; otherwise a third of the recipe's, at most the default.
 func (r Run) otherRate() float64 {
 	if first, last := r.losses(); r.rateIsFarTooLow() && last < 1.3*first {
 		return r.Spec.DefaultLearningRate(r.Width)
 	}
-	return r.Spec.LearningRate / 3
+	return min(r.Spec.LearningRate/3, r.Spec.DefaultLearningRate(r.Width))
 }

@@ -18,6 +18,7 @@ func TestOtherRate(t *testing.T) {
 		rate, last, want float64
 	}{
 		{"far too low", usual / 100, 1, usual},
+		{"far too high", usual * 100, 2, usual},
 		{"the default", usual, 1, usual / 3},
 		{"low, but the loss has risen", usual / 100, 2, usual / 300},
 	} {

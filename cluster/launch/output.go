@@ -9,10 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint"
@@ -112,45 +109,6 @@ func (r *run) compareWithStore(ctx context.Context) error {
 		return err
 	}
 	return r.loadStoredData(ctx, m)
-}
-
-// differences returns why two specs are different jobs, without what only follows from setting max_steps:
-// batch and evaluations are not chosen then.
-func differences(spec, saved job.Spec) []string {
-	if spec.MaxSteps > 0 && saved.MaxSteps == 0 {
-		spec.MicroBatchSize, spec.EvalSteps = saved.MicroBatchSize, saved.EvalSteps
-	}
-	return spec.IdentityDiff(saved)
-}
-
-// longerHint says how to train a result further, if only the number of steps differs. The learning rate of
-// each step follows from it, so that the same run cannot just go on.
-func (r *run) longerHint(diff []string) string {
-	if slices.ContainsFunc(diff, func(d string) bool {
-		return !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ")
-	}) {
-		return ""
-	}
-	start := "init_from=" + filepath.Join(r.dir, AdapterDir)
-	if job.MethodNamed(r.Spec.Method).WholeModel {
-		start = "base_model=" + filepath.Join(r.dir, ModelDir)
-	}
-	steps := fmt.Sprint("num_epochs=", r.Spec.NumEpochs)
-	if r.Spec.MaxSteps > 0 {
-		steps = fmt.Sprint("max_steps=", r.Spec.MaxSteps)
-	}
-	command := []string{"carillon", "train", filepath.Join(r.dir, RecipeFile(r.Job)), "--set", start, "--set", steps, "--out", r.dir + "-longer"}
-	if r.Spec.InitSHA256 != "" { // of the adapter that this run began with
-		command = append(command, "--set", "init_sha256=")
-	}
-	if r.Spec.ReinitWeights {
-		command = append(command, "--set", "reinit_weights=false")
-	}
-	if r.Spec.Store != "" { // it holds this job
-		command = append(command, "--set", "store=")
-	}
-	return ". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
-		"To train longer, start another run from its result: " + shellescape.QuoteCommand(command)
 }
 
 // checkFormat refuses a job of this recipe, base model and data that another version of this program

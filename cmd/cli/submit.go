@@ -99,6 +99,9 @@ func (f submitFlags) showResult(cmd *cobra.Command, res launch.Result, base stri
 		return err
 	}
 	r.Command = fmt.Sprintf("%s%s --name %s-2", cmd.CommandPath(), repeatedFlags(cmd), res.Job)
+	if store := cmd.Flags().Lookup("store"); store != nil && !store.Changed { // launch took it from the recipe
+		r.Command += " --store " + shellescape.Quote(r.Spec.Store)
+	}
 	if err := r.writeReport(); err != nil || f.json {
 		return err
 	}
@@ -111,7 +114,7 @@ func (f submitFlags) printResult(cmd *cobra.Command, res launch.Result) error {
 	case f.json:
 		return json.NewEncoder(w).Encode(res)
 	case f.wait:
-		return printResult(w, res, cmd.CommandPath()+" "+filepath.Join(res.OutputDir, launch.RecipeFile(res.Job))+repeatedFlags(cmd))
+		return printResult(w, res, cmd.CommandPath()+" "+shellescape.Quote(filepath.Join(res.OutputDir, launch.RecipeFile(res.Job)))+repeatedFlags(cmd))
 	}
 	_, err := fmt.Fprintf(w, "job %s is submitted; see its progress with carillon status %s and carillon logs %s\n", res.Job, res.Job, res.Job)
 	return err
@@ -144,7 +147,7 @@ func describeLanes(s job.Spec) string {
 	}
 	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
 	if s.MaxNodes > s.Lanes {
-		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which makes the batch larger", s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
+		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which changes the batch size, and so the result", s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
 	}
 	return text
 }

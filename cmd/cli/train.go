@@ -43,8 +43,8 @@ the result (a PEFT adapter, or a whole model), metrics.jsonl, the logs and, with
 --store, the checkpoints. Nodes and coordinators run as separate processes, which work
 together as they would on several machines.
 
-With --base the file is data (CSV, TSV, JSON lines, JSON or Parquet), and the recipe that
-"carillon init" would write for it is trained.
+With --base the file is data (CSV, TSV, JSON lines, JSON or Parquet), and the settings are
+chosen as "carillon init" does it. What you --set takes part in that choice.
 
 Ctrl-C saves a checkpoint and ends the run; a second Ctrl-C ends it at once. --resume
 continues from the newest checkpoint, on any number of nodes. The recipe with all its settings
