@@ -2,6 +2,8 @@ package report
 
 import (
 	"bytes"
+	"errors"
+	"image/color"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -10,6 +12,12 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 
 	"carillon/cluster/coordinator"
+)
+
+var (
+	pale   = color.RGBA{190, 210, 235, 255}
+	blue   = color.RGBA{30, 100, 190, 255}
+	orange = color.RGBA{225, 110, 20, 255}
 )
 
 // curve draws the losses of all steps as an SVG.
@@ -21,26 +29,60 @@ func curve(steps []coordinator.Metrics) ([]byte, error) {
 			heldOut = append(heldOut, plotter.XY{X: float64(m.Step), Y: *m.EvalLoss})
 		}
 	}
-	p := plot.New()
-	p.X.Label.Text, p.Y.Label.Text = "step", "loss"
-	line, err := plotter.NewLine(trained)
-	if err != nil {
+	p := newPlot()
+	if err := errors.Join(addTraining(p, trained), addHeldOut(p, heldOut)); err != nil {
 		return nil, err
 	}
-	p.Add(line, plotter.NewGrid())
-	p.Legend.Add("training", line)
-	if len(heldOut) > 0 {
-		dots, err := plotter.NewScatter(heldOut)
-		if err != nil {
-			return nil, err
-		}
-		p.Add(dots)
-		p.Legend.Add("held out", dots)
-	}
-	p.Legend.Top = true
-	canvas := vgsvg.New(16*vg.Centimeter, 10*vg.Centimeter)
+	canvas := vgsvg.New(18*vg.Centimeter, 7*vg.Centimeter)
 	p.Draw(draw.New(canvas))
 	var out bytes.Buffer
-	_, err = canvas.WriteTo(&out)
+	_, err := canvas.WriteTo(&out)
 	return out.Bytes(), err
+}
+
+func newPlot() *plot.Plot {
+	p := plot.New()
+	p.X.Label.Text, p.Y.Label.Text = "step", "loss"
+	p.X.Min, p.Legend.Top = 0, true
+	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
+		style.Font.Variant, style.Font.Size = "Sans", 11
+	}
+	return p
+}
+
+// addTraining draws the loss of each step, and over it their moving mean, because small batches are noisy.
+func addTraining(p *plot.Plot, losses plotter.XYs) error {
+	each, err := plotter.NewLine(losses)
+	if err != nil {
+		return err
+	}
+	mean := &plotter.Line{XYs: movingMean(losses, min(100, len(losses)/20)), LineStyle: draw.LineStyle{Color: blue, Width: 1.5}}
+	each.Color = pale
+	p.Add(each, mean)
+	p.Legend.Add("training", mean)
+	return nil
+}
+
+// movingMean replaces each point by its mean with up to n points on either side.
+func movingMean(points plotter.XYs, n int) plotter.XYs {
+	means := make(plotter.XYs, len(points))
+	for i := range points {
+		near := points[max(0, i-n):min(len(points), i+n+1)]
+		means[i].X = points[i].X
+		for _, p := range near {
+			means[i].Y += p.Y / float64(len(near))
+		}
+	}
+	return means
+}
+
+func addHeldOut(p *plot.Plot, losses plotter.XYs) error {
+	line, dots, err := plotter.NewLinePoints(losses)
+	if err != nil || len(losses) == 0 {
+		return err
+	}
+	line.Color, dots.Color, dots.Shape = orange, orange, draw.CircleGlyph{}
+	p.Add(line, dots)
+	p.Legend.Add("held out", line, dots)
+	return nil
 }

@@ -11,10 +11,10 @@ import (
 
 // health notices when a training goes wrong. Each warning comes once.
 type health struct {
-	from, step    uint64    // the first and the last one seen
-	recent        []float64 // losses of the last steps seen
-	first, lowest float64   // of the means of recent
-	jumped, flat  bool
+	from, step          uint64    // the first and the last one seen
+	recent              []float64 // losses of the last steps seen
+	first, lowest       float64   // of the means of recent
+	jumped, checkedFlat bool
 
 	evaluated uint64  // step of the last evaluation seen
 	best      float64 // lowest held-out loss
@@ -52,8 +52,11 @@ func (h *health) judge(mean float64, steps uint64) string {
 	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
 		h.jumped = true
 		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
-	case !h.flat && h.step >= max(steps*2/3, 3*healthWindow) && h.lowest > hardlyLower*h.first:
-		h.flat = true
+	case !h.checkedFlat && h.step >= max(steps*2/3, 3*healthWindow):
+		h.checkedFlat = true // once, for noise would sooner or later look flat
+		if mean < hardlyLower*h.first {
+			return ""
+		}
 		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f now): --find-lr tries other learning rates", h.first, mean)
 	}
 	return ""

@@ -36,6 +36,9 @@ func (f trainFlags) measure(cmd *cobra.Command, r *result) error {
 	if r.Stopped || r.HeldOutLoss == nil {
 		return nil
 	}
+	v := newView(cmd.ErrOrStderr(), 0)
+	defer v.end()
+	v.Progress("evaluating the result", 0, 0)
 	be, err := backend.Open(cmd.Context(), f.backendOptions(cmd, r.Spec))
 	if err != nil {
 		return err
