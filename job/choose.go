@@ -45,12 +45,15 @@ type Facts struct {
 	HeldOut  int   // examples for evaluation; 0: none, or examples are not rows
 }
 
+// FewestSteps is how many steps a model needs to learn a task at the default learning rate.
+const FewestSteps = 100
+
 const (
 	// warmup is the share of the steps in which the learning rate rises, if it was chosen too.
 	warmup = 0.1
 	// usualEpochs is what transformers.Trainer does, too. With little data these are too few steps to
-	// learn anything: then it is as many epochs as give fewestSteps, but at most mostEpochs.
-	usualEpochs, mostEpochs, fewestSteps = 3, 10, 100
+	// learn anything: then it is as many epochs as give FewestSteps, but at most mostEpochs.
+	usualEpochs, mostEpochs = 3, 10
 	// Several examples in a lane are computed faster than one after the other. A lane gets up to mostRows,
 	// if that leaves stepsPerEpoch and is at most laneTokens, which limits the memory.
 	mostRows, stepsPerEpoch, laneTokens = 4, 125, 512
@@ -75,7 +78,7 @@ func (s Spec) Choose(f Facts) Spec {
 		s.MicroBatchSize = max(1, min(mostRows, f.Examples/(stepsPerEpoch*s.Lanes), laneTokens/(s.SequenceLen+s.MaxTargetLength)))
 	}
 	if s.Open.Epochs && f.Examples > 0 {
-		enough := math.Ceil(float64(fewestSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
+		enough := math.Ceil(float64(FewestSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
 		s.NumEpochs = min(max(usualEpochs, enough), mostEpochs)
 		if s.Open.Rate {
 			s.LearningRate = s.rateForSteps(s.TotalSteps(f.Examples))
@@ -87,13 +90,13 @@ func (s Spec) Choose(f Facts) Spec {
 	return s
 }
 
-// rateForSteps raises the rate of LoRA, at most to twice as much, if the data gives fewer than fewestSteps:
+// rateForSteps raises the rate of LoRA, at most to twice as much, if the data gives fewer than FewestSteps:
 // LoRA's update starts at zero, and would not get far enough.
 func (s Spec) rateForSteps(steps uint64) float64 {
-	if s.Method != "lora" || steps >= fewestSteps {
+	if s.Method != "lora" || steps >= FewestSteps {
 		return s.LearningRate
 	}
-	return twoDigits(min(MethodNamed(s.Method).MostRate, s.LearningRate*min(2, fewestSteps/float64(steps))))
+	return twoDigits(min(MethodNamed(s.Method).MostRate, s.LearningRate*min(2, FewestSteps/float64(steps))))
 }
 
 // chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many held-out
@@ -130,7 +133,7 @@ func (s Spec) Chosen() string {
 	add(s.Open.Rate && trains, "learning_rate %.2g (for method %s and this size of model and data)", s.LearningRate, s.Method)
 	add(s.Open.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", mostEpochs: "the data is small"}[s.NumEpochs]
-	add(s.Open.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", fewestSteps, " steps or more")))
+	add(s.Open.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", FewestSteps, " steps or more")))
 	add(s.Open.Batch && trains, "micro_batch_size %d (batches of %d suit this much data)", s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
 	add(s.Open.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Open.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)

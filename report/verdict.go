@@ -33,8 +33,8 @@ func (r Run) Verdict() string {
 	case doubt == "":
 	case r.Spec.Method == "feature":
 		text += "Try a method that trains the model itself:\n" + r.again("method=lora", fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora"}.DefaultLearningRate(r.Width)))
-	case r.Result.Steps < fewSteps && !r.rateIsFarTooLow():
-		text += "Try more steps:\n" + r.again("max_steps=100")
+	case r.wasTooShort():
+		text += "Try more steps:\n" + r.again(fmt.Sprint("max_steps=", job.FewestSteps))
 	default:
 		text += "Try another learning rate:\n" + r.again(fmt.Sprintf("learning_rate=%.2g", r.otherRate()))
 	}
@@ -132,6 +132,13 @@ func (r Run) losses() (first, last float64) {
 		last += r.Steps[len(r.Steps)-1-i].Loss / float64(n)
 	}
 	return first, last
+}
+
+// wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs as
+// many as the defaults give.
+func (r Run) wasTooShort() bool {
+	usual := r.Spec.LearningRate <= 2*r.Spec.DefaultLearningRate(r.Width)
+	return !r.rateIsFarTooLow() && (r.Result.Steps < fewSteps || usual && r.Result.Steps < job.FewestSteps)
 }
 
 func (r Run) rateIsFarTooLow() bool {

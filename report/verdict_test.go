@@ -57,6 +57,7 @@ func TestVerdict(t *testing.T) {
 		{"better than the base", "lora", Run{BaseLoss: new(3.0)}, `^held-out loss 2.0000; the untuned base model has 3.0000\n$`},
 		{"like the base", "lora", Run{BaseLoss: new(2.001)}, `learned nothing: the untuned base`},
 		{"too short", "lora", Run{Result: launch.Result{Steps: 2}, BaseLoss: new(2.001)}, `--set max_steps=100`},
+		{"short, at the default rate", "lora", Run{Result: launch.Result{Steps: 30}, BaseLoss: new(2.001)}, `--set max_steps=100`},
 		{"not evaluated", "lora", Run{}, `^$`},
 	} {
 		r := tt.run
