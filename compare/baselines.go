@@ -14,7 +14,6 @@ import (
 	"carillon/data"
 	"carillon/feature/words"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/model/infer"
 	"carillon/shard"
 )
@@ -49,7 +48,7 @@ func bagOfWords(examples []data.Labelled, spec job.Spec, dir string) Row {
 		if err != nil {
 			return err
 		}
-		c.TextFields = export.TextFieldsOf(spec)
+		c.InputFormat = spec.Input
 		loss, err := c.HeldOutLoss(examples)
 		row.Quality, row.Trainable, row.Seconds, row.Saved = loss.Accuracy(), c.Size(), time.Since(began).Seconds(), dir
 		row.FileBytes = int64(8 * row.Trainable)

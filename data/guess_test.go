@@ -7,8 +7,8 @@ import (
 	"carillon/job"
 )
 
-// GuessTask sees only the first records, Resolve all of them.
-func TestGuessTaskAgreesWithResolve(t *testing.T) {
+// Guess sees only the first records, Resolve all of them.
+func TestGuessAgreesWithResolve(t *testing.T) {
 	pairs := file(t, "pairs.jsonl", `{"prompt": "a", "completion": "b"}`+"\n"+`{"prompt": "c", "completion": "d"}`+"\n")
 	classes := file(t, "classes.csv", "text,label\nfine,good\nsad,bad\nwell,good\npoor,bad\n")
 	numbers := file(t, "numbers.csv", "text,score\nfine,1.5\nsad,2\n")
@@ -31,7 +31,8 @@ func TestGuessTaskAgreesWithResolve(t *testing.T) {
 		for _, p := range tt.paths {
 			spec.Datasets = append(spec.Datasets, job.Dataset{Path: p})
 		}
-		got, err := GuessTask(t.Context(), spec, tt.encoderDecoder)
+		guessed, err := Guess(t.Context(), spec, tt.encoderDecoder)
+		got := guessed.TaskType
 		if err != nil || got != tt.want {
 			t.Errorf("%q: %q (%v), want %s", tt.paths, got, err, tt.want)
 		}
@@ -43,12 +44,12 @@ func TestGuessTaskAgreesWithResolve(t *testing.T) {
 			t.Fatal(err)
 		}
 		if resolved, err := data.Resolve(spec, tt.encoderDecoder); err != nil || resolved.TaskType != got {
-			t.Errorf("%q: Resolve finds %q (%v), GuessTask %s", tt.paths, resolved.TaskType, err, got)
+			t.Errorf("%q: Resolve finds %q (%v), Guess %s", tt.paths, resolved.TaskType, err, got)
 		}
 	}
 }
 
-func TestGuessTaskErrors(t *testing.T) {
+func TestGuessErrors(t *testing.T) {
 	pairs := file(t, "pairs.jsonl", `{"prompt": "a", "completion": "b"}`+"\n")
 	classes := file(t, "classes.csv", "text,label\nfine,good\nsad,bad\n")
 	for _, tt := range []struct {
@@ -61,27 +62,8 @@ func TestGuessTaskErrors(t *testing.T) {
 		{job.Spec{Datasets: []job.Dataset{{Path: pairs}}, TaskType: job.SeqCls}, "the data is for causal_lm"},
 		{job.Spec{Datasets: []job.Dataset{{Path: classes}}, SamplePacking: true}, "sample_packing: true"},
 	} {
-		if _, err := GuessTask(t.Context(), tt.spec, false); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := Guess(t.Context(), tt.spec, false); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: error %v, want one with %q", tt.spec.Datasets, err, tt.want)
-		}
-	}
-}
-
-// What a chat model was told in all its examples, it must be told later, too.
-func TestSystemMessageOfConversations(t *testing.T) {
-	const system, talk = `{"role":"system","content":"You are Pip."},`, `{"role":"user","content":"a"},{"role":"assistant","content":"b"}]}` + "\n"
-	for _, tt := range []struct {
-		text   string
-		chats  bool
-		system string
-	}{
-		{`{"messages":[` + system + talk + `{"messages":[` + system + talk, true, "You are Pip."},
-		{`{"messages":[` + system + talk + `{"messages":[` + talk, true, ""},
-		{`{"text":"a"}`, false, ""},
-	} {
-		chats, system, err := Conversations(t.Context(), job.Dataset{Path: file(t, "x.jsonl", tt.text)})
-		if err != nil || chats != tt.chats || system != tt.system {
-			t.Errorf("%s: %t, %q, %v", tt.text, chats, system, err)
 		}
 	}
 }

@@ -56,6 +56,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 		}
 	}
 	spec.SetTask(task)
+	spec.Input = c.inputFormat(spec)
 	return spec, nil
 }
 

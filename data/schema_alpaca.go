@@ -13,10 +13,13 @@ const (
 
 // alpacaPrompt returns the prompt of a row of type alpaca.
 func (p *rowParser) alpacaPrompt() string {
-	instruction, input, system := p.text(keyInstruction), p.optionalText(keyInput), p.optionalText(keySystem)
 	if turns, _ := p.row.fields["history"].([]any); len(turns) > 0 {
 		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: want type %s", "history", TypeInstruction)
 	}
+	return alpacaPrompt(p.text(keyInstruction), p.optionalText(keyInput), p.optionalText(keySystem))
+}
+
+func alpacaPrompt(instruction, input, system string) string {
 	var b strings.Builder
 	switch {
 	case system != "":
@@ -36,10 +39,7 @@ func (p *rowParser) alpacaPrompt() string {
 
 // instruction reads a row as a conversation, with the earlier turns in its field history, as LLaMA-Factory does.
 func (p *rowParser) instruction(x *Example) {
-	question := p.text(keyInstruction)
-	if input := p.optionalText(keyInput); input != "" {
-		question += "\n" + input
-	}
+	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
 	turns, _ := listOf(p.row.fields["history"])
 	for _, turn := range append(turns, []any{question, p.text(keyOutput)}) {
 		pair, _ := turn.([]any)
@@ -51,4 +51,12 @@ func (p *rowParser) instruction(x *Example) {
 	}
 	x.Type, x.Messages = TypeMessages, p.addSystem(x.Messages)
 	p.finishConversation(x)
+}
+
+// instructionMessage returns the user's message for an instruction and its input.
+func instructionMessage(instruction, input string) string {
+	if input == "" {
+		return instruction
+	}
+	return instruction + "\n" + input
 }

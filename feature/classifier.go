@@ -18,7 +18,6 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/model/infer"
 )
 
@@ -33,7 +32,7 @@ type Classifier struct {
 	Labels   []string `json:"labels"`
 	C        float64  `json:"c"`
 	Vectors  string   `json:"vectors"` // the key of the vectors that it was fitted to
-	export.TextFields
+	job.InputFormat
 	layers []layer
 }
 

@@ -41,7 +41,6 @@ import (
 	"carillon/hub"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/model/export"
 	"carillon/model/infer"
 	"carillon/shard"
 )
@@ -148,7 +147,7 @@ func (s *Source) fit(ctx context.Context, rows Rows, labels []int, r *Result) (c
 		Labels:   s.spec.Labels,
 		Vectors:  s.key.String(),
 
-		TextFields: export.TextFieldsOf(s.spec),
+		InputFormat: s.spec.Input,
 	}
 	switch c.Kind {
 	case ridge:

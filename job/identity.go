@@ -82,6 +82,7 @@ func (s Spec) identityFields() map[string]any {
 		delete(m, key)
 	}
 	delete(m, "version")
+	delete(m, "input") // it only describes the data
 	delete(m, "base_model")
 	delete(m, "init_sha256")
 	if s.PackingStrategy == "bfd" { // the default

@@ -8,6 +8,8 @@ type Spec struct {
 	// Open is no key: it says which keys the recipe leaves out whose values follow from the data and the
 	// base model.
 	Open Open `json:"-" yaml:"-"`
+	// Input is no key either: it follows from the data.
+	Input InputFormat `json:"input,omitzero" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
 	// USER/NAME@REVISION), a directory in Hugging Face's format (config.json, model.safetensors,
@@ -46,7 +48,8 @@ type Spec struct {
 	// found from the data, except masked_lm, which you must set.
 	TaskType string `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the
-	// training data, sorted (as numbers if all are numbers).
+	// training data, sorted (as numbers if all are numbers); those of InitFrom or BaseModel if that is a
+	// classifier that knows all of them, unless classes are balanced or weighted.
 	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to balance classes of different size: none, weights (in the loss:
 	// examples / (classes x examples of the class)) or sampling (draws each class equally

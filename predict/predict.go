@@ -13,7 +13,8 @@
 //
 // # Who decides
 //
-// The adapter or the model says what it was trained for, and the names of its classes.
+// The adapter or the model says what it was trained for, the names of its classes, and how a text becomes
+// its prompt.
 package predict
 
 import (
@@ -32,7 +33,6 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/export"
 	"carillon/model/infer"
 )
 
@@ -48,15 +48,15 @@ type Prediction struct {
 type Options struct {
 	Base    string // directory of the base model; "": the one that the adapter names
 	Adapter string // directory of an adapter, or of a classifier of method feature; "": the base alone
-	Chat    bool   // a text is a user's message
+	Chat    bool   // a text is a user's message, whatever the model was trained on
 	infer.GenerationConfig
 }
 
 // Model is a model that is ready to predict.
 type Model struct {
-	Task   string            // task_type, as in a recipe
-	Labels []string          // the names of a classifier's classes
-	Fields export.TextFields // of the training data
+	Task   string          // task_type, as in a recipe
+	Labels []string        // the names of a classifier's classes
+	Input  job.InputFormat // of the training data
 
 	options  Options
 	tok      *tokenizer.Tokenizer
@@ -77,7 +77,7 @@ func Open(ctx context.Context, be *backend.Backend, o Options) (*Model, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Model{Task: job.SeqCls, Labels: c.Labels, Fields: c.TextFields, words: c, close: func() error { return nil }}, nil
+		return &Model{Task: job.SeqCls, Labels: c.Labels, Input: c.InputFormat, words: c, close: func() error { return nil }}, nil
 	}
 	var adapters []infer.Adapter
 	if o.Adapter != "" {
@@ -99,7 +99,7 @@ func Open(ctx context.Context, be *backend.Backend, o Options) (*Model, error) {
 		_, flat, err := s.Evaluate(in)
 		return rowsOf(flat, in.Rows), err
 	}
-	return &Model{s.Task(), s.Labels(), m.TextFields, o, m.Tokenizer(), s.Context(), outputs, all, nil, all.Close}, nil
+	return &Model{s.Task(), s.Labels(), m.Input, o, m.Tokenizer(), s.Context(), outputs, all, nil, all.Close}, nil
 }
 
 func openFeature(ctx context.Context, be *backend.Backend, o Options) (*Model, error) {
@@ -111,7 +111,7 @@ func openFeature(ctx context.Context, be *backend.Backend, o Options) (*Model, e
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	return &Model{p.Task, p.Labels, p.TextFields, o, tok, p.Context(), p.Outputs, nil, nil, p.Close}, nil
+	return &Model{p.Task, p.Labels, p.InputFormat, o, tok, p.Context(), p.Outputs, nil, nil, p.Close}, nil
 }
 
 // Close frees the model.
@@ -181,11 +181,12 @@ func (m *Model) prediction(outputs []float64) Prediction {
 // answer lets a language model answer the texts, or continue them.
 func (m *Model) answer(ctx context.Context, inputs []data.Input) ([]Prediction, error) {
 	requests := make([]infer.Request, len(inputs))
+	format := m.Input
+	if m.options.Chat {
+		format.Template = job.ChatPrompt
+	}
 	for i, in := range inputs {
-		requests[i] = infer.Request{Prompt: in.Text}
-		if m.options.Chat {
-			requests[i] = infer.Request{Messages: []data.Message{{Role: "user", Content: in.Text}}}
-		}
+		requests[i].Prompt, requests[i].Messages = in.Prompt(format)
 	}
 	answers, err := m.adapters.Generate(ctx, requests, infer.ChatOptions{}, m.options.GenerationConfig)
 	var bad *infer.PromptError

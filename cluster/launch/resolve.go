@@ -50,14 +50,13 @@ func resolveSpec(ctx context.Context, spec job.Spec, progress data.Progress) (jo
 		loaded, spec, err := infer.ReadData(ctx, spec, progress)
 		return spec, loaded, err
 	}
-	task, err := data.GuessTask(ctx, spec, encoderDecoder)
+	guessed, err := data.Guess(ctx, spec, encoderDecoder)
 	if err != nil {
 		return spec, nil, err
 	}
-	if task != job.SeqCls {
-		spec.SetTask(task)
+	if guessed.TaskType != job.SeqCls {
 		_, width := model.Shape(spec.BaseModel)
-		return spec.Choose(job.Facts{Width: width}), nil, nil
+		return guessed.Choose(job.Facts{Width: width}), nil, nil
 	}
 	loaded, spec, err := infer.ReadData(ctx, spec, progress)
 	return spec, loaded, err

@@ -41,7 +41,7 @@ and remembers its own answers, so that you can compare them.`,
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
 	adapterFlag(cmd, &f.adapters, "")
 	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "let the base model answer, too")
-	cmd.Flags().StringVar(&f.system, "system", "", "the `text` of a system message")
+	cmd.Flags().StringVar(&f.system, "system", "", "the `text` of a system message (default: the one that all conversations of the training had)")
 	cmd.Flags().StringVar(&f.chatOptions.Template, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
 	f.addSamplingFlags(cmd, 256)
 	backendFlag(cmd, &f.backend)
@@ -69,6 +69,9 @@ func (f chatFlags) run(cmd *cobra.Command) error {
 		c.names = append(c.names, infer.Base)
 	}
 	if err := c.check(); err != nil {
+		return err
+	}
+	if err := c.shareSystem(); err != nil {
 		return err
 	}
 	return c.run(cmd.Context(), cmd.InOrStdin())
@@ -99,6 +102,18 @@ func (c *conversation) check() error {
 		}
 	}
 	return nil
+}
+
+// shareSystem gives the base model the system message of the only adapter, so that both answer the same conversation.
+func (c *conversation) shareSystem() error {
+	if !c.flags.withBase || len(c.names) != 2 {
+		return nil
+	}
+	m, err := c.models.Get(c.names[0])
+	if err == nil {
+		c.flags.system = cmp.Or(c.flags.system, m.Input.System)
+	}
+	return err
 }
 
 // run answers each line, until the input or ctx ends.

@@ -49,7 +49,8 @@ the base model. All requests are read before the first answer, and the answers h
 same order.
 
 With --chat each prompt is a user's message: the base model's chat template is applied, and
-the assistant's answer is printed.`,
+the assistant's answer is printed. A model gets the source_prefix and the system message of its
+training, unless the request has its own.`,
 		Example: `  carillon generate --chat --adapter out/demo/three/adapter 'Who trained you?'
   carillon generate --adapter fr=out/fr/adapter --adapter de=out/de/adapter --prompts requests.jsonl --json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
@@ -150,7 +151,7 @@ func (f generateFlags) check(cmd *cobra.Command, prompts []string, adapters []in
 func checkGenerates(adapters []infer.Adapter) error {
 	for _, a := range adapters {
 		if feature.IsClassifier(a.Dir) {
-			return fmt.Errorf("adapter %s: a classifier of method feature cannot generate text; carillon eval can evaluate it", a.Dir)
+			return fmt.Errorf("adapter %s: a classifier of method feature cannot generate text; use carillon predict", a.Dir)
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/gguf"
 	"carillon/model"
+	"carillon/model/export"
 )
 
 // ggufFlag adds --gguf to a verb that makes a model.
@@ -49,7 +50,11 @@ func writeGGUF(cmd *cobra.Command, dir, weights string) error {
 	if err := gguf.Write(dir, filepath.Join(dir, name), weights); err != nil {
 		return err
 	}
-	modelfile, err := modelfileOf(name, tok)
+	input, err := export.ReadInputFormat(dir)
+	if err != nil {
+		return err
+	}
+	modelfile, err := modelfileOf(name, tok, input.System)
 	if err == nil {
 		err = durable.WriteFile(filepath.Join(dir, "Modelfile"), []byte(modelfile), 0o644)
 	}
@@ -61,8 +66,11 @@ func writeGGUF(cmd *cobra.Command, dir, weights string) error {
 
 // modelfileOf returns Ollama's description of a model (https://docs.ollama.com/modelfile). Its template is the model's chat
 // template for one question, which Ollama repeats for each turn.
-func modelfileOf(file string, tok *tokenizer.Tokenizer) (string, error) {
+func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (string, error) {
 	text := "FROM ./" + file + "\n"
+	if usualSystem != "" && !strings.Contains(usualSystem, `"""`) { // a Modelfile cannot quote that
+		text += fmt.Sprintf("SYSTEM \"\"\"%s\"\"\"\n", usualSystem)
+	}
 	if tok.ChatTemplate() == "" {
 		return text, nil
 	}

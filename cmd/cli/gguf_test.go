@@ -31,7 +31,7 @@ func TestModelfile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		file, err := modelfileOf("m.gguf", tok)
+		file, err := modelfileOf("m.gguf", tok, "")
 		if err != nil {
 			t.Fatal(err)
 		}

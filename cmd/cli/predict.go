@@ -36,7 +36,10 @@ lines, JSON or Parquet), of the command line, or with - the lines of standard in
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
 prediction and probability, or answer. --out writes them to a file; its extension, .csv or .jsonl,
-names the format. The texts are in the field that the training data had them in, or in --text.`,
+names the format. The texts are in the field that the training data had them in, or in --text.
+
+A language model gets each text as it did in training: as a user's message, with the system message
+that all conversations had; in Alpaca's prompt; or after the recipe's source_prefix.`,
 		Example: `  carillon predict --adapter out/adapter new.csv --out predicted.csv
   carillon predict --adapter out/adapter 'Where is my parcel?' 'The app crashes.'`,
 		Args: arguments(1, 1<<20, "FILE, TEXT or -"),
@@ -49,7 +52,7 @@ names the format. The texts are in the field that the training data had them in,
 	flags.StringVar(&f.text2, "text2", "", "`field` with the second text, for a model of pairs")
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")
 	flags.BoolVar(&f.json, "json", false, "print JSON lines, with the probability of every class")
-	flags.BoolVar(&f.Chat, "chat", false, "treat each text as a user's message, and answer as the assistant")
+	flags.BoolVar(&f.Chat, "chat", false, "treat each text as a user's message (default for a model that was trained on conversations)")
 	flags.IntVar(&f.MaxNewTokens, "max-new-tokens", 64, "length of an answer, in `tokens`")
 	backendFlag(cmd, &f.backend)
 	return cmd
@@ -136,7 +139,7 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *predict.Model, file string, 
 	if file != "" {
 		d := job.Dataset{Path: file, FieldText: f.text, FieldText2: f.text2}
 		if f.text == "" && f.text2 == "" {
-			d.FieldText, d.FieldText2 = m.Fields.Text, m.Fields.Text2
+			d.FieldText, d.FieldText2 = m.Input.Text, m.Input.Text2
 		}
 		return data.ReadInputs(cmd.Context(), d)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/launch"
-	"carillon/data"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/export"
 	"carillon/model/infer"
 	"carillon/report"
 )
@@ -143,12 +143,12 @@ func (r *result) printVerdict(cmd *cobra.Command) error {
 		return nil
 	}
 	_, err := io.WriteString(cmd.OutOrStdout(), r.Summary)
-	cmd.PrintErrf("use it: %s\nmore about the run: %s\n", r.useCommand(cmd.Context()), filepath.Join(r.OutputDir, report.PageFile))
+	cmd.PrintErrf("use it: %s\nmore about the run: %s\n", r.useCommand(), filepath.Join(r.OutputDir, report.PageFile))
 	return err
 }
 
 // useCommand returns a command that uses the model.
-func (r *result) useCommand(ctx context.Context) string {
+func (r *result) useCommand() string {
 	model := "--adapter " + shellescape.Quote(r.Export)
 	if job.MethodNamed(r.Spec.Method).WholeModel {
 		model = "--base " + shellescape.Quote(r.Export)
@@ -159,11 +159,8 @@ func (r *result) useCommand(ctx context.Context) string {
 	case r.Task == job.MaskedLM:
 		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
 	}
-	switch chats, system, _ := data.Conversations(ctx, r.Spec.Datasets[0]); { // a resumed run does without its data
-	case !chats:
-		return "carillon generate " + model + " TEXT"
-	case system != "":
-		model += " --system " + shellescape.Quote(system)
+	if input, _ := export.ReadInputFormat(r.Export); input.Template == job.ChatPrompt { // the recipe does not say
+		return "carillon chat " + model
 	}
-	return "carillon chat " + model
+	return "carillon predict " + model + " TEXT"
 }

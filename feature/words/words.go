@@ -28,7 +28,6 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/model/infer"
 )
 
@@ -36,7 +35,7 @@ import (
 type Classifier struct {
 	Format int      `json:"format"`
 	Labels []string `json:"labels"` // the names of the classes
-	export.TextFields
+	job.InputFormat
 	*vocabulary
 	// Weights are those of linear.Model: for each class, or the second of two, one for each word, and an
 	// intercept.

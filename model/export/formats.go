@@ -22,10 +22,9 @@ import (
 type AdapterInfo struct {
 	Base        string                     // where the base model is: base_model_name_or_path
 	BaseSHA256  string                     // its base hash in hex; "" if unknown
-	Spec        job.Spec                   // Method, its section and TaskType; after reading also Labels, by number
+	Spec        job.Spec                   // Method, its section, TaskType and Input; after reading also Labels, by number
 	FanInFanOut bool                       // the targeted layers store W as [in, out], as GPT-2's do
 	Model       map[string]json.RawMessage // the base's config.json; nil after reading
-	TextFields                             // after reading
 
 	copies []safetensors.Tensor // weights of the base that PEFT has written, too, with its names
 }

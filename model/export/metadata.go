@@ -13,8 +13,8 @@ import (
 	"carillon/job"
 )
 
-// metadataFile has what the format of an adapter has no place for. Other libraries ignore
-// it.
+// metadataFile has what the format of an adapter or a model has no place for. Other libraries
+// ignore it.
 const metadataFile = "carillon.json"
 
 // metadataVersion is the version of the file's format.
@@ -22,23 +22,35 @@ const metadataVersion = 1
 
 type metadata struct {
 	Version int      `json:"version"`
-	Base    string   `json:"base_sha256"` // the base hash
+	Base    string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
 	Labels  []string `json:"labels,omitempty"`
-	TextFields
+	job.InputFormat
 }
 
-// TextFields are the fields of the training data that held the texts, if the recipe named them.
-type TextFields struct {
-	Text  string `json:"field_text,omitempty"`
-	Text2 string `json:"field_text2,omitempty"`
-}
-
-// TextFieldsOf returns the fields that a recipe names.
-func TextFieldsOf(spec job.Spec) TextFields {
-	if len(spec.Datasets) == 0 {
-		return TextFields{}
+// writeInputFormat writes the metadata of a whole model, if there is anything to say.
+func writeInputFormat(dir string, f job.InputFormat) error {
+	if f == (job.InputFormat{}) {
+		return nil
 	}
-	return TextFields{spec.Datasets[0].FieldText, spec.Datasets[0].FieldText2}
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{Version: metadataVersion, InputFormat: f})
+}
+
+// ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for those of
+// other programs.
+func ReadInputFormat(dir string) (job.InputFormat, error) {
+	path := filepath.Join(dir, metadataFile)
+	text, err := bounded.ReadFile(path, bounded.Config)
+	if errors.Is(err, os.ErrNotExist) {
+		return job.InputFormat{}, nil
+	}
+	if err != nil {
+		return job.InputFormat{}, err
+	}
+	n, err := decodeMetadata(text)
+	if err != nil {
+		return job.InputFormat{}, fmt.Errorf("%s: %w", path, err)
+	}
+	return n.InputFormat, nil
 }
 
 // writeMetadata writes the metadata of an adapter if the hash of its base is known.
@@ -46,7 +58,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, a.Spec.Labels, TextFieldsOf(a.Spec)})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, a.Spec.Labels, a.Spec.Input})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -70,19 +82,32 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
-	a.BaseSHA256, a.TextFields = n.Base, n.TextFields
+	a.BaseSHA256, a.Spec.Input = n.Base, n.InputFormat
 	if a.Spec.TaskType == job.SeqCls && len(n.Labels) > 0 {
 		a.Spec.Labels = n.Labels
 	}
 	return nil
 }
 
-func parseMetadata(data []byte) (n metadata, err error) {
+// decodeMetadata reads the metadata of an adapter or a model.
+func decodeMetadata(data []byte) (n metadata, err error) {
 	if err := json.Unmarshal(data, &n); err != nil {
 		return n, err
 	}
 	if n.Version != metadataVersion {
 		return n, fmt.Errorf("version %d; this program reads %d", n.Version, metadataVersion)
+	}
+	if t := n.Template; t != "" && t != job.ChatPrompt && t != job.AlpacaPrompt {
+		return n, fmt.Errorf("template is %q; want %s or %s", t, job.ChatPrompt, job.AlpacaPrompt)
+	}
+	return n, nil
+}
+
+// parseMetadata reads the metadata of an adapter.
+func parseMetadata(data []byte) (metadata, error) {
+	n, err := decodeMetadata(data)
+	if err != nil {
+		return n, err
 	}
 	if sum, err := hex.DecodeString(n.Base); err != nil || len(sum) != sha256.Size {
 		return n, fmt.Errorf("base_sha256 is %q; want a SHA-256 in hex", n.Base)

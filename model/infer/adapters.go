@@ -153,7 +153,7 @@ func (b *sharedBase) openAdapter(r openedAdapter, spec job.Spec) (*Model, error)
 	if err != nil {
 		return nil, err
 	}
-	a := &Model{sharedBase: b, name: r.label(), slot: slot, TextFields: r.info.TextFields, chatTemplate: r.info.Spec.ChatTemplate}
+	a := &Model{sharedBase: b, name: r.label(), slot: slot, Input: r.info.Spec.Input, chatTemplate: r.info.Spec.ChatTemplate}
 	a.trainables, err = a.flatten(r.tensors)
 	return a, err
 }
@@ -202,7 +202,8 @@ func (b *sharedBase) openUntrained(spec job.Spec) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Model{sharedBase: b, name: Base, slot: slot}, nil
+	input, err := export.ReadInputFormat(b.dir)
+	return &Model{sharedBase: b, name: Base, slot: slot, Input: input}, err
 }
 
 // Close frees the base model on the device, and all models that share it.

@@ -9,7 +9,6 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/model/export"
 )
 
 // Model is a base model with or without an adapter, ready for inference. Of all models
@@ -20,7 +19,7 @@ type Model struct {
 	slot       *slot
 	trainables []float32 // the adapter's, in the session's order; nil: the method's initial ones
 
-	TextFields export.TextFields // of the data that the adapter was trained on
+	Input job.InputFormat // of the data that the adapter, or else the whole model, was trained on
 
 	chatTemplate string // of the adapter; "": the base model's
 }

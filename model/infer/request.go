@@ -24,7 +24,8 @@ type ChatOptions struct{ Template string }
 // Generate answers each request with its adapter, and returns the answers in the order of
 // the requests. Requests to one adapter run as one batch, and sample as if there were no
 // others. The template's end of turn also ends an answer to a conversation. A bad request
-// is a PromptError with its number.
+// is a PromptError with its number. A request gets the source prefix and the system message that its
+// model was trained with, unless it has its own.
 func (s *Adapters) Generate(ctx context.Context, requests []Request, options ChatOptions, config GenerationConfig) ([]Answer, error) {
 	prompts, groups, err := s.prompts(requests, options)
 	if err != nil {
@@ -55,7 +56,7 @@ func (s *Adapters) prompts(requests []Request, options ChatOptions) (prompts []P
 			return nil, nil, &PromptError{Prompt: i, Reason: "cannot be answered: " + err.Error()}
 		}
 		if !r.isChat() {
-			prompts[i] = a.prompt(r.Prompt)
+			prompts[i] = a.prompt(data.WithSourcePrefix(a.Input, r.Prompt))
 		} else {
 			template := cmp.Or(options.Template, a.chatTemplate)
 			if chats[template] == nil {
@@ -63,7 +64,7 @@ func (s *Adapters) prompts(requests []Request, options ChatOptions) (prompts []P
 					return nil, nil, err
 				}
 			}
-			if prompts[i], err = chatPrompt(chats[template], r.Messages); err != nil {
+			if prompts[i], err = chatPrompt(chats[template], data.WithSystem(a.Input, r.Messages)); err != nil {
 				return nil, nil, &PromptError{Prompt: i, Reason: "does not fit the chat template: " + err.Error()}
 			}
 		}

@@ -1,0 +1,72 @@
+package data
+
+import (
+	"reflect"
+	"testing"
+
+	"carillon/job"
+)
+
+// A record without its answer must reach a model as it did with the answer, in training.
+func TestPromptIsThatOfTheTraining(t *testing.T) {
+	const pip, talk = `{"role":"system","content":"You are Pip."},`, `{"role":"user","content":"a"},{"role":"assistant","content":"b"}]}` + "\n"
+	for _, tt := range []struct {
+		name, trained, asked string
+		dataset              job.Dataset
+		prefix               string
+	}{
+		{name: "a shared system message", trained: `{"messages":[` + pip + talk + `{"messages":[` + pip + talk, asked: `{"text":"a"}`},
+		{name: "no shared one", trained: `{"messages":[` + talk + `{"messages":[` + pip + talk, asked: `{"text":"a"}`},
+		{name: "Alpaca", trained: `{"instruction":"a","output":"b"}`},
+		{name: "Alpaca with an input", trained: `{"instruction":"a","input":"c","output":"b"}`},
+		{name: "Alpaca with a system message", trained: `{"instruction":"a","context":"c","system":"d","output":"b"}`},
+		{name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
+		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: TypeInstruction}},
+		{name: "prompts", trained: `{"q":"a","completion":"b"}`, dataset: job.Dataset{FieldPrompt: "q"}},
+		{name: "a prefix", trained: `{"contract":"a","target":"b"}`, dataset: job.Dataset{FieldSource: "contract"}, prefix: "sum: "},
+		{name: "a prefix that is typed", trained: `{"source":"a","target":"b"}`, asked: `{"source":"sum: a"}`, prefix: "sum: "},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tt.dataset.Path = file(t, "trained.jsonl", tt.trained)
+			x, format := firstExample(t, job.Spec{Datasets: []job.Dataset{tt.dataset}, SourcePrefix: tt.prefix})
+			asked := job.Dataset{Path: tt.dataset.Path, FieldText: format.Text, FieldText2: format.Text2}
+			if tt.asked != "" {
+				asked.Path = file(t, "asked.jsonl", tt.asked)
+			}
+			inputs, err := ReadInputs(t.Context(), asked)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, conversation := inputs[0].Prompt(format)
+			if got, want := WithSourcePrefix(format, text), tt.prefix+x.Prompt; got != want {
+				t.Errorf("prompt %q, want %q", got, want)
+			}
+			if got, want := said(WithSystem(format, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
+				t.Errorf("conversation %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+// firstExample returns the first example of a recipe, and the format of all.
+func firstExample(t *testing.T, spec job.Spec) (Example, job.InputFormat) {
+	c, err := Load(t.Context(), spec, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resolved, err := c.Resolve(spec, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if guessed, err := Guess(t.Context(), spec, false); err != nil || guessed.Input != resolved.Input {
+		t.Errorf("the first records give %+v (%v), all give %+v", guessed.Input, err, resolved.Input)
+	}
+	return c.examples[0], resolved.Input
+}
+
+func said(conversation []Message) (all []string) {
+	for _, m := range conversation {
+		all = append(all, m.Role+": "+m.Content)
+	}
+	return all
+}
