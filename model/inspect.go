@@ -54,6 +54,19 @@ func Shape(dir string) (context, width int) {
 	return 0, 0
 }
 
+// Classes returns the names of the classes of the model in dir, by number, or nil if it is no classifier.
+func Classes(dir string) []string {
+	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
+	if err != nil {
+		return nil
+	}
+	_, arch, err := parseConfig(data)
+	if err != nil {
+		return nil
+	}
+	return ownTask(arch).labels
+}
+
 // CheckTask returns an error if the base model's config.json does not allow a resolved
 // spec's task. Unknown model types allow any task.
 func CheckTask(spec job.Spec) error {

@@ -16,6 +16,7 @@ import (
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/infer"
 )
 
 // previewFlags are the flags of preview.
@@ -69,7 +70,7 @@ func (f previewFlags) run(cmd *cobra.Command, recipe string) error {
 	if err != nil {
 		return err
 	}
-	if spec, err = loaded.Resolve(spec, encoderDecoder); err != nil {
+	if spec, err = infer.ResolveTask(loaded, spec, encoderDecoder); err != nil {
 		return fmt.Errorf("%s: %w", recipe, err)
 	}
 	if err := model.CheckTask(spec); err != nil {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"carillon/data"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/export"
 	"carillon/shard"
 )
 
@@ -31,7 +33,7 @@ func Resolve(ctx context.Context, r *data.Corpus, spec job.Spec, progress data.P
 	if err != nil {
 		return spec, err
 	}
-	if spec, err = r.Resolve(spec, encoderDecoder); err != nil || spec.Open == (job.Open{}) {
+	if spec, err = ResolveTask(r, spec, encoderDecoder); err != nil || spec.Open == (job.Open{}) {
 		return spec, err
 	}
 	tok, err := model.OpenTokenizer(spec.BaseModel)
@@ -41,6 +43,30 @@ func Resolve(ctx context.Context, r *data.Corpus, spec job.Spec, progress data.P
 	base := data.Base{Tokenizer: tok}
 	base.Context, base.Width = model.Shape(spec.BaseModel)
 	return r.Choose(ctx, spec, base, progress)
+}
+
+// ResolveTask is data.Corpus.Resolve for a job that may start from a classifier. If that knows all classes of the
+// data, the job takes its labels: otherwise data in which one class is missing would need a new head.
+func ResolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
+	resolved, err := r.Resolve(spec, encoderDecoder)
+	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both go by the classes of the data
+	if err != nil || resolved.TaskType != job.SeqCls || len(spec.Labels) > 0 || weighted {
+		return resolved, err
+	}
+	known := labelsAtStart(spec)
+	if !slices.ContainsFunc(resolved.Labels, func(label string) bool { return !slices.Contains(known, label) }) {
+		resolved.Labels = known
+	}
+	return resolved, nil
+}
+
+// labelsAtStart returns the labels of the head that a job starts from, or nil.
+func labelsAtStart(spec job.Spec) []string {
+	if spec.InitFrom == "" {
+		return model.Classes(spec.BaseModel)
+	}
+	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
+	return info.Spec.Labels
 }
 
 // BuildSet tokenizes the data of a resolved recipe for this model. The data set is in a
