@@ -10,21 +10,31 @@ import (
 
 // inputFormat returns how the examples become a model's input. Examples of different types share no template.
 func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
-	f := job.InputFormat{SourcePrefix: spec.SourcePrefix}
+	var d job.Dataset
 	if len(spec.Datasets) > 0 {
-		d := spec.Datasets[0]
-		f.Text, f.Text2 = cmp.Or(d.FieldText, d.FieldSource, d.FieldPrompt, d.FieldInstruction), cmp.Or(d.FieldText2, d.FieldInput)
+		d = spec.Datasets[0]
 	}
-	switch {
-	case c.all(func(x Example) bool { return x.Type == TypeAlpaca }):
-		f.Template = job.AlpacaPrompt
-	case c.all(func(x Example) bool { return len(x.Messages) > 0 }):
-		f.Template = job.ChatPrompt
-		if first := systemMessage(c.examples[0]); c.all(func(x Example) bool { return systemMessage(x) == first }) {
-			f.System = first
-		}
+	f := job.InputFormat{Text: cmp.Or(d.FieldText, d.FieldSource, d.FieldPrompt), Text2: d.FieldText2, Template: c.template(d), SourcePrefix: spec.SourcePrefix}
+	if f.Template == job.AlpacaPrompt || f.Template == job.InstructionPrompt {
+		f.Text, f.Context = cmp.Or(d.FieldInstruction, "instruction"), d.FieldInput // Alpaca's own file has a field text, too
+	}
+	if f.IsChat() && c.all(func(x Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
+		f.System = systemMessage(c.examples[0])
 	}
 	return f
+}
+
+// template returns job.InputFormat.Template. d is the first data set.
+func (c *Corpus) template(d job.Dataset) string {
+	switch {
+	case c.all(func(x Example) bool { return x.Type == TypeAlpaca }):
+		return job.AlpacaPrompt
+	case !c.all(func(x Example) bool { return len(x.Messages) > 0 }):
+		return ""
+	case d.Type == TypeInstruction:
+		return job.InstructionPrompt
+	}
+	return job.ChatPrompt
 }
 
 // all reports whether there are examples, and all of them are so.
@@ -43,30 +53,33 @@ func systemMessage(x Example) string {
 // Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []Message) {
-	input, _ := in.Fields["input"].(string)
-	context, _ := in.Fields["context"].(string)
-	input = cmp.Or(in.Text2, input, context)
-	switch _, isInstruction := in.Fields["instruction"]; {
-	case f.Template == job.AlpacaPrompt:
-		system, _ := in.Fields["system"].(string)
-		return alpacaPrompt(in.Text, input, system), nil
-	case f.Template != job.ChatPrompt:
-		return in.Text, nil
-	case isInstruction || in.Text2 != "":
-		return "", []Message{{Role: "user", Content: instructionMessage(in.Text, input)}}
+	input, system := cmp.Or(in.field(cmp.Or(f.Context, "input")), in.field("context")), in.field("system")
+	switch text = in.Text; f.Template {
+	case "":
+		return text, nil
+	case job.AlpacaPrompt:
+		return alpacaPrompt(text, input, system), nil
+	case job.InstructionPrompt:
+		text = instructionMessage(text, input)
 	}
-	return "", []Message{{Role: "user", Content: in.Text}}
+	return "", WithSystem(system, []Message{{Role: "user", Content: text}})
+}
+
+// field returns the text in a field of the record, or "".
+func (in Input) field(name string) string {
+	text, _ := in.Fields[name].(string)
+	return text
 }
 
 // WithSourcePrefix puts a recipe's source_prefix before a text, unless the text begins with it.
-func WithSourcePrefix(f job.InputFormat, text string) string {
-	return f.SourcePrefix + strings.TrimPrefix(text, f.SourcePrefix)
+func WithSourcePrefix(prefix, text string) string {
+	return prefix + strings.TrimPrefix(text, prefix)
 }
 
-// WithSystem puts the system message of the training before a conversation, unless it has its own.
-func WithSystem(f job.InputFormat, conversation []Message) []Message {
-	if f.System == "" || len(conversation) > 0 && conversation[0].Role == "system" {
+// WithSystem puts a system message before a conversation, unless it is "" or the conversation has its own.
+func WithSystem(system string, conversation []Message) []Message {
+	if system == "" || len(conversation) > 0 && conversation[0].Role == "system" {
 		return conversation
 	}
-	return append([]Message{{Role: "system", Content: f.System}}, conversation...)
+	return append([]Message{{Role: "system", Content: system}}, conversation...)
 }

@@ -22,6 +22,9 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 		{name: "Alpaca with a system message", trained: `{"instruction":"a","context":"c","system":"d","output":"b"}`},
 		{name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
 		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: TypeInstruction}},
+		{name: "instructions with system messages", trained: `{"instruction":"a","system":"c","output":"b"}` + "\n" + `{"instruction":"a","output":"b"}`, dataset: job.Dataset{Type: TypeInstruction}},
+		{name: "Alpaca with an empty input", trained: `{"q":"a","more":"","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
+		{name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`, dataset: job.Dataset{Type: TypeAlpaca}},
 		{name: "prompts", trained: `{"q":"a","completion":"b"}`, dataset: job.Dataset{FieldPrompt: "q"}},
 		{name: "a prefix", trained: `{"contract":"a","target":"b"}`, dataset: job.Dataset{FieldSource: "contract"}, prefix: "sum: "},
 		{name: "a prefix that is typed", trained: `{"source":"a","target":"b"}`, asked: `{"source":"sum: a"}`, prefix: "sum: "},
@@ -38,10 +41,10 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 				t.Fatal(err)
 			}
 			text, conversation := inputs[0].Prompt(format)
-			if got, want := WithSourcePrefix(format, text), tt.prefix+x.Prompt; got != want {
+			if got, want := WithSourcePrefix(format.SourcePrefix, text), tt.prefix+x.Prompt; got != want {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
-			if got, want := said(WithSystem(format, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
+			if got, want := said(WithSystem(format.System, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
 				t.Errorf("conversation %q, want %q", got, want)
 			}
 		})

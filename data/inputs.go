@@ -22,7 +22,7 @@ type Input struct {
 
 // inputType has the usual names of fields with a text for which something is to be predicted.
 var inputType = datasetType{name: "input", fields: []typeField{
-	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "instruction", "source", "document", "article"}, false},
+	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article"}, false},
 	{keyText2, nil, true},
 }}
 

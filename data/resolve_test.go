@@ -40,7 +40,7 @@ func TestResolve(t *testing.T) {
 		{"sources and targets", seq2seq, job.Spec{MaxTargetLength: 3}, true,
 			job.Spec{TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop"}},
 		{"a prompt is a source", []Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
-			job.Spec{TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop"}},
+			job.Spec{TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "}}},
 		{"masked_lm", []Example{text("a"), text("b")}, job.Spec{TaskType: job.MaskedLM}, false,
 			job.Spec{TaskType: job.MaskedLM, MLMProbability: 0.15}},
 		{"overlap with a test set", []Example{text("a")}, job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,

@@ -182,7 +182,7 @@ func (m *Model) prediction(outputs []float64) Prediction {
 func (m *Model) answer(ctx context.Context, inputs []data.Input) ([]Prediction, error) {
 	requests := make([]infer.Request, len(inputs))
 	format := m.Input
-	if m.options.Chat {
+	if m.options.Chat && !format.IsChat() {
 		format.Template = job.ChatPrompt
 	}
 	for i, in := range inputs {

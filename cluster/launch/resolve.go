@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"carillon/checkpoint"
 	"carillon/data"
@@ -22,7 +23,7 @@ func (r *run) resolve(ctx context.Context) error {
 		saved, err := r.savedSpec(ctx)
 		if err == nil {
 			r.Spec, r.resumed = r.Spec.WithResolved(saved), true
-			return nil
+			return r.readChatTemplate(saved)
 		}
 		if !errors.Is(err, objstore.ErrNotExist) {
 			return err
@@ -36,8 +37,16 @@ func (r *run) resolve(ctx context.Context) error {
 	return err
 }
 
-// resolveSpec reads only the first rows of the data, unless there are classes to count, or the recipe
-// leaves settings open that follow from all rows. The returned corpus is nil if not all data was loaded.
+// readChatTemplate replaces the name of a template's file by its text, which is what a saved job has.
+func (r *run) readChatTemplate(saved job.Spec) (err error) {
+	if name := r.Spec.ChatTemplate; name != saved.ChatTemplate && strings.HasSuffix(name, ".jinja") {
+		r.Spec.ChatTemplate, err = data.TemplateText(name)
+	}
+	return err
+}
+
+// resolveSpec reads only the first rows of the data, unless there are classes to count or system messages to
+// compare, or the recipe leaves settings open that follow from all rows. The returned corpus is nil if not all data was loaded.
 func resolveSpec(ctx context.Context, spec job.Spec, progress data.Progress) (job.Spec, *data.Corpus, error) {
 	encoderDecoder, err := model.EncoderDecoder(spec.BaseModel)
 	if err != nil {
@@ -54,7 +63,7 @@ func resolveSpec(ctx context.Context, spec job.Spec, progress data.Progress) (jo
 	if err != nil {
 		return spec, nil, err
 	}
-	if guessed.TaskType != job.SeqCls {
+	if guessed.TaskType != job.SeqCls && guessed.Input.System == "" {
 		_, width := model.Shape(spec.BaseModel)
 		return guessed.Choose(job.Facts{Width: width}), nil, nil
 	}

@@ -84,7 +84,11 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	if f.base != "" {
 		// Evaluate the named model as it is, even if the recipe would train it from random
 		// weights or from an adapter.
-		spec.BaseModel, spec.ReinitWeights, spec.InitFrom, spec.InitSHA256 = f.base, false, "", ""
+		start := ""
+		if spec.InitFrom != "" && len(adapters) > 0 {
+			start = adapters[0].Dir // it has the labels that the job has taken over
+		}
+		spec.BaseModel, spec.ReinitWeights, spec.InitFrom, spec.InitSHA256 = f.base, false, start, ""
 	}
 	if err := locate(cmd, &spec.BaseModel, &spec.InitFrom); err != nil {
 		return err

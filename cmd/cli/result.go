@@ -159,7 +159,7 @@ func (r *result) useCommand() string {
 	case r.Task == job.MaskedLM:
 		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
 	}
-	if input, _ := export.ReadInputFormat(r.Export); input.Template == job.ChatPrompt { // the recipe does not say
+	if input, _ := export.ReadInputFormat(r.Export); input.IsChat() { // the recipe does not say
 		return "carillon chat " + model
 	}
 	return "carillon predict " + model + " TEXT"

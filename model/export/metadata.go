@@ -97,8 +97,8 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	if n.Version != metadataVersion {
 		return n, fmt.Errorf("version %d; this program reads %d", n.Version, metadataVersion)
 	}
-	if t := n.Template; t != "" && t != job.ChatPrompt && t != job.AlpacaPrompt {
-		return n, fmt.Errorf("template is %q; want %s or %s", t, job.ChatPrompt, job.AlpacaPrompt)
+	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
+		return n, fmt.Errorf("template is %q; want %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
 	}
 	return n, nil
 }

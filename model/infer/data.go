@@ -62,6 +62,9 @@ func ResolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, 
 
 // labelsAtStart returns the labels of the head that a job starts from, or nil.
 func labelsAtStart(spec job.Spec) []string {
+	if spec.ReinitWeights {
+		return nil
+	}
 	if spec.InitFrom == "" {
 		return model.Classes(spec.BaseModel)
 	}

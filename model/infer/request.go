@@ -56,7 +56,7 @@ func (s *Adapters) prompts(requests []Request, options ChatOptions) (prompts []P
 			return nil, nil, &PromptError{Prompt: i, Reason: "cannot be answered: " + err.Error()}
 		}
 		if !r.isChat() {
-			prompts[i] = a.prompt(data.WithSourcePrefix(a.Input, r.Prompt))
+			prompts[i] = a.prompt(data.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt))
 		} else {
 			template := cmp.Or(options.Template, a.chatTemplate)
 			if chats[template] == nil {
@@ -64,7 +64,7 @@ func (s *Adapters) prompts(requests []Request, options ChatOptions) (prompts []P
 					return nil, nil, err
 				}
 			}
-			if prompts[i], err = chatPrompt(chats[template], data.WithSystem(a.Input, r.Messages)); err != nil {
+			if prompts[i], err = chatPrompt(chats[template], data.WithSystem(a.Input.System, r.Messages)); err != nil {
 				return nil, nil, &PromptError{Prompt: i, Reason: "does not fit the chat template: " + err.Error()}
 			}
 		}
