@@ -20,6 +20,9 @@ var (
 	orange = color.RGBA{225, 110, 20, 255}
 )
 
+// font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
+const font = "Liberation Sans"
+
 // curve draws the losses of all steps as an SVG.
 func curve(steps []coordinator.Metrics) ([]byte, error) {
 	var trained, heldOut plotter.XYs
@@ -34,10 +37,10 @@ func curve(steps []coordinator.Metrics) ([]byte, error) {
 		return nil, err
 	}
 	canvas := vgsvg.New(18*vg.Centimeter, 7*vg.Centimeter)
-	p.Draw(draw.New(canvas))
+	p.Draw(draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)) // a wider font needs room for the last tick
 	var out bytes.Buffer
 	_, err := canvas.WriteTo(&out)
-	return out.Bytes(), err
+	return bytes.ReplaceAll(out.Bytes(), []byte(font), []byte(font+",Arial,Helvetica,sans-serif")), err
 }
 
 func newPlot() *plot.Plot {
@@ -59,7 +62,7 @@ func addTraining(p *plot.Plot, losses plotter.XYs) error {
 	mean := &plotter.Line{XYs: movingMean(losses, min(100, len(losses)/20)), LineStyle: draw.LineStyle{Color: blue, Width: 1.5}}
 	each.Color = pale
 	p.Add(each, mean)
-	p.Legend.Add("training", mean)
+	p.Legend.Add("training  ", mean)
 	return nil
 }
 
@@ -83,6 +86,6 @@ func addHeldOut(p *plot.Plot, losses plotter.XYs) error {
 	}
 	line.Color, dots.Color, dots.Shape = orange, orange, draw.CircleGlyph{}
 	p.Add(line, dots)
-	p.Legend.Add("held out", line, dots)
+	p.Legend.Add("held out  ", line, dots)
 	return nil
 }
