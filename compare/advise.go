@@ -31,17 +31,17 @@ func (t Table) Advise() Advice {
 	if !ok {
 		return Advice{Reason: "No method could be run. The rows say why."}
 	}
+	_, unbeaten := t.split()
+	unbeaten = slices.DeleteFunc(unbeaten, func(b Row) bool { return t.better(best, b) })
+	slices.SortStableFunc(unbeaten, func(a, b Row) int { return t.compare(b, a) })
+	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
+		b := unbeaten[i]
+		return Advice{b.Technique, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
+			b.Technique, t.Metric, b.Quality, best.Technique, best.Quality) + t.unfinished(), b.Saved}
+	}
 	note := ""
-	if _, baselines := t.split(); len(baselines) > 0 {
-		b := slices.MaxFunc(baselines, t.compare)
-		switch {
-		case t.better(best, b):
-		case b.Saved != "":
-			return Advice{b.Technique, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
-				b.Technique, t.Metric, b.Quality, best.Technique, best.Quality) + t.unfinished(), b.Saved}
-		default:
-			note = fmt.Sprintf(" But %s, which needs no language model, has %.4f.", b.Technique, b.Quality)
-		}
+	if len(unbeaten) > 0 {
+		note = fmt.Sprintf(" But %s, which needs no fine-tuning, has %.4f.", unbeaten[0].Technique, unbeaten[0].Quality)
 	}
 	choice, why := t.choose()
 	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Technique, t.Metric, why)

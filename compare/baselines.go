@@ -110,7 +110,7 @@ func (c *comparison) addFewShot(ctx context.Context, base job.Spec) error {
 	if err != nil {
 		return err
 	}
-	c.table.Rows = append(c.table.Rows, Row{Technique: fmt.Sprintf("base, %d shots", shown), Baseline: true, Saved: c.Spec.BaseModel, Quality: loss.Mean(),
+	c.table.Rows = append(c.table.Rows, Row{Technique: fmt.Sprintf("base, %d shots", shown), Baseline: true, Quality: loss.Mean(),
 		Seconds: time.Since(began).Seconds(), deviations: loss.Deviations(), Use: "examples in the prompt"})
 	return nil
 }

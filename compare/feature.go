@@ -54,7 +54,11 @@ func (c *comparison) addFeature(ctx context.Context, spec job.Spec, r feature.Re
 	}
 	row.Gap, row.Trainable = r.Loss-r.TrainLoss, r.Trainable
 	row.Seconds = max(row.Seconds, r.EncodeSeconds+r.FitSeconds)
-	if r.Encoded > 0 {
+	switch {
+	case r.Encoded == 0: // all came from the cache
+	case c.table.labelled:
+		row.TokensPerSecond = float64(r.Encoded) / r.EncodeSeconds
+	default:
 		row.TokensPerSecond = float64(r.Tokens) / r.EncodeSeconds
 	}
 	if row.Share, err = c.featureShare(ctx, spec, r); err != nil {

@@ -73,8 +73,10 @@ type Table struct {
 	Examples       int      `json:"held_out_examples"`
 	Rows           []Row    `json:"rows"`
 	Warnings       []string `json:"warnings,omitempty"`
-	Advice         Advice   `json:"advice"`
-	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
+
+	labelled bool   // an example has one label, so training counts examples and not tokens
+	Advice   Advice `json:"advice"`
+	Recipe   string `json:"recipe,omitempty"` // file with the settings of the best trained row
 }
 
 // Best returns the trained row with the best quality, if there is one.
@@ -97,7 +99,16 @@ func newTable(task string, warnings []string) Table {
 	default:
 		t.Generates = task != job.MaskedLM
 	}
+	t.labelled = task == job.SeqCls || task == job.Regression
 	return t
+}
+
+// speedUnit returns the unit of Row.TokensPerSecond.
+func (t Table) speedUnit() string {
+	if t.labelled {
+		return "examples/s"
+	}
+	return "tokens/s"
 }
 
 // Write prints the table for people, then the warnings and the advice.
@@ -105,7 +116,7 @@ func (t Table) Write(w io.Writer) {
 	out := table.NewWriter()
 	out.SetOutputMirror(w)
 	out.SetStyle(table.StyleLight)
-	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", "tokens/s", "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"})
+	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", t.speedUnit(), "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"})
 	for _, r := range t.Rows {
 		out.AppendRow(t.cells(r))
 	}

@@ -33,13 +33,14 @@ func (r Report) Warnings() []string {
 	return out
 }
 
-// extremes returns the smallest and the largest class.
+// extremes returns the smallest and the largest class. A class that only the head knows does not count.
 func (r Report) extremes() (few, many LabelCount) {
-	if len(r.Labels) == 0 {
+	present := slices.DeleteFunc(slices.Clone(r.Labels), func(l LabelCount) bool { return l.Train == 0 })
+	if len(present) == 0 {
 		return few, many
 	}
 	bySize := func(a, b LabelCount) int { return cmp.Compare(a.Train, b.Train) }
-	return slices.MinFunc(r.Labels, bySize), slices.MaxFunc(r.Labels, bySize)
+	return slices.MinFunc(present, bySize), slices.MaxFunc(present, bySize)
 }
 
 func (r Report) lessPadding() string {
