@@ -1,7 +1,8 @@
 """Trains with nothing but a base model and data: with carillon, and with transformers.Trainer (and PEFT for LoRA) as
 they are without any setting. carillon eval measures both on the same held-out examples. docs/defaults.md has the results.
 
-usage: defaults.py --bases DIR --data DIR [--tasks news,chats] [--methods lora,full,feature] [--seeds 42,43,44] RESULTS.jsonl
+usage: defaults.py --bases DIR --data DIR [--tasks news,chats] [--methods lora,full,feature] [--seeds 42,43,44]
+                   [--sides carillon,trainer] RESULTS.jsonl
        defaults.py --table RESULTS.jsonl
 
 --bases holds minilm, multilingual-minilm, smollm2 and t5-small; --data what tasks.py needs. What RESULTS has already is
@@ -10,6 +11,8 @@ import argparse, json, os, statistics, subprocess, sys, tempfile
 
 import tasks
 
+CHOSEN = ["learning_rate", "lr_scheduler", "warmup_ratio", "num_epochs", "lanes", "micro_batch_size", "sequence_len"]
+
 
 def run(*command):
     out = subprocess.run(["carillon", *command], check=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE if "-v" not in sys.argv else None)
@@ -17,7 +20,14 @@ def run(*command):
 
 
 def ours(recipe, folder):
-    return run("train", recipe, "--coordinators", "1", "--answers", "0", "--json", "--out", os.path.join(folder, "out"))["export"]
+    """Returns the result's directory, and the settings that carillon chose. Both --set only save time: one thread lets
+    two runs share two cores, and measure evaluates all held-out examples afterwards."""
+    import yaml
+    out = os.path.join(folder, "out")
+    export = run("train", recipe, "--set", "cpu_threads=1", "--set", "eval_examples=4", "--coordinators", "1", "--answers", "0", "--json", "--out", out)["export"]
+    with open(os.path.join(out, "recipe.yaml")) as f:
+        settings = yaml.safe_load(f)
+    return export, {key: settings[key] for key in CHOSEN}
 
 
 def theirs(spec, folder):
@@ -50,7 +60,7 @@ def theirs(spec, folder):
     out = os.path.join(folder, "theirs")
     model.save_pretrained(out)
     tok.save_pretrained(out)
-    return out
+    return out, None
 
 
 def chat(tok, messages):
@@ -62,8 +72,15 @@ def chat(tok, messages):
 
 def measure(task, recipe, spec, out):
     adapter = os.path.exists(os.path.join(out, "adapter_config.json")) or os.path.exists(os.path.join(out, "feature.json"))
-    facts = run("eval", recipe, "--json", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
-    return facts[tasks.METRICS.get(task, "accuracy")], facts["examples"]
+    result = run("eval", recipe, "--json", "--set", "cpu_threads=1", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
+    return result[tasks.METRICS.get(task, "accuracy")], result["examples"]
+
+
+def facts(spec):
+    """What carillon's settings follow from. With these, a test of package job notices when a row is out of date."""
+    with open(os.path.join(spec["base_model"], "config.json")) as config, open(spec["datasets"][0]["path"], "rb") as data:
+        config = json.load(config)
+        return {"width": config.get("hidden_size") or config["d_model"], "examples": len(data.readlines())}
 
 
 def compare(a, task, method, seed, done, results):
@@ -75,17 +92,22 @@ def compare(a, task, method, seed, done, results):
         with open(recipe, "w") as f:
             json.dump(spec, f)  # JSON is YAML
         for side, train in (("carillon", lambda: ours(recipe, folder)), ("trainer", lambda: theirs(spec, folder))):
-            if (task, method, seed, side) in done:
+            if (task, method, seed, side) in done or side not in a.sides.split(","):
                 continue
-            value, examples = measure(task, recipe, spec, train())
+            out, chosen = train()
+            value, examples = measure(task, recipe, spec, out)
             row = {"task": task, "method": method, "seed": seed, "side": side, "value": value, "examples": examples}
+            if chosen and method != "feature":  # which uses none of them
+                row["chosen"], row["facts"] = chosen, facts(spec)
             print(row, flush=True)
             results.write(json.dumps(row) + "\n")
             results.flush()
 
 
 def table(rows):
-    """Prints the mean of the seeds for each task and method. An interval is 95 % of what chance does."""
+    """Prints the mean of the seeds for each task and method. An interval is 95 % of what chance does. Returns an
+    error if carillon is behind by more than that."""
+    behind = []
     print("| task | measure | method | carillon | Trainer, PEFT | difference | seeds |\n|---|---|---|---|---|---|---|")
     for task in tasks.TASKS:
         for method in ("full", "lora", "feature"):
@@ -93,7 +115,11 @@ def table(rows):
             if not all(of.values()):
                 continue
             value = {side: statistics.mean(r["value"] for r in all) for side, all in of.items()}
-            print(f"| {task} | {tasks.METRICS.get(task, 'accuracy').replace('_', ' ')} | `{method}` | {value['carillon']:.3f} | {value['trainer']:.3f} | {value['carillon'] - value['trainer']:+.3f}{interval(of, value)} | {len(of['trainer'])} |")
+            print(f"| {task} | {tasks.METRICS.get(task, 'accuracy').replace('_', ' ')} | `{method}` | {value['carillon']:.3f} | {value['trainer']:.3f} | {value['carillon'] - value['trainer']:+.3f}{interval(of, value)} | {min(map(len, of.values()))} |")
+            sign = -1 if tasks.METRICS.get(task) == "held_out_loss" else 1
+            if sign * (value["trainer"] - value["carillon"]) > chance(of, value):
+                behind.append(f"{task} with {method}")
+    return "carillon is behind in " + ", ".join(behind) if behind else None
 
 
 def interval(of, value):
@@ -119,6 +145,7 @@ def main():
     p.add_argument("--tasks", default=",".join(tasks.TASKS))
     p.add_argument("--methods", default="lora,full,feature")
     p.add_argument("--seeds", default="42,43,44")
+    p.add_argument("--sides", default="carillon,trainer")
     p.add_argument("--table", action="store_true")
     p.add_argument("-v", action="store_true", help="show what carillon says")
     p.add_argument("results")
