@@ -134,7 +134,7 @@ func (s Spec) Chosen() string {
 	add(s.Open.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", mostEpochs: "the data is small"}[s.NumEpochs]
 	add(s.Open.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", FewestSteps, " steps or more")))
-	add(s.Open.Batch && trains, "micro_batch_size %d (batches of %d suit this much data)", s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
+	add(s.Open.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)", s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
 	add(s.Open.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Open.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
 	add(s.Open.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)

@@ -53,7 +53,7 @@ func TestChosen(t *testing.T) {
 	for method, want := range map[string]string{
 		"feature": "",
 		"full": "learning_rate 0.0001 (for method full and this size of model and data), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), " +
-			"micro_batch_size 1 (batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
+			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
 	} {
 		want += "length_buckets [20] (the lengths of the data, in tokens)"
 		if got := New("r.yaml", "b", method).Choose(Facts{384, 240, []int{20}, 60}).Chosen(); got != want {

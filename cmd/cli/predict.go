@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"carillon/data"
@@ -94,7 +95,11 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	return f.print(cmd, func(w io.Writer) error { return write(w, m, inputs, all) })
+	err = f.print(cmd, func(w io.Writer) error { return write(w, m, inputs, all) })
+	if err == nil && f.out != "" {
+		cmd.PrintErrf("%s has %s\n", f.out, english.Plural(len(all), "prediction", ""))
+	}
+	return err
 }
 
 // fileOf returns the file that the arguments name, or "" if they are texts.
