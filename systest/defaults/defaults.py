@@ -20,11 +20,11 @@ def run(*command):
 
 
 def ours(recipe, folder):
-    """Returns the result's directory, and the settings that carillon chose. Both --set only save time: one thread lets
-    two runs share two cores, and measure evaluates all held-out examples afterwards."""
+    """Returns the result's directory, and the settings that carillon chose. eval_examples only saves time:
+    it changes no weight, and measure evaluates all held-out examples afterwards."""
     import yaml
     out = os.path.join(folder, "out")
-    export = run("train", recipe, "--set", "cpu_threads=1", "--set", "eval_examples=4", "--coordinators", "1", "--answers", "0", "--json", "--out", out)["export"]
+    export = run("train", recipe, "--set", "eval_examples=4", "--coordinators", "1", "--answers", "0", "--json", "--out", out)["export"]
     with open(os.path.join(out, "recipe.yaml")) as f:
         settings = yaml.safe_load(f)
     return export, {key: settings[key] for key in CHOSEN}
@@ -72,7 +72,7 @@ def chat(tok, messages):
 
 def measure(task, recipe, spec, out):
     adapter = os.path.exists(os.path.join(out, "adapter_config.json")) or os.path.exists(os.path.join(out, "feature.json"))
-    result = run("eval", recipe, "--json", "--set", "cpu_threads=1", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
+    result = run("eval", recipe, "--json", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
     return result[tasks.METRICS.get(task, "accuracy")], result["examples"]
 
 
