@@ -73,10 +73,10 @@ type Table struct {
 	Examples       int      `json:"held_out_examples"`
 	Rows           []Row    `json:"rows"`
 	Warnings       []string `json:"warnings,omitempty"`
+	Advice         Advice   `json:"advice"`
+	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 
-	labelled bool   // an example has one label, so training counts examples and not tokens
-	Advice   Advice `json:"advice"`
-	Recipe   string `json:"recipe,omitempty"` // file with the settings of the best trained row
+	labelled bool // an example has one label, so training counts examples and not tokens
 }
 
 // Best returns the trained row with the best quality, if there is one.

@@ -16,7 +16,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	}
 	f := job.InputFormat{Text: cmp.Or(d.FieldText, d.FieldSource, d.FieldPrompt), Text2: d.FieldText2, Template: c.template(d), SourcePrefix: spec.SourcePrefix}
 	if f.Template == job.AlpacaPrompt || f.Template == job.InstructionPrompt {
-		f.Text, f.Context = cmp.Or(d.FieldInstruction, "instruction"), d.FieldInput // Alpaca's own file has a field text, too
+		f.Text, f.InputField = cmp.Or(d.FieldInstruction, "instruction"), d.FieldInput // Alpaca's own file has a field text, too
 	}
 	if f.IsChat() && c.all(func(x Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
 		f.System = systemMessage(c.examples[0])
@@ -37,9 +37,9 @@ func (c *Corpus) template(d job.Dataset) string {
 	return job.ChatPrompt
 }
 
-// all reports whether there are examples, and all of them are so.
-func (c *Corpus) all(so func(Example) bool) bool {
-	return len(c.examples) > 0 && !slices.ContainsFunc(c.examples, func(x Example) bool { return !so(x) })
+// all reports whether there are examples, and each of them matches.
+func (c *Corpus) all(matches func(Example) bool) bool {
+	return len(c.examples) > 0 && !slices.ContainsFunc(c.examples, func(x Example) bool { return !matches(x) })
 }
 
 // systemMessage returns the text of a conversation's system message, or "".
@@ -53,7 +53,7 @@ func systemMessage(x Example) string {
 // Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []Message) {
-	input, system := cmp.Or(in.field(cmp.Or(f.Context, "input")), in.field("context")), in.field("system")
+	input, system := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context")), in.field("system")
 	switch text = in.Text; f.Template {
 	case "":
 		return text, nil

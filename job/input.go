@@ -5,7 +5,7 @@ package job
 type InputFormat struct {
 	Text         string `json:"field_text,omitempty"`    // the field with the text; "": it has a usual name
 	Text2        string `json:"field_text2,omitempty"`   // the field with the second text of a pair
-	Context      string `json:"field_input,omitempty"`   // the field with an instruction's input; "": it has a usual name
+	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "": it has a usual name
 	Template     string `json:"template,omitempty"`      // one of the constants below; "": the text is the prompt
 	System       string `json:"system,omitempty"`        // the system message that all conversations have
 	SourcePrefix string `json:"source_prefix,omitempty"` // as in the recipe

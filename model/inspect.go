@@ -40,14 +40,23 @@ func EncoderDecoder(dir string) (bool, error) {
 	return config.Is, nil
 }
 
+// architectureIn returns the architecture of the model in dir, or nil if its type is unknown. It is an error
+// only if config.json cannot be read.
+func architectureIn(dir string) (architecture, error) {
+	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
+	if err != nil {
+		return nil, err
+	}
+	if _, arch, unknown := parseConfig(data); unknown == nil {
+		return arch, nil
+	}
+	return nil, nil
+}
+
 // Shape returns the longest sequence of the model in dir, in tokens, and the width of its hidden states:
 // 0 if its config.json is of an unknown type.
 func Shape(dir string) (context, width int) {
-	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
-	if err != nil {
-		return 0, 0
-	}
-	if _, arch, err := parseConfig(data); err == nil {
+	if arch, _ := architectureIn(dir); arch != nil {
 		traits := arch.Describe()
 		return traits.Context, traits.Width
 	}
@@ -56,25 +65,18 @@ func Shape(dir string) (context, width int) {
 
 // Classes returns the names of the classes of the model in dir, by number, or nil if it is no classifier.
 func Classes(dir string) []string {
-	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
-	if err != nil {
-		return nil
+	if arch, _ := architectureIn(dir); arch != nil {
+		return ownTask(arch).labels
 	}
-	_, arch, err := parseConfig(data)
-	if err != nil {
-		return nil
-	}
-	return ownTask(arch).labels
+	return nil
 }
 
 // CheckTask returns an error if the base model's config.json does not allow a resolved
 // spec's task. Unknown model types allow any task.
 func CheckTask(spec job.Spec) error {
-	data, err := bounded.ReadFile(filepath.Join(spec.BaseModel, "config.json"), bounded.Config)
-	if err == nil {
-		if _, arch, unknown := parseConfig(data); unknown == nil {
-			_, err = taskOf(spec, arch)
-		}
+	arch, err := architectureIn(spec.BaseModel)
+	if arch != nil {
+		_, err = taskOf(spec, arch)
 	}
 	if err != nil {
 		return fmt.Errorf("base model %s: %w", spec.BaseModel, err)

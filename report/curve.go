@@ -62,7 +62,7 @@ func addTraining(p *plot.Plot, losses plotter.XYs) error {
 	mean := &plotter.Line{XYs: movingMean(losses, min(100, len(losses)/20)), LineStyle: draw.LineStyle{Color: blue, Width: 1.5}}
 	each.Color = pale
 	p.Add(each, mean)
-	p.Legend.Add("training  ", mean)
+	p.Legend.Add("training  ", mean) // the spaces keep a wider font off the line
 	return nil
 }
 

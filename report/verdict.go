@@ -134,8 +134,8 @@ func (r Run) losses() (first, last float64) {
 	return first, last
 }
 
-// wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs as
-// many as the defaults give.
+// wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs
+// job.FewestSteps.
 func (r Run) wasTooShort() bool {
 	usual := r.Spec.LearningRate < 2.5*r.Spec.DefaultLearningRate(r.Width) // with little data the default is doubled
 	return !r.rateIsFarTooLow() && (r.Result.Steps < fewSteps || usual && r.Result.Steps < job.FewestSteps)

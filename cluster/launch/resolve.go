@@ -46,7 +46,8 @@ func (r *run) readChatTemplate(saved job.Spec) (err error) {
 }
 
 // resolveSpec reads only the first rows of the data, unless there are classes to count or system messages to
-// compare, or the recipe leaves settings open that follow from all rows. The returned corpus is nil if not all data was loaded.
+// compare, or the recipe leaves settings open that follow from all rows.
+// The returned corpus is nil if not all data was loaded.
 func resolveSpec(ctx context.Context, spec job.Spec, progress data.Progress) (job.Spec, *data.Corpus, error) {
 	encoderDecoder, err := model.EncoderDecoder(spec.BaseModel)
 	if err != nil {

@@ -86,7 +86,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 		// weights or from an adapter.
 		start := ""
 		if spec.InitFrom != "" && len(adapters) > 0 {
-			start = adapters[0].Dir // it has the labels that the job has taken over
+			start = adapters[0].Dir // the labels of init_from are this adapter's, too
 		}
 		spec.BaseModel, spec.ReinitWeights, spec.InitFrom, spec.InitSHA256 = f.base, false, start, ""
 	}

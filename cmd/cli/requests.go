@@ -146,14 +146,11 @@ func (f generateFlags) newRequest(r requestLine) infer.Request {
 	if r.Prompt != nil {
 		messages = []message{{"user", *r.Prompt}}
 	}
-	if f.system != "" && messages[0].Role != "system" {
-		messages = slices.Insert(slices.Clone(messages), 0, message{"system", f.system})
-	}
 	all := make([]data.Message, len(messages))
 	for i, m := range messages {
 		all[i] = data.Message{Role: m.Role, Content: m.Content}
 	}
-	return infer.Request{Adapter: r.Adapter, Messages: all}
+	return infer.Request{Adapter: r.Adapter, Messages: data.WithSystem(f.system, all)}
 }
 
 // withLine adds the line of the wrong request to an error.

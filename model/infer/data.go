@@ -45,11 +45,11 @@ func Resolve(ctx context.Context, r *data.Corpus, spec job.Spec, progress data.P
 	return r.Choose(ctx, spec, base, progress)
 }
 
-// ResolveTask is data.Corpus.Resolve for a job that may start from a classifier. If that knows all classes of the
-// data, the job takes its labels: otherwise data in which one class is missing would need a new head.
+// ResolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of
+// that classifier if they include all classes of the data. Otherwise data that lacks a class would need a new head.
 func ResolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	resolved, err := r.Resolve(spec, encoderDecoder)
-	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both go by the classes of the data
+	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
 	if err != nil || resolved.TaskType != job.SeqCls || len(spec.Labels) > 0 || weighted {
 		return resolved, err
 	}
