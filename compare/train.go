@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/infer"
 )
@@ -138,7 +139,7 @@ func (c *comparison) addLosses(row *Row, heldOut infer.Loss, neutral float64) {
 // in the last fifth of the steps, or it had hardly any.
 func unfinished(res launch.Result) bool {
 	const few = 50
-	metrics, err := launch.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+	metrics, err := leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
 	if err != nil || len(metrics) < few {
 		return err == nil
 	}
@@ -153,7 +154,7 @@ func unfinished(res launch.Result) bool {
 
 // trainingLoss is the mean loss of the last tenth of the steps.
 func trainingLoss(res launch.Result) float64 {
-	metrics, err := launch.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+	metrics, err := leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
 	if err != nil || len(metrics) == 0 {
 		return res.Loss
 	}

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/hub"
 	"carillon/job"
 	"carillon/model/inspect"
@@ -125,7 +126,7 @@ func ofRun(dir string) (spec job.Spec, losses string) {
 	if spec, err = job.Load(recipes[0]); err != nil {
 		return job.Spec{}, ""
 	}
-	steps, err := launch.ReadMetrics(filepath.Join(dir, launch.MetricsFile))
+	steps, err := leader.ReadMetrics(filepath.Join(dir, launch.MetricsFile))
 	if err != nil { // the folder of a recipe, but not of a run
 		return job.Spec{}, ""
 	}

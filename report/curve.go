@@ -5,13 +5,13 @@ import (
 	"errors"
 	"image/color"
 
+	"carillon/cluster/leader"
+
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 	"gonum.org/v1/plot/vg/vgsvg"
-
-	"carillon/cluster/coordinator"
 )
 
 var (
@@ -24,7 +24,7 @@ var (
 const font = "Liberation Sans"
 
 // curve draws the losses of all steps as an SVG.
-func curve(steps []coordinator.Metrics) ([]byte, error) {
+func curve(steps []leader.Metrics) ([]byte, error) {
 	var trained, heldOut plotter.XYs
 	for _, m := range steps {
 		trained = append(trained, plotter.XY{X: float64(m.Step), Y: m.Loss})

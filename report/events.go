@@ -5,9 +5,9 @@ import (
 	"hash/crc32"
 	"math"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	"carillon/cluster/leader"
 
-	"carillon/cluster/coordinator"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // The fields of tensorflow.Event, Summary and Summary.Value
@@ -20,7 +20,7 @@ const (
 
 // events returns the metrics of all steps as an event file of TensorBoard. began is when the job began, in
 // seconds since 1970.
-func events(steps []coordinator.Metrics, began float64) []byte {
+func events(steps []leader.Metrics, began float64) []byte {
 	first := protowire.AppendTag(eventAt(began, 0), eventVersion, protowire.BytesType)
 	out := appendRecord(nil, protowire.AppendString(first, "brain.Event:2"))
 	for _, m := range steps {

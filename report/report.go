@@ -27,8 +27,8 @@ import (
 	"strings"
 	"time"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/job"
@@ -48,7 +48,7 @@ type Run struct {
 	launch.Result
 	Spec     job.Spec
 	Width    int // of the base model; 0: not known
-	Steps    []coordinator.Metrics
+	Steps    []leader.Metrics
 	Recipe   string      // its text
 	Summary  string      // how good the model is, in some lines
 	HeldOut  *infer.Loss // of a classifier or a regression; nil: it was not evaluated
@@ -73,7 +73,7 @@ func Read(res launch.Result) (r Run, err error) {
 	if r.Spec, err = job.Parse(file, text); err != nil || res.Steps == 0 {
 		return r, err
 	}
-	r.Steps, err = launch.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+	r.Steps, err = leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
 	if errors.Is(err, os.ErrNotExist) { // all steps were made on another machine
 		err = nil
 	}

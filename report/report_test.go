@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/infer"
 	"carillon/train"
 )
 
-func steps() []coordinator.Metrics {
-	return []coordinator.Metrics{
+func steps() []leader.Metrics {
+	return []leader.Metrics{
 		{StepInfo: train.StepInfo{Step: 1, LearningRate: 0.001, Seconds: 0.5}, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
 		{StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200, EvalLoss: new(1.75)},
 	}

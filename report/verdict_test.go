@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"testing"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/infer"
 )
@@ -22,7 +22,7 @@ func TestOtherRate(t *testing.T) {
 		{"the default", usual, 1, usual / 3},
 		{"low, but the loss has risen", usual / 100, 2, usual / 300},
 	} {
-		v := Run{Spec: job.Spec{Method: "lora", LearningRate: tt.rate}, Steps: []coordinator.Metrics{{Loss: 1}, {Loss: tt.last}}}
+		v := Run{Spec: job.Spec{Method: "lora", LearningRate: tt.rate}, Steps: []leader.Metrics{{Loss: 1}, {Loss: tt.last}}}
 		if got := v.otherRate(); usual == 0 || got < 0.99*tt.want || got > 1.01*tt.want {
 			t.Errorf("%s: %g, want %g", tt.name, got, tt.want)
 		}

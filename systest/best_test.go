@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 )
 
 // early changes the recipe so that it overfits soon: the learning rate is far too high, and
@@ -45,7 +46,7 @@ func TestBestStateHasSameBits(t *testing.T) {
 // held-out loss, and the job ends after two more evaluations.
 func checkBest(t *testing.T, r *run, res launch.Result) {
 	t.Helper()
-	metrics, err := launch.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
+	metrics, err := leader.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
 	if err != nil {
 		t.Fatal(err)
 	}

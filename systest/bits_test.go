@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 )
 
 // The same bits with any number of nodes and any all-reduce algorithm.
@@ -71,13 +71,13 @@ func TestSameBitsWhenEverythingIsKilled(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")
-	killEverything(t, r, func(s coordinator.Status) bool { return s.SavedStep >= 5 })
+	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 5 })
 	r.resumed(t, 2).checkBits(t, want)
 }
 
 // killEverything runs r in a separate process, and kills that process and all its children
 // as soon as ready returns true.
-func killEverything(t *testing.T, r *run, ready func(coordinator.Status) bool) {
+func killEverything(t *testing.T, r *run, ready func(leader.Status) bool) {
 	t.Helper()
 	r.View, r.Log = nil, nil
 	config, err := json.Marshal(r.Config)
@@ -96,7 +96,7 @@ func killEverything(t *testing.T, r *run, ready func(coordinator.Status) bool) {
 	}
 	killed := false
 	for lines := bufio.NewScanner(out); !killed && lines.Scan(); {
-		var s coordinator.Status
+		var s leader.Status
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			t.Fatalf("%q: %v", lines.Text(), err)
 		}
@@ -125,7 +125,7 @@ func TestSameBitsAfterTheMachineSleeps(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
 	var slept sync.Once
-	r.status = func(s coordinator.Status) {
+	r.status = func(s leader.Status) {
 		if s.Step < 5 {
 			return
 		}

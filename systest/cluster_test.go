@@ -17,6 +17,7 @@ import (
 	"carillon/cluster/agent"
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/cluster/spot"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -77,7 +78,7 @@ func (c *cluster) request(verb string, payload []byte, into any) error {
 	return err
 }
 
-func (c *cluster) status() (s coordinator.Status) {
+func (c *cluster) status() (s leader.Status) {
 	c.t.Helper()
 	if err := c.request(coordinator.VerbStatus, nil, &s); err != nil {
 		c.t.Fatal(err)
@@ -86,7 +87,7 @@ func (c *cluster) status() (s coordinator.Status) {
 }
 
 // until waits until ok accepts the status, and returns it.
-func (c *cluster) until(what string, ok func(coordinator.Status) bool) (s coordinator.Status) {
+func (c *cluster) until(what string, ok func(leader.Status) bool) (s leader.Status) {
 	c.t.Helper()
 	testtool.Until(c.t, what, func() bool { s = c.status(); return ok(s) })
 	return s
@@ -167,9 +168,9 @@ func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*launch.Config))
 }
 
 // killNode kills the process of a node that trains.
-func killNode(t *testing.T, s coordinator.Status, name string) coordinator.NodeStatus {
+func killNode(t *testing.T, s leader.Status, name string) leader.NodeStatus {
 	t.Helper()
-	victim := s.Nodes[slices.IndexFunc(s.Nodes, func(m coordinator.NodeStatus) bool { return m.Name == name && m.Rank >= 0 })]
+	victim := s.Nodes[slices.IndexFunc(s.Nodes, func(m leader.NodeStatus) bool { return m.Name == name && m.Rank >= 0 })]
 	kill(t, victim.PID)
 	return victim
 }
@@ -184,12 +185,12 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go:3")
 	first := c.submit("one", spec(t, threeNodes...))
-	s := c.until("three nodes train", func(s coordinator.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	second := c.submit("two", spec(t, threeNodes...))
 	victim := killNode(t, s, "m1:1")
 	want.check(t, <-first)
 	want.check(t, <-second)
-	if !slices.ContainsFunc(c.status().Nodes, func(m coordinator.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
+	if !slices.ContainsFunc(c.status().Nodes, func(m leader.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
 		t.Error("the killed node did not come back with a new id")
 	}
 }
@@ -202,7 +203,7 @@ func TestMachinesBehindTheHub(t *testing.T) {
 	c.machine("away", "go:2", func(cfg *agent.Config) { cfg.ViaHub = true })
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, threeNodes...))
-	s := c.until("three nodes train", func(s coordinator.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	for _, m := range s.Roster.Members {
 		if strings.HasPrefix(m.Addr, "hub://") != strings.HasPrefix(m.Name, "away") {
 			t.Errorf("%s has the address %s", m.Name, m.Addr)
@@ -223,10 +224,10 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
-	s := c.until("two checkpoints", func(s coordinator.Status) bool { return s.SavedStep >= 10 })
+	s := c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
 	next := c.submit("next", spec(t, oneNode...))
 	killNode(t, s, "m1")
-	c.until("the job has gone back", func(s coordinator.Status) bool {
+	c.until("the job has gone back", func(s leader.Status) bool {
 		c.damageNewest("one")
 		return strings.Contains(strings.Join(s.Errors, " "), "STEPS ARE LOST")
 	})
@@ -241,7 +242,7 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
-	c.until("two checkpoints", func(s coordinator.Status) bool { return s.SavedStep >= 10 })
+	c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
 	if err := c.request(coordinator.VerbStop, []byte(`{"job": "one", "reason": "a test"}`), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -291,15 +292,15 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	c := startCluster(t)
 	machines := []*machine{c.machine("m1", "go:2"), c.machine("m2", "go")}
 	got := c.submit("one", spec(t, threeNodes...))
-	c.until("three nodes train", func(s coordinator.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
+	c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
 	machines[0].leave <- "a test"
 	<-machines[0].done
-	s := c.until("one node is left", func(s coordinator.Status) bool { return len(s.Roster.Members) == 1 })
+	s := c.until("one node is left", func(s leader.Status) bool { return len(s.Roster.Members) == 1 })
 	if err := c.request(coordinator.VerbDrain, []byte("m2"), nil); err != nil {
 		t.Fatal(err)
 	}
 	<-machines[1].done
-	s = c.until("nobody is left", func(s coordinator.Status) bool { return s.Phase == coordinator.PhaseWaiting })
+	s = c.until("nobody is left", func(s leader.Status) bool { return s.Phase == leader.PhaseWaiting })
 	if s.SavedStep == 0 || s.SavedStep >= longSteps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}

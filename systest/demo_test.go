@@ -8,7 +8,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/backend/backendtest"
 )
@@ -60,7 +60,7 @@ func TestBits(t *testing.T) {
 		row(run(3, "twoshot", drills), drills)
 	}
 	r := run(3, "ring", "")
-	killEverything(t, r, func(s coordinator.Status) bool { return s.Step >= total/2 && s.SavedStep > 0 })
+	killEverything(t, r, func(s leader.Status) bool { return s.Step >= total/2 && s.SavedStep > 0 })
 	resumed := r.resumed(t, 2)
 	resumed.NodeFlags = r.NodeFlags
 	row(resumed, fmt.Sprintf("all processes killed after step %d, resumed", total/2))

@@ -13,6 +13,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/cluster/node"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
@@ -74,7 +75,7 @@ type printer struct{ out *json.Encoder }
 
 func (p *printer) Note(string)               {}
 func (p *printer) Progress(string, int, int) {}
-func (p *printer) Status(s coordinator.Status) {
+func (p *printer) Status(s leader.Status) {
 	if err := p.out.Encode(s); err != nil {
 		os.Exit(1) // the test has ended
 	}

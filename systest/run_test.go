@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/backend"
 )
@@ -67,7 +67,7 @@ func write(t *testing.T, path, text string) {
 // run is one run of a job.
 type run struct {
 	launch.Config
-	status func(coordinator.Status) // called with each status, if set
+	status func(leader.Status) // called with each status, if set
 }
 
 // start returns a run, which is not started yet: in a new folder, on the Go backend, with one
@@ -102,7 +102,7 @@ type testView struct {
 
 func (v *testView) Note(text string)          { v.t.Log(text) }
 func (v *testView) Progress(string, int, int) {}
-func (v *testView) Status(s coordinator.Status) {
+func (v *testView) Status(s leader.Status) {
 	if v.status != nil {
 		v.status(s)
 	}
@@ -135,7 +135,7 @@ func (r *run) runToEnd(t *testing.T) (launch.Result, outcome) {
 // digests returns the digests in metrics.jsonl, which must have each step once, in order.
 func (r *run) digests(t *testing.T) string {
 	t.Helper()
-	metrics, err := launch.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
+	metrics, err := leader.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func undisturbedOutcome(t *testing.T, s job.Spec) outcome {
 // cancelAt returns a context that ends as soon as the run has finished a step.
 func (r *run) cancelAt(t *testing.T, step uint64) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
-	r.status = func(s coordinator.Status) {
+	r.status = func(s leader.Status) {
 		if s.Step >= step {
 			cancel()
 		}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/objstore/storetest/s3test"
 )
 
@@ -18,7 +18,7 @@ func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")
 	r.Spec.Store = server.Address("team")
-	killEverything(t, r, func(s coordinator.Status) bool { return s.SavedStep >= 5 })
+	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 5 })
 	next := r.resumed(t, 2)
 	next.Spec.OutputDir = t.TempDir()
 	res, err := launch.Run(t.Context(), next.Config)
@@ -37,7 +37,7 @@ func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
 	r.Spec.Store = server.Address("team")
-	killEverything(t, r, func(s coordinator.Status) bool { return s.SavedStep >= 10 })
+	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 10 })
 	corrupt(t, server.Objects("team"))
 	next := r.resumed(t, 3)
 	notes := &noteRecorder{testView: testView{t, next}}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -28,7 +28,7 @@ func TestSameBitsOnXLA(t *testing.T) {
 	c.machine("m1", "cpu:4")
 	got := c.submit("one", spec(t, set...)) // long enough to inspect the processes
 	var files []string
-	s := c.until("four nodes map one file of weights", func(s coordinator.Status) bool {
+	s := c.until("four nodes map one file of weights", func(s leader.Status) bool {
 		files = files[:0]
 		for _, m := range s.Nodes {
 			if m.Rank >= 0 {

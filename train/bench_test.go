@@ -26,7 +26,7 @@ func benchmarkHost(b *testing.B, size int) {
 		cfg:       Config{Data: &shard.Set{}, Saver: &member{}, Spec: job.Spec{Lanes: 1, AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1}},
 		quantizer: q,
 		state:     State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)},
-		history:   newHistory(size),
+		history:   history{limit: KeptSums(size)},
 		bounds:    []int{0, size},
 		buffers:   newBuffers(size),
 	}

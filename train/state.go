@@ -70,8 +70,6 @@ type finishedSum struct {
 // adapter, or for one of a large model that is trained whole.
 const historyBytes = 64 << 20
 
-func newHistory(size int) history { return history{limit: KeptSums(size)} }
-
 const (
 	// sumsForJoiners is how many sums a node keeps at least while another one follows it. That
 	// one fetches a sum while the next step is made, and may be a little late.

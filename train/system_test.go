@@ -1,7 +1,6 @@
 package train
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -144,7 +143,7 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 		fakeModel: fakeModel{pace: 10 * time.Millisecond},
 	}
 	cfg := Config{
-		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Parts: s.parts, Start: s.newest(),
+		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Parts: s.parts, Start: s.newest(), Limits: Limits{s.slice, s.kept},
 		Model: &m.fakeModel, Data: s.data, Plan: shard.PlanOf(s.spec), Links: m, Reporter: m, Saver: m,
 		Restore:   func(context.Context, func()) (State, error) { return s.newest(), nil },
 		HoldAfter: s.holds,
@@ -158,8 +157,6 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	if m.trainer, err = New(cfg); err != nil {
 		s.t.Fatal(err)
 	}
-	m.trainer.sliceSize = cmp.Or(s.slice, m.trainer.sliceSize)
-	m.trainer.history.limit = cmp.Or(s.kept, m.trainer.history.limit)
 	ctx, stop := context.WithCancel(s.t.Context())
 	m.stop = stop
 	m.running = func() { _ = s.await(ctx, m.isRunning) }

@@ -26,6 +26,7 @@
 package train
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -108,8 +109,9 @@ type Config struct {
 	Identity    string // of the job, hex; sent in hellos
 	Fingerprint string // of the compute backend, hex; sent in hellos
 	Params      []Param
-	Parts       []int // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
-	Start       State // initial or from a checkpoint; the Trainer changes it in place
+	Parts       []int  // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
+	Limits      Limits // optional
+	Start       State  // initial or from a checkpoint; the Trainer changes it in place
 
 	Model    Model
 	Data     *shard.Set
@@ -128,6 +130,12 @@ type Config struct {
 	HoldAfter []uint64
 
 	Log *slog.Logger
+}
+
+// Limits let a small model be handled like a large one. Zero values follow from the model's size.
+type Limits struct {
+	SliceSize int // parameters in a slice of a fetched state
+	KeptSums  int // finished sums that a node keeps for others
 }
 
 // Trainer trains a job on one node. Call Run once. The other methods are safe for
@@ -178,8 +186,8 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 		answers:   map[job.NodeID]time.Time{},
-		history:   newHistory(len(cfg.Start.W)),
-		sliceSize: maxSlice,
+		history:   history{limit: cmp.Or(cfg.Limits.KeptSums, KeptSums(len(cfg.Start.W)))},
+		sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
 		stateHash: checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V),
 	}
 	if t.schedule, err = optim.NewSchedule(cfg.Spec); err != nil {

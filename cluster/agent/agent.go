@@ -30,7 +30,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -63,34 +62,17 @@ type Config struct {
 
 // Agent is a running agent.
 type Agent struct {
-	cfg      Config
-	id       job.NodeID
-	log      *slog.Logger
-	identity *pki.Identity // nil on loopback
-	control  *wire.Control
-	out      *lineWriter
+	cfg        Config
+	id         job.NodeID
+	log        *slog.Logger
+	identity   *pki.Identity // nil on loopback
+	control    *wire.Control
+	out        *lineWriter
+	supervisor *Supervisor
 
-	lastAnswered, lastWarned time.Time     // used only by run
+	lastAnswered, lastWarned time.Time     // used only by sendHeartbeat
 	unanswered               chan struct{} // tells renewLoop that no coordinator answers
-
-	leaving   chan struct{} // closed when the agent must leave
-	leaveOnce sync.Once
-
-	mu     sync.Mutex // guards the fields below
-	state  string
-	atRisk bool
-	jobRun *jobRun // nil between jobs
 }
-
-const (
-	// heartbeatInterval is how often a machine reports.
-	heartbeatInterval = 500 * time.Millisecond
-	// leaveTimeout is how long the children may take to leave and end. Clouds give 30
-	// seconds.
-	leaveTimeout = 24 * time.Second
-	// heartbeatTimeout limits one heartbeat.
-	heartbeatTimeout = time.Second
-)
 
 // PIDFile is the file in the agent's folder with its process id.
 const PIDFile = "node.pid"
@@ -100,7 +82,8 @@ const PIDFile = "node.pid"
 // certificate listens on all addresses, at wire.NodePort and the ports after it; without
 // one, on any free port of loopback.
 func Run(ctx context.Context, cfg Config, leave <-chan string) error {
-	a := &Agent{cfg: cfg, id: job.NewNodeID(cfg.Name), log: cfg.Log, out: &lineWriter{w: cfg.Output}, leaving: make(chan struct{}), unanswered: make(chan struct{}, 1), state: "starting"}
+	a := &Agent{cfg: cfg, id: job.NewNodeID(cfg.Name), log: cfg.Log, out: &lineWriter{w: cfg.Output}, unanswered: make(chan struct{}, 1)}
+	a.supervisor = NewSupervisor(SupervisorConfig{ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, Log: a.log})
 	unlock, err := a.lock()
 	if err != nil {
 		return err
@@ -110,7 +93,7 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	defer cancel()
 	go a.watchForLeave(ctx, leave)
 	if err := a.connect(ctx); err != nil {
-		if isClosed(a.leaving) {
+		if a.supervisor.leaving.Err() != nil {
 			return nil // it never joined
 		}
 		return err
@@ -119,7 +102,8 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	go a.renewLoop(ctx)
 	a.lastAnswered = time.Now()
 	a.log.Info("waiting for a job", "machine", cfg.Name, "devices", a.deviceNames(), "coordinators", strings.Join(a.coordinators(), ","))
-	return a.run(ctx)
+	a.supervisor.Run(ctx)
+	return nil
 }
 
 // lock makes sure that no other agent uses the folder, and writes the PID file.
@@ -144,33 +128,15 @@ func (a *Agent) watchForLeave(ctx context.Context, leave <-chan string) {
 	go spot.Watch(ctx, a.cfg.Cloud, func(n spot.Notice) {
 		a.log.Warn("notice", "notice", n.String())
 		if n.Leave {
-			a.leave(n.String())
-			return
+			a.supervisor.Leave(n.String())
+		} else {
+			a.supervisor.AtRisk()
 		}
-		a.mu.Lock()
-		a.atRisk = true // the next heartbeat reports it, and the job is saved
-		a.mu.Unlock()
 	})
 	select {
 	case reason := <-leave:
-		a.leave(reason)
+		a.supervisor.Leave(reason)
 	case <-ctx.Done():
-	}
-}
-
-func (a *Agent) leave(reason string) {
-	a.leaveOnce.Do(func() {
-		a.log.Info("leaving", "why", reason)
-		close(a.leaving)
-	})
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -179,7 +145,7 @@ func isClosed(c <-chan struct{}) bool {
 func (a *Agent) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer a.onLeave(func() { cancel(errLeft) })()
+	defer context.AfterFunc(a.supervisor.leaving, func() { cancel(errLeft) })()
 	if len(a.coordinators()) == 0 {
 		return errors.New("no coordinators are known: set --coordinators or --token")
 	}
@@ -199,19 +165,6 @@ func (a *Agent) connect(ctx context.Context) (err error) {
 }
 
 var errLeft = errors.New("told to leave before it had joined")
-
-// onLeave calls fn once when the agent must leave, unless stop was called before.
-func (a *Agent) onLeave(fn func()) (stop func()) {
-	done := make(chan struct{})
-	go func() {
-		select {
-		case <-a.leaving:
-			fn()
-		case <-done:
-		}
-	}()
-	return sync.OnceFunc(func() { close(done) })
-}
 
 // coordinators returns the coordinators' URLs.
 func (a *Agent) coordinators() []string {
@@ -257,56 +210,18 @@ func (a *Agent) deviceNames() (names []string) {
 	return names
 }
 
-// run sends heartbeats and works on the job that the replies name, until the agent has
-// left.
-func (a *Agent) run(ctx context.Context) error {
-	tick := time.NewTicker(heartbeatInterval)
-	defer tick.Stop()
-	leaving, deadline := a.leaving, (<-chan time.Time)(nil)
-	for {
-		reply, ok := a.sendHeartbeat(ctx, deadline != nil)
-		a.switchJob(ctx, reply, ok && deadline == nil)
-		select {
-		case <-ctx.Done():
-			a.killNodes()
-			return nil
-		case <-leaving:
-			leaving, deadline = nil, time.After(leaveTimeout)
-			a.terminateNodes()
-		case <-deadline:
-			a.log.Warn("some nodes did not leave in time; killing them")
-			a.killNodes()
-		case <-tick.C:
-		}
-		if deadline != nil && a.idle() {
-			a.sendHeartbeat(ctx, true)
-			return nil
-		}
-	}
-}
-
-// sendHeartbeat returns the leader's reply, if there is one.
-func (a *Agent) sendHeartbeat(ctx context.Context, leaving bool) (wire.HeartbeatReply, bool) {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-	defer cancel()
-	host, _ := os.Hostname()
-	a.mu.Lock()
-	hb := wire.Heartbeat{ID: a.id, Name: a.cfg.Name, Host: host, PID: os.Getpid(), Devices: a.deviceNames(), State: a.state, AtRisk: a.atRisk, Leaving: leaving}
-	a.mu.Unlock()
+// sendHeartbeat implements SupervisorConfig.SendHeartbeat, and looks after the certificates.
+func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
+	hb.Host, _ = os.Hostname()
+	hb.PID = os.Getpid()
 	reply, err := a.control.SendHeartbeat(ctx, hb)
 	if err != nil {
 		a.warnNoAnswer(err)
-		return wire.HeartbeatReply{}, false
+		return reply, err
 	}
 	a.lastAnswered, a.lastWarned = time.Now(), time.Time{}
 	a.addRevoked(reply.Revoked)
-	if reply.Drain {
-		a.leave("drained by a user")
-	}
-	if reply.Refused != "" {
-		a.log.Error("refused", "why", reply.Refused)
-	}
-	return reply, true
+	return reply, nil
 }
 
 // noAnswerTimeout is how long the coordinators may be silent before the agent logs a
@@ -323,54 +238,5 @@ func (a *Agent) warnNoAnswer(err error) {
 		case a.unanswered <- struct{}{}:
 		default: // renewLoop is at it
 		}
-	}
-}
-
-// terminateNodes tells every child to leave.
-func (a *Agent) terminateNodes() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.state = "leaving"
-	if a.jobRun != nil {
-		a.jobRun.terminate()
-	}
-}
-
-// idle says whether all children have ended.
-func (a *Agent) idle() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.jobRun == nil || isClosed(a.jobRun.done)
-}
-
-// killNodes kills the remaining children.
-func (a *Agent) killNodes() {
-	a.mu.Lock()
-	run := a.jobRun
-	a.mu.Unlock()
-	if run != nil {
-		run.kill()
-	}
-}
-
-// switchJob starts the current job, after the children of the previous one have ended.
-func (a *Agent) switchJob(ctx context.Context, reply wire.HeartbeatReply, mayStart bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.jobRun != nil && isClosed(a.jobRun.done) {
-		a.jobRun, a.state = nil, "idle"
-	}
-	current := job.ID("")
-	if reply.Job != nil {
-		current = reply.Job.ID
-	}
-	switch {
-	case !mayStart || a.jobRun != nil && a.jobRun.job == current:
-	case a.jobRun != nil:
-		a.jobRun.stopRestarts() // its children end with their job
-	case current != "":
-		a.jobRun, a.state = a.startJob(ctx, *reply.Job), "working"
-	default:
-		a.state = "idle"
 	}
 }

@@ -71,7 +71,7 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 
 	a := &Agent{
 		cfg: Config{Name: "m1", Dir: t.TempDir(), Coordinators: []string{hub.Addr()}, ViaHub: true, Log: quiet},
-		id:  job.NewNodeID("m1"), log: quiet, leaving: make(chan struct{}),
+		id:  job.NewNodeID("m1"), log: quiet, supervisor: NewSupervisor(SupervisorConfig{}),
 	}
 	for when, comeBack := range []func(context.Context) error{a.connect, a.renew} { // at its start, and while it runs
 		if err := errors.Join(os.RemoveAll(a.certDir()), os.Rename(authority.IssueFor(t, "node/m1", -time.Hour), a.certDir())); err != nil {

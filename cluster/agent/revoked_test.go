@@ -21,7 +21,7 @@ func TestRevocationsOutliveTheAgent(t *testing.T) {
 	first := start()
 	first.addRevoked([]string{"node/m2"})
 	first.addRevoked([]string{"coordinator/c2"}) // of a coordinator that does not know of m2 yet
-	args, err := start().nodeArgs(0, wire.JobInfo{}, backend.Choice{}, 0)
+	args, err := start().nodeArgs(NodeStart{}, backend.Choice{})
 	if i := slices.Index(args, "--revoked"); err != nil || i < 0 || args[i+1] != "coordinator/c2,node/m2" {
 		t.Errorf("the next agent starts nodes with %q, %v", args, err)
 	}

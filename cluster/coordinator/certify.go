@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -73,7 +72,7 @@ func (c *Coordinator) redeem(t pki.Token, j JoinRequest) error {
 		return nil
 	}
 	request := sha256.Sum256(append([]byte(j.Machine+" "), j.Request...))
-	err := c.proposeRequest(ledger.Entry{Redeem: &ledger.Redeem{Token: t.ID, Machine: j.Machine, Request: hex.EncodeToString(request[:]), Uses: t.Uses}})
+	err := c.leader.Propose(ledger.Entry{Redeem: &ledger.Redeem{Token: t.ID, Machine: j.Machine, Request: hex.EncodeToString(request[:]), Uses: t.Uses}})
 	if errors.Is(err, ledger.ErrVoid) {
 		return fmt.Errorf("%w: %w", pki.ErrToken, err)
 	}
@@ -111,7 +110,7 @@ func (c *Coordinator) revoke(payload []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return nil, c.proposeRequest(ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
+	return nil, c.leader.Propose(ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
 }
 
 // applyRevocations makes this coordinator refuse the revoked names of the ledger, and
@@ -133,13 +132,4 @@ func (c *Coordinator) expiryWarning(now time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf("the certificate of coordinator %s ends at %s; replace its directory with a new one of carillon ca issue", c.cfg.ID, c.cfg.Identity.Expires().Format(time.RFC3339))
-}
-
-// proposeRequest adds an entry to the ledger for a user or a machine.
-func (c *Coordinator) proposeRequest(e ledger.Entry) error {
-	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
-	defer cancel()
-	defer c.wake()
-	e.Time = time.Now().UTC()
-	return c.asLeader(func() error { return c.ledger.Propose(ctx, e) })
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
@@ -109,7 +110,7 @@ func TestALostDiskIsReplaced(t *testing.T) {
 		return true
 	})
 	c.members["c2"].stop() // now the new c1 is needed for a majority
-	var jobs []JobSummary
+	var jobs []leader.JobSummary
 	if err := c.request(VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "kept" {
 		t.Errorf("%+v, %v; want the job that was there before", jobs, err)
 	}
@@ -194,12 +195,12 @@ func TestJobsQueueForMachines(t *testing.T) {
 	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "b"}); !a.Released || a.Refused != "" {
 		t.Errorf("a node of a queued job got %+v, want released", a)
 	}
-	var s Status
+	var s leader.Status
 	if err := c.request(VerbStatus, "\"b\"", &s); err != nil || s.Job != "b" || !strings.Contains(s.Waiting, "job a") {
 		t.Errorf("status of b: %+v, %v", s, err)
 	}
 	for _, id := range []job.ID{"d", "a"} { // a queued job, and the current one
-		if err := c.request(VerbStop, StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
+		if err := c.request(VerbStop, leader.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -207,7 +208,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "a"}); !a.Released {
 		t.Errorf("a node of a job that has ended got %+v, want released", a)
 	}
-	var jobs []JobSummary
+	var jobs []leader.JobSummary
 	if err := c.request(VerbJobs, nil, &jobs); err != nil {
 		t.Fatal(err)
 	}
@@ -230,18 +231,18 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	}
 	c.submit(wire.JobInfo{ID: "b", Spec: testSpec(t, nil)})
 	for _, id := range []job.ID{"b", "a"} {
-		if err := c.request(VerbStop, StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
+		if err := c.request(VerbStop, leader.StopRequest{Job: id, Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var s Status
+	var s leader.Status
 	testtool.Until(t, "the end of a", func() bool { return c.request(VerbStatus, "\"a\"", &s) == nil && s.End != nil })
 	for range 2 { // the second time as if the first answer had been lost
 		if err := c.request(VerbForget, "a", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var jobs []JobSummary
+	var jobs []leader.JobSummary
 	if err := c.request(VerbJobs, nil, &jobs); err != nil || len(jobs) != 1 || jobs[0].ID != "b" {
 		t.Errorf("jobs %+v, %v; want b", jobs, err)
 	}
@@ -251,14 +252,10 @@ func TestEndedJobIsForgotten(t *testing.T) {
 	if err := c.request(VerbStatus, nil, &s); err != nil || s.Job != "b" {
 		t.Errorf("the last job is %s, %v; want b", s.Job, err)
 	}
-	old := c.members["c1"].coordinator().metricsPath("a")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, nil), Identity: "new"})
-	s = Status{}
+	s = leader.Status{}
 	if err := c.request(VerbStatus, "\"a\"", &s); err != nil || s.End != nil {
 		t.Errorf("status of the new job: %+v, %v", s.End, err)
-	}
-	if now := c.members["c1"].coordinator().metricsPath("a"); now == old {
-		t.Errorf("the new job's metrics are in the old one's file, %s", now)
 	}
 }
 
@@ -281,19 +278,19 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 		t.Error("the machine is not told to leave")
 	}
 	state := func() string {
-		var all []Machine
+		var all []leader.Machine
 		if err := c.request(VerbMachines, nil, &all); err != nil || len(all) != 1 {
 			t.Fatalf("%+v, %v", all, err)
 		}
 		return all[0].State
 	}
-	if s := state(); s != StateDraining {
+	if s := state(); s != leader.StateDraining {
 		t.Errorf("the machine's state is %s", s)
 	}
 	idle.Leaving = true
 	c.sendHeartbeat(m, idle)
 	m.Close()
-	testtool.Until(t, "the machine has left", func() bool { return state() == StateLeft })
+	testtool.Until(t, "the machine has left", func() bool { return state() == leader.StateLeft })
 }
 
 func TestTokensThroughCoordinators(t *testing.T) {

@@ -1,22 +1,20 @@
 package coordinator
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
-	"carillon/job"
 	"carillon/objstore"
 )
 
@@ -41,29 +39,15 @@ type Config struct {
 	StoreAddr        string        // the store's address, which users ask for
 	OutputDir        string        // the leader writes metrics.jsonl here; with Cluster, into a folder for each job
 	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
-	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: DefaultHeartbeatTimeout
+	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: leader.DefaultHeartbeatTimeout
 	Patience         time.Duration // a leader that cannot serve for longer gives up leading; 0: DefaultPatience
 	Log              *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: see ledger.Config
 }
 
-const (
-	// DefaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
-	// 100 ms; on a machine whose cores are all busy, one may be several intervals late.
-	DefaultHeartbeatTimeout = 2 * time.Second
-	// DefaultPatience is longer than healthy disks and busy machines need.
-	DefaultPatience = 2 * time.Second
-	// suspectTimeout replaces DefaultHeartbeatTimeout for a member that another member suspects.
-	suspectTimeout = time.Second
-	// joinWait is how long an incomplete set of nodes waits for more.
-	joinWait = 10 * time.Second
-	// tickInterval is how often the leader decides when nothing happens.
-	tickInterval = 50 * time.Millisecond
-	// A node may have lost its connection to this coordinator before the election. The new
-	// leader gives it reconnectTimeout to come back.
-	reconnectTimeout = 300 * time.Millisecond
-)
+// DefaultPatience is longer than healthy disks and busy machines need.
+const DefaultPatience = 2 * time.Second
 
 // Coordinator is a running coordinator.
 type Coordinator struct {
@@ -71,60 +55,25 @@ type Coordinator struct {
 	log          *slog.Logger
 	hub          *wire.Hub
 	ledger       *ledger.Ledger
+	leader       *leader.Leader
 	openedLedger atomic.Pointer[ledger.Ledger] // the same as ledger; safe for handlers that start before Open has set it
 	self         ledger.Peer                   // only with Config.Cluster
-	wakeCh       chan struct{}
 
-	published publishedRoster // used only by Run
-	specs     specCache
-	slowWork  sync.WaitGroup // of this coordinator as leader
-	storeMu   sync.Mutex     // held by storeLoop
-
-	lastTurn  atomic.Pointer[turn]
 	gaveUp    atomic.Pointer[resignation] // nil: it has not, or has led again since
 	reportsMu sync.Mutex                  // guards reports
 	reports   map[string]receivedReport   // of the coordinators, by id
-
-	mu       sync.Mutex // guards the fields below
-	nodes    map[job.NodeID]*nodeState
-	draining map[job.NodeID]bool // machines that must leave
-	leader   *leaderState        // nil: this coordinator is not the leader
-	noStore  lasting             // the leader has not read HEAD yet
-
-	refusedByNodes uint64 // how much members have refused, as far as this coordinator knows
-}
-
-// publishedRoster names the roster that was published last.
-type publishedRoster struct {
-	job    job.ID
-	roster job.RosterNumber
-}
-
-// nodeState is what a coordinator knows of a node. It is never modified, only replaced,
-// so that a view can refer to it.
-type nodeState struct {
-	heartbeat    wire.Heartbeat // the newest
-	lastSeen     time.Time      // when it came
-	readySince   time.Time
-	failedSince  time.Time
-	disconnected bool // its connection broke after lastSeen
 }
 
 // Open starts listening and joins the other voters. With Config.Cluster it waits for
 // them.
 func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
-	c := &Coordinator{
-		cfg: cfg, wakeCh: make(chan struct{}, 1),
-		nodes: map[job.NodeID]*nodeState{}, draining: map[job.NodeID]bool{}, reports: map[string]receivedReport{},
-	}
-	c.lastTurn.Store(&turn{at: time.Now()})
+	c := &Coordinator{cfg: cfg, reports: map[string]receivedReport{}}
 	hubConfig := wire.HubConfig{Listen: c.peer(cfg.ID).NATS, Identity: cfg.Identity, AllowJoin: cfg.Issuer != nil}
 	if k := cfg.Cluster; k != nil {
 		c.cfg.ID, hubConfig.Listen, hubConfig.Advertise = k.Name, k.Listen, k.Advertise
 	}
 	c.log = cfg.Log.With("coordinator", c.cfg.ID)
 	hubConfig.Log = c.log
-	c.cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, DefaultHeartbeatTimeout)
 	c.cfg.Patience = cmp.Or(cfg.Patience, DefaultPatience)
 	if c.cfg.Kill == nil {
 		c.cfg.Kill = killSelf
@@ -143,19 +92,24 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		return nil, err
 	}
 	c.openedLedger.Store(c.ledger)
+	c.leader = c.newLeader()
 	c.registerHandlers()
 	return c, nil
 }
 
+func (c *Coordinator) newLeader() *leader.Leader {
+	return leader.New(leader.Config{
+		ID: c.cfg.ID, Ledger: c.ledger, Hub: c.hub, Store: c.cfg.Store,
+		Cluster: c.cfg.Cluster != nil, StoreAddr: c.cfg.StoreAddr, OutputDir: c.cfg.OutputDir,
+		LeaderAddr: c.leaderAddr, Kill: c.cfg.Kill, HeartbeatTimeout: c.cfg.HeartbeatTimeout, Patience: c.cfg.Patience, Log: c.log,
+	})
+}
+
 // registerHandlers starts answering nodes, users and other coordinators.
 func (c *Coordinator) registerHandlers() {
-	c.hub.HandleHeartbeat(c.handleHeartbeat)
-	c.hub.HandleDisconnect(c.handleDisconnect)
-	for verb, fn := range map[string]func([]byte) ([]byte, error){
-		VerbSubmit: c.submit, VerbStatus: c.status, VerbStop: c.stop, VerbJobs: c.jobs, VerbMetrics: c.metrics,
-		VerbMachines: c.machines, VerbDrain: c.drain, VerbCluster: c.cluster, VerbRemove: c.remove, VerbRevoke: c.revoke,
-		VerbForget: c.forgetJob,
-	} {
+	c.hub.HandleHeartbeat(c.leader.Heartbeat)
+	c.hub.HandleDisconnect(c.leader.Disconnected)
+	for verb, fn := range c.userHandlers() {
 		c.hub.Handle(verb, fn)
 	}
 	c.hub.HandleFrom(wire.Voters, verbAddNonvoter, c.addNonvoter)
@@ -208,103 +162,49 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	for _, hub := range c.hubs() {
 		background.Go(func() { c.exchangeReports(ctx, hub) })
 	}
-	err := c.runLoop(ctx)
-	cancel(nil)
+	background.Go(func() { cancel(c.watchLedger(ctx)) })
+	c.leader.Run(ctx)
+	err := c.ledger.Close()
+	c.hub.Close()
+	c.leader.Wait()
 	background.Wait()
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, ctx.Err()) {
+	if cause := context.Cause(ctx); !errors.Is(cause, ctx.Err()) {
 		err = errors.Join(cause, err)
 	}
 	return err
 }
 
-func (c *Coordinator) runLoop(ctx context.Context) error {
-	t := time.NewTicker(tickInterval)
-	defer t.Stop()
+// ledgerInterval is how often a coordinator looks for revocations in the ledger.
+const ledgerInterval = 50 * time.Millisecond
+
+// watchLedger applies the ledger's revocations until ctx ends, or the ledger has an entry that this
+// program cannot read.
+func (c *Coordinator) watchLedger(ctx context.Context) error {
+	tick := time.NewTicker(ledgerInterval)
+	defer tick.Stop()
 	for ctx.Err() == nil && c.ledger.Err() == nil {
-		c.noteTurn(time.Now())
 		c.applyRevocations()
-		c.removeStaleNodes(time.Now())
-		c.publish()
-		c.leaderTick(ctx)
 		select {
 		case <-ctx.Done():
-		case <-t.C:
-		case <-c.wakeCh:
-		case <-c.ledger.Watch():
+		case <-tick.C:
 		}
 	}
-	return errors.Join(c.ledger.Err(), c.close())
+	return c.ledger.Err()
 }
 
-func (c *Coordinator) close() error {
-	c.stepDown()
-	err := c.ledger.Close()
-	c.hub.Close()
-	c.slowWork.Wait()
-	return err
-}
-
-// wake makes Run decide at once.
-func (c *Coordinator) wake() { wake(c.wakeCh) }
-
-// currentJob returns the job that is being worked on, or nil.
-func (c *Coordinator) currentJob() *ledger.Job {
-	s := c.ledger.State()
-	return s.Current()
-}
-
-// jobByID returns a job of the ledger, or nil.
-func (c *Coordinator) jobByID(id job.ID) *ledger.Job { return c.ledger.State().Jobs[id] }
-
-// listedJob returns a job that users see, or nil; "" means the current one, or else the last.
-func (c *Coordinator) listedJob(id job.ID) *ledger.Job {
-	s := c.ledger.State()
-	if j := s.Current(); id == "" && j != nil && !j.Forgotten {
-		return j
+// leaderAddr returns the URL of the leader's hub, or "" if it is not known.
+func (c *Coordinator) leaderAddr() string {
+	id := c.ledger.Leader()
+	if id == "" || id == c.cfg.ID || id == c.self.ID { // this one is becoming the leader, or stepping down
+		return ""
 	}
-	for _, other := range slices.Backward(s.Order) {
-		if j := s.Jobs[other]; (id == "" || j.ID == id) && !j.Forgotten {
-			return j
+	if p := c.peer(id); p.NATS != "" {
+		return "nats://" + p.NATS
+	}
+	for _, v := range c.ledger.Voters() {
+		if hub, err := wire.OffsetPort(v.Addr, -1); v.ID == id && err == nil {
+			return "nats://" + hub
 		}
 	}
-	return nil
-}
-
-// inCluster reports whether this coordinator belongs to a cluster, which runs many jobs.
-// A local run is not a cluster on loopback, because it starts without discovery, reads the
-// base model where it is, and ends when a node cannot start.
-func (c *Coordinator) inCluster() bool { return c.cfg.Cluster != nil }
-
-// publish sends the current roster to the nodes that are connected here, after raft has
-// applied it (docs/design.md#v4-publish-only-applied-rosters).
-func (c *Coordinator) publish() {
-	j := c.currentJob()
-	if j == nil || len(j.Roster.Members) == 0 || c.published.job == j.ID && !c.published.roster.Less(j.Roster.Number) {
-		return
-	}
-	c.published = publishedRoster{j.ID, j.Roster.Number}
-	if err := c.hub.PublishRoster(j.ID, j.Roster); err != nil {
-		c.log.Warn("publish", "error", err) // nodes get it with the next heartbeat's reply, too
-	}
-}
-
-// specCache keeps the recipe that was decoded last.
-type specCache struct {
-	mu   sync.Mutex // guards the fields below
-	raw  []byte
-	spec job.Spec
-}
-
-// get returns the job's recipe, or the zero Spec if it is not known yet.
-func (s *specCache) get(j *ledger.Job) job.Spec {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.raw == nil || !bytes.Equal(s.raw, j.Info.Spec) {
-		spec, err := job.DecodeSpec(j.Info.Spec)
-		if err != nil {
-			return job.Spec{}
-		}
-		s.raw, s.spec = j.Info.Spec, spec
-	}
-	return s.spec
+	return ""
 }

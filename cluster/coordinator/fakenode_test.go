@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -123,3 +124,9 @@ func each(ps []*fakeNode, fn func(*fakeNode)) {
 		fn(p)
 	}
 }
+
+func record(step uint64) train.Record {
+	return train.Record{StepInfo: train.StepInfo{Step: step, Digest: digestAt(step)}, Counters: allreduce.Counters{4, 2, 10 << 20}}
+}
+
+func digestAt(step uint64) string { return fmt.Sprintf("%064d", step) }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"carillon/cluster/leader"
 	"carillon/objstore"
 )
 
@@ -47,44 +48,33 @@ func (g *Gauges) Count(call, outcome string, took time.Duration, bytes int64) {
 
 // Register adds the metrics of a coordinator.
 func (g *Gauges) Register(c *Coordinator) {
-	gauge := func(name, help string, value func(Status) float64) {
+	gauge := func(name, help string, value func(leader.Status) float64) {
 		g.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			s, leads := c.leaderStatus()
-			if !leads && name != "carillon_leads" {
+			s, err := c.status("")
+			if err != nil { // it is not the leader
 				return 0
 			}
 			return value(s)
 		}))
 	}
-	gauge("carillon_leads", "1 if this coordinator is the leader; the other values are 0 on the others.", func(s Status) float64 { return float64(min(s.Leader.Term, 1)) })
-	gauge("carillon_step", "The highest step that a node of the job has finished.", func(s Status) float64 { return float64(s.Step) })
-	gauge("carillon_steps", "The job's number of steps.", func(s Status) float64 { return float64(s.Steps) })
-	gauge("carillon_saved_step", "Step of the newest saved checkpoint.", func(s Status) float64 { return float64(s.SavedStep) })
-	gauge("carillon_members", "Nodes that train now.", func(s Status) float64 { return float64(len(s.Roster.Members)) })
-	gauge("carillon_roster_count", "Rosters of this incarnation so far.", func(s Status) float64 { return float64(s.Roster.Number.Count) })
-	gauge("carillon_errors", "Current errors of the job.", func(s Status) float64 { return float64(len(s.Errors)) })
-	gauge("carillon_loss", "Mean loss of the newest step.", func(s Status) float64 {
+	gauge("carillon_leads", "1 if this coordinator is the leader; the other values are 0 on the others.", func(s leader.Status) float64 { return float64(min(s.Leader.Term, 1)) })
+	gauge("carillon_step", "The highest step that a node of the job has finished.", func(s leader.Status) float64 { return float64(s.Step) })
+	gauge("carillon_steps", "The job's number of steps.", func(s leader.Status) float64 { return float64(s.Steps) })
+	gauge("carillon_saved_step", "Step of the newest saved checkpoint.", func(s leader.Status) float64 { return float64(s.SavedStep) })
+	gauge("carillon_members", "Nodes that train now.", func(s leader.Status) float64 { return float64(len(s.Roster.Members)) })
+	gauge("carillon_roster_count", "Rosters of this incarnation so far.", func(s leader.Status) float64 { return float64(s.Roster.Number.Count) })
+	gauge("carillon_errors", "Current errors of the job.", func(s leader.Status) float64 { return float64(len(s.Errors)) })
+	gauge("carillon_loss", "Mean loss of the newest step.", func(s leader.Status) float64 {
 		if s.Record == nil {
 			return 0
 		}
-		return MeanLoss(s.Record.Counters)
+		return leader.MeanLoss(s.Record.Counters)
 	})
 	counter := func(name, help string, value func() uint64) {
 		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(value()) }))
 	}
 	counter("carillon_refused_total", "Connections and messages that this coordinator has refused.", c.hub.Refused)
-	counter("carillon_nodes_refused_total", "Connections and messages that the nodes of the job have refused, as they have reported to this coordinator.", func() uint64 {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.refusedByNodes
-	})
-}
-
-// leaderStatus returns the job's status; leads is false if this is not the leader.
-func (c *Coordinator) leaderStatus() (s Status, leads bool) {
-	j := c.currentJob()
-	_, err := c.leaderOnly(func() any { s = c.newStatus(time.Now(), j); return nil })
-	return s, err == nil
+	counter("carillon_nodes_refused_total", "Connections and messages that the nodes of the job have refused, as they have reported to this coordinator.", c.leader.RefusedByNodes)
 }
 
 // Serve answers GET /metrics until ctx ends.

@@ -3,17 +3,18 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"carillon/cluster/wire"
 )
 
 // Raft replaces a leader that is silent. It does not notice one that no node can reach, whose
 // disk hangs, or that waits for a lock. So the coordinators tell each other which machines
 // reach them and what is wrong with them, and a leader gives up leading if another coordinator
-// would serve better. The rules are pure functions, as in decide.go.
+// would serve better. The rules are pure functions, like the leader's.
 
 // report is what a coordinator tells the others about itself.
 type report struct {
@@ -55,9 +56,9 @@ func (r report) compare(other report) int {
 
 // tenure decides when a leader gives up leading.
 type tenure struct {
-	unfit    lasting   // another coordinator would serve better
-	resigned time.Time // the last time
-	times    int       // how often it has resigned
+	unfitSince time.Time // since when another coordinator would serve better; zero: none would
+	resigned   time.Time // the last time
+	times      int       // how often it has resigned
 }
 
 const (
@@ -73,34 +74,17 @@ func (t *tenure) mustResign(now time.Time, unfit bool, patience time.Duration) b
 	if now.Sub(t.resigned) > backOffMemory {
 		t.times = 0
 	}
-	t.unfit.update(now, unfit)
-	if t.unfit.duration(now) < patience<<min(t.times, maxBackOff) {
+	switch {
+	case !unfit:
+		t.unfitSince = time.Time{}
+	case t.unfitSince.IsZero():
+		t.unfitSince = now
+	}
+	if !unfit || now.Sub(t.unfitSince) < patience<<min(t.times, maxBackOff) {
 		return false
 	}
 	*t = tenure{resigned: now, times: t.times + 1}
 	return true
-}
-
-// lasting measures for how long a condition has held.
-type lasting struct{ since time.Time } // zero: it does not hold
-
-func (l *lasting) update(now time.Time, holds bool) {
-	switch {
-	case !holds:
-		l.since = time.Time{}
-	case l.since.IsZero():
-		l.since = now
-	}
-}
-
-func (l lasting) holds() bool { return !l.since.IsZero() }
-
-// duration returns for how long the condition has held; 0 if it does not hold.
-func (l lasting) duration(now time.Time) time.Duration {
-	if !l.holds() {
-		return 0
-	}
-	return now.Sub(l.since)
 }
 
 // supervise lets this coordinator give up leading when another would serve better. It takes no
@@ -115,97 +99,43 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now := time.Now()
+		now, term := time.Now(), c.ledger.Term()
+		if g := c.gaveUp.Load(); g != nil && term > g.term {
+			c.gaveUp.Store(nil)
+		}
 		to, why := successor(c.ownReport(now), c.otherReports(now))
 		if !t.mustResign(now, to != nil && c.ledger.Elected(), c.cfg.Patience) {
 			continue
 		}
 		c.log.Warn("this coordinator gives up leading", "to", to.ID, "why", why)
-		c.gaveUp.Store(&resignation{now, why})
+		c.gaveUp.Store(&resignation{now, term, why})
 		c.ledger.Resign(to.ID)
-		c.wake()
 	}
 }
 
 // resignation says when and why a coordinator gave up leading.
 type resignation struct {
-	at  time.Time
-	why string
+	at   time.Time
+	term uint64
+	why  string
 }
 
 // resignationMemory is how long a coordinator that gave up leading is thought to have the same
 // fault still. Only a leader finds out whether it has.
 const resignationMemory = time.Hour
 
-// turn is what the coordinator's loop knew when it last turned.
-type turn struct {
-	at    time.Time
-	fault string   // why this leader cannot serve
-	heard []string // machines that have sent heartbeats lately, sorted
-}
-
-// noteTurn records that the loop turns.
-func (c *Coordinator) noteTurn(now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	t := turn{at: now, fault: c.leaderFault(now)}
-	for id, s := range c.nodes {
-		if c.alive(now, id) {
-			t.heard = append(t.heard, s.machine())
-		}
-	}
-	slices.Sort(t.heard)
-	t.heard = slices.Compact(t.heard)
-	c.lastTurn.Store(&t)
-}
-
-// storePatience is how long a leader may fail at the object store.
-const storePatience = 15 * time.Second
-
-// leaderFault returns why this leader cannot serve, or "". c.mu is held.
-func (c *Coordinator) leaderFault(now time.Time) string {
-	l := c.leader
-	if l == nil {
-		return ""
-	}
-	c.noteHangingWork(now, l)
-	if e, failed := l.errors[topicLedger]; failed {
-		return e.text
-	}
-	if !c.inCluster() { // the coordinators share the machine, the store and metrics.jsonl
-		return ""
-	}
-	for about, patience := range map[string]time.Duration{topicMetrics: c.cfg.Patience, topicStore: storePatience} {
-		if e, failed := l.errors[about]; failed && now.Sub(e.since) > patience {
-			return e.text
-		}
-	}
-	return ""
-}
-
-// noteHangingWork sets the errors of work that does not even fail. c.mu is held.
-func (c *Coordinator) noteHangingWork(now time.Time, l *leaderState) {
-	if l.memory.unwritten.duration(now) > gapTimeout+c.cfg.Patience {
-		c.setError(l, topicMetrics, fmt.Errorf("%s cannot be written; is the disk full or too slow?", c.metricsPath(l.job)))
-	}
-	c.noStore.update(now, l.job != "" && !l.memory.storeOpened)
-	if c.noStore.duration(now) > storePatience {
-		c.setError(l, topicStore, errors.New("it does not answer"))
-	}
-}
-
 // ownReport returns what this coordinator tells the others.
 func (c *Coordinator) ownReport(now time.Time) report {
 	if fault := c.standstill(now); fault != "" { // it serves nobody
 		return report{ID: c.voterID(), Fault: fault}
 	}
-	t := c.lastTurn.Load()
-	r := report{ID: c.voterID(), Fault: t.fault, Heard: t.heard, Reached: slices.Clone(t.heard)}
+	h := c.leader.Health()
+	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
 	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
 		r.Fault = fmt.Sprintf("gave up leading at %s: %s", g.at.Format(time.TimeOnly), g.why)
 	}
 	for _, id := range c.hub.Nodes() {
-		r.Reached = append(r.Reached, machineOf(id.Name()))
+		r.Reached = append(r.Reached, wire.MachineOf(id.Name()))
 	}
 	slices.Sort(r.Reached)
 	r.Reached = slices.Compact(r.Reached)
@@ -218,7 +148,7 @@ func (c *Coordinator) standstill(now time.Time) string {
 	if err := c.ledger.DiskError(c.cfg.Patience); err != nil {
 		return err.Error()
 	}
-	if still := now.Sub(c.lastTurn.Load().at); still > 2*c.cfg.Patience {
+	if still := now.Sub(c.leader.Health().At); still > 2*c.cfg.Patience {
 		return fmt.Sprintf("its work has stood still for %v; restart it", still.Round(time.Second))
 	}
 	return ""

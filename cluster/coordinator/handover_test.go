@@ -1,15 +1,19 @@
 package coordinator
 
 import (
+	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -56,6 +60,7 @@ func TestLeaderResignsMoreAndMoreRarely(t *testing.T) {
 	t.Parallel()
 	var at []time.Duration
 	var leader tenure
+	start := time.Now()
 	for now := time.Duration(0); now < time.Minute; now += time.Second {
 		if leader.mustResign(start.Add(now), true, 2*time.Second) {
 			at = append(at, now/time.Second)
@@ -76,7 +81,7 @@ func oneNode(t *testing.T) wire.JobInfo {
 // statusSays waits until the status has an error with these texts, and returns the leader's id.
 func (c *testCluster) statusSays(text, more string) string {
 	c.t.Helper()
-	var s Status
+	var s leader.Status
 	testtool.Until(c.t, "the status says "+text+" "+more, func() bool {
 		s = c.status()
 		return slices.ContainsFunc(s.Errors, func(e string) bool { return strings.Contains(e, text) && strings.Contains(e, more) })
@@ -116,15 +121,31 @@ func TestLeaderThatNoMachineReachesResigns(t *testing.T) {
 
 // The leader's loop waits for something for ever.
 func TestLeaderThatStandsStillIsReplaced(t *testing.T) {
-	c := newLocalCluster(t, impatient)
+	var hung atomic.Bool
+	release := make(chan struct{})
+	defer close(release)
+	c := newLocalCluster(t, impatient, func(cfg *Config) { cfg.Log = slog.New(hangingLog{slog.DiscardHandler, &hung, release}) })
 	c.submit(oneNode(t))
 	old := c.leader()
-	old.coordinator().mu.Lock()
-	defer old.coordinator().mu.Unlock()
-	var n1 *fakeNode
-	c.without(old, func() { n1, c.user = c.node("n1"), c.control("") })
-	c.waitForRoster("n1", n1)
+	c.waitForRoster("n1", c.node("n1"))
 	c.checkReplaced(old, "its work has stood still")
+}
+
+// hangingLog holds up the first leader that logs a decision, until release is closed.
+type hangingLog struct {
+	slog.Handler
+	hung    *atomic.Bool
+	release chan struct{}
+}
+
+func (l hangingLog) Enabled(context.Context, slog.Level) bool { return true }
+func (l hangingLog) WithAttrs([]slog.Attr) slog.Handler       { return l }
+
+func (l hangingLog) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == "decision" && !l.hung.Swap(true) {
+		<-l.release
+	}
+	return nil
 }
 
 // disk is a disk that can fail, or hang while mu is locked.

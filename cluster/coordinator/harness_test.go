@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
@@ -113,7 +115,7 @@ func (c *testCluster) start(cfgs []Config) *testCluster {
 	}
 	c.members = map[string]*member{}
 	for _, cfg := range cfgs {
-		cfg.Store, cfg.Log = c.store, quiet
+		cfg.Store, cfg.Log = c.store, cmp.Or(cfg.Log, quiet)
 		m := &member{cluster: c, cfg: cfg}
 		c.members[cfg.ID] = m
 		m.start()
@@ -211,7 +213,7 @@ func (c *testCluster) submit(info wire.JobInfo) {
 }
 
 // status returns the status of the current job.
-func (c *testCluster) status() (s Status) {
+func (c *testCluster) status() (s leader.Status) {
 	c.t.Helper()
 	if err := c.request(VerbStatus, nil, &s); err != nil {
 		c.t.Fatal(err)
@@ -250,4 +252,17 @@ func testSpec(t *testing.T, change func(*job.Spec)) json.RawMessage {
 		t.Fatal(err)
 	}
 	return b
+}
+
+// readSteps returns the steps in a metrics file.
+func readSteps(t *testing.T, path string) (steps []uint64) {
+	t.Helper()
+	lines, err := leader.ReadMetrics(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range lines {
+		steps = append(steps, m.Step)
+	}
+	return steps
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -57,7 +58,7 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 		return i >= 0
 	})
 	holder.save(20, true)
-	testtool.Until(t, "the end", func() bool { return c.status().Phase == PhaseEnded })
+	testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
 }
 
 // The only node that had a state dies after the store has lost a chunk of it. The checkpoint
@@ -86,7 +87,7 @@ func TestCheckpointThatNobodyHasIsGivenUp(t *testing.T) {
 // savedInLedger returns the step of the job's newest complete checkpoint.
 func (c *testCluster) savedInLedger() uint64 {
 	c.t.Helper()
-	var jobs []JobSummary
+	var jobs []leader.JobSummary
 	if err := c.request(VerbJobs, nil, &jobs); err != nil {
 		c.t.Fatal(err)
 	}
@@ -140,10 +141,10 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 	t.Run("ended", func(t *testing.T) {
 		c, n1, info := savedTwice(t)
 		n1.set(func(hb *wire.Heartbeat) { hb.Finished = true })
-		if err := c.request(VerbStop, StopRequest{Reason: "enough"}, nil); err != nil {
+		if err := c.request(VerbStop, leader.StopRequest{Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		testtool.Until(t, "the end", func() bool { return c.status().Phase == PhaseEnded })
+		testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
 		n1.kill()
 		c.restore(4)
 		c.submit(info)
@@ -194,7 +195,7 @@ func TestJobComesBackFromAnotherRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testtool.Until(t, "the end here", func() bool { return c.status().Phase == PhaseFailed })
+	testtool.Until(t, "the end here", func() bool { return c.status().Phase == leader.PhaseFailed })
 	if s := c.status(); !strings.Contains(s.End.Error, "another run has claimed") {
 		t.Errorf("it ended with %q", s.End.Error)
 	}

@@ -1,10 +1,10 @@
 package coordinator
 
 import (
-	"slices"
 	"testing"
 
 	"carillon/checkpoint"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -31,7 +31,7 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	n1.step(5)
 	n1.save(5, true)
 	testtool.Until(t, "step 5 is saved", func() bool { return n1.last().SavedStep == 5 })
-	if st := c.status(); st.Phase != PhaseTraining || st.Step != 5 || st.RecordedStep > 5 || st.Record.Step != 5 {
+	if st := c.status(); st.Phase != leader.PhaseTraining || st.Step != 5 || st.RecordedStep > 5 || st.Record.Step != 5 {
 		t.Errorf("status %+v", st)
 	}
 	if m, err := checkpoint.Latest(t.Context(), c.store, "j"); err != nil || m.Step != 5 {
@@ -66,24 +66,4 @@ func TestTheLeaderKnowsItsRosters(t *testing.T) {
 	}
 	n1.set(func(hb *wire.Heartbeat) { hb.Roster = job.RosterNumber{Incarnation: 9, Count: 9} })
 	testtool.Until(t, "the leader says that it is foreign", func() bool { return n1.last().Foreign })
-}
-
-// A coordinator keeps the last heartbeat of each node. Any node may say whom it does not reach.
-func TestListsOfAStrangerTakeNoRoom(t *testing.T) {
-	t.Parallel()
-	c := newLocalCluster(t)
-	n1 := c.node("n1")
-	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Identity: "ee", Steps: 20})
-	c.waitForRoster("n1", n1)
-	stranger := c.node("odd", func(hb *wire.Heartbeat) {
-		hb.Unreachable = slices.Repeat([]job.NodeID{hb.ID}, 5_000)
-		hb.Unreachable[0] = n1.now().ID
-	})
-	testtool.Until(t, "its heartbeat is answered", func() bool { return stranger.last().Leader })
-	co := c.leader().coordinator()
-	co.mu.Lock()
-	defer co.mu.Unlock()
-	if kept := co.nodes[stranger.now().ID].heartbeat.Unreachable; !slices.Equal(kept, []job.NodeID{n1.now().ID}) {
-		t.Errorf("%d names are kept, want only the member's", len(kept))
-	}
 }

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 )
 
 // collector keeps the metrics of a cluster's job while it runs: those that a coordinator has written are
 // gone if it loses its disk.
 type collector struct {
-	fetch func(ctx context.Context, after uint64) ([]coordinator.Metrics, error)
-	lines []coordinator.Metrics // by step
+	fetch func(ctx context.Context, after uint64) ([]leader.Metrics, error)
+	lines []leader.Metrics // by step
 	stop  context.CancelFunc
 	done  chan struct{}
 }
 
 // collect fetches new metrics at an interval, until result is called.
-func collect(ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]coordinator.Metrics, error)) *collector {
+func collect(ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]leader.Metrics, error)) *collector {
 	c := &collector{fetch: fetch, done: make(chan struct{})}
 	ctx, c.stop = context.WithCancel(ctx)
 	go c.run(ctx, interval)
@@ -48,15 +48,15 @@ func (c *collector) run(ctx context.Context, interval time.Duration) {
 }
 
 // result ends the collection, and returns the lines. It may be called again.
-func (c *collector) result() []coordinator.Metrics {
+func (c *collector) result() []leader.Metrics {
 	c.stop()
 	<-c.done
 	return c.lines
 }
 
 // mergeLines returns the lines of both lists by step, each step once.
-func mergeLines(a, b []coordinator.Metrics) []coordinator.Metrics {
+func mergeLines(a, b []leader.Metrics) []leader.Metrics {
 	all := slices.Concat(a, b)
-	slices.SortStableFunc(all, func(x, y coordinator.Metrics) int { return cmp.Compare(x.Step, y.Step) })
-	return slices.CompactFunc(all, func(x, y coordinator.Metrics) bool { return x.Step == y.Step })
+	slices.SortStableFunc(all, func(x, y leader.Metrics) int { return cmp.Compare(x.Step, y.Step) })
+	return slices.CompactFunc(all, func(x, y leader.Metrics) bool { return x.Step == y.Step })
 }

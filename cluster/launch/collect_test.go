@@ -7,23 +7,23 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/train"
 )
 
-func stepLines(steps ...uint64) (all []coordinator.Metrics) {
+func stepLines(steps ...uint64) (all []leader.Metrics) {
 	for _, step := range steps {
-		all = append(all, coordinator.Metrics{StepInfo: train.StepInfo{Step: step}})
+		all = append(all, leader.Metrics{StepInfo: train.StepInfo{Step: step}})
 	}
 	return all
 }
 
 // What was fetched before a coordinator lost its disk is still there at the end.
 func TestMetricsAreCollectedDuringAJob(t *testing.T) {
-	answers := [][]coordinator.Metrics{stepLines(1, 2), stepLines(3), nil, stepLines(2, 4)}
+	answers := [][]leader.Metrics{stepLines(1, 2), stepLines(3), nil, stepLines(2, 4)}
 	var after []uint64
 	enough := make(chan struct{})
-	c := collect(t.Context(), time.Millisecond, func(_ context.Context, last uint64) ([]coordinator.Metrics, error) {
+	c := collect(t.Context(), time.Millisecond, func(_ context.Context, last uint64) ([]leader.Metrics, error) {
 		if len(after) == len(answers) {
 			return nil, nil
 		}

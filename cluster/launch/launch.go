@@ -35,6 +35,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/data"
 	"carillon/job"
@@ -72,7 +73,7 @@ func (l *LeaveError) Error() string { return l.Reason }
 type View interface {
 	Note(text string) // a message: one line, or a table
 	Progress(what string, done, total int)
-	Status(s coordinator.Status)
+	Status(s leader.Status)
 }
 
 // Result sums up a job.
@@ -237,7 +238,7 @@ func (r *run) submit(ctx context.Context, c *wire.Control, info wire.JobInfo) er
 // load or compile: submitting it again would reopen it.
 func (r *run) startupError(ctx context.Context, c *wire.Control) error {
 	s, err := r.fetchStatus(ctx, c)
-	if err != nil || s.Phase != coordinator.PhaseFailed {
+	if err != nil || s.Phase != leader.PhaseFailed {
 		return nil // watch checks again
 	}
 	return errors.New(s.End.Error)
@@ -287,7 +288,7 @@ func (r *run) result(ctx context.Context, w watcher, info wire.JobInfo) (Result,
 	res.Steps, res.Digest = m.Step, m.Digest
 	res.Stopped = m.Step < info.Steps
 	if v := m.BestSoFar; v != nil {
-		loss := coordinator.MeanLoss(v.Best.Counters)
+		loss := leader.MeanLoss(v.Best.Counters)
 		res.BestStep, res.HeldOutLoss, res.EarlyStopped = e.Step, &loss, r.Spec.StopsEarly(v.Since)
 		res.Stopped = res.Stopped && !res.EarlyStopped
 	}

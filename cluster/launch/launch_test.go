@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
@@ -18,9 +18,9 @@ import (
 // testView is a View that records the notes.
 type testView struct{ notes []string }
 
-func (v *testView) Note(text string)          { v.notes = append(v.notes, text) }
-func (*testView) Progress(string, int, int)   {}
-func (*testView) Status(s coordinator.Status) {}
+func (v *testView) Note(text string)        { v.notes = append(v.notes, text) }
+func (*testView) Progress(string, int, int) {}
+func (*testView) Status(s leader.Status)    {}
 
 // config returns a job on a tiny model. Its processes run a shell script, not Carillon.
 func config(t *testing.T, script string) launch.Config {

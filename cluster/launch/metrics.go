@@ -1,42 +1,22 @@
 package launch
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/internal/durable"
 	"carillon/job"
 )
-
-// ReadMetrics reads a metrics file.
-func ReadMetrics(path string) ([]coordinator.Metrics, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var out []coordinator.Metrics
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		var m coordinator.Metrics
-		if err := json.Unmarshal(lines.Bytes(), &m); err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
-		}
-		out = append(out, m)
-	}
-	return out, lines.Err()
-}
 
 // metricsTimeout is how long the end of a cluster's job waits for a coordinator that does not answer,
 // but has steps that no other one has.
@@ -44,7 +24,7 @@ const metricsTimeout = 30 * time.Second
 
 // awaitMetrics calls fetch until it returns as many lines as the job has steps, or every coordinator
 // has answered, at the most for the timeout.
-func awaitMetrics(fetch func() ([]coordinator.Metrics, error), steps uint64, timeout time.Duration) (lines []coordinator.Metrics, err error) {
+func awaitMetrics(fetch func() ([]leader.Metrics, error), steps uint64, timeout time.Duration) (lines []leader.Metrics, err error) {
 	for began := time.Now(); ; time.Sleep(timeout / 50) {
 		lines, err = fetch()
 		switch {
@@ -65,7 +45,7 @@ func (r *run) collectMetrics(ctx context.Context, c *wire.Control) *collector {
 	if r.fleet != nil {
 		return nil
 	}
-	return collect(ctx, metricsInterval, func(ctx context.Context, after uint64) ([]coordinator.Metrics, error) {
+	return collect(ctx, metricsInterval, func(ctx context.Context, after uint64) ([]leader.Metrics, error) {
 		return FetchMetrics(ctx, c, r.Job, after)
 	})
 }
@@ -76,7 +56,7 @@ func (r *run) saveMetrics(ctx context.Context, c *wire.Control, steps uint64, co
 	if collected == nil {
 		return nil
 	}
-	lines, err := awaitMetrics(func() ([]coordinator.Metrics, error) {
+	lines, err := awaitMetrics(func() ([]leader.Metrics, error) {
 		lines, err := FetchMetrics(ctx, c, r.Job, 0)
 		return mergeLines(collected.result(), lines), err
 	}, steps, metricsTimeout)
@@ -98,11 +78,11 @@ func (r *run) saveMetrics(ctx context.Context, c *wire.Control, steps uint64, co
 
 // FetchMetrics collects a job's metrics after a step from all coordinators: each has the
 // lines that it wrote as the leader.
-func FetchMetrics(ctx context.Context, c *wire.Control, id job.ID, after uint64) ([]coordinator.Metrics, error) {
-	lines := map[uint64]coordinator.Metrics{}
+func FetchMetrics(ctx context.Context, c *wire.Control, id job.ID, after uint64) ([]leader.Metrics, error) {
+	lines := map[uint64]leader.Metrics{}
 	var partial error
 	for more := true; more; {
-		payload, err := json.Marshal(coordinator.MetricsRequest{Job: id, After: after})
+		payload, err := json.Marshal(leader.MetricsRequest{Job: id, After: after})
 		if err != nil {
 			return nil, err
 		}
@@ -115,11 +95,11 @@ func FetchMetrics(ctx context.Context, c *wire.Control, id job.ID, after uint64)
 			return nil, err
 		}
 	}
-	all := make([]coordinator.Metrics, 0, len(lines))
+	all := make([]leader.Metrics, 0, len(lines))
 	for _, m := range lines {
 		all = append(all, m)
 	}
-	slices.SortFunc(all, func(a, b coordinator.Metrics) int { return cmp.Compare(a.Step, b.Step) })
+	slices.SortFunc(all, func(a, b leader.Metrics) int { return cmp.Compare(a.Step, b.Step) })
 	if partial != nil {
 		partial = fmt.Errorf("%w: %w", ErrPartial, partial)
 	}
@@ -132,12 +112,12 @@ var ErrPartial = errors.New("not every coordinator answers: steps may be missing
 
 // mergeMetrics adds the answers of several coordinators to lines. It sets after to the step up
 // to which all answers are complete, and reports whether there may be more.
-func mergeMetrics(lines map[uint64]coordinator.Metrics, answers [][]byte, after *uint64) (more bool, err error) {
+func mergeMetrics(lines map[uint64]leader.Metrics, answers [][]byte, after *uint64) (more bool, err error) {
 	reached := uint64(0)
 	for _, a := range answers {
 		last := uint64(0)
 		for line := range strings.Lines(string(a)) {
-			var m coordinator.Metrics
+			var m leader.Metrics
 			if err := json.Unmarshal([]byte(line), &m); err != nil {
 				return false, fmt.Errorf("metrics: %w", err)
 			}

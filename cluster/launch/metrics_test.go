@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 )
 
 // At the end of a job, a coordinator may not answer for some seconds. Its steps must not be lost.
@@ -25,16 +25,16 @@ func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			calls := 0
-			lines, err := awaitMetrics(func() ([]coordinator.Metrics, error) {
+			lines, err := awaitMetrics(func() ([]leader.Metrics, error) {
 				calls++
-				return make([]coordinator.Metrics, tt.lines[calls-1]), tt.errs[calls-1]
+				return make([]leader.Metrics, tt.lines[calls-1]), tt.errs[calls-1]
 			}, 10, 100*time.Millisecond)
 			if calls != tt.calls || !errors.Is(err, tt.err) || len(lines) != tt.lines[calls-1] {
 				t.Errorf("%d calls, %d lines, %v", calls, len(lines), err)
 			}
 		})
 	}
-	if _, err := awaitMetrics(func() ([]coordinator.Metrics, error) { return nil, silent }, 10, time.Millisecond); !errors.Is(err, ErrPartial) {
+	if _, err := awaitMetrics(func() ([]leader.Metrics, error) { return nil, silent }, 10, time.Millisecond); !errors.Is(err, ErrPartial) {
 		t.Errorf("after the timeout: %v, want %v", err, ErrPartial)
 	}
 }

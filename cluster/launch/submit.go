@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model"
@@ -73,12 +74,12 @@ func checkCluster(ctx context.Context, c *wire.Control, id job.ID) (cluster coor
 	if err := coordinator.Request(ctx, c, coordinator.VerbCluster, nil, &cluster); err != nil {
 		return cluster, err
 	}
-	var jobs []coordinator.JobSummary
+	var jobs []leader.JobSummary
 	if err := coordinator.Request(ctx, c, coordinator.VerbJobs, nil, &jobs); err != nil {
 		return cluster, err
 	}
 	for _, j := range jobs {
-		if j.ID == id && j.Phase != coordinator.PhaseEnded && j.Phase != coordinator.PhaseFailed {
+		if j.ID == id && j.Phase != leader.PhaseEnded && j.Phase != leader.PhaseFailed {
 			return cluster, fmt.Errorf("job %s already exists (%s): choose another --name, or end that job with carillon cancel %s", id, j.Phase, id)
 		}
 	}

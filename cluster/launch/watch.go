@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 )
@@ -19,7 +20,7 @@ type watcher struct {
 	shownErrors []string      // of nodes and coordinators
 	shownAdvice string        // the last one
 	firstStep   time.Duration // from the start to the first finished step
-	status      coordinator.Status
+	status      leader.Status
 	lastAnswer  time.Time
 	rosters     []string
 	joined      map[string]bool // names of all nodes that were in a roster
@@ -100,7 +101,7 @@ func (w *watcher) poll(ctx context.Context, r *run, c *wire.Control) error {
 	return err
 }
 
-func (r *run) fetchStatus(ctx context.Context, c *wire.Control) (s coordinator.Status, err error) {
+func (r *run) fetchStatus(ctx context.Context, c *wire.Control) (s leader.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	err = coordinator.Request(ctx, c, coordinator.VerbStatus, r.Job, &s)
@@ -116,7 +117,7 @@ func (r *run) requestStop(ctx context.Context, c *wire.Control) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := coordinator.Request(ctx, c, coordinator.VerbStop, coordinator.StopRequest{Job: r.Job, Reason: reason}, nil); err != nil {
+	if err := coordinator.Request(ctx, c, coordinator.VerbStop, leader.StopRequest{Job: r.Job, Reason: reason}, nil); err != nil {
 		return false
 	}
 	if leave != nil {
@@ -127,7 +128,7 @@ func (r *run) requestStop(ctx context.Context, c *wire.Control) bool {
 }
 
 // update shows what is new in a status.
-func (w *watcher) update(s coordinator.Status, r *run) {
+func (w *watcher) update(s leader.Status, r *run) {
 	if w.firstStep == 0 && s.Step > 0 {
 		w.firstStep = time.Since(r.began)
 	}
@@ -157,11 +158,11 @@ func (w *watcher) update(s coordinator.Status, r *run) {
 }
 
 func (w *watcher) jobEnded() bool {
-	return w.status.Phase == coordinator.PhaseEnded || w.status.Phase == coordinator.PhaseFailed
+	return w.status.Phase == leader.PhaseEnded || w.status.Phase == leader.PhaseFailed
 }
 
 func (w *watcher) jobError() error {
-	if w.status.Phase != coordinator.PhaseFailed {
+	if w.status.Phase != leader.PhaseFailed {
 		return nil
 	}
 	return errors.New(w.status.End.Error)
@@ -169,7 +170,7 @@ func (w *watcher) jobError() error {
 
 // readMetrics adds up the metrics file.
 func (w *watcher) readMetrics(path string) error {
-	metrics, err := ReadMetrics(path)
+	metrics, err := leader.ReadMetrics(path)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 )
@@ -15,7 +16,7 @@ import (
 // statusView ignores the status; nothing else is shown.
 type statusView struct{ View }
 
-func (statusView) Status(coordinator.Status) {}
+func (statusView) Status(leader.Status) {}
 
 func TestMemoryIsSampledEvenIfTheJobEndsAtOnce(t *testing.T) {
 	log, dir := slog.New(slog.DiscardHandler), t.TempDir()
@@ -25,7 +26,7 @@ func TestMemoryIsSampledEvenIfTheJobEndsAtOnce(t *testing.T) {
 	}
 	defer h.Close()
 	h.Handle(coordinator.VerbStatus, func([]byte) ([]byte, error) {
-		return json.Marshal(coordinator.Status{Phase: coordinator.PhaseEnded, End: &ledger.End{}})
+		return json.Marshal(leader.Status{Phase: leader.PhaseEnded, End: &ledger.End{}})
 	})
 	c, err := wire.Dial(wire.ControlConfig{Coordinators: []string{h.Addr()}, Log: log})
 	if err != nil {

@@ -1,11 +1,40 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/objstore/open"
 )
+
+// Run connects with other nodes and the coordinators, and calls Serve.
+func Run(ctx context.Context, cfg Config) error {
+	id := job.NewNodeID(cfg.Name)
+	log := cfg.Log.With(job.LogNode, id)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	lc := wire.Config{Job: cfg.Job, Self: id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: log}
+	if cfg.ViaHub {
+		lc.Hubs, lc.OnHubLost = cfg.Coordinators, cancel
+	}
+	cc := wire.ControlConfig{Coordinators: cfg.Coordinators, Job: cfg.Job, Self: id, Log: log}
+	if cfg.Identity != nil {
+		cc.TLS = cfg.Identity.ClientTLS(pki.Coordinator)
+	}
+	conns, err := connect(ctx, lc, cc, cfg.Leave)
+	if err != nil {
+		return err
+	}
+	defer conns.close()
+	return Serve(ctx, cfg, Env{
+		ID: id, Links: wire.TrainLinks{Links: conns.links}, Control: conns.control,
+		OpenStore: open.Store, Compile: compiler{cfg, log}.compile, Kill: killSelf,
+	})
+}
 
 // connections are those to other nodes and to the coordinators.
 type connections struct {
@@ -15,7 +44,7 @@ type connections struct {
 
 // connect opens the connections. It gives up at once when ctx ends or the node should
 // leave, because no other process knows this node yet.
-func (n *node) connect(ctx context.Context, lc wire.Config, cc wire.ControlConfig) (*connections, error) {
+func connect(ctx context.Context, lc wire.Config, cc wire.ControlConfig, leave <-chan string) (*connections, error) {
 	var c *connections
 	var err error
 	done := make(chan struct{})
@@ -33,8 +62,8 @@ func (n *node) connect(ctx context.Context, lc wire.Config, cc wire.ControlConfi
 	case <-ctx.Done():
 		go closeLater()
 		return nil, context.Cause(ctx)
-	case why := <-n.cfg.Leave:
-		n.log.Info("leaving", "why", why)
+	case why := <-leave:
+		lc.Log.Info("leaving", "why", why)
 		go closeLater()
 		return nil, errors.Join(ErrLeft, ErrBusy)
 	}

@@ -76,12 +76,6 @@ func (n *node) setCompiled(fingerprint string) {
 	n.setState("compiled")
 }
 
-func (n *node) backendFingerprint() string {
-	n.report.mu.Lock()
-	defer n.report.mu.Unlock()
-	return n.report.fingerprint
-}
-
 // setReady reports that this node can train.
 func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 	n.report.mu.Lock()
@@ -102,7 +96,7 @@ func (n *node) heartbeatLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		case <-n.wake:
-		case r := <-n.control.Rosters():
+		case r := <-n.Control.Rosters():
 			n.offerRoster(r)
 		}
 	}
@@ -111,7 +105,7 @@ func (n *node) heartbeatLoop(ctx context.Context) {
 func (n *node) sendHeartbeat(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	reply, err := n.control.SendHeartbeat(ctx, n.newHeartbeat())
+	reply, err := n.Control.SendHeartbeat(ctx, n.newHeartbeat())
 	if err != nil {
 		n.noteUnanswered() // there may be no leader; the next heartbeat reports everything again
 		return
@@ -144,11 +138,11 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
-		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, ID: n.id, Name: n.cfg.Name,
-		Addr: n.links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Error: n.report.failure,
+		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, ID: n.ID, Name: n.cfg.Name,
+		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Error: n.report.failure,
 		Warm: n.report.warm, Fingerprint: n.report.fingerprint, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
-		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.links.Refused(),
+		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
 	}
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()
@@ -233,9 +227,9 @@ func (n *node) setJobInfo(info wire.JobInfo) {
 func (n *node) offerRoster(r roster.Roster) {
 	n.report.mu.Lock()
 	t := n.report.trainer
-	unreachable := n.cfg.ViaHub && len(n.cfg.Coordinators) > 1 && !n.report.leaving && n.report.reachability.update(r, n.id)
+	unreachable := n.cfg.ViaHub && len(n.cfg.Coordinators) > 1 && !n.report.leaving && n.report.reachability.update(r, n.ID)
 	n.report.mu.Unlock()
-	n.links.Expect(r)
+	n.Links.Expect(r)
 	if t != nil {
 		t.Offer(r)
 	}

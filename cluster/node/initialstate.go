@@ -18,22 +18,15 @@ import (
 	"carillon/train"
 )
 
-// initialState returns the state before the first step: the initial parameters of the
-// method, replaced by those of the adapter if the recipe starts from one. The adapter is in
-// the store, under its hash.
-func initialState(ctx context.Context, spec job.Spec, store objstore.Store, identity, base [32]byte, l *modelAdapter, data shard.Hash) (train.State, error) {
-	w, err := l.initial()
+// initialState returns the state before the first step.
+func initialState(ctx context.Context, store objstore.Store, identity [32]byte, m *Model, data shard.Hash) (train.State, error) {
+	w, err := m.Initial(ctx, store)
 	if err != nil {
 		return train.State{}, err
 	}
-	if spec.InitFrom != "" {
-		if err := loadInitialWeights(ctx, store, spec.InitSHA256, l.session.Params(), w); err != nil {
-			return train.State{}, fmt.Errorf("load the adapter of init_from: %w", err)
-		}
-	}
 	return train.State{
 		W: w, M: make([]float32, len(w)), V: make([]float32, len(w)),
-		Digest: checkpoint.InitialDigest(identity, base, data, w),
+		Digest: checkpoint.InitialDigest(identity, m.BaseHash, data, w),
 	}, nil
 }
 

@@ -2,120 +2,87 @@ package node
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+	"fmt"
+	"runtime/debug"
+	"sync"
 
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/objstore"
 	"carillon/shard"
 	"carillon/train"
 )
 
-// modelAdapter implements train.Model with a session of package model.
-type modelAdapter struct {
-	backend *backend.Backend
-	model   *model.Model
-	session *model.Session
+// Model is a job's model, compiled for this node's device.
+type Model struct {
+	Device
+	Params      []train.Param
+	Parts       []int    // see train.Config
+	BaseHash    [32]byte // of the base model's weights
+	Fingerprint string   // of the compute backend, hex
 }
 
-var _ train.Model = (*modelAdapter)(nil)
+// Device computes with a model.
+type Device interface {
+	train.Model
+	// Weights returns memory for the trainable parameters, [parameters]: the device's own, if the
+	// device computes with the host's memory.
+	Weights() []float32
+	// Initial returns the trainable parameters before the first step, [parameters]. If the job
+	// starts from an adapter, that is in the store.
+	Initial(context.Context, objstore.Store) ([]float32, error)
+	Close()
+}
 
-func (l *modelAdapter) Upload(flat []float32) ([]float32, error) {
-	err := l.session.Upload(flat)
-	if own := l.session.Memory(); own != nil {
+// sessionDevice implements Device with a session of package model.
+type sessionDevice struct {
+	backend  *backend.Backend
+	session  *model.Session
+	spec     job.Spec
+	uploaded sync.Once
+}
+
+func (d *sessionDevice) Upload(flat []float32) ([]float32, error) {
+	d.uploaded.Do(debug.FreeOSMemory) // what loading took
+	err := d.session.Upload(flat)
+	if own := d.session.Memory(); own != nil {
 		return own, err
 	}
 	return flat, err
 }
 
-// weights returns memory for the trainable parameters: the device's, if that is the host's.
-func (l *modelAdapter) weights() []float32 {
-	if own := l.session.Memory(); own != nil {
+func (d *sessionDevice) Weights() []float32 {
+	if own := d.session.Memory(); own != nil {
 		return own
 	}
-	return make([]float32, l.session.Size())
+	return make([]float32, d.session.Size())
 }
 
-// initial returns the trainable parameters before the first step.
-func (l *modelAdapter) initial() ([]float32, error) {
-	if own := l.session.Memory(); own != nil { // a damaged checkpoint may have overwritten it
-		return own, l.session.Reset()
-	}
-	return l.session.Initial(), nil
-}
-
-func (l *modelAdapter) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
-	return l.session.Start(model.InputOf(b), dropout)
-}
-
-func (l *modelAdapter) Loss(b *shard.Batch) (float32, error) { return l.session.Loss(model.InputOf(b)) }
-
-func (l *modelAdapter) ReadBack(name string) ([]float32, error) { return l.session.ReadBack(name) }
-
-// compile opens the backend, loads the model and compiles the job's programs.
-func (n *node) compile(ctx context.Context, spec job.Spec) (*modelAdapter, error) {
-	n.setState("opening backend")
-	opts := n.cfg.Backend
-	opts.Threads = spec.CPUThreads
-	be, err := backend.Open(ctx, opts)
-	if err != nil {
+func (d *sessionDevice) Initial(ctx context.Context, store objstore.Store) ([]float32, error) {
+	w := d.session.Memory()
+	if w == nil {
+		w = d.session.Initial()
+	} else if err := d.session.Reset(); err != nil { // a damaged checkpoint may have overwritten it
 		return nil, err
 	}
-	n.log.Info("backend", "kind", be.Kind(), "why", be.Why())
-	n.setState("loading")
-	options := model.OptionsOf(spec)
-	options.ShareDir = n.cfg.Weights
-	m, err := model.Load(be, spec.BaseModel, options)
-	if err != nil {
-		return nil, err
+	if d.spec.InitFrom == "" {
+		return w, nil
 	}
-	go func() { _, _ = m.Hash() }() // train needs it; of a large model it takes seconds
-	if n.cfg.Recompute && be.Kind() == backend.CPU {
-		spec.GradientCheckpointing = true
+	if err := loadInitialWeights(ctx, store, d.spec.InitSHA256, d.session.Params(), w); err != nil {
+		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
-	s, err := m.NewSession(spec)
-	if err != nil {
-		return nil, err
-	}
-	if err := m.ShareError(); err != nil {
-		n.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)
-	}
-	n.setState("compiling")
-	l := &modelAdapter{backend: be, model: m, session: s}
-	fingerprint, err := l.compile(spec)
-	if err != nil {
-		return nil, err
-	}
-	n.setCompiled(hex.EncodeToString(fingerprint[:]))
-	return l, nil
+	return w, nil
 }
 
-// compile compiles the gradient for every sequence length of the job. It returns the
-// backend's fingerprint: the hash of what the programs compute for a test batch.
-func (l *modelAdapter) compile(s job.Spec) ([32]byte, error) {
-	fingerprint := sha256.New()
-	target := shard.PlanOf(s).TargetLen
-	for _, length := range s.LengthBuckets {
-		f, err := l.session.Fingerprint(s.MicroBatchSize, length, target, s.Seed)
-		if err != nil {
-			return [32]byte{}, err
-		}
-		fingerprint.Write(f[:])
-	}
-	return [32]byte(fingerprint.Sum(nil)), nil
+func (d *sessionDevice) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
+	return d.session.Start(model.InputOf(b), dropout)
 }
 
-func (l *modelAdapter) params() []train.Param {
-	var out []train.Param
-	for _, p := range l.session.Params() {
-		size := 1
-		for _, d := range p.Shape {
-			size *= d
-		}
-		out = append(out, train.Param{Name: p.Name, Offset: p.Offset, Size: size, Decay: p.Decay, Rate: p.Rate})
-	}
-	return out
+func (d *sessionDevice) Loss(b *shard.Batch) (float32, error) {
+	return d.session.Loss(model.InputOf(b))
 }
 
-func (l *modelAdapter) close() { l.backend.Close() }
+func (d *sessionDevice) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
+
+func (d *sessionDevice) Close() { d.backend.Close() }

@@ -26,18 +26,17 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime/debug"
+	"sync"
 
 	"carillon/checkpoint"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/model/upload"
 	"carillon/objstore"
-	"carillon/objstore/open"
 	"carillon/shard"
 	"carillon/train"
+	"carillon/train/roster"
 )
 
 // Config has the settings of a node.
@@ -58,37 +57,50 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Run trains until the job has ended, the node has left, or ctx ends.
-func Run(ctx context.Context, cfg Config) error {
-	n := &node{cfg: cfg, id: job.NewNodeID(cfg.Name), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1)}
-	n.log = cfg.Log.With(job.LogNode, n.id)
+// Env connects a node with everything outside its process. Run makes a real one, and the
+// simulation has one in memory.
+type Env struct {
+	ID        job.NodeID
+	Links     Links
+	Control   Control
+	OpenStore func(ctx context.Context, address string) (objstore.Store, error)
+	// Compile loads the job's model and compiles its programs. It tells setState what it is doing.
+	Compile func(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error)
+	Kill    func() // how a drill kills this node
+
+	Limits    train.Limits
+	MaxCopied int64 // bytes up to which a state is copied for checkpoints; 0: 4 GiB
+}
+
+// Links connects this node with other nodes. *wire.Links documents the methods.
+type Links interface {
+	train.Links
+	Addr() string
+	Expect(roster.Roster)
+	Refused() uint64
+	CloseRevoked()
+}
+
+// Control connects this node with the coordinators. *wire.Control documents the methods.
+type Control interface {
+	SendHeartbeat(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
+	Rosters() <-chan roster.Roster
+	CloseRevoked(revoked func(pki.Name) bool)
+}
+
+// Serve trains until the job has ended, the node has left, or ctx ends. It uses only the fields of
+// cfg that env does not replace.
+func Serve(ctx context.Context, cfg Config, env Env) error {
+	n := &node{cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1)}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
-	lc := wire.Config{Job: cfg.Job, Self: n.id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: n.log}
-	if cfg.ViaHub {
-		lc.Hubs, lc.OnHubLost = cfg.Coordinators, n.cancelWork
-	}
-	cc := wire.ControlConfig{Coordinators: cfg.Coordinators, Job: cfg.Job, Self: n.id, Log: n.log}
-	if cfg.Identity != nil {
-		cc.TLS = cfg.Identity.ClientTLS(pki.Coordinator)
-	}
-	conns, err := n.connect(ctx, lc, cc)
-	if err != nil {
-		return err
-	}
-	defer conns.close()
-	n.links, n.control = conns.links, conns.control
-
+	var loop sync.WaitGroup
 	loopCtx, stopLoop := context.WithCancel(context.WithoutCancel(ctx))
-	loopDone := make(chan struct{})
-	go func() {
-		defer close(loopDone)
-		n.heartbeatLoop(loopCtx)
-	}()
-	err = n.workOrLeave(ctx)
+	loop.Go(func() { n.heartbeatLoop(loopCtx) })
+	err := n.workOrLeave(ctx)
 	n.sendLastHeartbeat(ctx, err)
 	stopLoop()
-	<-loopDone
+	loop.Wait()
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	if err != nil && n.report.restart {
@@ -99,11 +111,9 @@ func Run(ctx context.Context, cfg Config) error {
 
 // node is a running node.
 type node struct {
+	Env
 	cfg        Config
-	id         job.NodeID
 	log        *slog.Logger
-	links      *wire.Links
-	control    *wire.Control
 	wake       chan struct{}           // send the next heartbeat now
 	jobChanged chan struct{}           // report.jobInfo has changed
 	cancelWork context.CancelCauseFunc // ends work
@@ -121,21 +131,16 @@ func (n *node) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if spec.BaseModel, err = n.baseModel(ctx, spec, info); err != nil {
+	m, err := n.Compile(ctx, spec, info, n.setState)
+	if err != nil {
 		return err
 	}
-	l, err := n.compile(ctx, spec)
-	if err != nil {
-		return n.recheckModel(ctx, info, err)
-	}
-	defer l.close()
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(GCPercent(l.session.Size()))
-	}
+	defer m.Close()
+	n.setCompiled(m.Fingerprint)
 	if info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" }); err != nil {
 		return err
 	}
-	store, err := open.Store(ctx, info.Store)
+	store, err := n.OpenStore(ctx, info.Store)
 	if err != nil {
 		return err
 	}
@@ -144,77 +149,43 @@ func (n *node) work(ctx context.Context) error {
 		return err
 	}
 	defer data.Close()
-	return n.train(ctx, spec, info, l, store, data)
-}
-
-// baseModel returns the folder of the base model: that of the recipe if the job was
-// submitted on this machine, else a copy from the store.
-func (n *node) baseModel(ctx context.Context, spec job.Spec, info wire.JobInfo) (string, error) {
-	if info.Model == "" {
-		return spec.BaseModel, nil
-	}
-	n.setState("fetching")
-	store, err := open.Store(ctx, info.Store)
-	if err != nil {
-		return "", err
-	}
-	return upload.Get(ctx, store, info.Model, n.modelCache(), func(int64, int64) { n.Changed() })
-}
-
-func (n *node) modelCache() string { return filepath.Join(n.cfg.Cache, "models") }
-
-// recheckModel returns an error that the base model may have caused. If this machine's copy
-// from the store is damaged, it says so and removes the copy: the next start fetches it again.
-func (n *node) recheckModel(ctx context.Context, info wire.JobInfo, cause error) error {
-	if info.Model == "" || ctx.Err() != nil {
-		return cause
-	}
-	store, err := open.Store(ctx, info.Store)
-	if err == nil {
-		err = upload.Recheck(ctx, store, info.Model, n.modelCache())
-	}
-	return errors.Join(cause, err)
+	return n.train(ctx, spec, info, m, store, data)
 }
 
 // train runs a trainer. The replies to heartbeats bring it rosters and orders.
-func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, l *modelAdapter, store objstore.Store, data *shard.Set) error {
-	base, err := l.model.Hash()
-	if err != nil {
-		return err
-	}
-	identity := spec.Identity(base, data.Hash())
+func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
+	identity := spec.Identity(m.BaseHash, data.Hash())
 	if got := hex.EncodeToString(identity[:]); got != info.Identity {
-		err := fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines", got, info.Identity, spec.BaseModel)
-		return n.recheckModel(ctx, info, err)
+		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines", got, info.Identity, spec.BaseModel)
 	}
 	restore := func(ctx context.Context, received func(), w []float32) (train.State, error) {
 		s, err := loadCheckpoint(ctx, progressStore{store, received}, n.cfg.Job, w)
 		return s, n.noteDamage(ctx, store, err)
 	}
-	start, err := restore(ctx, func() {}, l.weights())
+	start, err := restore(ctx, func() {}, m.Weights())
 	if errors.Is(err, objstore.ErrNotExist) || errors.Is(err, checkpoint.ErrDamaged) {
-		start, err = initialState(ctx, spec, store, identity, base, l, data.Hash())
+		start, err = initialState(ctx, store, identity, m, data.Hash())
 	}
 	if err != nil {
 		return err
 	}
-	saver := newSaver(n.cfg.Job, store, info.Generation, l.session.Size(), CheckpointCopies(spec, l.session.Size()), n.log, n.Changed, n.fail)
+	size := len(start.W)
+	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, maxCopied)), n.log, n.Changed, n.fail)
 	defer saver.wait()
 	t, err := train.New(train.Config{
-		Job: n.cfg.Job, Self: n.id, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: n.backendFingerprint(),
-		Params: l.params(), Parts: l.session.Parts(), Start: start,
-		Model: l, Data: data, Plan: shard.PlanOf(spec), Links: wire.TrainLinks{Links: n.links}, Reporter: n, Saver: saver,
+		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,
+		Params: m.Params, Parts: m.Parts, Start: start, Limits: n.Limits,
+		Model: m, Data: data, Plan: shard.PlanOf(spec), Links: n.Links, Reporter: n, Saver: saver,
 		Restore: func(ctx context.Context, received func()) (train.State, error) {
-			return restore(ctx, received, make([]float32, l.session.Size())) // the trainer has a state still
+			return restore(ctx, received, make([]float32, size)) // the trainer has a state still
 		},
-		KillAt: drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: killSelf,
+		KillAt: drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),
 		Log:       n.log,
 	})
 	if err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // what loading took
 	n.setReady(t, saver, info.Generation)
 	switch err = t.Run(ctx); {
 	case errors.Is(err, train.ErrUnreachable):

@@ -35,8 +35,8 @@ func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var why error
 			n := &node{
-				cfg: Config{ViaHub: true, Coordinators: []string{"a", "b"}}, id: "me", wake: make(chan struct{}, 1),
-				cancelWork: func(err error) { why = err }, links: &wire.Links{},
+				cfg: Config{ViaHub: true, Coordinators: []string{"a", "b"}}, wake: make(chan struct{}, 1),
+				cancelWork: func(err error) { why = err }, Env: Env{ID: "me", Links: wire.TrainLinks{Links: &wire.Links{}}},
 			}
 			if tt.change != nil {
 				tt.change(n)

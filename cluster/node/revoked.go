@@ -11,9 +11,9 @@ func (n *node) applyRevocations(revoked []string) {
 		return
 	}
 	if n.cfg.Identity.AddRevoked(revoked) {
-		n.links.CloseRevoked()
+		n.Links.CloseRevoked()
 	}
-	n.control.CloseRevoked(n.cfg.Identity.Revoked) // always: one may have connected meanwhile
+	n.Control.CloseRevoked(n.cfg.Identity.Revoked) // always: one may have connected meanwhile
 }
 
 // errForeignRoster ends a node on a roster that the coordinators have never made. It came from a

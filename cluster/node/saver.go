@@ -74,7 +74,9 @@ const maxCopied = 4 << 30
 // CheckpointCopies returns how many copies of the state a node keeps for checkpoints, if it has so
 // many trainable parameters: none if it is large, one if the job saves only at its end, else two,
 // because one may still be on its way to the store.
-func CheckpointCopies(s job.Spec, trainable int) int {
+func CheckpointCopies(s job.Spec, trainable int) int { return copiesOf(s, trainable, maxCopied) }
+
+func copiesOf(s job.Spec, trainable int, maxCopied int64) int {
 	if checkpoint.StateSize(trainable) > maxCopied {
 		return 0
 	}

@@ -207,6 +207,12 @@ func canActAs(client pki.Name, id job.NodeID) bool {
 // DeviceSeparator separates the machine's name from the device's number in node names.
 const DeviceSeparator = ":"
 
+// MachineOf returns the machine's part of a node's name.
+func MachineOf(node string) string {
+	machine, _, _ := strings.Cut(node, DeviceSeparator)
+	return machine
+}
+
 // clientPrefix begins the names of clients that are not nodes. No node's name does.
 const clientPrefix = "~"
 

@@ -127,10 +127,10 @@ type JobInfo struct {
 	Steps      uint64          `json:"steps,omitempty"` // of the whole job
 	Store      string          `json:"store,omitempty"` // address of the object store
 	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the folder that Spec names
+	BaseHash   string          `json:"base_hash,omitempty"`
 	Generation uint64          `json:"generation,omitempty"`
 
 	// The coordinators need these; they do not tell the nodes.
-	BaseHash string          `json:"base_hash,omitempty"`
-	Params   json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
-	Drills   []job.Drill     `json:"drills,omitempty"`
+	Params json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
+	Drills []job.Drill     `json:"drills,omitempty"`
 }

@@ -91,6 +91,5 @@ func (q *queue) close() {
 // server has checked that it is the sender's.
 func machineOf(subject string) string {
 	id := job.NodeID(subject[strings.LastIndexByte(subject, '.')+1:])
-	machine, _, _ := strings.Cut(id.Name(), DeviceSeparator)
-	return machine
+	return MachineOf(id.Name())
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -96,7 +96,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 			Newest: m.Key() == head.Manifest, Best: m.Name() == best, Pinned: slices.Contains(pins, m.Name()),
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
-			loss := coordinator.MeanLoss(m.Eval.Counters)
+			loss := leader.MeanLoss(m.Eval.Counters)
 			row.HeldOut = &loss
 		}
 		out = append(out, row)

@@ -14,6 +14,7 @@ import (
 
 	"carillon/cluster/agent"
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 )
 
@@ -53,12 +54,12 @@ const drainTimeout = 40 * time.Second
 func drain(cmd *cobra.Command, c *wire.Control, name string) error {
 	absent := time.Time{} // when it was first missing in the list: a new leader's list is empty at first
 	gone := func() (bool, error) {
-		var all []coordinator.Machine
+		var all []leader.Machine
 		err := requestCluster(cmd.Context(), c, coordinator.VerbMachines, nil, &all)
 		present, listed := false, false
 		for _, m := range all {
 			listed = listed || m.Name == name
-			present = present || m.Name == name && m.State != coordinator.StateLeft && m.State != coordinator.StateLost
+			present = present || m.Name == name && m.State != leader.StateLeft && m.State != leader.StateLost
 		}
 		switch {
 		case listed:
@@ -67,7 +68,7 @@ func drain(cmd *cobra.Command, c *wire.Control, name string) error {
 		case absent.IsZero():
 			absent = time.Now()
 		}
-		return time.Since(absent) > 2*coordinator.DefaultHeartbeatTimeout, err
+		return time.Since(absent) > 2*leader.DefaultHeartbeatTimeout, err
 	}
 	if err := requestCluster(cmd.Context(), c, coordinator.VerbDrain, []byte(name), nil); err != nil {
 		return err

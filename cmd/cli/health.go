@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
-	"gonum.org/v1/gonum/stat"
+	"carillon/cluster/leader"
 
-	"carillon/cluster/coordinator"
+	"gonum.org/v1/gonum/stat"
 )
 
 // health notices when a training goes wrong. Each warning comes once.
@@ -32,7 +32,7 @@ const (
 )
 
 // seeStep takes the metrics of one of a job's steps, and returns a warning or "".
-func (h *health) seeStep(m coordinator.Metrics, steps uint64) string {
+func (h *health) seeStep(m leader.Metrics, steps uint64) string {
 	if m.Step <= h.step {
 		return ""
 	}
@@ -63,7 +63,7 @@ func (h *health) judge(mean float64, steps uint64) string {
 }
 
 // seeHeldOut is seeStep for a step with an evaluation.
-func (h *health) seeHeldOut(m coordinator.Metrics) string {
+func (h *health) seeHeldOut(m leader.Metrics) string {
 	if m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/train"
 )
 
@@ -25,7 +25,7 @@ func TestHealth(t *testing.T) {
 			var h health
 			var got []string
 			for step := uint64(1); step <= 60; step++ {
-				m := coordinator.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: tt.loss(float64(step))}
+				m := leader.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: tt.loss(float64(step))}
 				if tt.heldOut != nil && step%10 == 0 {
 					m.EvalLoss = new(tt.heldOut(float64(step)))
 				}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 )
 
@@ -15,7 +16,7 @@ func jobsCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("jobs", "Lists a cluster's jobs", "Lists a cluster's jobs, in the order in which they run.", arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			var all []coordinator.JobSummary
+			var all []leader.JobSummary
 			if err := requestCluster(cmd.Context(), c, coordinator.VerbJobs, nil, &all); err != nil {
 				return err
 			}

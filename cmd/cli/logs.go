@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/job"
 )
@@ -29,7 +30,7 @@ func printLogs(cmd *cobra.Command, c *wire.Control, id job.ID, follow bool) erro
 	after := uint64(0) // the last step that was printed
 	warned := ""       // the last warning
 	for {
-		var s coordinator.Status
+		var s leader.Status
 		if err := requestCluster(cmd.Context(), c, coordinator.VerbStatus, id, &s); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 )
 
@@ -16,7 +17,7 @@ func nodesCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("nodes", "Lists a cluster's machines", "Lists a cluster's machines, with the devices of each and the state of its nodes.", arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			var all []coordinator.Machine
+			var all []leader.Machine
 			if err := requestCluster(cmd.Context(), c, coordinator.VerbMachines, nil, &all); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 )
 
@@ -32,9 +33,9 @@ has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1
 
 // jobStatus is the leader's answer, and what other coordinators and the store know.
 type jobStatus struct {
-	coordinator.Status
-	Metrics *coordinator.Metrics `json:"metrics,omitempty"` // of the newest step
-	Export  string               `json:"export,omitempty"`  // the command that fetches the result
+	leader.Status
+	Metrics *leader.Metrics `json:"metrics,omitempty"` // of the newest step
+	Export  string          `json:"export,omitempty"`  // the command that fetches the result
 }
 
 func readStatus(ctx context.Context, c *wire.Control, id string) (s jobStatus, err error) {
@@ -42,7 +43,7 @@ func readStatus(ctx context.Context, c *wire.Control, id string) (s jobStatus, e
 		return s, err
 	}
 	if s.Record != nil {
-		m := coordinator.NewMetrics(*s.Record)
+		m := leader.NewMetrics(*s.Record)
 		s.Metrics = &m
 	}
 	if s.End == nil || s.SavedStep == 0 {
@@ -83,7 +84,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 	fmt.Fprintf(w, "leader\t%s, term %d\n", s.Leader.ID, s.Leader.Term)
 	for _, m := range s.Nodes {
-		if m.State != coordinator.StateLeft && m.State != coordinator.StateLost {
+		if m.State != leader.StateLeft && m.State != leader.StateLost {
 			fmt.Fprintf(w, "node\t%s\t%s\tstep %d\tlanes %s\t%s\n", m.Name, m.State, m.Step, formatLanes(m.Lanes), m.KeptOut)
 		}
 	}
@@ -96,7 +97,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 }
 
-func formatLosses(m coordinator.Metrics) string {
+func formatLosses(m leader.Metrics) string {
 	if m.EvalLoss != nil {
 		return fmt.Sprintf("%.4f, held-out %.4f", m.Loss, *m.EvalLoss)
 	}

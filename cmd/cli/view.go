@@ -12,8 +12,8 @@ import (
 	"golang.org/x/term"
 
 	"carillon/allreduce"
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 )
 
 // view shows the progress of a run: messages, and below them a status line. A terminal
@@ -77,17 +77,17 @@ func (v *view) Progress(what string, done, total int) {
 }
 
 // Status updates the status line.
-func (v *view) Status(s coordinator.Status) {
+func (v *view) Status(s leader.Status) {
 	if s.SavedStep > v.saved {
 		v.saved = s.SavedStep
 		v.Note(fmt.Sprintf("checkpoint of step %d saved", s.SavedStep))
 	}
 	v.line = v.statusLine(s, time.Now())
 	if r := s.Record; r != nil {
-		v.warn(v.health.seeStep(coordinator.NewMetrics(*r), s.Steps))
+		v.warn(v.health.seeStep(leader.NewMetrics(*r), s.Steps))
 	}
 	if r := s.Evaluated; r != nil {
-		v.warn(v.health.seeHeldOut(coordinator.NewMetrics(*r)))
+		v.warn(v.health.seeHeldOut(leader.NewMetrics(*r)))
 	}
 	if v.terminal {
 		v.clear()
@@ -112,7 +112,7 @@ func (v *view) warn(warning string) {
 
 // statusLine describes a job in one line: its progress, or before the first step the
 // states of its nodes. What matters most comes first, because a terminal cuts the line.
-func (v *view) statusLine(s coordinator.Status, now time.Time) string {
+func (v *view) statusLine(s leader.Status, now time.Time) string {
 	if s.Record == nil {
 		var states []string
 		for _, m := range s.Nodes {
@@ -120,13 +120,13 @@ func (v *view) statusLine(s coordinator.Status, now time.Time) string {
 		}
 		return strings.Join(states, ", ")
 	}
-	m := coordinator.NewMetrics(*s.Record)
+	m := leader.NewMetrics(*s.Record)
 	line := fmt.Sprintf("step %d/%d  loss %.4f", s.Record.Step, s.Steps, m.Loss)
 	if v.terminal {
 		line = bar(m.Step, s.Steps) + " " + line
 	}
 	if s.Evaluated != nil {
-		line += fmt.Sprintf("  held-out %.4f", coordinator.MeanLoss(*s.Evaluated.EvalCounters))
+		line += fmt.Sprintf("  held-out %.4f", leader.MeanLoss(*s.Evaluated.EvalCounters))
 	}
 	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
 		line += "  " + formatLeft(left) + " left"
@@ -164,7 +164,7 @@ func countedUnit(t allreduce.Counters) string {
 	return "tokens"
 }
 
-func memberNames(s coordinator.Status) string {
+func memberNames(s leader.Status) string {
 	var names []string
 	for _, m := range s.Roster.Members {
 		names = append(names, m.Name)

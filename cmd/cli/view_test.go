@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/train"
 )
 
 func TestStatusLine(t *testing.T) {
 	sums := allreduce.Counters{allreduce.Tokens: 8, allreduce.Examples: 8, allreduce.Loss: 4 << 20}
-	at := func(step uint64) coordinator.Status {
-		return coordinator.Status{
+	at := func(step uint64) leader.Status {
+		return leader.Status{
 			Steps:     120,
 			Record:    &train.Record{StepInfo: train.StepInfo{Step: step, Seconds: 2}, Counters: sums},
 			Evaluated: &train.Record{StepInfo: train.StepInfo{Step: 30}, EvalCounters: &sums},

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
@@ -213,8 +213,8 @@ func (c *chaos) compareSteps(res, alone launch.Result) {
 	}
 }
 
-func (c *chaos) metrics(res launch.Result) []coordinator.Metrics {
-	all, err := launch.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+func (c *chaos) metrics(res launch.Result) []leader.Metrics {
+	all, err := leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
 	if err != nil || len(all) == 0 {
 		c.t.Errorf("%d steps, %v", len(all), err)
 	}

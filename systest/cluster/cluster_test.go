@@ -17,6 +17,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/internal/testtool"
 	"carillon/objstore/storetest/s3test"
 )
@@ -193,11 +194,11 @@ type failure struct {
 // brings the failed one back.
 func (c *cluster) injectFailure(f failure) {
 	c.t.Helper()
-	var before coordinator.Status
+	var before leader.Status
 	c.await("a leader", func() bool { before = c.status(); return before.Leader.ID != "" })
 	name, old := before.Leader.ID, c.voters()
 	f.begin(name)
-	var s coordinator.Status
+	var s leader.Status
 	c.await("another leader than "+name, func() bool { s = c.status(); return s.Leader.ID != "" && s.Leader.ID != name })
 	c.t.Logf("step %d on %d nodes: the leader %s %s; step %d: %s leads", before.Step, len(before.Roster.Members), name, f.what, s.Step, s.Leader.ID)
 	c.awaitStep(s.Step + 1)
@@ -240,7 +241,7 @@ func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool
 }
 
 // status returns the status of the current job.
-func (c *cluster) status() (s coordinator.Status) {
+func (c *cluster) status() (s leader.Status) {
 	cmd := exec.Command(c.bin, "status", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
@@ -250,8 +251,8 @@ func (c *cluster) status() (s coordinator.Status) {
 }
 
 // awaitStep waits for a step.
-func (c *cluster) awaitStep(step uint64) coordinator.Status {
-	var s coordinator.Status
+func (c *cluster) awaitStep(step uint64) leader.Status {
+	var s leader.Status
 	c.await(fmt.Sprintf("step %d", step), func() bool { s = c.status(); return s.Step >= step })
 	return s
 }

@@ -36,12 +36,12 @@ var faults = []fault{
 	{"two nodes do not reach each other", twoNodes, cutApart},
 	{"a node does not reach another", twoNodes, cutOneWay},
 
-	{"the leader is killed", leader, kill},
-	{"the leader is killed and loses its disk", leader, loseDisk},
-	{"the leader is stopped (SIGSTOP)", leader, stopFor},
-	{"the leader's disk is full", leader, fillDisk},
-	{"the leader is cut off", leader, links(link{cut: true})},
-	{"no node reaches the leader", leader, cutFrom(nodeNames)},
+	{"the leader is killed", leaderOf, kill},
+	{"the leader is killed and loses its disk", leaderOf, loseDisk},
+	{"the leader is stopped (SIGSTOP)", leaderOf, stopFor},
+	{"the leader's disk is full", leaderOf, fillDisk},
+	{"the leader is cut off", leaderOf, links(link{cut: true})},
+	{"no node reaches the leader", leaderOf, cutFrom(nodeNames)},
 	{"another coordinator is killed", follower, kill},
 
 	{"all nodes are killed", allNodes, killAll},
@@ -91,8 +91,8 @@ func nodesAndCheckpoint(c *chaos) []string {
 	return allNodes(c)
 }
 
-// leader returns the leader, if the other two coordinators are healthy.
-func leader(c *chaos) []string {
+// leaderOf returns the leader, if the other two coordinators are healthy.
+func leaderOf(c *chaos) []string {
 	name := c.last().Leader.ID
 	if !c.allVote() || !slices.Contains(names(coordinatorNames), name) {
 		return nil
@@ -101,7 +101,7 @@ func leader(c *chaos) []string {
 }
 
 func follower(c *chaos) []string {
-	lead := leader(c)
+	lead := leaderOf(c)
 	if lead == nil {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -18,12 +19,12 @@ import (
 // progress watches the current job, and measures the times without a step.
 type progress struct {
 	mu           sync.Mutex
-	status       coordinator.Status // the last one
-	id           job.ID             // of the job that is watched
-	step         uint64             // it falls when the job goes back to a checkpoint
-	since        time.Time          // of the last step that was made
-	recent       string             // the faults since then
-	excused      bool               // no node can make a step
+	status       leader.Status // the last one
+	id           job.ID        // of the job that is watched
+	step         uint64        // it falls when the job goes back to a checkpoint
+	since        time.Time     // of the last step that was made
+	recent       string        // the faults since then
+	excused      bool          // no node can make a step
 	longest      time.Duration
 	longestAfter string
 }
@@ -55,7 +56,7 @@ func (p *progress) watch(ctx context.Context, user *wire.Control) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		var s coordinator.Status
+		var s leader.Status
 		limited, cancel := context.WithTimeout(ctx, time.Second)
 		err := coordinator.Request(limited, user, coordinator.VerbStatus, nil, &s)
 		cancel()
@@ -70,7 +71,7 @@ func (p *progress) watch(ctx context.Context, user *wire.Control) {
 }
 
 // see records a status.
-func (p *progress) see(s coordinator.Status) {
+func (p *progress) see(s leader.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -87,7 +88,7 @@ func (p *progress) see(s coordinator.Status) {
 	p.step = s.Step
 }
 
-func (p *progress) last() coordinator.Status {
+func (p *progress) last() leader.Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status

@@ -1,9 +1,8 @@
-package coordinator
+package leader
 
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"carillon/cluster/ledger"
@@ -325,14 +324,6 @@ func (v *view) allMembers(ok func(*nodeState) bool) bool {
 }
 
 func (v *view) alive(n *nodeState) bool { return n.alive(v.now, v.heartbeatTimeout) }
-
-// machine returns the machine's part of a node's name.
-func (n *nodeState) machine() string { return machineOf(n.heartbeat.Name) }
-
-func machineOf(node string) string {
-	machine, _, _ := strings.Cut(node, wire.DeviceSeparator)
-	return machine
-}
 
 func (n *nodeState) errorText() string {
 	return fmt.Sprintf("%s: %s", n.heartbeat.ID, n.heartbeat.Error)

@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"slices"
@@ -117,16 +117,16 @@ func (p *pendingCheckpoint) entry(eval *checkpoint.Eval) *ledger.Checkpoint {
 	return c
 }
 
-// holders returns the job's live nodes that have a copy of a state, by id. c.mu is held.
-func (c *Coordinator) holders(now time.Time, j *ledger.Job, key checkpointKey) (ids []job.NodeID) {
-	for id := range c.nodes {
-		if c.alive(now, id) && j.HasTrained(id) && slices.ContainsFunc(c.nodes[id].heartbeat.Chunks, func(s wire.StoredChunk) bool {
-			return s.Index == wire.WholeState && key == checkpointKey{s.Generation, s.Step, s.Digest}
-		}) {
+// holders returns the live nodes that have a copy of a state, by id.
+func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
+	isCopy := func(s wire.StoredChunk) bool {
+		return s.Index == wire.WholeState && key == checkpointKey{s.Generation, s.Step, s.Digest}
+	}
+	for _, n := range v.nodes {
+		if id := n.heartbeat.ID; v.alive(n) && v.job.HasTrained(id) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
 			ids = append(ids, id)
 		}
 	}
-	slices.Sort(ids)
 	return ids
 }
 

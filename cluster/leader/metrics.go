@@ -1,6 +1,7 @@
-package coordinator
+package leader
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -44,6 +45,25 @@ func MeanLoss(sums allreduce.Counters) float64 {
 		return 0
 	}
 	return float64(sums[allreduce.Loss]) / (1 << 20) / float64(sums[allreduce.Tokens])
+}
+
+// ReadMetrics reads a metrics file.
+func ReadMetrics(path string) ([]Metrics, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var out []Metrics
+	lines := bufio.NewScanner(f)
+	for lines.Scan() {
+		var m Metrics
+		if err := json.Unmarshal(lines.Bytes(), &m); err != nil {
+			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
+		}
+		out = append(out, m)
+	}
+	return out, lines.Err()
 }
 
 // metricsLog writes metrics.jsonl: one line per step, in order, each step once. A

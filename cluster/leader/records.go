@@ -1,7 +1,6 @@
-package coordinator
+package leader
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train"
@@ -119,87 +119,52 @@ func (r *records) eval(step uint64) *checkpoint.Eval {
 	return nil
 }
 
-// metricsLoop writes the steps of the current job to its metrics.jsonl until ctx ends. A lock
-// or a disk may hold that up, so it has its own goroutine.
-func (c *Coordinator) metricsLoop(ctx context.Context, l *leaderState) {
-	t := time.NewTicker(tickInterval)
-	defer t.Stop()
-	for ctx.Err() == nil {
-		c.mu.Lock()
-		id := l.job
-		c.mu.Unlock()
-		if id != "" {
-			c.writeMetrics(ctx, l, id)
-		}
-		select {
-		case <-ctx.Done():
-		case <-l.metricsCh:
-		case <-t.C:
-		}
-	}
+// metricsWorker writes the steps of one job to its metrics file.
+type metricsWorker struct {
+	l *Leader
+	*jobState
 }
 
-// writeMetrics writes a job's metrics.jsonl until ctx ends or another job is the current one.
-func (c *Coordinator) writeMetrics(ctx context.Context, l *leaderState, id job.ID) {
-	path := c.metricsPath(id)
+// run writes until the job is no longer the current one.
+func (w metricsWorker) run(path string) {
+	tick := time.NewTicker(gapTimeout / 8)
+	defer tick.Stop()
 	file, err := openMetricsLog(path)
-	if err != nil {
-		c.noteMetrics(l, id, path, 0, err)
-		return
+	for ; err != nil; file, err = openMetricsLog(path) {
+		if w.note(0, err); !w.awaitWork(nil, tick.C) {
+			return
+		}
 	}
 	defer file.close()
-	c.noteMetrics(l, id, path, file.step, nil)
-	t := time.NewTicker(tickInterval)
-	defer t.Stop()
-	for l.leadsJob(c, id) && c.metricsPath(id) == path {
-		if due := c.dueRecords(l, id, path, file.step); len(due) > 0 {
-			written, err := file.append(due)
-			c.noteMetrics(l, id, path, written, err)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.metricsCh:
-		case <-t.C:
+	w.note(file.step, nil)
+	for w.awaitWork(w.metricsCh, tick.C) {
+		var due []train.Record
+		if w.l.locked(func() { due = w.records.next(time.Now()) }); len(due) > 0 {
+			w.note(file.append(due))
 		}
 	}
 }
 
-// dueRecords returns the records to write now to the file of a job, which ends with step
-// written. The leader has forgotten that step if the job was reopened.
-func (c *Coordinator) dueRecords(l *leaderState, id job.ID, path string, written uint64) []train.Record {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if l.job != id || c.metricsPath(id) != path {
-		return nil
+// note records the last step in the file, or the error.
+func (w metricsWorker) note(written uint64, err error) {
+	w.l.mu.Lock()
+	defer w.l.mu.Unlock()
+	w.setError(topicMetrics, err)
+	if written > w.records.written {
+		w.memory.unwritten = lasting{}
 	}
-	l.records.markWritten(written)
-	return l.records.next(time.Now())
+	w.records.markWritten(written)
+	w.memory.unwritten.update(time.Now(), len(w.records.pending) > 0)
+	w.l.wake()
 }
 
-// noteMetrics records the last step in a job's metrics.jsonl, or the error.
-func (c *Coordinator) noteMetrics(l *leaderState, id job.ID, path string, written uint64, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if l.job != id || c.metricsPath(id) != path {
-		return
+// metricsPath returns the path of a job's metrics file. A job of a forgotten one's name has its own.
+func (l *Leader) metricsPath(j *ledger.Job) string {
+	dir, name := l.cfg.OutputDir, "metrics.jsonl"
+	if l.cfg.Cluster {
+		dir = filepath.Join(dir, string(j.ID))
 	}
-	c.setError(l, topicMetrics, err)
-	if written > l.records.written {
-		l.memory.unwritten = lasting{}
-	}
-	l.records.markWritten(written)
-	l.memory.unwritten.update(time.Now(), len(l.records.pending) > 0)
-	c.wake()
-}
-
-// metricsPath returns the path of a job's metrics.jsonl. A job of a forgotten one's name has its own.
-func (c *Coordinator) metricsPath(id job.ID) string {
-	dir, name := c.cfg.OutputDir, "metrics.jsonl"
-	if c.inCluster() {
-		dir = filepath.Join(dir, string(id))
-	}
-	if j := c.jobByID(id); j != nil && j.Earlier > 0 {
+	if j.Earlier > 0 {
 		name = fmt.Sprintf("metrics-%d.jsonl", j.Earlier+1)
 	}
 	return filepath.Join(dir, name)

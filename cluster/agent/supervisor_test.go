@@ -1,28 +1,30 @@
 package agent
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"carillon/cluster/wire"
+	"carillon/job"
 )
 
 // A machine whose node has failed several times waits before it starts the next one. If the job
 // ends meanwhile, the machine is free for another one at once.
 func TestEndOfAJobEndsTheRestartDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &Agent{cfg: Config{Name: "m1", Devices: make([]Device, 1)}, log: slog.New(slog.DiscardHandler)}
-		run := a.startJob(t.Context(), wire.JobInfo{}) // nodes cannot start without a recipe
+		s := NewSupervisor(SupervisorConfig{
+			ID: job.NewNodeID("m1"), Devices: []string{"cpu"}, Log: slog.New(slog.DiscardHandler),
+			RunNode: func(context.Context, NodeStart) error { return errors.New("no driver") },
+		})
+		run := s.startJob(t.Context(), wire.JobInfo{})
 		<-time.After(4 * minRestartDelay)
-		run.stopRestarts()
-		synctest.Wait()
-		select {
-		case <-run.done:
-		default:
+		run.finish()
+		if synctest.Wait(); !run.hasEnded() {
 			t.Error("the machine still waits to start a node")
-			run.terminate()
 		}
 	})
 }

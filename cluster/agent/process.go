@@ -1,0 +1,92 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"carillon/cluster/wire"
+	"carillon/internal/subprocess"
+	"carillon/job"
+	"carillon/model/backend"
+)
+
+// runNode implements SupervisorConfig.RunNode with a child process.
+func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
+	p, err := a.startNode(s)
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })()
+	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
+	if <-p.Done(); p.Err() != nil {
+		return errors.New(p.ExitReason())
+	}
+	return nil
+}
+
+// startNode chooses a device's backend, and starts its node.
+func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
+	spec, err := job.DecodeSpec(s.Job.Spec)
+	if err != nil {
+		return nil, err
+	}
+	d, opts := a.cfg.Devices[s.Device], a.cfg.Backend
+	opts.Name, opts.Threads = d.Backend, spec.CPUThreads
+	choice, err := backend.Choose(s.Leave, opts)
+	if err != nil {
+		return nil, err
+	}
+	a.log.Info("backend", "device", d.Name, "why", choice.Why)
+	args, err := a.nodeArgs(s, choice)
+	if err != nil {
+		return nil, err
+	}
+	return subprocess.Start(s.Name, slices.Concat(a.cfg.Command, args), append(backend.MallocEnv(), d.Env...), a.out.withPrefix(s.Name))
+}
+
+// addressArgs returns the flags that say where others reach a device's node.
+func (a *Agent) addressArgs(i int) (args []string, err error) {
+	if a.cfg.ViaHub {
+		return []string{"--hub"}, nil
+	}
+	listen := a.cfg.Listen
+	if !strings.HasSuffix(listen, ":0") {
+		if listen, err = wire.OffsetPort(listen, i); err != nil {
+			return nil, err
+		}
+	}
+	args = []string{"--listen", listen}
+	if a.cfg.Advertise != "" {
+		args = append(args, "--advertise", a.cfg.Advertise)
+	}
+	return args, nil
+}
+
+// nodeArgs returns a node's subcommand and flags. Each start puts another coordinator
+// first, because the previous one may be why the node ended.
+func (a *Agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
+	address, err := a.addressArgs(s.Device)
+	if err != nil {
+		return nil, err
+	}
+	args := append([]string{"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", strings.Join(rotated(a.coordinators(), s.Attempt), ","),
+		"--cache", filepath.Join(a.cfg.Dir, "cache")}, append(c.Flags(), address...)...)
+	if a.identity != nil {
+		f := a.certFiles()
+		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked", strings.Join(a.identity.RevokedNames(), ","))
+	}
+	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {
+		args = append(args, "--weights", filepath.Join(a.cfg.Dir, "weights"))
+	}
+	return args, nil
+}
+
+// rotated returns list, rotated so that it begins with element n.
+func rotated(list []string, n int) []string {
+	n %= max(1, len(list))
+	return append(slices.Clone(list[n:]), list[:n]...)
+}

@@ -1,0 +1,29 @@
+// Package leader runs a cluster's jobs: it hears the nodes, decides, and moves HEAD. It knows
+// neither raft nor NATS, so package coordinator runs it on real ones, and systest/sim in memory.
+// Its decisions are in decide.go, as pure functions. More rules are elsewhere: who trains next in
+// roster, what was agreed on in ledger, and in which order a checkpoint is written in checkpoint.
+//
+// # How
+//
+// Each coordinator runs a Leader, which only listens until raft elects that coordinator. All
+// nodes send heartbeats to the elected one, which answers each from memory. At every event, and
+// every 50 ms, it looks at what it knows and decides: a new roster, a complete checkpoint, the
+// end of the job. Each decision is an entry proposed to the ledger, and counts once raft has
+// applied it. Every coordinator that applies a roster publishes it. The work at the object store
+// (storeWorker) and at the metrics file (metricsWorker) may hang, so each has its own goroutine.
+//
+// # Failure
+//
+// Heartbeats are kept in memory only. Each is a full report, so a new leader knows all nodes
+// after one round of them; until then it takes the roster's members to be alive. While there is
+// no leader, the nodes go on training, but nobody joins and no checkpoint counts. The next leader
+// finishes what the last one left: a complete checkpoint that HEAD does not name yet is in the
+// ledger, and everything else comes again with the heartbeats. A deposed leader that does not
+// know it yet cannot do harm: HEAD only moves forward, and the metrics file is locked.
+//
+// # Who decides
+//
+// The elected leader alone, and only through the ledger. The coordinators that carillon train
+// starts serve one job. A cluster's coordinators (Config.Cluster) run jobs one after another, in
+// the order of their submission.
+package leader

@@ -1,0 +1,142 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/ledger"
+	"carillon/objstore"
+)
+
+// This file keeps the ledger and HEAD together. The leader moves HEAD forward. A user, another
+// ledger, or a damaged checkpoint may also move it: docs/design.md#the-ledger-follows-head.
+
+// headInterval is how often the leader reads HEAD.
+const headInterval = 2 * time.Second
+
+// syncHead claims HEAD for this ledger after a submission. Later it reads HEAD again and
+// again, and goes back if the newest checkpoint is damaged and no node has a newer state.
+func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
+	if j.Incarnation == 0 {
+		if j.End != nil {
+			return nil // it has never run here
+		}
+		return w.claimHead(ctx, j)
+	}
+	var v *view
+	w.l.locked(func() { v = w.l.view(time.Now(), w.jobState, j) })
+	if v.needsOlderCheckpoint() {
+		return w.goBack(ctx, j)
+	}
+	if v.memory.storeOpened && (j.End != nil || v.now.Sub(v.memory.headRead) < headInterval) {
+		return nil
+	}
+	head, err := w.readHead(ctx, j)
+	if err != nil {
+		return err
+	}
+	if head.Incarnation > uint64(j.Incarnation) {
+		return w.headMoved(ctx, j, head)
+	}
+	w.setHead(head)
+	return nil
+}
+
+// readHead returns HEAD. If somebody has removed it, the next checkpoint creates it again.
+func (w storeWorker) readHead(ctx context.Context, j *ledger.Job) (checkpoint.Head, error) {
+	head, _, err := checkpoint.ReadHead(ctx, w.l.cfg.Store, j.ID)
+	if errors.Is(err, objstore.ErrNotExist) {
+		return checkpoint.Head{Incarnation: uint64(j.Incarnation), Generation: j.Generation}, nil
+	}
+	if err != nil {
+		return head, fmt.Errorf("open the store: %w", err)
+	}
+	return head, nil
+}
+
+// headMoved handles a HEAD that this leader has not written. If another ledger has claimed
+// it, the job goes on there and ends here.
+func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoint.Head) error {
+	if head.Ledger == "" || head.Ledger == w.writer(j).Ledger {
+		return w.followHead(ctx, j, "")
+	}
+	w.setHead(head)
+	w.fail(fmt.Sprintf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
+	return nil
+}
+
+// writer returns the fields of HEAD that say who writes it.
+func (w storeWorker) writer(j *ledger.Job) checkpoint.Head {
+	return checkpoint.Head{Ledger: w.l.cfg.Ledger.State().ID, Incarnation: uint64(j.Incarnation), Term: w.term}
+}
+
+// claimHead takes over HEAD from the ledger that had the job before, if any.
+func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
+	by := w.writer(j)
+	by.Incarnation = uint64(j.Roster.Number.Incarnation) // the rosters of a reopened job count on
+	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, by); err != nil {
+		return fmt.Errorf("claim the store: %w", err)
+	}
+	return w.followHead(ctx, j, "")
+}
+
+// followHead makes the ledger continue from what HEAD names. If that cannot be read, HEAD
+// goes back first.
+func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason string) error {
+	head, err := w.readHead(ctx, j)
+	if err != nil {
+		return err
+	}
+	claim := ledger.Claim{Incarnation: uint32(head.Incarnation), Generation: head.Generation, Moved: j.Incarnation > 0, Reason: reason}
+	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
+	switch {
+	case errors.Is(err, checkpoint.ErrDamaged):
+		return w.goBack(ctx, j)
+	case err == nil:
+		claim.Name, claim.Step, claim.BestSoFar = m.Name(), m.Step, m.BestSoFar
+	case !errors.Is(err, objstore.ErrNotExist):
+		return fmt.Errorf("open the store: %w", err)
+	}
+	w.setHead(head) // first, because the rules trust it once the ledger has the claim
+	if !w.l.propose(ctx, w.jobState, ledger.Entry{Claim: &claim}) {
+		return errors.New("the ledger did not accept the claim of the store")
+	}
+	if now := w.job(); now.WentBack != j.WentBack {
+		w.log.Error(now.WentBack)
+	}
+	w.l.locked(func() { w.checkpoints = pendingCheckpoints{} }) // the next heartbeats repeat what still counts
+	return nil
+}
+
+// goBack verifies the newest checkpoint. If it is damaged, HEAD goes back to the newest
+// whole one, and the ledger follows.
+func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
+	if !w.l.cfg.Cluster && len(j.Roster.Members) > 0 {
+		w.fail("the newest checkpoint is damaged, and no node has its state; run the same command with --resume, which goes back to the newest whole one")
+		return nil
+	}
+	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)
+	if err != nil {
+		return fmt.Errorf("look for the newest whole checkpoint: %w", err)
+	}
+	if back == nil {
+		w.l.locked(func() { w.memory.wholeStep = w.memory.savedStep })
+		return nil
+	}
+	return w.followHead(ctx, j, back.Damage.Error())
+}
+
+// setHead records what HEAD names.
+func (w storeWorker) setHead(head checkpoint.Head) {
+	w.l.mu.Lock()
+	defer w.l.mu.Unlock()
+	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
+		w.memory.lastSave = time.Now()
+	}
+	w.memory.storeOpened, w.memory.savedStep, w.memory.headRead = true, head.Step, time.Now()
+	w.checkpoints.removeThrough(head.Step)
+	w.l.wake()
+}

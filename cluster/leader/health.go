@@ -1,0 +1,74 @@
+package leader
+
+import (
+	"errors"
+	"time"
+)
+
+// Health is what the leader's loop knew when it last turned.
+type Health struct {
+	At    time.Time
+	Fault string   // why this leader cannot serve; "": it can, or it is not elected
+	Heard []string // machines that have sent heartbeats lately, sorted
+}
+
+// Health takes no lock, because a lock may be what hangs.
+func (l *Leader) Health() Health { return *l.health.Load() }
+
+// storePatience is how long a leader may fail at the object store.
+const storePatience = 15 * time.Second
+
+// fault returns why this leader cannot serve, or "". l.mu is held.
+func (l *Leader) fault(now time.Time) string {
+	if l.term == nil {
+		return ""
+	}
+	s := l.term.job
+	l.noteHangingWork(now, s)
+	if e, failed := s.errors[topicLedger]; failed {
+		return e.text
+	}
+	if !l.cfg.Cluster { // the coordinators share the machine, the store and metrics.jsonl
+		return ""
+	}
+	if e, failed := s.errors[topicMetrics]; failed && now.Sub(e.since) > l.cfg.Patience {
+		return e.text
+	}
+	if e, failed := s.errors[topicStore]; failed && now.Sub(e.since) > storePatience {
+		return e.text
+	}
+	return ""
+}
+
+// noteHangingWork sets the errors of work that does not even fail. l.mu is held.
+func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
+	if s.memory.unwritten.duration(now) > gapTimeout+l.cfg.Patience {
+		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))
+	}
+	l.noStore.update(now, s.id != "" && !s.memory.storeOpened)
+	if l.noStore.duration(now) > storePatience {
+		s.setError(topicStore, errors.New("it does not answer"))
+	}
+}
+
+// lasting measures for how long a condition has held.
+type lasting struct{ since time.Time } // zero: it does not hold
+
+func (l *lasting) update(now time.Time, holds bool) {
+	switch {
+	case !holds:
+		l.since = time.Time{}
+	case l.since.IsZero():
+		l.since = now
+	}
+}
+
+func (l lasting) holds() bool { return !l.since.IsZero() }
+
+// duration returns for how long the condition has held; 0 if it does not hold.
+func (l lasting) duration(now time.Time) time.Duration {
+	if !l.holds() {
+		return 0
+	}
+	return now.Sub(l.since)
+}

@@ -1,0 +1,114 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/job"
+)
+
+// jobState is what a leader remembers of its current job. Another job, or another term, has a new
+// one, so work that ends late changes nothing that still counts.
+type jobState struct {
+	id        job.ID // "": there is no job
+	term      uint64
+	log       *slog.Logger
+	done      chan struct{}      // closed when it is no longer the current one: the workers finish, and end
+	cancel    context.CancelFunc // ends the workers at once
+	storeCh   chan struct{}      // wakes the storeWorker
+	metricsCh chan struct{}      // wakes the metricsWorker
+	ended     bool               // used only by Run: the job had ended when Run last looked
+
+	// Leader.mu guards the fields below.
+	memory      leaderMemory
+	checkpoints pendingCheckpoints
+	records     records
+	errors      map[string]currentError // by topic
+	waiting     string                  // what the leader waits for, from decide
+}
+
+// beginJob returns the state of a job that has become the current one, and starts its workers.
+// j may be nil. l.mu is held.
+func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobState {
+	now := time.Now()
+	s := &jobState{
+		term: term, log: l.log, done: make(chan struct{}), cancel: func() {}, storeCh: make(chan struct{}, 1), metricsCh: make(chan struct{}, 1),
+		memory: leaderMemory{jobSince: now, lastSave: now}, checkpoints: pendingCheckpoints{}, records: newRecords(), errors: map[string]currentError{},
+	}
+	if j == nil {
+		return s
+	}
+	s.id, s.ended = j.ID, j.End != nil
+	l.nodes.expectMembers(now, j)
+	ctx, s.cancel = context.WithCancel(ctx)
+	path := l.metricsPath(j)
+	l.workers.Go(func() { metricsWorker{l, s}.run(path) })
+	l.workers.Go(func() {
+		defer s.cancel()
+		storeWorker{l, s}.run(ctx)
+	})
+	return s
+}
+
+// isOf reports whether s is the state of j. A job that was reopened is a new one: its old faults
+// do not count.
+func (s *jobState) isOf(j *ledger.Job) bool {
+	reopened := s.ended && j.End == nil
+	s.ended = j.End != nil
+	return s.id == j.ID && !reopened
+}
+
+// end lets the workers finish what they are doing, and end.
+func (s *jobState) end() { close(s.done) }
+
+// awaitWork waits for a signal on ch, or for the next tick. It returns false if s has ended.
+func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {
+	select {
+	case <-s.done:
+	case <-ch:
+	case <-tick:
+	}
+	select {
+	case <-s.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// currentError is an error of work that the leader tries again and again.
+type currentError struct {
+	text  string
+	since time.Time
+}
+
+// The topics of a leader's errors.
+const (
+	topicLedger  = "ledger"
+	topicMetrics = "metrics"
+	topicStore   = "store"
+)
+
+// setError stores the current error of a topic; nil clears it. The caller tries again
+// and again, so an error is logged only the first time. Leader.mu is held.
+func (s *jobState) setError(topic string, err error) {
+	if err == nil {
+		delete(s.errors, topic)
+		return
+	}
+	if _, known := s.errors[topic]; known {
+		return // texts are not compared: they may name temporary files
+	}
+	s.log.Error(topic, "error", err)
+	s.errors[topic] = currentError{fmt.Sprintf("%s: %v", topic, err), time.Now()}
+}
+
+// setFault makes the leader end the job, unless it has another reason already. Leader.mu is held.
+func (s *jobState) setFault(why string) {
+	if s.memory.fault == "" {
+		s.memory.fault = why
+	}
+}

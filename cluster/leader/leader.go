@@ -1,0 +1,293 @@
+package leader
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/train/roster"
+)
+
+// Ledger is this coordinator's copy of the replicated state. *ledger.Ledger documents the methods.
+type Ledger interface {
+	State() ledger.State
+	Term() uint64
+	Propose(context.Context, ledger.Entry) error
+	Watch() <-chan struct{}
+}
+
+// Hub is the server to which nodes connect. *wire.Hub documents the methods.
+type Hub interface {
+	Addr() string
+	PublishRoster(job.ID, roster.Roster) error
+	Refuse(what string, from job.NodeID)
+}
+
+// Config is what a Leader needs. All fields are required unless they say otherwise.
+type Config struct {
+	ID     string // the coordinator's name
+	Ledger Ledger
+	Hub    Hub
+	Store  objstore.Store
+
+	Cluster   bool   // it runs a queue of jobs; false: one job, for carillon train
+	StoreAddr string // with Cluster: the store's address, for nodes and users
+	OutputDir string // for metrics.jsonl; with Cluster, each job has its own file
+
+	LeaderAddr       func() string // returns the URL of the elected coordinator's hub, or ""
+	Kill             func()        // how a drill kills this coordinator
+	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: DefaultHeartbeatTimeout
+	Patience         time.Duration // how long the ledger and the disk may take to answer
+	Log              *slog.Logger
+}
+
+const (
+	// DefaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
+	// 100 ms; on a machine whose cores are all busy, one may be several intervals late.
+	DefaultHeartbeatTimeout = 2 * time.Second
+	// suspectTimeout replaces DefaultHeartbeatTimeout for a member that another member suspects.
+	suspectTimeout = time.Second
+	// joinWait is how long an incomplete set of nodes waits for more.
+	joinWait = 10 * time.Second
+	// tickInterval is how often the leader decides when nothing happens.
+	tickInterval = 50 * time.Millisecond
+)
+
+// Leader is a coordinator's work for jobs. Call Run once. The other methods are safe for
+// concurrent use.
+type Leader struct {
+	cfg       Config
+	log       *slog.Logger
+	wakeCh    chan struct{}
+	published publishedRoster // used only by Run
+	specs     specCache
+	health    atomic.Pointer[Health]
+	workers   sync.WaitGroup
+	storeTurn chan struct{} // full while a storeWorker runs
+
+	mu      sync.Mutex // guards the fields below, and all that they point to
+	nodes   nodeTable
+	term    *term   // nil: this coordinator is not elected
+	noStore lasting // the leader has not read HEAD yet
+}
+
+// term is a time in which this coordinator is elected.
+type term struct {
+	number uint64
+	since  time.Time
+	job    *jobState // never nil
+}
+
+// New returns a Leader that knows no node yet.
+func New(cfg Config) *Leader {
+	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, DefaultHeartbeatTimeout)
+	l := &Leader{cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurn: make(chan struct{}, 1), nodes: newNodeTable(cfg.HeartbeatTimeout)}
+	l.health.Store(&Health{At: time.Now()})
+	return l
+}
+
+// Run decides until ctx ends. It does not wait for work that may hang: see Wait.
+func (l *Leader) Run(ctx context.Context) {
+	defer l.stepDown()
+	tick := time.NewTicker(tickInterval)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		l.tidy(time.Now())
+		l.publish()
+		l.lead(ctx)
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		case <-l.wakeCh:
+		case <-l.cfg.Ledger.Watch():
+		}
+	}
+}
+
+// Wait waits for the work at the store and the disk, after Run has returned.
+func (l *Leader) Wait() { l.workers.Wait() }
+
+// wake makes Run decide at once.
+func (l *Leader) wake() { wake(l.wakeCh) }
+
+// wake lets the loop that reads ch, which has room for one value, look for work.
+func wake(ch chan struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default: // it was woken already
+	}
+}
+
+// locked changes what l.mu guards.
+func (l *Leader) locked(change func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	change()
+}
+
+// tidy records that the loop turns, and forgets old nodes.
+func (l *Leader) tidy(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
+	l.nodes.removeStale(now, l.currentJob())
+}
+
+// publishedRoster names the roster that was published last.
+type publishedRoster struct {
+	job    job.ID
+	roster job.RosterNumber
+}
+
+// publish sends the current roster to the nodes that are connected here, after raft has
+// applied it (docs/design.md#v4-publish-only-applied-rosters).
+func (l *Leader) publish() {
+	j := l.currentJob()
+	if j == nil || len(j.Roster.Members) == 0 || l.published.job == j.ID && !l.published.roster.Less(j.Roster.Number) {
+		return
+	}
+	l.published = publishedRoster{j.ID, j.Roster.Number}
+	if err := l.cfg.Hub.PublishRoster(j.ID, j.Roster); err != nil {
+		l.log.Warn("publish", "error", err) // nodes get it with the next heartbeat's reply, too
+	}
+}
+
+// lead does the leader's work, if this coordinator is elected. Only this function changes l.term,
+// so it may read that without the lock.
+func (l *Leader) lead(ctx context.Context) {
+	number := l.cfg.Ledger.Term()
+	if l.term != nil && l.term.number != number {
+		l.stepDown()
+	}
+	if number == 0 {
+		return
+	}
+	j := l.currentJob()
+	if l.term == nil {
+		l.locked(func() { l.term = &term{number: number, since: time.Now(), job: l.beginJob(ctx, number, j)} })
+		l.log.Info("this coordinator is the leader", "term", number)
+	}
+	if j == nil {
+		return
+	}
+	if !l.term.job.isOf(j) {
+		l.term.job.end()
+		l.locked(func() { l.term.job = l.beginJob(ctx, number, j) })
+	}
+	l.proposeNext(ctx, l.term.job, j)
+}
+
+// stepDown ends the leader's work, if this coordinator was elected.
+func (l *Leader) stepDown() {
+	t := l.term
+	if t == nil {
+		return
+	}
+	l.locked(func() { l.term = nil })
+	t.job.end()
+	t.job.cancel()
+	l.log.Info("this coordinator is no longer the leader", "term", t.number)
+}
+
+// currentJob returns the job that is being worked on, or nil.
+func (l *Leader) currentJob() *ledger.Job {
+	s := l.cfg.Ledger.State()
+	return s.Current()
+}
+
+// jobByID returns a job of the ledger, or nil.
+func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jobs[id] }
+
+// view returns what the leader's rules look at. l.mu is held.
+func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
+	state := l.cfg.Ledger.State()
+	v := &view{
+		now: now, job: j, spec: l.specs.get(j), memory: s.memory,
+		inCluster: l.cfg.Cluster, othersWait: state.HasQueue(), heartbeatTimeout: l.cfg.HeartbeatTimeout,
+	}
+	v.nodes, v.machines = l.nodes.of(j)
+	return v
+}
+
+// proposeNext proposes the entry that decide returns, if any.
+func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
+	var v *view
+	l.locked(func() { v = l.view(time.Now(), s, j) })
+	d := decide(v)
+	l.locked(func() {
+		if s.waiting = ""; d.entry == nil {
+			s.waiting = d.reason
+		}
+	})
+	if d.entry == nil || !l.propose(ctx, s, *d.entry) {
+		return
+	}
+	log := l.log
+	if r := d.entry.Roster; r != nil {
+		log = log.With(job.LogRoster, r.Number.String(), "kind", r.Kind)
+	}
+	log.Info("decision", "reason", d.reason)
+	l.followUp(s, d.entry)
+}
+
+// followUp does what an applied entry asks of the leader itself.
+func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
+	switch {
+	case e.End != nil:
+		s.ended = true
+	case e.Eval != nil, e.Stop != nil:
+		wake(s.storeCh) // a checkpoint may have waited for this entry
+	case e.Suspend != nil:
+		l.locked(func() {
+			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == s.id && n.heartbeat.Leaving })
+		})
+	case e.Drill != nil:
+		l.cfg.Kill()
+	}
+}
+
+// propose adds an entry about a job to the ledger, and reports whether it was applied. An
+// entry that is void or comes too late is no problem: the leader then decides again on
+// the newer state.
+func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
+	e.Job, e.Time = s.id, time.Now().UTC()
+	limited, cancel := context.WithTimeout(ctx, l.cfg.Patience)
+	defer cancel()
+	err := l.cfg.Ledger.Propose(limited, e)
+	if err != nil && (errors.Is(err, ledger.ErrVoid) || errors.Is(err, ledger.ErrNotLeader) || ctx.Err() != nil) {
+		l.log.Debug("proposal", "error", err)
+		return false
+	}
+	l.locked(func() { s.setError(topicLedger, err) })
+	l.wake()
+	return err == nil
+}
+
+// specCache keeps the recipe that was decoded last.
+type specCache struct {
+	mu   sync.Mutex // guards the fields below
+	raw  []byte
+	spec job.Spec
+}
+
+// get returns the job's recipe, or the zero Spec if it is not known yet.
+func (s *specCache) get(j *ledger.Job) job.Spec {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.raw == nil || !bytes.Equal(s.raw, j.Info.Spec) {
+		spec, err := job.DecodeSpec(j.Info.Spec)
+		if err != nil {
+			return job.Spec{}
+		}
+		s.raw, s.spec = j.Info.Spec, spec
+	}
+	return s.spec
+}

@@ -1,0 +1,178 @@
+package leader
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"carillon/cluster/ledger"
+	"carillon/cluster/wire"
+	"carillon/job"
+)
+
+// nodeState is what a coordinator knows of a node or a machine. It is never modified, only
+// replaced, so that a view can refer to it.
+type nodeState struct {
+	heartbeat    wire.Heartbeat // the newest
+	lastSeen     time.Time      // when it came
+	readySince   time.Time
+	failedSince  time.Time
+	disconnected bool // its connection broke after lastSeen
+	draining     bool // a machine that a user has told to leave
+}
+
+// alive reports whether a node is connected and has sent a heartbeat lately.
+func (n *nodeState) alive(now time.Time, timeout time.Duration) bool {
+	return !n.disconnected && now.Sub(n.lastSeen) <= timeout
+}
+
+// machine returns the name of a node's machine.
+func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
+
+// nodeTable has the nodes and machines that have sent heartbeats to this coordinator.
+type nodeTable struct {
+	byID    map[job.NodeID]*nodeState
+	timeout time.Duration // Config.HeartbeatTimeout
+	refused uint64        // connections and messages that members have reported as refused
+}
+
+func newNodeTable(timeout time.Duration) nodeTable {
+	return nodeTable{byID: map[job.NodeID]*nodeState{}, timeout: timeout}
+}
+
+// record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
+func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (before nodeState) {
+	hb.Records = nil // the job's state keeps them
+	hasTrained := j != nil && j.HasTrained(hb.ID)
+	if !hasTrained {
+		hb.Chunks, hb.Suspects = nil, nil
+	}
+	hb.Unreachable = membersIn(j, hb.Unreachable)
+	before, _ = t.lookup(nil, hb.ID)
+	n := before
+	if hb.Ready && !before.heartbeat.Ready {
+		n.readySince = now
+	}
+	if hb.Failed && !(before.heartbeat.Failed && before.heartbeat.Roster == hb.Roster) {
+		n.failedSince = now
+	}
+	if hasTrained && hb.RefusedCount > before.heartbeat.RefusedCount {
+		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
+	}
+	n.heartbeat, n.lastSeen, n.disconnected = hb, now, false
+	t.byID[hb.ID] = &n
+	return before
+}
+
+// membersIn returns the members of the job's roster in a list that any node may have sent, of any
+// length. j may be nil.
+func membersIn(j *ledger.Job, ids []job.NodeID) (members []job.NodeID) {
+	if j == nil {
+		return nil
+	}
+	for _, id := range ids[:min(len(ids), len(j.Roster.Members))] {
+		if j.Roster.Has(id) {
+			members = append(members, id)
+		}
+	}
+	return members
+}
+
+// lookup returns a copy of the state of a node that has sent a heartbeat, or is a member of j's
+// roster. j may be nil.
+func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known bool) {
+	if old := t.byID[id]; old != nil {
+		return *old, true
+	}
+	if j == nil || !j.Roster.Has(id) {
+		return n, false
+	}
+	m := j.Roster.Members[j.Roster.Rank(id)]
+	return nodeState{heartbeat: wire.Heartbeat{Job: j.ID, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
+}
+
+// change replaces the state of a node, if lookup knows it.
+func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)) {
+	if n, known := t.lookup(j, id); known {
+		change(&n)
+		t.byID[id] = &n
+	}
+}
+
+// reconnectTimeout is how long a new leader waits for a member that had lost its connection to
+// this coordinator before the election.
+const reconnectTimeout = 300 * time.Millisecond
+
+// expectMembers counts every member of the roster as seen now, so that it has time to send a new
+// leader its first heartbeat.
+func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
+	for _, m := range j.Roster.Members {
+		t.change(j, m.ID, func(n *nodeState) {
+			if n.lastSeen = now; n.disconnected { // it may have connected to another coordinator since
+				n.lastSeen, n.disconnected = now.Add(reconnectTimeout-t.timeout), false
+			}
+		})
+	}
+}
+
+// of returns the nodes of a job, and all machines, both sorted by id. j may be nil.
+func (t *nodeTable) of(j *ledger.Job) (nodes, machines []*nodeState) {
+	for _, n := range t.byID {
+		switch {
+		case n.heartbeat.Job == "":
+			machines = append(machines, n)
+		case j != nil && n.heartbeat.Job == j.ID:
+			nodes = append(nodes, n)
+		}
+	}
+	byID := func(a, b *nodeState) int { return cmp.Compare(a.heartbeat.ID, b.heartbeat.ID) }
+	slices.SortFunc(nodes, byID)
+	slices.SortFunc(machines, byID)
+	return nodes, machines
+}
+
+// heardMachines returns the names of the machines from which heartbeats have come lately, sorted.
+func (t *nodeTable) heardMachines(now time.Time) (names []string) {
+	for _, n := range t.byID {
+		if n.alive(now, t.timeout) {
+			names = append(names, n.machine())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+const (
+	// staleNodeTimeout is how long a lost node stays in the table.
+	staleNodeTimeout = 10 * time.Minute
+	// maxNodesOfMachine is how many nodes of one machine the table has, besides members. A node
+	// that is started again is a new one.
+	maxNodesOfMachine = 256
+)
+
+// removeStale forgets nodes that have been silent for staleNodeTimeout, and the oldest nodes of
+// a machine that has too many. It keeps the members of j, which may be nil.
+func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
+	isMember := func(n *nodeState) bool { return j != nil && j.Roster.Has(n.heartbeat.ID) }
+	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
+	if len(t.byID) <= maxNodesOfMachine {
+		return
+	}
+	count := map[string]int{}
+	for _, n := range slices.SortedFunc(maps.Values(t.byID), newestFirst) {
+		if isMember(n) {
+			continue
+		}
+		if count[n.machine()]++; count[n.machine()] > maxNodesOfMachine {
+			delete(t.byID, n.heartbeat.ID)
+		}
+	}
+}
+
+func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }
+
+// forgetIf removes the nodes for which gone is true.
+func (t *nodeTable) forgetIf(gone func(*nodeState) bool) {
+	maps.DeleteFunc(t.byID, func(_ job.NodeID, n *nodeState) bool { return gone(n) })
+}

@@ -1,0 +1,181 @@
+package leader
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/ledger"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// storeWorker does the leader's work at the object store, for one job.
+type storeWorker struct {
+	l *Leader
+	*jobState
+}
+
+// storeRetryInterval is how soon a failed operation at the store is tried again.
+const storeRetryInterval = time.Second
+
+// run works until the job is no longer the current one, or ctx ends.
+func (w storeWorker) run(ctx context.Context) {
+	select { // the worker of an earlier job or term may not have ended yet
+	case w.l.storeTurn <- struct{}{}:
+		defer func() { <-w.l.storeTurn }()
+	case <-w.done:
+		return
+	}
+	tick := time.NewTicker(storeRetryInterval)
+	defer tick.Stop()
+	for more := true; more; more = w.awaitWork(w.storeCh, tick.C) {
+		err := w.sync(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		w.noteError(err)
+	}
+}
+
+// job returns what the ledger has of the job now.
+func (w storeWorker) job() *ledger.Job { return w.l.jobByID(w.id) }
+
+// remembered returns a copy of the leader's memory of the job.
+func (w storeWorker) remembered() (m leaderMemory) {
+	w.l.locked(func() { m = w.memory })
+	return m
+}
+
+// noteError stores an error of the store; nil clears it. The work is tried again,
+// but a full store ends the job: a person must make room.
+func (w storeWorker) noteError(err error) {
+	w.l.locked(func() { w.setError(topicStore, err) })
+	if errors.Is(err, objstore.ErrFull) {
+		w.fail(err.Error())
+	}
+}
+
+// fail makes the leader end the job with an error.
+func (w storeWorker) fail(why string) {
+	w.l.locked(func() { w.setFault(why) })
+	w.l.wake()
+}
+
+// sync does what is due at the store, in this order: read HEAD, go back if the newest
+// checkpoint is damaged, finish the checkpoint of an earlier leader, save what is complete.
+// A checkpoint that cannot be finished does not hold up the next one.
+func (w storeWorker) sync(ctx context.Context) error {
+	if err := w.syncHead(ctx, w.job()); err != nil {
+		return err
+	}
+	err := w.commitNewest(ctx, w.job())
+	for next := w.completeCheckpoint(); next != nil && ctx.Err() == nil; next = w.completeCheckpoint() {
+		if !w.l.propose(ctx, w.jobState, ledger.Entry{Checkpoint: next}) {
+			return err // the entry is void, or there is another leader
+		}
+		err = w.commitNewest(ctx, w.job())
+	}
+	return err
+}
+
+// completeCheckpoint returns the next checkpoint for the ledger, or nil.
+func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
+	j := w.job()
+	w.l.mu.Lock()
+	defer w.l.mu.Unlock()
+	complete := w.checkpoints.newest((*pendingCheckpoint).isComplete)
+	if complete == nil || !canCommit(j, w.l.specs.get(j), complete.step) {
+		return nil
+	}
+	next := complete.entry(w.records.eval(complete.step))
+	next.Replaces = j.LastCheckpoint != nil && j.LastCheckpoint.Step == next.Step
+	if !next.Follows(j.LastCheckpoint) {
+		return nil
+	}
+	return next
+}
+
+// commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
+// (docs/design.md#raft-first-then-the-store).
+func (w storeWorker) commitNewest(ctx context.Context, j *ledger.Job) error {
+	if m := w.remembered(); !m.storeOpened || j.LastCheckpoint == nil || j.LastCheckpoint.Step <= m.savedStep {
+		return nil
+	}
+	began := time.Now()
+	head, err := checkpoint.Commit(ctx, w.l.cfg.Store, w.writer(j), manifestOf(j))
+	var missing *checkpoint.MissingError
+	switch {
+	case errors.Is(err, checkpoint.ErrOutdated):
+		w.setHead(head)
+		return nil
+	case errors.Is(err, checkpoint.ErrDeposed) && head.Incarnation > uint64(j.Incarnation):
+		return w.headMoved(ctx, j, head)
+	case errors.As(err, &missing) && !w.requestAgain(j, missing.Chunks):
+		w.log.Error("a checkpoint is given up: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
+		return w.followHead(ctx, j, "")
+	case err != nil:
+		return fmt.Errorf("save step %d: %w", j.LastCheckpoint.Step, err)
+	}
+	w.setHead(head)
+	w.log.Info("saved", job.LogStep, head.Step, "generation", head.Generation, "seconds", time.Since(began).Seconds())
+	return w.prune(ctx, j)
+}
+
+// requestAgain notes that chunks of the newest complete checkpoint are not in the store,
+// although nodes have reported them. It returns false if no node has the state any more.
+func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
+	w.l.mu.Lock()
+	defer w.l.mu.Unlock()
+	if time.Since(w.memory.jobSince) < holderTimeout {
+		return true // the nodes have not reported to this leader yet
+	}
+	last := j.LastCheckpoint
+	key := checkpointKey{last.Generation, last.Step, last.Digest}
+	if len(w.l.view(time.Now(), w.jobState, j).holders(key)) == 0 {
+		delete(w.checkpoints, key)
+		return false
+	}
+	if p := w.checkpoints[key]; p != nil { // else the next heartbeat reports it
+		p.setLost(chunks, last.Chunks)
+	}
+	return true
+}
+
+// prune removes the checkpoints beyond the recipe's save_total_limit.
+func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
+	s := w.l.specs.get(j)
+	if s.SaveTotalLimit <= 0 {
+		return nil
+	}
+	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit}
+	if name := j.BestSoFar.Name; name != "" {
+		keep.Pinned = []string{name}
+	}
+	return checkpoint.Prune(ctx, w.l.cfg.Store, j.ID, keep, func(names []string) error {
+		if !w.l.propose(ctx, w.jobState, ledger.Entry{Remove: &ledger.Remove{Names: names}}) {
+			return errors.New("the ledger did not accept the removal of old checkpoints")
+		}
+		return nil
+	})
+}
+
+// manifestOf returns the manifest of the job's newest complete checkpoint. Every leader
+// makes the same one.
+func manifestOf(j *ledger.Job) checkpoint.Manifest {
+	c := j.LastCheckpoint
+	m := checkpoint.Manifest{
+		Job: j.ID, Identity: j.Info.Identity, BaseHash: j.Info.BaseHash, DataHash: j.Info.DataHash,
+		Incarnation: uint64(j.Incarnation), Generation: c.Generation, Step: c.Step, Digest: c.Digest,
+		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, BestSoFar: c.BestSoFar,
+	}
+	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that it parses
+	for i, chunk := range c.Chunks {
+		chunk.Index = i // ledgers of older versions lack it
+		m.Chunks = append(m.Chunks, chunk)
+	}
+	return m
+}

@@ -1,0 +1,126 @@
+package node
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/model/upload"
+	"carillon/objstore/open"
+	"carillon/shard"
+	"carillon/train"
+)
+
+// compiler loads a job's base model, and compiles it for a real backend.
+type compiler struct {
+	Config
+	log *slog.Logger
+}
+
+// compile implements Env.Compile. The base model is in the recipe's folder if the job was submitted
+// on this machine, else in the store.
+func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
+	if info.Model == "" {
+		return c.compileFolder(ctx, spec, setState)
+	}
+	setState("fetching")
+	store, err := open.Store(ctx, info.Store)
+	if err != nil {
+		return nil, err
+	}
+	cache := filepath.Join(c.Cache, "models")
+	if spec.BaseModel, err = upload.Get(ctx, store, info.Model, cache, func(int64, int64) {}); err != nil {
+		return nil, err
+	}
+	m, err := c.compileFolder(ctx, spec, setState)
+	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
+		m.Close()
+		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", spec.BaseModel, m.BaseHash, info.BaseHash)
+	}
+	if err != nil && ctx.Err() == nil { // a damaged copy is removed: the next start fetches it again
+		return nil, errors.Join(err, upload.Recheck(ctx, store, info.Model, cache))
+	}
+	return m, err
+}
+
+// compileFolder opens the backend, loads the model and compiles the job's programs.
+func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
+	setState("opening backend")
+	opts := c.Backend
+	opts.Threads = spec.CPUThreads
+	be, err := backend.Open(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
+	setState("loading")
+	base, session, err := c.load(be, spec)
+	if err != nil {
+		return nil, err
+	}
+	setState("compiling")
+	m := &Model{Device: &sessionDevice{backend: be, session: session, spec: spec}, Params: paramsOf(session), Parts: session.Parts()}
+	if m.Fingerprint, err = fingerprint(session, spec); err != nil {
+		return nil, err
+	}
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(GCPercent(session.Size()))
+	}
+	m.BaseHash, err = base.Hash()
+	return m, err
+}
+
+// load loads the base model, and applies the job's method to it.
+func (c compiler) load(be *backend.Backend, spec job.Spec) (*model.Model, *model.Session, error) {
+	options := model.OptionsOf(spec)
+	options.ShareDir = c.Weights
+	m, err := model.Load(be, spec.BaseModel, options)
+	if err != nil {
+		return nil, nil, err
+	}
+	go func() { _, _ = m.Hash() }() // takes seconds for a large model; the caller waits for it
+	if c.Recompute && be.Kind() == backend.CPU {
+		spec.GradientCheckpointing = true
+	}
+	s, err := m.NewSession(spec)
+	if err := m.ShareError(); err != nil {
+		c.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)
+	}
+	return m, s, err
+}
+
+// fingerprint compiles the gradient for every sequence length of the job. It returns the hash of
+// what the programs compute for a test batch, in hex.
+func fingerprint(session *model.Session, s job.Spec) (string, error) {
+	all := sha256.New()
+	target := shard.PlanOf(s).TargetLen
+	for _, length := range s.LengthBuckets {
+		f, err := session.Fingerprint(s.MicroBatchSize, length, target, s.Seed)
+		if err != nil {
+			return "", err
+		}
+		all.Write(f[:])
+	}
+	return hex.EncodeToString(all.Sum(nil)), nil
+}
+
+func paramsOf(session *model.Session) (out []train.Param) {
+	for _, p := range session.Params() {
+		size := 1
+		for _, d := range p.Shape {
+			size *= d
+		}
+		out = append(out, train.Param{Name: p.Name, Offset: p.Offset, Size: size, Decay: p.Decay, Rate: p.Rate})
+	}
+	return out
+}
