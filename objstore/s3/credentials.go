@@ -61,9 +61,12 @@ func hasRole() bool {
 	return !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 
+// roleClient returns the client for the service of a role. It follows no redirect, which would take
+// the token of the machine, container or web identity to another server.
 func roleClient() *http.Client {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
-	return &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext}}
+	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &http.Client{Timeout: 10 * time.Second, CheckRedirect: stay, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext}}
 }
 
 // roleEndpoint returns the URL of the service for a role's credentials; "" for AWS's own.

@@ -277,3 +277,19 @@ func TestABundleWithoutCertificatesIsAnError(t *testing.T) {
 		t.Errorf("%v, want an error that names %s", err, path)
 	}
 }
+
+func TestARolesTokenFollowsNoRedirect(t *testing.T) {
+	server := s3test.Start(t, false)
+	clearCredentials(t)
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("another server is asked, with the token %q", r.Header.Get("Authorization"))
+	}))
+	t.Cleanup(other.Close)
+	role := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+	t.Cleanup(role.Close)
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL+"/role")
+	t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "secret")
+	if err := open(t, server).Remove(t.Context(), "x"); err == nil {
+		t.Error("a request succeeds without credentials")
+	}
+}
