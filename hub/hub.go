@@ -7,18 +7,21 @@
 // is checked by its hash. If the hub cannot be reached, what the cache has is used.
 //
 // The environment variables are those of Python's huggingface_hub: HF_ENDPOINT, HF_TOKEN, HF_HOME, HF_HUB_CACHE
-// and HF_HUB_OFFLINE.
+// and HF_HUB_OFFLINE. The token goes only to the scheme, host and port of the endpoint.
 package hub
 
 import (
 	"cmp"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"carillon/internal/download"
 )
 
 // defaultEndpoint is the public hub.
@@ -101,11 +104,19 @@ func Portable(dir string) string {
 	return dir
 }
 
-// header authenticates a request.
-func (c Client) header() http.Header {
+// header returns the header of a request. Only the hub itself gets the token: its answers may name
+// addresses on any server.
+func (c Client) header(address string) http.Header {
 	h := http.Header{"User-Agent": {"carillon"}}
-	if c.Token != "" {
+	if c.Token != "" && c.isHub(address) {
 		h.Set("Authorization", "Bearer "+c.Token)
 	}
 	return h
+}
+
+// isHub reports whether an address has the scheme, host and port of the endpoint.
+func (c Client) isHub(address string) bool {
+	endpoint, endpointErr := url.Parse(c.Endpoint)
+	other, err := url.Parse(address)
+	return endpointErr == nil && err == nil && download.SameOrigin(endpoint, other)
 }

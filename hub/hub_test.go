@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -22,6 +23,19 @@ func model() map[string][]byte {
 		"config.json": []byte(`{"model_type": "gpt2"}`), "tokenizer.json": bytes.Repeat([]byte("t"), 3000), "README.md": []byte("a model"),
 		"model.safetensors": bytes.Repeat([]byte("weights "), 20000), "pytorch_model.bin": bytes.Repeat([]byte("x"), 2000), "onnx/model.safetensors": []byte("other"),
 	}
+}
+
+// folder writes files into a new folder.
+func folder(t *testing.T, files map[string][]byte) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
 }
 
 func locate(t *testing.T, name string) string {
@@ -172,14 +186,7 @@ func push(t *testing.T, dir string) (string, error) {
 
 func TestPush(t *testing.T) {
 	s := hubtest.Start(t)
-	dir := t.TempDir()
-	for name, text := range model() {
-		if !strings.Contains(name, "/") {
-			if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	dir := folder(t, model())
 	if _, err := push(t, dir); err == nil || !strings.Contains(err.Error(), "set HF_TOKEN to a token that may write") {
 		t.Errorf("without a token: %v", err)
 	}

@@ -69,12 +69,24 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 			return fmt.Errorf("send %s: %w", f.name, err)
 		}
 		if verify := o.Actions["verify"]; verify != nil {
-			if err := c.post(ctx, verify.Href, map[string]any{"oid": o.OID, "size": o.Size}, nil, nil); err != nil {
+			if err := c.post(ctx, verify.Href, map[string]any{"oid": o.OID, "size": o.Size}, nil, c.verifyHeader(verify)); err != nil {
 				return fmt.Errorf("verify %s: %w", f.name, err)
 			}
 		}
 	}
 	return nil
+}
+
+// verifyHeader returns the header for the request that verifies a file. Another server than the hub
+// does not get the token, so it gets the credentials that the hub names for it.
+func (c Client) verifyHeader(verify *action) http.Header {
+	h := http.Header{"Content-Type": {"application/json"}}
+	if !c.isHub(verify.Href) {
+		for name, value := range verify.Header {
+			h.Set(name, value)
+		}
+	}
+	return h
 }
 
 func hashFile(path string) (string, error) {
@@ -129,7 +141,7 @@ func put(ctx context.Context, address string, body io.Reader, n int64) (etag str
 		return "", err
 	}
 	req.ContentLength = n
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := download.Client.Do(req)
 	if err != nil {
 		return "", err
 	}

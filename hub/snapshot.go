@@ -174,11 +174,11 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 	if err != nil {
 		return nil, err
 	}
-	req.Header = c.header()
+	req.Header = c.header(address)
 	for name, values := range header {
 		req.Header[name] = values
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := download.Client.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) 
 	for _, f := range missing {
 		sum, h := f.sum()
 		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" + (&url.URL{Path: f.Path}).EscapedPath()
-		all = append(all, download.File{URL: address, Header: c.header(), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum})
+		all = append(all, download.File{URL: address, Header: c.header(address), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum})
 		size += f.Size
 	}
 	if len(all) == 0 {

@@ -78,6 +78,9 @@ func (s *Server) Files(repo string) map[string][]byte {
 	return maps.Clone(s.repos[repo])
 }
 
+// Commit returns the name of a repository's newest commit.
+func (s *Server) Commit(repo string) string { return commit(s.Files(repo)) }
+
 // Requests returns what was asked since the last call, as METHOD PATH.
 func (s *Server) Requests() []string {
 	s.mu.Lock()

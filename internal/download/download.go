@@ -154,7 +154,7 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", have))
 		want = http.StatusPartialContent
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := Client.Do(req)
 	if err != nil {
 		return nil, err
 	}
