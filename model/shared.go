@@ -17,8 +17,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/edsrzf/mmap-go"
 	"github.com/gofrs/flock"
-	"github.com/shirou/gopsutil/v4/disk"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/floatbytes"
 	"carillon/model/backend"
 	"carillon/nn"
@@ -164,8 +164,8 @@ func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, before f
 	if err := removeShared(filepath.Dir(path)); err != nil {
 		return err
 	}
-	if d, err := disk.Usage(filepath.Dir(path)); err == nil && d.Free < uint64(l.size)+spareDisk {
-		return fmt.Errorf("%s has %s free; want %s and %s more for other files", filepath.Dir(path), humanize.Bytes(d.Free), humanize.Bytes(uint64(l.size)), humanize.Bytes(spareDisk))
+	if err := diskspace.Check(filepath.Dir(path), int64(l.size), spareDisk); err != nil {
+		return fmt.Errorf("%w, of which %s are for other files", err, humanize.Bytes(spareDisk))
 	}
 	return m.write(l, path)
 }

@@ -1,0 +1,51 @@
+// Package diskspace says whether files will fit on a disk, before their first byte is written.
+//
+// It reserves nothing: another process may still fill the disk. A file system that does not
+// report its size is taken to have room.
+package diskspace
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path/filepath"
+
+	"github.com/dustin/go-humanize"
+	"github.com/shirou/gopsutil/v4/disk"
+)
+
+// ErrNoRoom is in the error of files that do not fit.
+var ErrNoRoom = errors.New("not enough disk space")
+
+// Check returns ErrNoRoom if files of these sizes, in bytes, do not fit into a folder together.
+// The folder need not exist.
+func Check(dir string, sizes ...int64) error {
+	need, d := uint64(Sum(sizes...)), usage(dir)
+	if d.Total == 0 || need <= d.Free {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has %s free; want %s", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
+}
+
+// Sum adds sizes that a stranger may have chosen. It ignores negative ones, and stops at the
+// largest int64.
+func Sum(sizes ...int64) (sum int64) {
+	for _, n := range sizes {
+		sum += min(max(n, 0), math.MaxInt64-sum)
+	}
+	return sum
+}
+
+// usage describes the disk of a folder, or of its nearest parent that exists. It returns zeros
+// if the system does not say.
+func usage(dir string) disk.UsageStat {
+	d, err := disk.Usage(dir)
+	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		return usage(parent)
+	}
+	if err != nil {
+		return disk.UsageStat{}
+	}
+	return *d
+}
