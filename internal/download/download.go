@@ -1,5 +1,6 @@
 // Package download fetches files over HTTP. A file appears whole, with the right hash, or not at all. A
-// transfer that was cut off goes on where it stopped, and one that goes silent ends.
+// transfer that was cut off goes on where it stopped, and one that goes silent ends. Nothing is fetched
+// that does not fit on the disk, and no more is written than a file's announced size.
 package download
 
 import (
@@ -12,11 +13,13 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 )
 
@@ -58,12 +61,31 @@ const parallel = 4
 
 // Files fetches files, several at a time. progress, which may be nil, gets the number of bytes that have come.
 func Files(ctx context.Context, files []File, silence time.Duration, progress func(n int64)) error {
+	if err := checkSpace(files); err != nil {
+		return err
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallel)
 	for _, f := range files {
 		g.Go(func() error { return f.fetch(ctx, silence, progress) })
 	}
 	return g.Wait()
+}
+
+// checkSpace returns an error if the bytes that are still missing do not fit into their folders.
+func checkSpace(files []File) (err error) {
+	missing := map[string][]int64{} // by folder
+	for _, f := range files {
+		size := f.Size
+		if info, err := os.Stat(f.Path + Partial); err == nil {
+			size -= info.Size()
+		}
+		missing[filepath.Dir(f.Path)] = append(missing[filepath.Dir(f.Path)], size)
+	}
+	for dir, sizes := range missing {
+		err = errors.Join(err, diskspace.Check(dir, sizes...))
+	}
+	return err
 }
 
 // fetch fetches one file. After an interruption it tries again, as long as more comes each time.
@@ -109,7 +131,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 		return err
 	}
 	defer body.Close()
-	in := &watched{io.LimitReader(body, f.Size+1-have), func(n int) { // a longer file has another hash
+	in := &watched{io.LimitReader(body, f.Size-have), func(n int) {
 		stall.Reset(silence)
 		have += int64(n)
 		show(have)
@@ -117,13 +139,24 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	if _, err := io.Copy(io.MultiWriter(out, f.Hash), in); err != nil {
 		return err
 	}
-	if sum := hex.EncodeToString(f.Hash.Sum(nil)); sum != f.Sum {
-		return errors.Join(fmt.Errorf("its hash is %s, want %s: %w", sum, f.Sum, errDamaged), os.Remove(out.Name()))
+	if err := f.verify(body); err != nil {
+		return errors.Join(err, os.Remove(out.Name()))
 	}
 	if err := out.Close(); err != nil {
 		return err
 	}
 	return durable.Rename(out.Name(), f.Path)
+}
+
+// verify checks the hash of the bytes that were written, and that the response has no more.
+func (f File) verify(rest io.Reader) error {
+	if n, _ := io.CopyN(io.Discard, rest, 1); n > 0 {
+		return fmt.Errorf("it is longer than the announced %d bytes: %w", f.Size, errDamaged)
+	}
+	if sum := hex.EncodeToString(f.Hash.Sum(nil)); sum != f.Sum {
+		return fmt.Errorf("its hash is %s, want %s: %w", sum, f.Sum, errDamaged)
+	}
+	return nil
 }
 
 // openPartial opens what there is of the file, and hashes it.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"carillon/internal/diskspace"
 )
 
 // A transfer goes on after the bytes that are there, also if the server sends everything again, and starts again if they
@@ -54,5 +57,27 @@ func TestWhatIsThereAlready(t *testing.T) {
 		if want := "bytes=" + strconv.Itoa(tt.wantedFrom) + "-"; len(asked) != tt.wants || asked[0] != want {
 			t.Errorf("%s: asked for %q; want %d requests, the first for %s", tt.name, asked, tt.wants, want)
 		}
+	}
+}
+
+func TestNothingIsFetchedIfOneFileDoesNotFit(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the server is asked") }))
+	defer server.Close()
+	dir := t.TempDir()
+	small := File{URL: server.URL, Path: filepath.Join(dir, "small"), Size: 1, Hash: sha256.New()}
+	huge := File{URL: server.URL, Path: filepath.Join(dir, "huge"), Size: 1 << 60, Hash: sha256.New()}
+	if err := Files(t.Context(), []File{small, huge}, Silence, nil); !errors.Is(err, diskspace.ErrNoRoom) {
+		t.Errorf("%v; want %v", err, diskspace.ErrNoRoom)
+	}
+}
+
+func TestNoMoreIsWrittenThanAnnounced(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
+	defer server.Close()
+	dir, written := t.TempDir(), int64(0)
+	f := File{URL: server.URL, Path: filepath.Join(dir, "file"), Size: 100, Hash: sha256.New()}
+	err := Files(t.Context(), []File{f}, Silence, func(n int64) { written += n })
+	if left, _ := os.ReadDir(dir); !errors.Is(err, errDamaged) || written > f.Size || len(left) > 0 {
+		t.Errorf("%v; %d of %d bytes were written, and %v is left", err, written, f.Size, left)
 	}
 }

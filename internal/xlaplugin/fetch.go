@@ -6,12 +6,16 @@ import (
 	"errors"
 	"fmt"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/download"
 )
 
 // fetch downloads the wheel to file and checks its SHA-256. After an error the file must
 // not be used.
 func (in Installer) fetch(ctx context.Context, w wheel, file string) error {
+	if err := diskspace.Check(in.dir, w.size, w.librarySize); err != nil {
+		return fmt.Errorf("fetch %s: %w", w.what, err)
+	}
 	fmt.Fprintf(in.progress, "fetching %s, once: %d MB into %s\n", w.what, w.size/1_000_000, in.dir)
 	url, err := in.wheelURL(ctx, w)
 	if err != nil {

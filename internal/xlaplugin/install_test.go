@@ -232,7 +232,7 @@ func TestABadAnswerLeavesNothingBehind(t *testing.T) {
 		"without end": {func(w http.ResponseWriter, _ *http.Request) {
 			for _, err := w.Write(library); err == nil; _, err = w.Write(library) {
 			}
-		}, "its hash is"},
+		}, "longer than the announced"},
 		"silence": {func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() }, "the network went silent"},
 		"silence in the middle": {func(w http.ResponseWriter, q *http.Request) {
 			_, _ = w.Write([]byte("PK"))

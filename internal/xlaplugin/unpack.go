@@ -7,7 +7,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 )
 
@@ -18,17 +20,26 @@ func (b Bundle) unpack(wheelFile, dir string) (map[string]int64, error) {
 		return nil, err
 	}
 	defer archive.Close()
+	kept := slices.DeleteFunc(slices.Clone(archive.File), func(f *zip.File) bool { return !b.keeps(f.Name) })
+	if err := diskspace.Check(dir, sizesOf(kept)...); err != nil {
+		return nil, err
+	}
 	files := map[string]int64{}
-	for _, f := range archive.File {
-		if !b.keeps(f.Name) {
-			continue
-		}
+	for _, f := range kept {
 		if err := unpackFile(f, filepath.Join(dir, f.Name)); err != nil {
 			return nil, err
 		}
 		files[f.Name] = int64(f.UncompressedSize64)
 	}
 	return files, nil
+}
+
+// sizesOf returns the sizes of files when they are unpacked.
+func sizesOf(files []*zip.File) (sizes []int64) {
+	for _, f := range files {
+		sizes = append(sizes, f.FileInfo().Size())
+	}
+	return sizes
 }
 
 func (b Bundle) keeps(name string) bool {
