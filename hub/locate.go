@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"carillon/internal/gguf"
+	"carillon/internal/safetensors"
 )
 
 // Locate returns the folder of a model or an adapter: name itself if there is such a folder, the contents of a GGUF file,
@@ -30,10 +31,9 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	}
 	weights, pickles := false, false
 	dir, err = c.Snapshot(ctx, repo, func(file string) bool {
-		wanted := isModelFile(file)
-		weights = weights || wanted && path.Ext(file) == ".safetensors"
+		weights = weights || file == safetensors.SingleFile || file == safetensors.IndexFile || slices.Contains(adapterWeights, file)
 		pickles = pickles || !strings.Contains(file, "/") && path.Ext(file) == ".bin"
-		return wanted
+		return isModelFile(file)
 	})
 	if err == nil && pickles && !weights {
 		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; want a repository with .safetensors files", name)
@@ -65,11 +65,4 @@ func (c Client) unpack(file string, info fs.FileInfo) (dir string, err error) {
 		fmt.Fprintln(c.Progress, file+":", note)
 	}
 	return dir, err
-}
-
-// isModelFile reports whether a file of a repository belongs to a model or an adapter in Hugging Face's format. Many
-// repositories have the same weights in other formats, too.
-func isModelFile(file string) bool {
-	kinds := []string{".json", ".txt", ".jinja", ".model", ".safetensors"}
-	return !strings.Contains(file, "/") && slices.Contains(kinds, path.Ext(file)) && !strings.HasPrefix(file, "consolidated")
 }

@@ -1,15 +1,12 @@
 package hub
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha1"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash"
-	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
@@ -19,10 +16,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/dustin/go-humanize"
-	"github.com/gofrs/flock"
 
 	"carillon/internal/bounded"
 	"carillon/internal/download"
@@ -66,7 +59,8 @@ func (h gitHash) Reset() {
 }
 
 // Snapshot returns a folder with the files of a repository that want accepts, by their paths. Those that the cache
-// lacks are fetched.
+// lacks are fetched, unless one is longer than the limit for its kind, or they do not fit on the disk. Of a model's
+// weights it takes only those that are read.
 func (c Client) Snapshot(ctx context.Context, r Repo, want func(path string) bool) (dir string, err error) {
 	if c.Offline {
 		return c.cached(r, errors.New("HF_HUB_OFFLINE is set"), want)
@@ -81,16 +75,28 @@ func (c Client) Snapshot(ctx context.Context, r Repo, want func(path string) boo
 		return "", err
 	}
 	files = slices.DeleteFunc(files, func(f file) bool { return f.Type != "file" || !want(f.Path) })
-	if len(files) == 0 {
+	switch files, err = c.fetchUsed(ctx, r, commit, files); {
+	case errors.As(err, &refused):
+		return "", r.explain(c.Endpoint, err)
+	case err != nil:
+		return "", fmt.Errorf("fetch %s: %w", r.ID, err)
+	case len(files) == 0:
 		return "", fmt.Errorf("%s has no files of a known kind", r.ID)
 	}
-	if err := c.fetch(ctx, r, commit, files); err != nil {
-		if errors.As(err, &refused) {
-			return "", r.explain(c.Endpoint, err)
-		}
-		return "", fmt.Errorf("fetch %s: %w", r.ID, err)
-	}
 	return c.link(r, commit, files)
+}
+
+// fetchUsed checks the sizes of files, and fetches and returns those that are read.
+func (c Client) fetchUsed(ctx context.Context, r Repo, commit string, files []file) (used []file, err error) {
+	if err := checkSizes(r.Kind, files); err != nil {
+		return nil, err
+	}
+	if r.Kind == Model {
+		if files, err = c.dropUnusedWeights(ctx, r, commit, files); err != nil {
+			return nil, err
+		}
+	}
+	return files, c.fetch(ctx, r, commit, files)
 }
 
 // cached returns the snapshot that the cache has of a revision. why is why the hub is not asked.
@@ -129,12 +135,8 @@ func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, 
 	if !isCommit.MatchString(info.SHA) {
 		return "", nil, fmt.Errorf("%s: the hub names the commit %q", r.ID, info.SHA)
 	}
-	for next := base + "/tree/" + info.SHA + "?recursive=true"; next != ""; {
-		var page []file
-		if next, err = c.get(ctx, r, next, &page); err != nil {
-			return "", nil, err
-		}
-		files = append(files, page...)
+	if files, err = c.pages(ctx, r, base+"/tree/"+info.SHA+"?recursive=true"); err != nil {
+		return "", nil, err
 	}
 	for _, f := range files {
 		if sum, _ := f.sum(); !filepath.IsLocal(f.Path) || !isSum.MatchString(sum) || f.Size < 0 {
@@ -144,141 +146,32 @@ func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, 
 	return info.SHA, files, nil
 }
 
+// Limits on a list of files, which a server could continue for ever. The hub puts 1,000 files on a page, and asks
+// for fewer than 100,000 in a repository.
+const (
+	maxPages = 2000
+	maxFiles = 1000 * maxPages
+)
+
+// pages returns the files on the page at an address, and on all that follow it.
+func (c Client) pages(ctx context.Context, r Repo, next string) (files []file, err error) {
+	for n := 0; next != ""; n++ {
+		if n == maxPages || len(files) > maxFiles {
+			return nil, fmt.Errorf("%s: the list of files does not end; the limit is %d files on %d pages", r.ID, maxFiles, maxPages)
+		}
+		var page []file
+		if next, err = c.get(ctx, r, next, &page); err != nil {
+			return nil, err
+		}
+		files = append(files, page...)
+	}
+	return files, nil
+}
+
 var (
 	isCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
 	isSum    = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
-	nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="next"`)
 )
-
-// get reads a JSON answer, and returns the address of the next page, if there is one.
-func (c Client) get(ctx context.Context, r Repo, address string, into any) (next string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, download.Silence)
-	defer cancel()
-	resp, err := c.do(ctx, http.MethodGet, address, nil, nil)
-	if err != nil {
-		return "", r.explain(c.Endpoint, err)
-	}
-	defer resp.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into); err != nil {
-		return "", fmt.Errorf("%s: %w", address, err)
-	}
-	if found := nextPage.FindStringSubmatch(resp.Header.Get("Link")); found != nil {
-		next = found[1]
-	}
-	return next, nil
-}
-
-// do sends a request. An answer that is no success is a *download.StatusError.
-func (c Client) do(ctx context.Context, method, address string, body []byte, header http.Header) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	req.Header = c.header(address)
-	for name, values := range header {
-		req.Header[name] = values
-	}
-	resp, err := download.Client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode >= 300 {
-		return nil, download.Refusal(resp)
-	}
-	return resp, nil
-}
-
-// ErrNoRevision is in the error of a repository that exists, but not at the revision that was asked for.
-var ErrNoRevision = errors.New("no revision")
-
-// explain says what a refusal of the hub means, and what to do.
-func (r Repo) explain(endpoint string, err error) error {
-	var refused *download.StatusError
-	if !errors.As(err, &refused) {
-		return fmt.Errorf("%s cannot be reached: %w", endpoint, err)
-	}
-	what := strings.TrimSuffix(string(r.Kind), "s")
-	switch code := refused.Header.Get("X-Error-Code"); {
-	case code == "GatedRepo":
-		return fmt.Errorf("%s is gated: accept its conditions at %s/%[1]s, and set HF_TOKEN to a token of your account (%[3]w)", r.ID, endpoint, err)
-	case code == "RevisionNotFound":
-		return fmt.Errorf("%s has %w %s: want a branch, a tag or a commit (%w)", r.ID, ErrNoRevision, r.Revision, err)
-	case code == "RepoNotFound" || refused.Code == http.StatusNotFound || refused.Code == http.StatusUnauthorized:
-		return fmt.Errorf("%s has no %s %s; if it is private, set HF_TOKEN to a token of your account (%w)", endpoint, what, r.ID, err)
-	}
-	return fmt.Errorf("%s does not give %s %s: %w", endpoint, what, r.ID, err)
-}
-
-// fetch puts the files that the cache lacks into it.
-func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) error {
-	blobs := filepath.Join(c.folder(r), "blobs")
-	if err := os.MkdirAll(blobs, 0o755); err != nil {
-		return err
-	}
-	missing := c.missing(blobs, files)
-	if len(missing) == 0 {
-		return nil
-	}
-	unlock, err := c.lock(ctx, r, missing)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	missing = c.missing(blobs, missing) // another process may have fetched some
-	var size int64
-	var all []download.File
-	for _, f := range missing {
-		sum, h := f.sum()
-		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" + (&url.URL{Path: f.Path}).EscapedPath()
-		all = append(all, download.File{URL: address, Header: c.header(address), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum})
-		size += f.Size
-	}
-	if len(all) == 0 {
-		return nil
-	}
-	fmt.Fprintf(c.Progress, "fetching %s, once: %d files, %s\n", r.ID, len(all), humanize.Bytes(uint64(size)))
-	bar := download.NewBar(c.Progress, size)
-	err = download.Files(ctx, all, download.Silence, bar.Add)
-	bar.End(err)
-	return err
-}
-
-// missing returns the files whose content is not in the cache, each content once, sorted by hash.
-func (c Client) missing(blobs string, files []file) (missing []file) {
-	for _, f := range files {
-		sum, _ := f.sum()
-		if _, err := os.Stat(filepath.Join(blobs, sum)); errors.Is(err, fs.ErrNotExist) {
-			missing = append(missing, f)
-		}
-	}
-	sumOf := func(f file) string { sum, _ := f.sum(); return sum }
-	slices.SortFunc(missing, func(a, b file) int { return strings.Compare(sumOf(a), sumOf(b)) })
-	return slices.CompactFunc(missing, func(a, b file) bool { return sumOf(a) == sumOf(b) })
-}
-
-// lock holds the locks under which Python's huggingface_hub, too, fetches these files.
-func (c Client) lock(ctx context.Context, r Repo, files []file) (unlock func(), err error) {
-	dir := filepath.Join(c.Cache, ".locks", filepath.Base(c.folder(r)))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
-	}
-	var held []*flock.Flock
-	unlock = func() {
-		for _, l := range held {
-			_ = l.Close()
-		}
-	}
-	for _, f := range files {
-		sum, _ := f.sum()
-		l := flock.New(filepath.Join(dir, sum+".lock"))
-		if _, err := l.TryLockContext(ctx, 100*time.Millisecond); err != nil {
-			unlock()
-			return nil, err
-		}
-		held = append(held, l)
-	}
-	return unlock, nil
-}
 
 // link makes the snapshot's folder.
 func (c Client) link(r Repo, commit string, files []file) (dir string, err error) {

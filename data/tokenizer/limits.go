@@ -3,22 +3,24 @@ package tokenizer
 import (
 	"fmt"
 	"time"
+
+	"carillon/internal/bounded"
 )
 
 // A tokenizer's files may come from a stranger. They must not be able to hang the program or to
 // use up the memory: neither when they are read, nor with what they do to a text.
 const (
-	maxFile       = 128 << 20 // bytes of a file; the largest that we know has 33 MB
-	maxVocab      = 1 << 22   // ids
-	maxVocabText  = 32 << 20  // bytes of all tokens together
-	maxToken      = 1024      // bytes of a token
-	maxSteps      = 100       // components in a Sequence
-	maxSequences  = 4         // a Sequence in a Sequence, and so on
-	maxSpecial    = 1000      // special tokens around a text
-	maxExtra      = 10_000    // extra_ids of T5, which has 100
-	maxExpression = 16 << 10  // bytes of a regular expression
-	maxPiece      = 64 << 20  // bytes of a decoded piece
-	maxGrowth     = 64        // how many times longer a section of text may become; see grown
+	maxFile       = bounded.Tokenizer // bytes of a file
+	maxVocab      = 1 << 22           // ids
+	maxVocabText  = 32 << 20          // bytes of all tokens together
+	maxToken      = 1024              // bytes of a token
+	maxSteps      = 100               // components in a Sequence
+	maxSequences  = 4                 // a Sequence in a Sequence, and so on
+	maxSpecial    = 1000              // special tokens around a text
+	maxExtra      = 10_000            // extra_ids of T5, which has 100
+	maxExpression = 16 << 10          // bytes of a regular expression
+	maxPiece      = 64 << 20          // bytes of a decoded piece
+	maxGrowth     = 64                // how many times longer a section of text may become; see grown
 )
 
 // maxMatchTime is the time for finding the next word with a regular expression. Only tests

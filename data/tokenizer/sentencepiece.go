@@ -26,7 +26,7 @@ var sentencePieceNames = []string{"tokenizer.model", "spiece.model"}
 // given one. Without both, a BPE model is treated as Llama, and a unigram model without a BOS
 // token as T5. Other classes are not supported, because each changes the ids in its own way.
 func sentencePieceFile(path, class string) ([]byte, map[string]string, error) {
-	data, err := bounded.ReadFile(path, maxVocabText)
+	data, err := bounded.ReadFile(path, bounded.SentencePiece)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open tokenizer: %w", err)
 	}

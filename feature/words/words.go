@@ -93,12 +93,8 @@ func (c *Classifier) HeldOutLoss(examples []data.Labelled) (infer.Loss, error) {
 	return l, nil
 }
 
-const (
-	// file is the file of a classifier's directory.
-	file = "words.json"
-	// maxFile is more than the weights of a hundred classes take, in bytes.
-	maxFile = 1 << 30
-)
+// file is the file of a classifier's directory.
+const file = "words.json"
 
 // IsClassifier reports whether dir holds a classifier of this package.
 func IsClassifier(dir string) bool {
@@ -121,7 +117,7 @@ func (c *Classifier) Save(dir string) error {
 // Open reads what Save has written.
 func Open(dir string) (*Classifier, error) {
 	path := filepath.Join(dir, file)
-	text, err := bounded.ReadFile(path, maxFile)
+	text, err := bounded.ReadFile(path, bounded.Words)
 	if err != nil {
 		return nil, err
 	}

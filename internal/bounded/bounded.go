@@ -10,8 +10,17 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// Config is the limit for a file of settings, in bytes. The largest that we know has 2 MB.
-const Config = 64 << 20
+// The limits for each kind of file, in bytes. They apply when a file is read, and before it is downloaded.
+const (
+	// Config is the limit for a file of settings. The largest that we know has 2 MB.
+	Config = 64 << 20
+	// Tokenizer is the limit for tokenizer.json, vocab.txt and merges.txt. The largest that we know has 33 MB.
+	Tokenizer = 128 << 20
+	// SentencePiece is the limit for a model of SentencePiece.
+	SentencePiece = 32 << 20
+	// Words is the limit for a bag of words. It is more than the weights of a hundred classes take.
+	Words = 1 << 30
+)
 
 // ReadFile is os.ReadFile for a file of at most limit bytes.
 func ReadFile(path string, limit int64) ([]byte, error) {

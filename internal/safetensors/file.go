@@ -78,10 +78,26 @@ func checkIndex(fileOf, found map[string]string) error {
 // weightFiles returns the names of the files with the weights of dir and, if there is an
 // index, the file of each tensor.
 func weightFiles(dir string) (names []string, fileOf map[string]string, err error) {
-	data, err := bounded.ReadFile(filepath.Join(dir, IndexFile), bounded.Config)
+	names, fileOf, err = readIndex(filepath.Join(dir, IndexFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return []string{SingleFile}, nil, checkNotPickled(dir)
 	}
+	return names, fileOf, err
+}
+
+// Files returns the names of the files that OpenDir reads, if the index is or would be at this
+// path: the index and the files that it names, or else SingleFile. They need not exist.
+func Files(index string) ([]string, error) {
+	names, _, err := readIndex(index)
+	if errors.Is(err, fs.ErrNotExist) {
+		return []string{SingleFile}, nil
+	}
+	return append(names, IndexFile), err
+}
+
+// readIndex returns the names of the files in an index, sorted, and the file of each tensor.
+func readIndex(path string) (names []string, fileOf map[string]string, err error) {
+	data, err := bounded.ReadFile(path, bounded.Config)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -89,18 +105,18 @@ func weightFiles(dir string) (names []string, fileOf map[string]string, err erro
 		WeightMap map[string]string `json:"weight_map"`
 	}
 	if err := json.Unmarshal(data, &index); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", filepath.Join(dir, IndexFile), err)
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for tensor, name := range index.WeightMap {
 		if name != filepath.Base(name) || !strings.HasSuffix(name, ".safetensors") {
-			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: want the name of a .safetensors file in the same directory", filepath.Join(dir, IndexFile), tensor, name)
+			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: want the name of a .safetensors file in the same directory", path, tensor, name)
 		}
 		names = append(names, name)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(names) == 0 {
-		return nil, nil, fmt.Errorf("%s: weight_map names no file", filepath.Join(dir, IndexFile))
+		return nil, nil, fmt.Errorf("%s: weight_map names no file", path)
 	}
 	return names, index.WeightMap, nil
 }

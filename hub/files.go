@@ -1,0 +1,74 @@
+package hub
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/internal/bounded"
+	"carillon/internal/safetensors"
+)
+
+// limits has the files that are read of a model, an adapter or a classifier, except the weights, and
+// how many bytes each may have.
+var limits = map[string]int64{
+	"config.json":            bounded.Config,
+	"generation_config.json": bounded.Config,
+	safetensors.IndexFile:    bounded.Config,
+
+	"added_tokens.json":       bounded.Config,
+	"chat_template.jinja":     bounded.Config,
+	"merges.txt":              bounded.Tokenizer,
+	"special_tokens_map.json": bounded.Config,
+	"spiece.model":            bounded.SentencePiece,
+	"tokenizer.json":          bounded.Tokenizer,
+	"tokenizer.model":         bounded.SentencePiece,
+	"tokenizer_config.json":   bounded.Config,
+	"vocab.json":              bounded.Config,
+	"vocab.txt":               bounded.Tokenizer,
+
+	"adapter_config.json": bounded.Config,
+	"head_config.json":    bounded.Config,
+	"carillon.json":       bounded.Config,
+	"feature.json":        bounded.Config,
+	"words.json":          bounded.Words,
+}
+
+// adapterWeights are the files with the weights of PEFT's adapters, of AdapterHub's adapters and heads,
+// and of the classifiers of method feature.
+var adapterWeights = []string{"adapter_model.safetensors", "adapter.safetensors", "model_head.safetensors", "feature.safetensors"}
+
+const (
+	weightsExt = ".safetensors"
+	// cardFile describes a repository. A data set's card is read, because it lists the splits.
+	cardFile = "README.md"
+)
+
+// isModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
+// Many repositories have other files too, and the same weights in other formats.
+func isModelFile(file string) bool {
+	return limits[file] > 0 || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+}
+
+// limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
+func limitOf(kind Kind, file string) int64 {
+	switch {
+	case file == cardFile:
+		return bounded.Config
+	case kind == Model:
+		return limits[file]
+	}
+	return 0
+}
+
+// checkSizes returns an error if a file is too long to be read.
+func checkSizes(kind Kind, files []file) error {
+	for _, f := range files {
+		if limit := limitOf(kind, f.Path); limit > 0 && f.Size > limit {
+			return fmt.Errorf("%s has %s; the limit for such a file is %s", f.Path, humanize.IBytes(uint64(f.Size)), humanize.IBytes(uint64(limit)))
+		}
+	}
+	return nil
+}
