@@ -202,7 +202,7 @@ func TestPush(t *testing.T) {
 			t.Errorf("%s has %d bytes", name, len(text))
 		}
 	}
-	if n := len(s.Files("me/ring")); n != 6 {
+	if n := len(s.Files("me/ring")); n != 5 {
 		t.Errorf("%d files", n)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 
 	"carillon/internal/download"
 )
@@ -25,14 +26,16 @@ type upload struct {
 	lfs        bool
 }
 
-// Push publishes the files of a folder as one commit of a model's repository, which is created if there is none. It
-// returns the repository's address. more has the content of further files, by name. Large files are sent first, by git LFS
+// Push publishes the model, adapter or classifier in a folder as one commit of a model's repository, which is created if
+// there is none. It leaves out the folder's other files, and tells Progress the names of both.
+//
+// It returns the repository's address. more has the content of further files, by name. Large files are sent first, by git LFS
 // (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md), and those that the hub has already are not sent.
 func (c Client) Push(ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string) (address string, err error) {
 	if c.Token == "" {
 		return "", fmt.Errorf("publishing needs an account: set HF_TOKEN to a token that may write, from %s/settings/tokens", c.Endpoint)
 	}
-	files, err := filesToPush(dir)
+	files, leftOut, err := filesToPush(dir)
 	if err != nil {
 		return "", err
 	}
@@ -42,6 +45,7 @@ func (c Client) Push(ctx context.Context, r Repo, dir string, more map[string]st
 	if err := c.create(ctx, r, private); err != nil {
 		return "", err
 	}
+	c.printFiles(r, files, leftOut)
 	if err := c.chooseWays(ctx, r, files); err != nil {
 		return "", err
 	}
@@ -51,25 +55,15 @@ func (c Client) Push(ctx context.Context, r Repo, dir string, more map[string]st
 	return c.Endpoint + "/" + r.ID, c.commit(ctx, r, files, message)
 }
 
-// filesToPush lists the files of a folder, without hidden ones.
-func filesToPush(dir string) (files []*upload, err error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
+// printFiles says which files are sent, and which are not.
+func (c Client) printFiles(r Repo, files []*upload, leftOut []string) {
+	fmt.Fprintf(c.Progress, "publishing in %s:\n", r.ID)
+	for _, f := range files {
+		fmt.Fprintf(c.Progress, "  %s (%s)\n", f.name, humanize.Bytes(uint64(f.size)))
 	}
-	for _, e := range entries {
-		info, err := os.Stat(filepath.Join(dir, e.Name()))
-		if err != nil {
-			return nil, err
-		}
-		if info.Mode().IsRegular() && !strings.HasPrefix(e.Name(), ".") {
-			files = append(files, &upload{path: filepath.Join(dir, e.Name()), name: e.Name(), size: info.Size()})
-		}
+	if len(leftOut) > 0 {
+		fmt.Fprintf(c.Progress, "left out: %s\n", strings.Join(leftOut, ", "))
 	}
-	if len(files) == 0 {
-		return nil, fmt.Errorf("%s has no files", dir)
-	}
-	return files, nil
 }
 
 // post sends JSON and reads the answer into into, unless that is nil.

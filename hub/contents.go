@@ -1,0 +1,77 @@
+package hub
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/internal/safetensors"
+)
+
+// essentials has the files that make a folder a model, an adapter or a classifier: all files of one row.
+var essentials = [][]string{
+	{"config.json", safetensors.SingleFile},
+	{"config.json", safetensors.IndexFile},
+	{"adapter_config.json", "adapter_model.safetensors"},
+	{"adapter_config.json", "adapter.safetensors"},
+	{"feature.json", "feature.safetensors"},
+	{"words.json"},
+}
+
+// extras are published too, although Carillon does not read them: they are for people, transformers, llama.cpp
+// and Ollama.
+var extras = []string{cardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile"}
+
+// filesToPush returns the files of the model, adapter or classifier in a folder, and the names of all else in it.
+func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	weights, err := safetensors.Files(filepath.Join(dir, safetensors.IndexFile))
+	if err != nil {
+		return nil, nil, err
+	}
+	known := slices.Concat(weights, adapterWeights, extras)
+	for _, e := range entries {
+		if e.IsDir() || limits[e.Name()] == 0 && !slices.Contains(known, e.Name()) {
+			leftOut = append(leftOut, e.Name())
+			continue
+		}
+		f, err := uploadOf(filepath.Join(dir, e.Name()))
+		if err != nil {
+			return nil, nil, err
+		}
+		files = append(files, f)
+	}
+	return files, leftOut, checkEssentials(dir, files)
+}
+
+// uploadOf describes a file. It follows links, of which the cache's snapshots consist.
+func uploadOf(path string) (*upload, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s has the mode %v; want a regular file", path, info.Mode())
+	}
+	return &upload{path: path, name: filepath.Base(path), size: info.Size()}, nil
+}
+
+// checkEssentials returns an error if a folder's files are no model, adapter or classifier.
+func checkEssentials(dir string, files []*upload) error {
+	missing := func(name string) bool {
+		return !slices.ContainsFunc(files, func(f *upload) bool { return f.name == name })
+	}
+	var wanted []string
+	for _, names := range essentials {
+		if !slices.ContainsFunc(names, missing) {
+			return nil
+		}
+		wanted = append(wanted, strings.Join(names, " with "))
+	}
+	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing is sent; want one of: %s", dir, strings.Join(wanted, ", "))
+}
