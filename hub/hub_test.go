@@ -163,6 +163,7 @@ func TestTheHubIsBusy(t *testing.T) {
 		}
 	})
 	s.Add("me/ring", map[string][]byte{"x": []byte("y")})
+	s.SetPrivate("me/ring", true)
 	if _, err := push(t, dir); err != nil {
 		t.Errorf("push to a repository that exists: %v", err)
 	}

@@ -2,6 +2,7 @@ package hub
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -27,7 +28,8 @@ type upload struct {
 }
 
 // Push publishes the model, adapter or classifier in a folder as one commit of a model's repository, which is created if
-// there is none. It leaves out the folder's other files, and tells Progress the names of both.
+// there is none. It leaves out the folder's other files, and tells Progress the names of both. If private is set, it sends
+// nothing unless the repository is known to be private.
 //
 // It returns the repository's address. more has the content of further files, by name. Large files are sent first, by git LFS
 // (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md), and those that the hub has already are not sent.
@@ -86,23 +88,51 @@ func (c Client) post(ctx context.Context, address string, body, into any, header
 	return json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into)
 }
 
+// create creates a repository. If it exists and should be private, create checks that it is.
 func (c Client) create(ctx context.Context, r Repo, private bool) error {
 	owner, name, found := strings.Cut(r.ID, "/")
 	if !found {
 		return fmt.Errorf("%s: want the name of a repository with its owner, USER/NAME", r.ID)
 	}
 	err := c.post(ctx, c.Endpoint+"/api/repos/create", map[string]any{"name": name, "organization": owner, "type": "model", "private": private}, nil, nil)
-	var refused *download.StatusError
-	if errors.As(err, &refused) && refused.Code == http.StatusConflict {
-		return nil // it exists
+	if err == nil {
+		return nil
 	}
-	if refused != nil && refused.Code == http.StatusForbidden { // a token for this repository alone may not create one
-		if _, getErr := c.get(ctx, r, c.Endpoint+"/api/"+string(r.Kind)+"/"+r.ID, &struct{}{}); getErr == nil {
-			return nil
+	exists := isStatus(err, http.StatusConflict)
+	if exists || isStatus(err, http.StatusForbidden) { // a token for this repository alone may not create one
+		if info, infoErr := c.describe(ctx, r); exists || infoErr == nil {
+			return checkVisibility(r, private, info, infoErr)
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("create %s: %w", r.ID, err)
+	return fmt.Errorf("create %s: %w", r.ID, err)
+}
+
+func isStatus(err error, code int) bool {
+	var refused *download.StatusError
+	return errors.As(err, &refused) && refused.Code == code
+}
+
+// repoInfo is what the hub says about a repository.
+type repoInfo struct {
+	Private *bool `json:"private"` // nil if it does not say
+}
+
+func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error) {
+	_, err = c.get(ctx, r, c.Endpoint+"/api/"+string(r.Kind)+"/"+r.ID, &info)
+	return info, err
+}
+
+// checkVisibility returns an error if an existing repository should be private, and is not known to be.
+// infoErr is why there is no info.
+func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
+	switch {
+	case !private:
+		return nil
+	case infoErr != nil || info.Private == nil:
+		why := cmp.Or(infoErr, errors.New(`the hub's answer has no field "private"`))
+		return fmt.Errorf("cannot find out who can see %s, so nothing is sent (%w); try again, or add --public if everybody may see the files", r.ID, why)
+	case !*info.Private:
+		return fmt.Errorf("%s is public, so nothing is sent; add --public if everybody may see the files, or name another repository", r.ID)
 	}
 	return nil
 }

@@ -1,7 +1,10 @@
 package hub_test
 
 import (
+	"fmt"
+	"io"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +68,37 @@ func TestPushRefusesAFolderWithoutAModel(t *testing.T) {
 		_, err := push(t, folder(t, named(names...)))
 		if asked := s.Requests(); err == nil || !strings.Contains(err.Error(), "holds no model, adapter or classifier") || len(asked) > 0 {
 			t.Errorf("%q: %v, after the requests %q", names, err, asked)
+		}
+	}
+}
+
+func TestPushSendsNothingUnlessTheRepositoryIsPrivate(t *testing.T) {
+	const info = "/api/models/me/ring"
+	for _, tt := range []struct {
+		name, path string // the hub answers requests for this path
+		status     int    // with this status
+		want       string
+	}{
+		{"a public repository", "", 0, "me/ring is public"},
+		{"a token that may not create it", "/api/repos/create", http.StatusForbidden, "me/ring is public"},
+		{"a hub that is busy", info, http.StatusServiceUnavailable, "cannot find out who can see me/ring"},
+		{"a hub that does not say", info, http.StatusOK, "cannot find out who can see me/ring"},
+	} {
+		s := startWithAccount(t)
+		s.Add(ring.ID, nil)
+		s.Answer(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == tt.path {
+				w.WriteHeader(tt.status)
+				fmt.Fprint(w, "{}")
+			}
+		})
+		dir := folder(t, model())
+		_, err := push(t, dir)
+		if asked := s.Requests(); err == nil || !strings.Contains(err.Error(), tt.want) || asked[len(asked)-1] != "GET "+info {
+			t.Errorf("%s: %v, after the requests %q; want %q", tt.name, err, asked, tt.want)
+		}
+		if _, err := hub.New(io.Discard).Push(t.Context(), ring, dir, nil, false, "ring"); err != nil {
+			t.Errorf("%s, in public: %v", tt.name, err)
 		}
 	}
 }

@@ -18,14 +18,17 @@ func pushCommand() *cobra.Command {
 		Use:   "push DIR USER/NAME",
 		Short: "Publishes an adapter or a model on the Hugging Face Hub",
 		Long: `Publishes an adapter or a model on the Hugging Face Hub, in a repository that only you can
-see, unless you add --public. DIR is its directory, or the output directory of a run. If it
-has no README.md, one is made from the run: base model, task, losses and settings, but not
+see, unless you add --public. Without --public, a repository that is public already is refused.
+
+DIR is its directory, or the output directory of a run. Only weights, configuration, tokenizer,
+README.md and LICENSE are sent; the command lists them, and the files that it leaves out. If
+there is no README.md, one is made from the run: base model, task, losses and settings, but not
 where the data is. Set HF_TOKEN to a token that may write, or run hf auth login once.`,
 		Example: `  carillon push runs/mails me/mails`,
 		Args:    arguments(2, 2, "DIR USER/NAME"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1]) },
 	}
-	cmd.Flags().BoolVar(&f.public, "public", false, "let everybody see a new repository")
+	cmd.Flags().BoolVar(&f.public, "public", false, "let everybody see a new repository, and allow one that is public already")
 	return cmd
 }
 

@@ -41,6 +41,7 @@ type Server struct {
 	all      http.HandlerFunc // see Answer
 	files    http.HandlerFunc // see AnswerFiles
 	repos    map[string]map[string][]byte
+	private  map[string]bool
 	objects  map[string][]byte // large files that were sent, by their SHA-256
 	parts    map[string][][]byte
 	requests []string
@@ -49,7 +50,7 @@ type Server struct {
 // Start starts a hub, and makes it that of this process, with a cache of its own.
 func Start(t *testing.T) *Server {
 	t.Helper()
-	s := &Server{Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, objects: map[string][]byte{}, parts: map[string][][]byte{}}
+	s := &Server{Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, private: map[string]bool{}, objects: map[string][]byte{}, parts: map[string][][]byte{}}
 	s.Server = httptest.NewServer(http.HandlerFunc(s.handle))
 	t.Cleanup(s.Close)
 	t.Setenv("HF_ENDPOINT", s.URL)
@@ -69,6 +70,19 @@ func (s *Server) Add(repo string, files map[string][]byte) {
 		s.repos[repo] = map[string][]byte{}
 	}
 	maps.Copy(s.repos[repo], files)
+}
+
+// SetPrivate sets what the hub says about who can see a repository. Add makes public ones.
+func (s *Server) SetPrivate(repo string, private bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.private[repo] = private
+}
+
+func (s *Server) isPrivate(repo string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.private[repo]
 }
 
 // Files returns the files of a repository.
@@ -208,7 +222,7 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 		for _, name := range slices.Sorted(maps.Keys(files)) {
 			siblings = append(siblings, map[string]string{"rfilename": name})
 		}
-		answer(w, map[string]any{"id": repo, "sha": commit(files), "siblings": siblings, "private": false, "downloads": 0, "tags": []string{}})
+		answer(w, map[string]any{"id": repo, "sha": commit(files), "siblings": siblings, "private": s.isPrivate(repo), "downloads": 0, "tags": []string{}})
 	case "tree":
 		s.tree(w, r, files)
 	case "preupload":
@@ -276,7 +290,10 @@ func (s *Server) file(w http.ResponseWriter, r *http.Request, repo, name string)
 }
 
 func (s *Server) create(w http.ResponseWriter, r *http.Request) {
-	var want struct{ Name, Organization, Type string }
+	var want struct {
+		Name, Organization, Type string
+		Private                  bool
+	}
 	if json.NewDecoder(r.Body).Decode(&want) != nil || r.Header.Get("Authorization") != "Bearer "+Token {
 		refuse(w, http.StatusUnauthorized, "", "Invalid credentials")
 		return
@@ -287,6 +304,7 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.Add(repo, nil)
+	s.SetPrivate(repo, want.Private)
 	answer(w, map[string]string{"url": s.URL + "/" + repo, "name": repo})
 }
 
