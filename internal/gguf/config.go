@@ -21,11 +21,9 @@ func (s source) config() (map[string]any, error) {
 	}
 	var errs []error
 	whole := func(key string) int {
-		x, ok := s.number(s.arch + "." + key)
-		if !ok {
-			errs = append(errs, fmt.Errorf("it has no %s.%s", s.arch, key))
-		}
-		return int(x)
+		n, err := s.size(s.arch + "." + key)
+		errs = append(errs, err)
+		return n
 	}
 	heads, width := whole("attention.head_count"), whole("embedding_length")
 	config := map[string]any{
@@ -33,13 +31,16 @@ func (s source) config() (map[string]any, error) {
 		"hidden_size": width, "intermediate_size": whole("feed_forward_length"), "num_hidden_layers": whole("block_count"),
 		"num_attention_heads": heads, "num_key_value_heads": heads, "max_position_embeddings": whole("context_length"),
 	}
-	if heads < 1 || len(errs) > 0 {
-		return nil, errors.Join(append(errs, fmt.Errorf("it has %d attention heads", heads))...)
-	}
 	for key, name := range map[string]string{"attention.head_count_kv": "num_key_value_heads", "attention.key_length": "head_dim"} {
-		if x, ok := s.number(s.arch + "." + key); ok {
-			config[name] = int(x)
+		if _, ok := s.number(s.arch + "." + key); ok {
+			config[name] = whole(key)
 		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	if heads < 1 {
+		return nil, fmt.Errorf("%s.attention.head_count is %d; want at least 1", s.arch, heads)
 	}
 	config["rope_theta"], config["rms_norm_eps"] = 10000.0, 1e-6
 	for key, name := range map[string]string{"rope.freq_base": "rope_theta", "attention.layer_norm_rms_epsilon": "rms_norm_eps"} {

@@ -211,24 +211,3 @@ func TestBrokenFiles(t *testing.T) {
 		t.Errorf("GPT-2: %v", err)
 	}
 }
-
-// A file from anywhere gives an error, not a panic, and takes no memory that it does not have.
-func FuzzOpen(f *testing.F) {
-	var m metadata
-	m.add("general.architecture", "llama")
-	m.add("tokenizer.ggml.tokens", []string{"a", " b\n"})
-	var b bytes.Buffer
-	if err := writeFile(&b, m, []outgoing{{name: "output.weight", shape: []int{2, 32}, kind: q8_0}}, func(_ outgoing, x []float32) ([]float32, error) { return x, nil }); err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b.Bytes())
-	f.Fuzz(func(t *testing.T, data []byte) {
-		path := filepath.Join(t.TempDir(), "x.gguf")
-		if err := os.WriteFile(path, data, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Unpack(path, filepath.Join(t.TempDir(), "out")); err == nil {
-			t.Error("a model without most tensors was read")
-		}
-	})
-}

@@ -117,3 +117,22 @@ func TestRopeParameters(t *testing.T) {
 		t.Errorf("factors %t, base %v", ok, f.values["llama.rope.freq_base"])
 	}
 }
+
+func TestHostileConfigurationsAreNotWritten(t *testing.T) {
+	for _, tt := range []struct {
+		key   string
+		value int
+		want  string
+	}{
+		{"num_attention_heads", 0, "num_attention_heads is 0"},
+		{"num_key_value_heads", 1 << 20, "rows for 1048576 heads"},
+		{"vocab_size", -1, "vocab_size is -1"},
+		{"vocab_size", 1 << 50, "vocab_size is"},
+		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
+	} {
+		dir := makeModel(t, "llama", "llama3", func(c map[string]any) { c[tt.key] = tt.value })
+		if err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), "f16"); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s %d: error %v; want %q", tt.key, tt.value, err, tt.want)
+		}
+	}
+}

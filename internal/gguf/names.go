@@ -49,6 +49,18 @@ func rename(name string, from int) (string, error) {
 	return strings.Replace(names[i][1-from], "#", number, 1), nil
 }
 
+// checkHeads returns an error if swapHalves cannot divide the rows of a tensor among the heads.
+func checkHeads(name string, shape []int, heads int) error {
+	rows := 0
+	if len(shape) > 0 {
+		rows = shape[0]
+	}
+	if heads < 1 || rows < 1 || rows%(2*heads) != 0 {
+		return fmt.Errorf("tensor %s has %d rows for %d heads; want an even number for each head", name, rows, heads)
+	}
+	return nil
+}
+
 // swapHalves reorders the rows of a query or key weight [heads·d, columns]: llama.cpp rotates neighbouring rows of a Llama
 // model, transformers the first half with the second. toPairs is for GGUF files.
 func swapHalves(x []float32, rows, heads int, toPairs bool) []float32 {

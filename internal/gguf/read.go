@@ -6,6 +6,7 @@ package gguf
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,6 +73,24 @@ func (s source) number(key string) (x float64, ok bool) {
 	return x, ok
 }
 
+// isWhole reports whether x is a whole number from least to most. Call it before converting a file's
+// number: Go does not define int(x) for one that is too large.
+func isWhole(x float64, least, most int) bool {
+	return x >= float64(least) && x <= float64(most) && x == math.Trunc(x)
+}
+
+// size returns a value that counts something.
+func (s source) size(key string) (int, error) {
+	x, ok := s.number(key)
+	if !ok {
+		return 0, fmt.Errorf("it has no %s", key)
+	}
+	if !isWhole(x, 0, math.MaxInt32) {
+		return 0, fmt.Errorf("%s is %v; want a whole number from 0 to %d", key, x, math.MaxInt32)
+	}
+	return int(x), nil
+}
+
 // find returns a tensor by its name in the file.
 func (s source) find(name string) (t tensor, ok bool) {
 	i := slices.IndexFunc(s.tensors, func(t tensor) bool { return t.name == name })
@@ -128,8 +147,8 @@ func (s source) writeWeights(dir string, config map[string]any) (note string, er
 			if strings.Contains(t.Name, ".k_proj.") {
 				heads = config["num_key_value_heads"].(int)
 			}
-			if heads < 1 || t.Shape[0]%(2*heads) != 0 {
-				return fmt.Errorf("tensor %s has %d rows for %d heads", tensors[t.Name].name, t.Shape[0], heads)
+			if err := checkHeads(tensors[t.Name].name, t.Shape, heads); err != nil {
+				return err
 			}
 			copy(dst, swapHalves(dst, t.Shape[0], heads, false))
 		}

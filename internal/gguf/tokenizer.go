@@ -66,9 +66,12 @@ func (s source) writeTokenizer(dir string) error {
 	if len(tokens) == 0 || len(types) != 0 && len(types) != len(tokens) {
 		return fmt.Errorf("it has %d tokens with %d types", len(tokens), len(types))
 	}
+	if id := slices.IndexFunc(types, func(t float64) bool { return !isWhole(t, 0, byteToken) }); id >= 0 {
+		return fmt.Errorf("tokenizer.ggml.token_type is %v for token %d; want a whole number from 0 to %d", types[id], id, byteToken)
+	}
 	config := object{"clean_up_tokenization_spaces": false}
 	for role, key := range map[string]string{"bos_token": "bos", "eos_token": "eos", "unk_token": "unknown", "pad_token": "padding"} {
-		if id, ok := s.number("tokenizer.ggml." + key + "_token_id"); ok && id >= 0 && int(id) < len(tokens) {
+		if id, ok := s.number("tokenizer.ggml." + key + "_token_id"); ok && isWhole(id, 0, len(tokens)-1) {
 			config[role] = tokens[int(id)]
 		}
 	}

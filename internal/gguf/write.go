@@ -78,31 +78,6 @@ func (m *metadata) list(name string, t uint32, n int) {
 	m.data = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(m.data, t), uint64(n))
 }
 
-// modelConfig is the part of a config.json that a GGUF file has, too.
-type modelConfig struct {
-	ModelType   string  `json:"model_type"`
-	Width       int     `json:"hidden_size"`
-	FeedForward int     `json:"intermediate_size"`
-	Layers      int     `json:"num_hidden_layers"`
-	Heads       int     `json:"num_attention_heads"`
-	KVHeads     int     `json:"num_key_value_heads"`
-	HeadDim     int     `json:"head_dim"`
-	Context     int     `json:"max_position_embeddings"`
-	Epsilon     float64 `json:"rms_norm_eps"`
-	Theta       float64 `json:"rope_theta"`
-	Vocab       int     `json:"vocab_size"`
-	Tied        bool    `json:"tie_word_embeddings"`
-	Scaling     *rope   `json:"rope_scaling"`
-	Rope        *rope   `json:"rope_parameters"` // transformers 5: rope_theta and rope_scaling in one
-}
-
-type rope struct {
-	RopeType string  `json:"rope_type"`
-	Type     string  `json:"type"`
-	Theta    float64 `json:"rope_theta"`
-	llama3
-}
-
 // outgoing is a tensor to write.
 type outgoing struct {
 	name, from string // in the file, and in the directory; no from: values
@@ -142,9 +117,9 @@ func describeModel(dir string) (c modelConfig, arch string, err error) {
 		arch = "llama"
 	}
 	if families[arch] == "" {
-		err = fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s", dir, c.ModelType)
+		return c, arch, fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s", dir, c.ModelType)
 	}
-	return c, arch, err
+	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
 }
 
 // Write makes path the GGUF file of a Hugging Face directory. Matrices get the type weights, one of Types, and all else float32.
@@ -189,6 +164,9 @@ func Write(dir, path, weights string) error {
 			if strings.Contains(t.from, ".k_proj.") {
 				heads = cmp.Or(c.KVHeads, c.Heads)
 			}
+			if err := checkHeads(t.from, t.shape, heads); err != nil {
+				return nil, err
+			}
 			x = swapHalves(x, t.shape[0], heads, true)
 		}
 		return x, nil
@@ -209,25 +187,6 @@ func readJSON(dir, name string, into any) error {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
-}
-
-// describe adds the model's sizes.
-func (c modelConfig) describe(m *metadata, arch string) {
-	headDim := cmp.Or(c.HeadDim, c.Width/c.Heads)
-	for _, v := range []struct {
-		key   string
-		value any
-	}{
-		{"context_length", c.Context}, {"embedding_length", c.Width}, {"block_count", c.Layers}, {"feed_forward_length", c.FeedForward},
-		{"attention.head_count", c.Heads}, {"attention.head_count_kv", cmp.Or(c.KVHeads, c.Heads)}, {"attention.key_length", headDim}, {"attention.value_length", headDim},
-		{"attention.layer_norm_rms_epsilon", cmp.Or(c.Epsilon, 1e-6)}, {"rope.freq_base", cmp.Or(c.Theta, 10000)}, {"rope.dimension_count", headDim}, {"vocab_size", c.Vocab},
-	} {
-		m.add(arch+"."+v.key, v.value)
-	}
-	if s := c.Scaling; s != nil && cmp.Or(s.RopeType, s.Type) == "linear" {
-		m.add(arch+".rope.scaling.type", "linear")
-		m.add(arch+".rope.scaling.factor", s.Factor)
-	}
 }
 
 // tensors lists what to write.

@@ -1,0 +1,67 @@
+package gguf
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// modelConfig is the part of a config.json that a GGUF file has, too.
+type modelConfig struct {
+	ModelType   string  `json:"model_type"`
+	Width       int     `json:"hidden_size"`
+	FeedForward int     `json:"intermediate_size"`
+	Layers      int     `json:"num_hidden_layers"`
+	Heads       int     `json:"num_attention_heads"`
+	KVHeads     int     `json:"num_key_value_heads"`
+	HeadDim     int     `json:"head_dim"`
+	Context     int     `json:"max_position_embeddings"`
+	Epsilon     float64 `json:"rms_norm_eps"`
+	Theta       float64 `json:"rope_theta"`
+	Vocab       int     `json:"vocab_size"`
+	Tied        bool    `json:"tie_word_embeddings"`
+	Scaling     *rope   `json:"rope_scaling"`
+	Rope        *rope   `json:"rope_parameters"` // transformers 5: rope_theta and rope_scaling in one
+}
+
+type rope struct {
+	RopeType string  `json:"rope_type"`
+	Type     string  `json:"type"`
+	Theta    float64 `json:"rope_theta"`
+	llama3
+}
+
+// checkSizes returns an error if a size in the file at path is negative or too large. The sizes become
+// unsigned numbers, divisors and lengths of lists.
+func (c modelConfig) checkSizes(path string) error {
+	for _, v := range []struct {
+		key          string
+		value, least int
+	}{
+		{"hidden_size", c.Width, 1}, {"num_attention_heads", c.Heads, 1}, {"vocab_size", c.Vocab, 1}, {"intermediate_size", c.FeedForward, 0},
+		{"num_hidden_layers", c.Layers, 0}, {"num_key_value_heads", c.KVHeads, 0}, {"head_dim", c.HeadDim, 0}, {"max_position_embeddings", c.Context, 0},
+	} {
+		if v.value < v.least || v.value > maxArray {
+			return fmt.Errorf("%s: %s is %d; want a number from %d to %d", path, v.key, v.value, v.least, maxArray)
+		}
+	}
+	return nil
+}
+
+// describe adds the model's sizes.
+func (c modelConfig) describe(m *metadata, arch string) {
+	headDim := cmp.Or(c.HeadDim, c.Width/c.Heads)
+	for _, v := range []struct {
+		key   string
+		value any
+	}{
+		{"context_length", c.Context}, {"embedding_length", c.Width}, {"block_count", c.Layers}, {"feed_forward_length", c.FeedForward},
+		{"attention.head_count", c.Heads}, {"attention.head_count_kv", cmp.Or(c.KVHeads, c.Heads)}, {"attention.key_length", headDim}, {"attention.value_length", headDim},
+		{"attention.layer_norm_rms_epsilon", cmp.Or(c.Epsilon, 1e-6)}, {"rope.freq_base", cmp.Or(c.Theta, 10000)}, {"rope.dimension_count", headDim}, {"vocab_size", c.Vocab},
+	} {
+		m.add(arch+"."+v.key, v.value)
+	}
+	if s := c.Scaling; s != nil && cmp.Or(s.RopeType, s.Type) == "linear" {
+		m.add(arch+".rope.scaling.type", "linear")
+		m.add(arch+".rope.scaling.factor", s.Factor)
+	}
+}
