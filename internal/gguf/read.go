@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/internal/safetensors"
 )
@@ -134,6 +135,9 @@ func (s source) writeWeights(dir string, config map[string]any) (note string, er
 		numbers += float64(t.size())
 		bytes += float64(t.size()) * float64(blocks[t.kind].bytes) / float64(blocks[t.kind].numbers)
 	}
+	if err := diskspace.Check(dir, sizesOf(infos)...); err != nil {
+		return "", err
+	}
 	out, err := os.Create(filepath.Join(dir, safetensors.SingleFile))
 	if err != nil {
 		return "", err
@@ -158,6 +162,18 @@ func (s source) writeWeights(dir string, config map[string]any) (note string, er
 		note = fmt.Sprintf("its weights have %.1f bits on average; they are used as float32, with what they lost", bits)
 	}
 	return note, errors.Join(err, out.Close())
+}
+
+// sizesOf returns the bytes of tensors in a safetensors file.
+func sizesOf(infos []safetensors.Info) (sizes []int64) {
+	for _, t := range infos {
+		each := int64(2)
+		if t.DType == safetensors.F32 {
+			each = 4
+		}
+		sizes = append(sizes, each*int64(t.Size()))
+	}
+	return sizes
 }
 
 // read reads a tensor's numbers.
