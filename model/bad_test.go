@@ -106,6 +106,7 @@ func TestBadDirectoriesAreRefusedByName(t *testing.T) {
 		{"unknown family", replace(`"gpt2"`, `"gpt9"`), identity[list], []string{"config.json", `"gpt9"`, "gpt2"}},
 		{"unknown activation", replace("gelu_new", "swash"), identity[list], []string{"activation_function", `"swash"`}},
 		{"a classifier without its head", replace("GPT2LMHeadModel", "GPT2ForSequenceClassification"), identity[list], []string{"tensor score.weight is missing"}},
+		{"far too many layers", replace(`"n_layer": 2`, `"n_layer": 1024`), identity[list], []string{"has 1024 layers", "only 28 tensors"}},
 		{"zero heads", replace(`"n_head": 4`, `"n_head": 0`), identity[list], []string{"n_head is 0"}},
 		{"odd heads", replace(`"n_head": 4`, `"n_head": 5`), identity[list], []string{"n_embd 32", "n_head 5"}},
 		{"wrong type", replace(`"n_embd": 32`, `"n_embd": "32"`), identity[list], []string{"config.json", "n_embd"}},

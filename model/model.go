@@ -119,6 +119,9 @@ func open(be compute.Backend, dir string, opts Options) (*Model, error) {
 	if m.config.Type, m.arch, err = parseConfig(data); err != nil {
 		return nil, configError(err)
 	}
+	if err := m.checkDepth(); err != nil {
+		return nil, err
+	}
 	p, err := fileParamsOf(be, m.arch)
 	if err != nil {
 		return nil, err

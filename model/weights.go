@@ -162,3 +162,22 @@ func (m *Model) buffer(name string, dtype dtypes.DType) compute.Buffer {
 	defer m.mu.Unlock()
 	return m.buffers[bufferKey{name, dtype}]
 }
+
+// minLayerTensors is less than the number of tensors in a layer of any family.
+const minLayerTensors = 4
+
+// checkDepth refuses a configuration with far more layers than the files can have, before their
+// graph is built, which takes long.
+func (m *Model) checkDepth() error {
+	if m.options.ReinitWeights {
+		return nil
+	}
+	files, err := safetensors.OpenDir(m.dir)
+	if err != nil {
+		return err
+	}
+	if layers, tensors := m.arch.Describe().Depth, len(files.Tensors()); layers*minLayerTensors > tensors {
+		err = fmt.Errorf("its tensors do not fit config.json: the configuration has %d layers, and the files have only %d tensors; want the config.json that belongs to these weights", layers, tensors)
+	}
+	return errors.Join(err, files.Close())
+}
