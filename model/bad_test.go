@@ -246,6 +246,21 @@ func TestRandomWeightsAndHashes(t *testing.T) {
 	}
 }
 
+// A clone of a repository has weights that the hub's cache lacks. It is the same base model.
+func TestUnreadWeightsDoNotChangeTheHash(t *testing.T) {
+	dir := withConfig(t, "testdata/gpt2", readFile(t, "testdata/gpt2/config.json"))
+	want, err := HashDir(dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "model.fp16.safetensors"), []byte("other"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := HashDir(dir, Options{}); err != nil || got != want {
+		t.Errorf("%x, %v; want %x", got, err, want)
+	}
+}
+
 func elements(shape []int) int {
 	n := 1
 	for _, d := range shape {

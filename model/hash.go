@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"carillon/internal/safetensors"
 )
 
 // TokenizerFiles are the files that a tokenizer may have in a model's directory.
@@ -19,11 +21,12 @@ var TokenizerFiles = []string{
 	"tokenizer_config.json", "vocab.json", "vocab.txt",
 }
 
-// Files lists the files of a model directory that a job depends on, sorted by name.
+// Files lists the files of a model directory that a job depends on, sorted by name. Weights
+// that nothing reads are left out, because only some copies of a model have them.
 func Files(dir string, opts Options) ([]string, error) {
 	names := append(slices.Clone(TokenizerFiles), "config.json") // and what else results or exports depend on
 	if !opts.ReinitWeights {
-		weights, err := fs.Glob(os.DirFS(dir), "*.safetensors*")
+		weights, err := safetensors.Files(filepath.Join(dir, safetensors.IndexFile))
 		if err != nil {
 			return nil, err
 		}
