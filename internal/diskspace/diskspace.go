@@ -28,6 +28,9 @@ func Check(dir string, sizes ...int64) error {
 	return fmt.Errorf("%w: %s has %s free; want %s", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
 }
 
+// Total returns the size of the disk that holds a folder, in bytes; 0 if it is not known.
+func Total(dir string) int64 { return int64(min(usage(dir).Total, math.MaxInt64)) }
+
 // Sum adds sizes that a stranger may have chosen. It ignores negative ones, and stops at the
 // largest int64.
 func Sum(sizes ...int64) (sum int64) {

@@ -13,12 +13,15 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"carillon/internal/diskcache"
 	"carillon/internal/durable"
 )
 
 const (
 	// unusedLimit is how long the cache keeps a program that nobody uses.
 	unusedLimit = 30 * 24 * time.Hour
+	// programsLimit is how many bytes of programs the cache keeps.
+	programsLimit = 4 << 30
 	// compileTimeout is how long a process waits for another one that compiles the same
 	// program. Then it compiles the program itself: the other one may have been stopped.
 	compileTimeout = 2 * time.Minute
@@ -66,8 +69,7 @@ func (p cachedProgram) read() []byte {
 	if err != nil || len(data) < sha256.Size || sha256.Sum256(data[sha256.Size:]) != [sha256.Size]byte(data) {
 		return nil
 	}
-	now := time.Now()
-	_ = os.Chtimes(p.path, now, now)
+	diskcache.Touch(p.path)
 	return data[sha256.Size:]
 }
 
@@ -81,15 +83,10 @@ func isPrivate(path string) bool {
 	return info.Mode().Perm()&0o022 == 0 && info.Mode().Type()&fs.ModeSymlink == 0 && (owner == uint32(os.Getuid()) || owner == 0)
 }
 
-// write puts a compiled program into the cache, and removes those that nobody uses. The cache
-// only saves time, so its errors are ignored.
+// write puts a compiled program into the cache, and removes those beyond its limits. That needs
+// no lock, because a program is read whole. The cache only saves time, so its errors are ignored.
 func (p cachedProgram) write(data []byte) {
 	sum := sha256.Sum256(data)
 	_ = durable.WriteFile(p.path, append(sum[:], data...), 0o600)
-	files, _ := os.ReadDir(filepath.Dir(p.path))
-	for _, f := range files {
-		if info, err := f.Info(); err == nil && time.Since(info.ModTime()) > unusedLimit {
-			_ = os.Remove(filepath.Join(filepath.Dir(p.path), f.Name()))
-		}
-	}
+	_ = diskcache.Cache{Dir: filepath.Dir(p.path)}.Trim(diskcache.Limit{Size: programsLimit, Age: unusedLimit}, p.path)
 }

@@ -85,3 +85,14 @@ func TestProgramCacheForgetsUnusedPrograms(t *testing.T) {
 		t.Error("the new program is gone")
 	}
 }
+
+func TestProgramCacheHasASizeLimit(t *testing.T) {
+	p := keep(t, "compiled")
+	if err := os.Truncate(p.path, programsLimit); err != nil { // takes no space
+		t.Fatal(err)
+	}
+	programCache{filepath.Dir(p.path), "plugin 1"}.file([]byte("another"), nil).write([]byte("compiled"))
+	if _, err := os.Stat(p.path); err == nil {
+		t.Error("the older program is still there")
+	}
+}

@@ -1,0 +1,115 @@
+// Package diskcache keeps a cache on disk within a limit, by removing the entries that were least
+// recently used.
+//
+// # How
+//
+// An entry is a file or a folder. Its modification time says when it was last used; Touch sets it.
+// A process holds a shared file lock on the whole cache while it uses entries (Use), and Trim
+// removes nothing unless it gets that lock for itself. So Trim may also remove what a killed process
+// has left.
+//
+// # Failure
+//
+// The kernel releases the lock of a process that dies. An interrupted Trim may leave a folder with
+// some of its files, so readers must check an entry before they use it.
+package diskcache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gofrs/flock"
+)
+
+// Cache is the entries of one or more folders, which share a limit.
+type Cache struct {
+	Dir  string   // has entries, and the lock
+	More []string // further folders with entries, inside Dir or not; they need not exist
+}
+
+// lockFile is the file in Dir that processes lock.
+const lockFile = ".lock"
+
+// lockRetryInterval is how often Use checks whether Trim has ended.
+const lockRetryInterval = 20 * time.Millisecond
+
+func (c Cache) lock() *flock.Flock { return flock.New(filepath.Join(c.Dir, lockFile)) }
+
+// Use protects all entries from Trim until release is called. It waits for a Trim that is running.
+func (c Cache) Use(ctx context.Context) (release func(), err error) {
+	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+		return nil, err
+	}
+	lock := c.lock()
+	if _, err := lock.TryRLockContext(ctx, lockRetryInterval); err != nil {
+		return nil, fmt.Errorf("lock the cache %s: %w", c.Dir, err)
+	}
+	return func() { _ = lock.Close() }, nil
+}
+
+// Touch notes that an entry is used now. If that fails, the entry only looks older.
+func Touch(path string) { _ = os.Chtimes(path, time.Time{}, time.Now()) }
+
+// Trim removes the entries beyond a limit, except those with the paths in keep. It removes nothing
+// while a process uses the cache.
+func (c Cache) Trim(limit Limit, keep ...string) error {
+	lock := c.lock()
+	defer lock.Close()
+	if alone, err := lock.TryLock(); !alone {
+		return ignoreMissing(err)
+	}
+	all, err := c.entries()
+	for _, e := range limit.excess(all, keep, time.Now()) {
+		err = errors.Join(err, os.RemoveAll(e.path))
+	}
+	return err
+}
+
+// entry is a file or folder of a cache.
+type entry struct {
+	path string
+	size int64 // in bytes, with all that is in it
+	used time.Time
+}
+
+// entries lists the entries. After an error it returns those that it has found.
+func (c Cache) entries() (all []entry, err error) {
+	for _, dir := range append([]string{c.Dir}, c.More...) {
+		files, dirErr := os.ReadDir(dir)
+		err = errors.Join(err, ignoreMissing(dirErr))
+		for _, f := range files {
+			path := filepath.Join(dir, f.Name())
+			if info, err := f.Info(); err == nil && f.Name() != lockFile && !slices.Contains(c.More, path) {
+				all = append(all, entry{path, sizeOf(path), info.ModTime()})
+			}
+		}
+	}
+	return all, err
+}
+
+// blockSize is the least that a file counts, in bytes, so that empty files cannot pile up.
+const blockSize = 4096
+
+// sizeOf returns the bytes of a file, or of a folder with all that can be read in it.
+func sizeOf(path string) (size int64) {
+	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			size += max(info.Size(), blockSize)
+		}
+		return nil
+	})
+	return size
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,56 @@
+package diskcache
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/internal/diskspace"
+)
+
+// Limit says how much a cache keeps.
+type Limit struct {
+	Size int64         // of all entries together, in bytes; 0: nothing is kept
+	Age  time.Duration // since an entry was last used; 0: any
+}
+
+// excess returns the entries to remove. Those in keep stay, and count towards the size. An entry
+// that alone is too large does not push the others out.
+func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry) {
+	room, others := l.Size, []entry(nil)
+	for _, e := range all {
+		if slices.Contains(keep, e.path) {
+			room -= e.size
+		} else {
+			others = append(others, e)
+		}
+	}
+	slices.SortFunc(others, func(a, b entry) int { return b.used.Compare(a.used) })
+	for _, e := range others {
+		if e.size <= l.Size {
+			room -= e.size
+		}
+		if e.size > l.Size || room < 0 || l.Age > 0 && now.Sub(e.used) > l.Age {
+			remove = append(remove, e)
+		}
+	}
+	return remove
+}
+
+// ParseSize returns the bytes of a size such as 50GB, or of a share of the disk that holds dir,
+// such as 20%.
+func ParseSize(text, dir string) (int64, error) {
+	if number, isShare := strings.CutSuffix(text, "%"); isShare {
+		if percent, err := strconv.ParseFloat(number, 64); err == nil && percent >= 0 && percent <= 100 {
+			return int64(percent / 100 * float64(diskspace.Total(dir))), nil
+		}
+	} else if n, err := humanize.ParseBytes(text); err == nil && n <= math.MaxInt64 {
+		return int64(n), nil
+	}
+	return 0, fmt.Errorf("%q is no size; want one such as 50GB, a share of the disk such as 20%%, or 0", text)
+}
