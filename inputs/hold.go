@@ -1,0 +1,101 @@
+package inputs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// Holder protects the inputs of one submission from Prune. It is not safe for concurrent use.
+type Holder struct {
+	Store    objstore.Store
+	Job      job.ID
+	Identity string            // of the job, SHA-256 in hex
+	Steps    uint64            // of the whole job
+	Note     func(text string) // gets a message for people if Hold must wait
+
+	holds []string // keys
+}
+
+// Hold protects the inputs with these keys. Upload them after it has returned, also if they were
+// stored before: if a Prune is removing one of them, Hold waits for its end.
+func (h *Holder) Hold(ctx context.Context, keys ...string) error {
+	head, _, err := checkpoint.ReadHead(ctx, h.Store, h.Job)
+	if ignoreMissing(err) != nil {
+		return err
+	}
+	hold := record{key: newHoldKey(h.Job), Inputs: keys, Identity: h.Identity, Steps: h.Steps, After: head.Manifest}
+	h.holds = append(h.holds, hold.key) // a write that fails may have taken effect
+	if err := hold.write(ctx, h.Store); err != nil {
+		return fmt.Errorf("protect the job's inputs from pruning: %w", err)
+	}
+	return h.awaitPrune(ctx, keys)
+}
+
+// Release ends the protection. Call it when the job has ended, or was never submitted.
+func (h *Holder) Release(ctx context.Context) error {
+	return removeAll(ctx, h.Store, h.holds...)
+}
+
+const (
+	// pruneCheckInterval is how often Hold checks whether a Prune has ended.
+	pruneCheckInterval = time.Second
+	// pruneTimeout is how long Hold waits for that. Then it fails: it never takes Prune for dead.
+	pruneTimeout = 10 * time.Minute
+	// unlockAdvice says what to do about the announcement of a Prune that was killed.
+	unlockAdvice = "if no such command is running, run carillon store prune ADDRESS --unlock"
+)
+
+// awaitPrune waits until no announcement names one of the keys.
+func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
+	for waited := time.Duration(0); waited < pruneTimeout; waited += pruneCheckInterval {
+		if busy, err := isAnnounced(ctx, h.Store, keys); !busy {
+			return err
+		}
+		if waited == 0 {
+			h.Note("waiting for carillon store prune, which is removing inputs of this job; " + unlockAdvice)
+		}
+		select {
+		case <-time.After(pruneCheckInterval):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return fmt.Errorf("carillon store prune is still removing inputs of this job after %v; %s", pruneTimeout, unlockAdvice)
+}
+
+// isAnnounced reports whether a Prune has announced that it may remove one of the keys.
+func isAnnounced(ctx context.Context, store objstore.Store, keys []string) (bool, error) {
+	all, err := readRecords(ctx, store, pruneFolder, announcementKey)
+	announced := map[string]bool{}
+	for _, a := range all {
+		addAll(announced, a.Inputs)
+	}
+	return slices.ContainsFunc(keys, func(key string) bool { return announced[key] }), err
+}
+
+func addAll(set map[string]bool, keys []string) {
+	for _, key := range keys {
+		set[key] = true
+	}
+}
+
+// hasFinished reports whether the job of a hold has saved its last step since the hold was written.
+func hasFinished(ctx context.Context, store objstore.Store, hold record) (bool, error) {
+	m, err := checkpoint.Latest(ctx, store, hold.job())
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		return false, nil // the job goes back to an older checkpoint
+	}
+	if err != nil {
+		return false, ignoreMissing(err)
+	}
+	spec, err := specOf(m)
+	last := m.Step >= hold.Steps || m.BestSoFar != nil && spec.StopsEarly(m.BestSoFar.Since)
+	return last && m.Identity == hold.Identity && m.Key() != hold.After, err
+}

@@ -1,0 +1,87 @@
+package inputs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// needs says what the jobs of a store need.
+type needs struct {
+	inputs     map[string]bool // by key
+	holding    []job.ID        // jobs with a hold that has not ended
+	endedHolds []string        // keys
+}
+
+// readNeeds reads the holds, and after them the manifests: a job stores its manifest before its hold
+// is released, so in this order one of the two is seen. The holds of the released jobs have ended.
+func readNeeds(ctx context.Context, store objstore.Store, released []job.ID) (needs, error) {
+	n := needs{inputs: map[string]bool{}}
+	err := n.addHolds(ctx, store, released)
+	if err == nil {
+		err = checkpoint.EachManifest(ctx, store, n.addManifest)
+	}
+	if err != nil {
+		return n, fmt.Errorf("cannot tell which inputs are needed, so none is removed: %w", err)
+	}
+	return n, nil
+}
+
+func (n *needs) addHolds(ctx context.Context, store objstore.Store, released []job.ID) error {
+	holds, err := readRecords(ctx, store, "", holdKey)
+	if err != nil {
+		return err
+	}
+	for _, hold := range holds {
+		finished, err := hasFinished(ctx, store, hold)
+		if err != nil {
+			return err
+		}
+		n.addHold(hold, finished || slices.Contains(released, hold.job()))
+	}
+	return nil
+}
+
+func (n *needs) addHold(hold record, ended bool) {
+	if ended {
+		n.endedHolds = append(n.endedHolds, hold.key)
+		return
+	}
+	addAll(n.inputs, hold.Inputs)
+	if !slices.Contains(n.holding, hold.job()) {
+		n.holding = append(n.holding, hold.job())
+	}
+}
+
+// addManifest adds what a resumed job reads from the store. That is not the base model, which each
+// submission uploads.
+func (n *needs) addManifest(m checkpoint.Manifest) error {
+	spec, err := specOf(m)
+	addAll(n.inputs, DataKeys(m.DataHash, spec))
+	return err
+}
+
+// DataKeys returns the keys of a job's shard, by its hash in hex, and of its initial adapter if it has one.
+func DataKeys(dataHash string, spec job.Spec) []string {
+	keys := []string{checkpoint.ShardKey(dataHash)}
+	if spec.InitSHA256 != "" {
+		keys = append(keys, checkpoint.InitKey(spec.InitSHA256))
+	}
+	return keys
+}
+
+// specOf returns a manifest's spec without validating it: another version of the program may have written it.
+func specOf(m checkpoint.Manifest) (spec job.Spec, err error) {
+	if len(m.Spec) == 0 {
+		return spec, nil
+	}
+	if err := json.Unmarshal(m.Spec, &spec); err != nil {
+		return spec, fmt.Errorf("%s: spec: %w", m.Key(), err)
+	}
+	return spec, nil
+}

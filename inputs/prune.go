@@ -1,0 +1,135 @@
+package inputs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// PruneOptions are a person's choices for Prune.
+type PruneOptions struct {
+	DryRun  bool     // change nothing
+	Release []job.ID // jobs that are neither queued nor running, so that their holds have ended
+	Unlock  bool     // no other Prune is running, so that all announcements were abandoned
+}
+
+// Object is an input in a store.
+type Object struct {
+	Key  string
+	Size int64 // in bytes
+}
+
+// Kind says in words what the input is.
+func (o Object) Kind() string {
+	switch o.Key[:strings.LastIndexByte(o.Key, '/')+1] {
+	case "shards/":
+		return "tokenized data"
+	case "inits/":
+		return "initial adapter"
+	case "models/":
+		return "list of a base model's files"
+	}
+	return "piece of a base model"
+}
+
+// Pruned says what Prune has done, or would do.
+type Pruned struct {
+	Removed []Object
+	Holding []job.ID // jobs whose inputs stay because they may be queued or running
+}
+
+// Prune removes the inputs that no manifest and no hold names, and the holds that have ended. It is
+// safe while jobs are submitted and run. After an error it returns what it has removed until then.
+func Prune(ctx context.Context, store objstore.Store, opts PruneOptions) (Pruned, error) {
+	if opts.Unlock && !opts.DryRun {
+		if err := unlock(ctx, store); err != nil {
+			return Pruned{}, err
+		}
+	}
+	n, err := readNeeds(ctx, store, opts.Release)
+	if err != nil {
+		return Pruned{}, err
+	}
+	unused, err := n.unused(ctx, store)
+	if err != nil {
+		return Pruned{}, err
+	}
+	if opts.DryRun {
+		return Pruned{unused, n.holding}, nil
+	}
+	if err := removeAll(ctx, store, n.endedHolds...); err != nil || len(unused) == 0 {
+		return Pruned{Holding: n.holding}, err
+	}
+	return announceAndRemove(ctx, store, unused)
+}
+
+// unlock removes all announcements.
+func unlock(ctx context.Context, store objstore.Store) error {
+	keys, err := listKeys(ctx, store, pruneFolder, announcementKey)
+	if err != nil {
+		return err
+	}
+	return removeAll(ctx, store, keys...)
+}
+
+// unused returns the stored inputs that are not needed.
+func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, err error) {
+	keys, err := listKeys(ctx, store, "", inputKey)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.DeleteFunc(keys, func(key string) bool { return n.inputs[key] }) {
+		size, exists, err := stat(ctx, store, key)
+		if err != nil {
+			return nil, err
+		}
+		if exists {
+			all = append(all, Object{key, size})
+		}
+	}
+	return all, nil
+}
+
+// announceAndRemove announces that it may remove some inputs, and removes those that are not needed
+// after that.
+func announceAndRemove(ctx context.Context, store objstore.Store, unused []Object) (p Pruned, err error) {
+	announcement := record{key: newAnnouncementKey()}
+	for _, o := range unused {
+		announcement.Inputs = append(announcement.Inputs, o.Key)
+	}
+	// A write that is cancelled could take effect later, so no write is cancelled.
+	writeCtx := context.WithoutCancel(ctx)
+	defer func() { err = errors.Join(err, store.Remove(writeCtx, announcement.key)) }()
+	if err := announcement.write(writeCtx, store); err != nil {
+		return p, err
+	}
+	n, err := readNeeds(ctx, store, nil) // a released job that has a hold now was submitted again
+	if err != nil {
+		return p, err
+	}
+	p.Holding = n.holding
+	for _, o := range slices.DeleteFunc(unused, func(o Object) bool { return n.inputs[o.Key] }) {
+		if err := checkAnnounced(ctx, store, announcement.key); err != nil {
+			return p, err
+		}
+		if err := removeAll(writeCtx, store, ReportKey(o.Key), o.Key); err != nil {
+			return p, err
+		}
+		p.Removed = append(p.Removed, o)
+	}
+	return p, nil
+}
+
+// checkAnnounced returns an error if an announcement is gone, because then no submitter waits.
+func checkAnnounced(ctx context.Context, store objstore.Store, key string) error {
+	_, exists, err := stat(ctx, store, key)
+	if err == nil && !exists {
+		return fmt.Errorf("another command with --unlock has removed %s, so this one stops; run it again", key)
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package inputs
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"carillon/job"
+	"carillon/objstore"
+)
+
+// version is the version of the format of holds and announcements.
+const version = 1
+
+// record is a hold, or Prune's announcement of a removal. Both list inputs.
+type record struct {
+	Version int      `json:"version"`
+	Inputs  []string `json:"inputs"` // keys
+
+	// A hold also says how to know that its job has finished.
+	Identity string `json:"identity,omitempty"`
+	Steps    uint64 `json:"steps,omitempty"`
+	After    string `json:"after,omitempty"` // key of the manifest that HEAD named when the hold was written
+
+	key string // of the record itself
+}
+
+// pruneFolder holds the announcements. No job's name begins with an underscore.
+const pruneFolder = "_prune/"
+
+// The keys of inputs and records. They are matched whole, because a job may be named models or shards.
+var (
+	inputKey        = regexp.MustCompile(`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
+	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
+	announcementKey = regexp.MustCompile(`^` + pruneFolder + `[^/]+$`)
+)
+
+func newHoldKey(id job.ID) string { return string(id) + "/holds/" + rand.Text() }
+func newAnnouncementKey() string  { return pruneFolder + rand.Text() }
+
+// job returns the job of a hold.
+func (r record) job() job.ID {
+	id, _, _ := strings.Cut(r.key, "/")
+	return job.ID(id)
+}
+
+func (r record) write(ctx context.Context, store objstore.Store) error {
+	r.Version = version
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return objstore.PutOnce(ctx, store, r.key, text)
+}
+
+func readRecord(ctx context.Context, store objstore.Store, key string) (record, error) {
+	r := record{key: key}
+	text, _, err := objstore.ReadAll(ctx, store, key)
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(text, &r); err != nil {
+		return r, fmt.Errorf("%s is damaged (%w); remove it if the command that wrote it has ended", key, err)
+	}
+	if r.Version != version {
+		return r, fmt.Errorf("%s: unknown format version %d; this program knows %d", key, r.Version, version)
+	}
+	return r, nil
+}
+
+// readRecords returns the records under prefix whose keys match a pattern, without those that are
+// removed meanwhile.
+func readRecords(ctx context.Context, store objstore.Store, prefix string, pattern *regexp.Regexp) (all []record, err error) {
+	keys, err := listKeys(ctx, store, prefix, pattern)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range keys {
+		switch r, err := readRecord(ctx, store, key); {
+		case err == nil:
+			all = append(all, r)
+		case !errors.Is(err, objstore.ErrNotExist):
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// listKeys returns the keys under prefix that match a pattern.
+func listKeys(ctx context.Context, store objstore.Store, prefix string, pattern *regexp.Regexp) (keys []string, err error) {
+	err = store.List(ctx, prefix, func(key string) error {
+		if pattern.MatchString(key) {
+			keys = append(keys, key)
+		}
+		return nil
+	})
+	return keys, err
+}
+
+func removeAll(ctx context.Context, store objstore.Store, keys ...string) error {
+	for _, key := range keys {
+		if err := store.Remove(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
