@@ -12,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"carillon/checkpoint"
+	"carillon/inputs"
 	"carillon/objstore"
 )
 
@@ -97,8 +98,8 @@ func allows(all []statement, action, resource string) (allowed bool) {
 	return allowed
 }
 
-// A node's machine can store a checkpoint's chunks, but cannot delete anything, and cannot say
-// which checkpoint is the newest.
+// A node's machine can store a checkpoint's chunks and report damage, but cannot delete anything, and
+// cannot say which checkpoint is the newest.
 func TestNodesOnlyReadAndStoreChunks(t *testing.T) {
 	store := &objstore.Mem{}
 	if _, err := checkpoint.PutChunk(t.Context(), store, "my-job", 0, 100, []byte("chunk")); err != nil {
@@ -110,13 +111,14 @@ func TestNodesOnlyReadAndStoreChunks(t *testing.T) {
 	}
 	manifest := chunk[:strings.LastIndexByte(chunk, '/')] + "/manifest-00.json"
 	all := nodeStatements(t)
-	for _, key := range []string{chunk, manifest, checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"), checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00")} {
+	report := inputs.ReportKey(checkpoint.ModelPieceKey("00"))
+	for _, key := range []string{chunk, report, manifest, "my-0000000100/holds/A", "_prune/A", checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"), checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00")} {
 		object := "STORE/jobs/" + key
 		if !allows(all, "s3:GetObject", object) {
 			t.Errorf("nodes cannot read %s", key)
 		}
-		if allows(all, "s3:PutObject", object) != (key == chunk) {
-			t.Errorf("nodes can write %s: %t", key, key != chunk)
+		if want := key == chunk || key == report; allows(all, "s3:PutObject", object) != want {
+			t.Errorf("nodes can write %s: %t", key, !want)
 		}
 		if allows(all, "s3:DeleteObject", object) {
 			t.Errorf("nodes can delete %s", key)

@@ -74,8 +74,8 @@ data "aws_iam_policy_document" "store" {
   }
 }
 
-# Nodes read everything, and write only chunks, as jobs/JOB/0-0000000100/SHA256. They cannot
-# delete anything, nor write HEAD or a manifest.
+# Nodes read everything, and write only chunks, as jobs/JOB/0-0000000100/SHA256, and reports of
+# damaged objects. They cannot delete anything, nor write HEAD or a manifest.
 data "aws_iam_policy_document" "node_store" {
   statement {
     actions   = ["s3:GetObject"]
@@ -83,7 +83,7 @@ data "aws_iam_policy_document" "node_store" {
   }
   statement {
     actions   = ["s3:PutObject"]
-    resources = ["${aws_s3_bucket.store.arn}/jobs/*/*-??????????/*"]
+    resources = ["${aws_s3_bucket.store.arn}/jobs/*/*-??????????/*", "${aws_s3_bucket.store.arn}/jobs/_damaged/*"]
   }
   statement {
     effect    = "Deny"
