@@ -92,7 +92,11 @@ func (r *run) putModel(ctx context.Context) (hash string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return upload.Put(ctx, r.store, r.Spec.BaseModel, names, func(done, total int64) {
+	m, err := upload.Read(r.Spec.BaseModel, names)
+	if err != nil {
+		return "", err
+	}
+	return m.Hash(), m.Put(ctx, r.store, func(done, total int64) {
 		r.View.Progress("base model to the store, MB", int(done/1e6), int(total/1e6))
 	})
 }

@@ -11,7 +11,9 @@
 //
 // Every piece is verified when it is fetched. The folder, named by the model's hash,
 // appears complete or not at all, also after a power failure. If two processes of a machine
-// get the same model at once, one fetches it and the other waits.
+// get the same model at once, one fetches it and the other waits. A model that does not fit on
+// the disk is not fetched. Get reports an object that is damaged in the store, and the next Put
+// replaces it (package inputs).
 //
 // Get only looks at the sizes of the files that are there already, because reading a large
 // model takes minutes. That is enough: they were synced before the folder got its name, and
@@ -40,6 +42,9 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint"
+	"carillon/inputs"
+	"carillon/internal/diskcache"
+	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/objstore"
 )
@@ -69,39 +74,6 @@ type piece struct {
 // Progress is called with the number of bytes done and the total.
 type Progress func(done, total int64)
 
-// Put stores the files of a model's directory and returns the hash that names it.
-func Put(ctx context.Context, store objstore.Store, dir string, names []string, progress Progress) (hash string, err error) {
-	total, done := int64(0), int64(0)
-	for _, name := range names {
-		info, err := os.Stat(filepath.Join(dir, name))
-		if err != nil {
-			return "", err
-		}
-		total += info.Size()
-	}
-	m := manifest{Version: 1}
-	for _, name := range names {
-		f := file{Name: name}
-		err := eachPiece(filepath.Join(dir, name), func(data []byte) error {
-			p := piece{SHA256: objstore.SHA256(data), Size: int64(len(data))}
-			f.Pieces = append(f.Pieces, p)
-			done += p.Size
-			progress(done, total)
-			return put(ctx, store, checkpoint.ModelPieceKey(p.SHA256), data)
-		})
-		if err != nil {
-			return "", fmt.Errorf("store the base model: %s: %w", name, err)
-		}
-		m.Files = append(m.Files, f)
-	}
-	text, err := json.Marshal(m)
-	if err != nil {
-		return "", err
-	}
-	hash = objstore.SHA256(text)
-	return hash, put(ctx, store, checkpoint.ModelKey(hash), text)
-}
-
 // eachPiece calls fn with each piece of a file. The next call reuses the bytes.
 func eachPiece(path string, fn func([]byte) error) error {
 	f, err := os.Open(path)
@@ -124,22 +96,12 @@ func eachPiece(path string, fn func([]byte) error) error {
 	}
 }
 
-// put stores an object that is named by its content, unless it is there already.
-func put(ctx context.Context, store objstore.Store, key string, data []byte) error {
-	if r, info, err := store.Get(ctx, key, 0, 1); err == nil {
-		r.Close()
-		if info.Size == int64(len(data)) {
-			return nil
-		}
-	}
-	return objstore.PutOnce(ctx, store, key, data)
-}
-
 // Get returns the directory in cache with the model of that hash, which it fetches if it
 // is missing or cut short.
 func Get(ctx context.Context, store objstore.Store, hash, cache string, progress Progress) (dir string, err error) {
 	return withCopy(ctx, store, hash, cache, func(m manifest, dir string) error {
 		if m.hasSizes(dir) {
+			diskcache.Touch(dir)
 			return nil
 		}
 		return m.fetch(ctx, store, dir, progress)
@@ -213,9 +175,16 @@ func (m manifest) verify(dir string) error {
 	return nil
 }
 
+func (m manifest) size() (n int64) {
+	for _, f := range m.Files {
+		n = diskspace.Sum(n, f.size())
+	}
+	return n
+}
+
 func (f file) size() (n int64) {
 	for _, p := range f.Pieces {
-		n += p.Size
+		n = diskspace.Sum(n, p.Size)
 	}
 	return n
 }
@@ -228,9 +197,9 @@ func (m manifest) fetch(ctx context.Context, store objstore.Store, dir string, p
 	if err := os.MkdirAll(dir+".part", 0o755); err != nil {
 		return err
 	}
-	total, done := int64(0), int64(0)
-	for _, f := range m.Files {
-		total += f.size()
+	total, done := m.size(), int64(0)
+	if err := diskspace.Check(filepath.Dir(dir), total); err != nil {
+		return err
 	}
 	for _, f := range m.Files {
 		err := f.fetch(ctx, store, dir+".part", func(n int64) { done += n; progress(done, total) })
@@ -247,7 +216,7 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 		return m, err
 	}
 	if got := objstore.SHA256(text); got != hash {
-		return m, fmt.Errorf("%s is damaged: its SHA-256 is %s", checkpoint.ModelKey(hash), got)
+		return m, damaged(ctx, store, checkpoint.ModelKey(hash), "its SHA-256 is "+got)
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
 		return m, fmt.Errorf("%s: %w", checkpoint.ModelKey(hash), err)
@@ -283,14 +252,19 @@ func (p piece) fetch(ctx context.Context, store objstore.Store, to io.Writer) er
 	}
 	defer r.Close()
 	if info.Size != p.Size {
-		return fmt.Errorf("%s is damaged: %d bytes, want %d", key, info.Size, p.Size)
+		return damaged(ctx, store, key, fmt.Sprintf("%d bytes, want %d", info.Size, p.Size))
 	}
 	h := sha256.New()
-	if _, err := io.Copy(io.MultiWriter(to, h), r); err != nil {
+	if _, err := io.CopyN(io.MultiWriter(to, h), r, p.Size); err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); got != p.SHA256 {
-		return fmt.Errorf("%s is damaged: its SHA-256 is %s", key, got)
+		return damaged(ctx, store, key, "its SHA-256 is "+got)
 	}
 	return nil
+}
+
+// damaged reports an object of the store as damaged, and returns an error that says how.
+func damaged(ctx context.Context, store objstore.Store, key, how string) error {
+	return inputs.ReportDamage(ctx, store, key, fmt.Errorf("%s is damaged: %s", key, how))
 }

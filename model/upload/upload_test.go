@@ -3,13 +3,16 @@ package upload
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"carillon/checkpoint"
+	"carillon/internal/diskspace"
 	"carillon/objstore"
 )
 
@@ -29,17 +32,26 @@ func aModel(t *testing.T) (dir string, names []string) {
 	return dir, []string{"config.json", "empty.txt", "model.safetensors"}
 }
 
+// put stores a model, and returns its hash.
+func put(ctx context.Context, store objstore.Store, dir string, names []string, progress Progress) (string, error) {
+	m, err := Read(dir, names)
+	if err != nil {
+		return "", err
+	}
+	return m.Hash(), m.Put(ctx, store, progress)
+}
+
 func nothing(int64, int64) {}
 
 func TestAModelGoesThroughTheStore(t *testing.T) {
 	dir, names := aModel(t)
 	store, cache := &objstore.Mem{}, t.TempDir()
 	var last, total int64
-	hash, err := Put(t.Context(), store, dir, names, func(d, n int64) { last, total = d, n })
+	hash, err := put(t.Context(), store, dir, names, func(d, n int64) { last, total = d, n })
 	if err != nil || last != total || total != pieceSize+12345+2 {
 		t.Fatalf("%v; progress %d of %d", err, last, total)
 	}
-	if again, err := Put(t.Context(), store, dir, names, nothing); err != nil || again != hash {
+	if again, err := put(t.Context(), store, dir, names, nothing); err != nil || again != hash {
 		t.Errorf("once more: %s, %v; want %s", again, err, hash)
 	}
 	var wg sync.WaitGroup
@@ -67,7 +79,7 @@ func TestADamagedModelIsRefused(t *testing.T) {
 	dir, names := aModel(t)
 	for _, tt := range []struct{ prefix, want string }{{"models/pieces/", "damaged"}, {"models/", "damaged"}} {
 		store, cache := &objstore.Mem{}, t.TempDir()
-		hash, err := Put(t.Context(), store, dir, names, nothing)
+		hash, err := put(t.Context(), store, dir, names, nothing)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +123,7 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	dir, names := aModel(t)
 	store, cache := &objstore.Mem{}, t.TempDir()
-	hash, err := Put(t.Context(), store, dir, names, nothing)
+	hash, err := put(t.Context(), store, dir, names, nothing)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,10 +160,48 @@ func TestNamesThatLeaveTheFolder(t *testing.T) {
 	store := &objstore.Mem{}
 	text := []byte(`{"version":1,"files":[{"name":"../x","pieces":[]}]}`)
 	hash := objstore.SHA256(text)
-	if err := put(t.Context(), store, checkpoint.ModelKey(hash), text); err != nil {
+	if err := objstore.PutOnce(t.Context(), store, checkpoint.ModelKey(hash), text); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Get(t.Context(), store, hash, t.TempDir(), nothing); err == nil || !strings.Contains(err.Error(), "plain names") {
 		t.Errorf("%v, want a refusal", err)
+	}
+}
+
+func TestAModelThatDoesNotFitIsNotFetched(t *testing.T) {
+	store := &objstore.Mem{}
+	text := []byte(`{"version":1,"files":[{"name":"x","pieces":[{"size":9223372036854775807},{"size":9223372036854775807},{"size":3}]}]}`)
+	hash := objstore.SHA256(text)
+	if err := objstore.PutOnce(t.Context(), store, checkpoint.ModelKey(hash), text); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Get(t.Context(), store, hash, t.TempDir(), nothing); !errors.Is(err, diskspace.ErrNoRoom) {
+		t.Errorf("%v; want %v", err, diskspace.ErrNoRoom)
+	}
+}
+
+func TestAFileThatChangesIsNotStored(t *testing.T) {
+	dir, _ := aModel(t)
+	m, err := Read(dir, []string{"config.json"})
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "config.json"), []byte("[]"), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Put(t.Context(), &objstore.Mem{}, nothing); err == nil || !strings.Contains(err.Error(), "has changed") {
+		t.Errorf("%v; want that the file has changed", err)
+	}
+}
+
+// A cache removes the entries with the oldest times.
+func TestGetMarksTheCopyAsUsed(t *testing.T) {
+	dir, _ := aModel(t)
+	store, cache, old := &objstore.Mem{}, t.TempDir(), time.Unix(1e9, 0)
+	hash, putErr := put(t.Context(), store, dir, []string{"config.json"}, nothing)
+	copyOf, err := Get(t.Context(), store, hash, cache, nothing)
+	if err := errors.Join(putErr, err, os.Chtimes(copyOf, old, old)); err != nil {
+		t.Fatal(err)
+	}
+	_, err = Get(t.Context(), store, hash, cache, nothing)
+	if info, statErr := os.Stat(copyOf); err != nil || statErr != nil || info.ModTime().Equal(old) {
+		t.Errorf("the copy has its old time: %v, %v", err, statErr)
 	}
 }

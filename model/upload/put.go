@@ -1,0 +1,99 @@
+package upload
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"carillon/checkpoint"
+	"carillon/inputs"
+	"carillon/objstore"
+)
+
+// Model is a base model on this machine, divided into the objects that a store keeps of it.
+type Model struct {
+	dir      string
+	manifest manifest
+	text     []byte // of the manifest
+}
+
+// Read hashes the named files of a model's directory.
+func Read(dir string, names []string) (m Model, err error) {
+	m = Model{dir: dir, manifest: manifest{Version: 1}}
+	for _, name := range names {
+		f := file{Name: name}
+		err := eachPiece(filepath.Join(dir, name), func(data []byte) error {
+			f.Pieces = append(f.Pieces, piece{SHA256: objstore.SHA256(data), Size: int64(len(data))})
+			return nil
+		})
+		if err != nil {
+			return m, fmt.Errorf("read the base model: %w", err)
+		}
+		m.manifest.Files = append(m.manifest.Files, f)
+	}
+	m.text, err = json.Marshal(m.manifest)
+	return m, err
+}
+
+// Hash returns the SHA-256 in hex that names the model in a store.
+func (m Model) Hash() string { return objstore.SHA256(m.text) }
+
+// Keys returns the keys of the model's objects.
+func (m Model) Keys() []string {
+	keys := []string{checkpoint.ModelKey(m.Hash())}
+	for _, f := range m.manifest.Files {
+		for _, p := range f.Pieces {
+			keys = append(keys, checkpoint.ModelPieceKey(p.SHA256))
+		}
+	}
+	return keys
+}
+
+// Put stores the objects that the store lacks, and replaces those that a reader has found damaged.
+func (m Model) Put(ctx context.Context, store objstore.Store, progress Progress) error {
+	done, total := int64(0), m.manifest.size()
+	for _, f := range m.manifest.Files {
+		for i, p := range f.Pieces {
+			if err := p.put(ctx, store, filepath.Join(m.dir, f.Name), int64(i)*pieceSize); err != nil {
+				return fmt.Errorf("store the base model: %s: %w", f.Name, err)
+			}
+			done += p.Size
+			progress(done, total)
+		}
+	}
+	return inputs.Put(ctx, store, checkpoint.ModelKey(m.Hash()), bytes.NewReader(m.text), int64(len(m.text)))
+}
+
+// put stores the piece at an offset of a file. It reads the piece only if the store needs it.
+func (p piece) put(ctx context.Context, store objstore.Store, path string, offset int64) error {
+	key := checkpoint.ModelPieceKey(p.SHA256)
+	if stored, err := inputs.Stored(ctx, store, key, p.Size); stored || err != nil {
+		return err
+	}
+	data, err := p.read(path, offset)
+	if err != nil {
+		return err
+	}
+	return inputs.Put(ctx, store, key, bytes.NewReader(data), p.Size)
+}
+
+// read returns the piece at an offset of a file, which must still have the piece's hash.
+func (p piece) read(path string, offset int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data := make([]byte, p.Size)
+	if _, err := f.ReadAt(data, offset); err != nil && err != io.EOF {
+		return nil, err
+	}
+	if objstore.SHA256(data) != p.SHA256 {
+		return nil, fmt.Errorf("%s has changed during the upload; submit the job again", path)
+	}
+	return data, nil
+}
