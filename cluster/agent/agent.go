@@ -49,6 +49,7 @@ type Config struct {
 	Token        string    // join token, if there is no certificate yet
 	TLS          pki.Files // of a certificate that the user renews; empty: the agent's own in Dir
 	Dir          string    // for certificate, shards and base models
+	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
 	Listen       string    // host:port of the first device; the others use the next ports. "": see Run
 	Advertise    string    // host at which other nodes reach this machine; "": detected
 	ViaHub       bool      // do not listen: other nodes reach this machine through a coordinator
@@ -83,7 +84,7 @@ const PIDFile = "node.pid"
 // one, on any free port of loopback.
 func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	a := &Agent{cfg: cfg, id: job.NewNodeID(cfg.Name), log: cfg.Log, out: &lineWriter{w: cfg.Output}, unanswered: make(chan struct{}, 1)}
-	a.supervisor = NewSupervisor(SupervisorConfig{ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, Log: a.log})
+	a.supervisor = NewSupervisor(SupervisorConfig{ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log})
 	unlock, err := a.lock()
 	if err != nil {
 		return err

@@ -20,7 +20,9 @@ type SupervisorConfig struct {
 	SendHeartbeat func(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
 	// RunNode runs a node until it has ended, and kills it when ctx ends.
 	RunNode func(context.Context, NodeStart) error
-	Log     *slog.Logger
+	// TrimCache makes room on the disk between two jobs, while no node runs. next may be zero.
+	TrimCache func(next wire.JobInfo)
+	Log       *slog.Logger
 }
 
 // NodeStart describes one start of a node.
@@ -162,7 +164,15 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 	go func() { // Run waits for done
 		defer close(run.done)
 		defer kill()
+		s.cfg.TrimCache(info)
+		var nodes sync.WaitGroup
+		for i := range s.cfg.Devices {
+			nodes.Go(func() {
+				s.superviseNode(ctx, starting, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
+			})
+		}
 		nodes.Wait()
+		s.cfg.TrimCache(wire.JobInfo{})
 	}()
 	return run
 }

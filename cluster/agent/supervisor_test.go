@@ -17,7 +17,7 @@ import (
 func TestEndOfAJobEndsTheRestartDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSupervisor(SupervisorConfig{
-			ID: job.NewNodeID("m1"), Devices: []string{"cpu"}, Log: slog.New(slog.DiscardHandler),
+			ID: job.NewNodeID("m1"), Devices: []string{"cpu"}, TrimCache: func(wire.JobInfo) {}, Log: slog.New(slog.DiscardHandler),
 			RunNode: func(context.Context, NodeStart) error { return errors.New("no driver") },
 		})
 		run := s.startJob(t.Context(), wire.JobInfo{})

@@ -31,6 +31,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/diskcache"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore"
@@ -123,6 +124,11 @@ type node struct {
 
 // work prepares the job and trains.
 func (n *node) work(ctx context.Context) error {
+	release, err := diskcache.Cache{Dir: n.cfg.Cache}.Use(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
 	info, err := n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return len(j.Spec) > 0 })
 	if err != nil {
 		return err
@@ -241,6 +247,7 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 	path := filepath.Join(n.cfg.Cache, hash+".shard")
 	s, err := shard.OpenAs(path, hash)
 	if err == nil {
+		diskcache.Touch(path)
 		return s, nil
 	}
 	if !errors.Is(err, os.ErrNotExist) {

@@ -12,13 +12,14 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/spot"
 	"carillon/cluster/wire"
+	"carillon/internal/diskcache"
 	"carillon/model/backend"
 )
 
 // machineFlags are the flags of node.
 type machineFlags struct {
 	cert                                           certFlags
-	name, coordinators, tokenFile                  string
+	name, coordinators, tokenFile, cacheSize       string
 	dir, listen, advertise, devices, spot, backend string
 	offline, untilStdinEnds, hub                   bool
 }
@@ -50,6 +51,7 @@ step is lost, and this process ends within 25 seconds. A second signal ends it a
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with the join token (or $CARILLON_TOKEN)")
 	f.cert.add(cmd)
 	flags.StringVar(&f.dir, "dir", stateDir(), "directory for the certificate, data and base models")
+	flags.StringVar(&f.cacheSize, "cache-size", "20%", "`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a share of its disk; 0 keeps nothing")
 	flags.StringVar(&f.listen, "listen", "", "`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; on loopback any port)")
 	flags.StringVar(&f.advertise, "advertise", "", "`host` at which other nodes reach this machine (default: its address as the coordinators see it)")
 	flags.BoolVar(&f.hub, "hub", false, "accept no connections: other nodes reach this machine through a coordinator, which then carries all its gradients")
@@ -110,6 +112,9 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	}
 	if cfg.Cloud, err = spot.ParseCloud(f.spot); err != nil {
 		return cfg, usage(cmd, "--spot: %v", err)
+	}
+	if cfg.CacheSize, err = diskcache.ParseSize(f.cacheSize, f.dir); err != nil {
+		return cfg, usage(cmd, "--cache-size: %v", err)
 	}
 	exe, err := os.Executable()
 	if err != nil {
