@@ -38,6 +38,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/data"
+	"carillon/inputs"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/export"
@@ -120,6 +121,8 @@ type run struct {
 	initAdapter export.InitWeights // the initial state from init_from, unless resumed
 	loaded      *data.Corpus       // the data, if resolve had to load it
 	store       objstore.Store
+	holder      inputs.Holder // protects the job's inputs in the store
+	inCluster   bool          // a cluster may have the job, and it has not ended
 	began       time.Time
 	*fleet
 }
@@ -139,6 +142,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		return Result{}, err
 	}
 	defer unlock()
+	defer r.releaseInputs(ctx)
 	return r.run(ctx)
 }
 
@@ -257,12 +261,15 @@ func (r *run) prepareData(ctx context.Context, info *wire.JobInfo) error {
 	if r.Spec.LoadBestModelAtEnd && r.Data.HeldOut == 0 {
 		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
 	}
-	if err := errors.Join(r.Data.put(ctx, r.store), r.putInitAdapter(ctx)); err != nil {
-		return err
-	}
 	identity := r.Spec.Identity(r.base.Hash, r.Data.Hash)
 	info.Identity, info.DataHash = hex.EncodeToString(identity[:]), r.Data.Hash.String()
 	info.BaseHash, info.Steps = hex.EncodeToString(r.base.Hash[:]), r.Spec.TotalSteps(r.Data.Train)
+	if err := r.holdData(ctx, *info); err != nil {
+		return err
+	}
+	if err := errors.Join(r.Data.put(ctx, r.store), r.putInitAdapter(ctx)); err != nil {
+		return err
+	}
 	var err error
 	info.Params, err = json.Marshal(r.trainables())
 	return err

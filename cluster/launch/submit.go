@@ -23,6 +23,7 @@ func Submit(ctx context.Context, cfg Config, c *wire.Control, wait bool) (Result
 		return Result{}, err
 	}
 	defer unlock()
+	defer r.releaseInputs(ctx)
 	info := wire.JobInfo{ID: r.Job, Spec: r.Spec.Encode(), Store: r.storeAddr}
 	if err := r.prepareData(ctx, &info); err != nil {
 		return Result{}, err
@@ -30,6 +31,7 @@ func Submit(ctx context.Context, cfg Config, c *wire.Control, wait bool) (Result
 	if info.Model, err = r.putModel(ctx); err != nil {
 		return Result{}, err
 	}
+	r.inCluster = true // also if the reply is lost
 	if err := r.submit(ctx, c, info); err != nil {
 		return Result{}, err
 	}
@@ -37,6 +39,7 @@ func Submit(ctx context.Context, cfg Config, c *wire.Control, wait bool) (Result
 		return Result{Job: r.Job, Identity: info.Identity, OutputDir: r.dir}, nil
 	}
 	w, err := r.watch(ctx, c)
+	r.inCluster = !w.jobEnded()
 	if err != nil {
 		return Result{}, err
 	}
@@ -94,6 +97,9 @@ func (r *run) putModel(ctx context.Context) (hash string, err error) {
 	}
 	m, err := upload.Read(r.Spec.BaseModel, names)
 	if err != nil {
+		return "", err
+	}
+	if err := r.holder.Hold(ctx, m.Keys()...); err != nil {
 		return "", err
 	}
 	return m.Hash(), m.Put(ctx, r.store, func(done, total int64) {

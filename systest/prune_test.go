@@ -1,0 +1,73 @@
+package systest
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"carillon/cluster/coordinator"
+	"carillon/cluster/launch"
+	"carillon/inputs"
+	"carillon/objstore/dir"
+)
+
+// pruneStore prunes the store in a folder.
+func pruneStore(t *testing.T, folder string) inputs.Pruned {
+	t.Helper()
+	store, err := dir.Open(folder)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := inputs.Prune(t.Context(), store, inputs.PruneOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// A queued job keeps its inputs although its submitter has gone. When it has finished, only its base
+// model goes. The job can be submitted again, and that submitter releases the inputs itself.
+func TestPruneFollowsAClustersJob(t *testing.T) {
+	t.Parallel()
+	c, s := startCluster(t), spec(t, "max_nodes=1")
+	if _, err := launch.Submit(t.Context(), start(t, s, 1, "").Config, c.user, false); err != nil {
+		t.Fatal(err)
+	}
+	if p := pruneStore(t, c.storeDir); len(p.Removed) > 0 || len(p.Holding) != 1 {
+		t.Fatalf("while the job is queued: %+v", p)
+	}
+	onlyTheModelGoes := func(when string) {
+		p := pruneStore(t, c.storeDir)
+		if len(p.Removed) == 0 || len(p.Holding) > 0 || slices.ContainsFunc(p.Removed, func(o inputs.Object) bool { return o.Kind() == "tokenized data" }) {
+			t.Fatalf("%s: %+v", when, p)
+		}
+	}
+	c.machine("m1", "go")
+	c.until("the job has ended", func(s coordinator.Status) bool { return s.Phase == coordinator.PhaseEnded })
+	onlyTheModelGoes("after the job")
+	<-c.submit("bells", s, func(cfg *launch.Config) { cfg.Resume = true })
+	onlyTheModelGoes("after a submitter has waited")
+}
+
+// A run on one machine keeps its data before its first checkpoint, and leaves no hold when it is stopped.
+func TestPruneWhileTraining(t *testing.T) {
+	t.Parallel()
+	r := start(t, spec(t, long...), 1, "")
+	r.Spec.Store = t.TempDir()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	r.status = func(s coordinator.Status) {
+		if p := pruneStore(t, r.Spec.Store); len(p.Removed) > 0 {
+			t.Errorf("in step %d: %+v", s.Step, p)
+		}
+		if s.Step > 0 {
+			stop()
+		}
+	}
+	if _, err := launch.Run(ctx, r.Config); err != nil {
+		t.Fatal(err)
+	}
+	if p := pruneStore(t, r.Spec.Store); len(p.Removed) > 0 || len(p.Holding) > 0 {
+		t.Errorf("after the run: %+v", p)
+	}
+}
