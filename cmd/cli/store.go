@@ -68,8 +68,8 @@ func (f *storeFlags) open(cmd *cobra.Command) (objstore.Store, job.ID, error) {
 }
 
 func storeCommand() *cobra.Command {
-	cmd := group("store", "Checks an object store")
-	cmd.AddCommand(storeCheckCommand())
+	cmd := group("store", "Checks and prunes an object store")
+	cmd.AddCommand(storeCheckCommand(), storePruneCommand())
 	return cmd
 }
 

@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"text/tabwriter"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"carillon/inputs"
+	"carillon/job"
+	"carillon/objstore/open"
+)
+
+func storePruneCommand() *cobra.Command {
+	var opts inputs.PruneOptions
+	var release []string
+	cmd := &cobra.Command{
+		Use:   "prune ADDRESS",
+		Short: "Removes the data and base models that no job needs",
+		Long: `Removes the tokenized data, initial adapters and base models that no job needs, and lists them.
+It removes no checkpoint, and is safe while jobs are submitted and run.
+
+A job with a checkpoint keeps its data and its initial adapter, so that it can be resumed. A job
+that is queued or running also keeps its base model. If a job has failed or was cancelled while
+no command waited for it, or its command was killed, the store cannot tell that it has ended.
+Such jobs are listed; name them with --release.`,
+		Example: `  carillon store prune s3://bucket/team --dry-run
+  carillon store prune s3://bucket/team --release old-job`,
+		Args: arguments(1, 1, "ADDRESS"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			for _, id := range release {
+				opts.Release = append(opts.Release, job.ID(id))
+			}
+			return pruneStore(cmd, args[0], opts)
+		},
+	}
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "print what would be removed, but remove nothing")
+	cmd.Flags().StringSliceVar(&release, "release", nil, "`jobs` that are neither queued nor running, separated by commas")
+	cmd.Flags().BoolVar(&opts.Unlock, "unlock", false, "clean up after a prune that was killed; no other one may be running")
+	return cmd
+}
+
+func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) error {
+	if _, err := os.Stat(address); open.IsLocal(address) && err != nil { // opening would create it
+		return fmt.Errorf("there is no store %s; want a folder, or s3://BUCKET/PREFIX: %w", address, err)
+	}
+	store, err := open.Interactive(cmd.Context(), address)
+	if err != nil {
+		return err
+	}
+	p, err := inputs.Prune(cmd.Context(), store, opts)
+	if err != nil && len(p.Removed) == 0 {
+		return err
+	}
+	return errors.Join(err, printPruned(cmd.OutOrStdout(), p, opts.DryRun))
+}
+
+func printPruned(out io.Writer, p inputs.Pruned, dryRun bool) error {
+	w, total, verb := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), uint64(0), "removed"
+	if dryRun {
+		verb = "would remove"
+	}
+	for _, o := range p.Removed {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", o.Kind(), humanize.Bytes(uint64(o.Size)), o.Key)
+		total += uint64(o.Size)
+	}
+	fmt.Fprintf(w, "%s %d objects, %s\n", verb, len(p.Removed), humanize.Bytes(total))
+	for _, id := range p.Holding {
+		fmt.Fprintf(w, "job %s may be queued or running, so its inputs stay; if it has ended, add --release %[1]s\n", id)
+	}
+	return w.Flush()
+}
