@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/checkpoint/inputs"
 	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
-	"carillon/inputs"
 	"carillon/objstore/dir"
 )
 

@@ -3,8 +3,8 @@ package launch
 import (
 	"context"
 
+	"carillon/checkpoint/inputs"
 	"carillon/cluster/wire"
-	"carillon/inputs"
 )
 
 // holdData protects the job's shard and initial adapter from carillon store prune. Call it before

@@ -34,11 +34,11 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/data"
-	"carillon/inputs"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/export"

@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"carillon/inputs"
+	"carillon/checkpoint/inputs"
 	"carillon/job"
 	"carillon/objstore/open"
 )

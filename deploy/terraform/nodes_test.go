@@ -12,7 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"carillon/checkpoint"
-	"carillon/inputs"
+	"carillon/checkpoint/inputs"
 	"carillon/objstore"
 )
 

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"carillon/checkpoint"
-	"carillon/inputs"
+	"carillon/checkpoint/inputs"
 	"carillon/objstore"
 )
 

@@ -42,7 +42,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint"
-	"carillon/inputs"
+	"carillon/checkpoint/inputs"
 	"carillon/internal/diskcache"
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
