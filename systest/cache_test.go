@@ -9,6 +9,7 @@ import (
 
 	"carillon/cluster/agent"
 	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
 	"carillon/internal/diskcache"
 	"carillon/internal/testtool"
 )
@@ -29,7 +30,7 @@ func TestAMachineTrimsItsCache(t *testing.T) {
 	}
 	c.machine("m1", "go", func(cfg *agent.Config) { cfg.Dir, cfg.CacheSize = dir, 0 })
 	done := c.submit("one", spec(t, "max_nodes=1", "max_steps=100000"))
-	c.until("the job trains", func(s coordinator.Status) bool { return s.Step > 0 })
+	c.until("the job trains", func(s leader.Status) bool { return s.Step > 0 })
 	if slices.Contains(cached(), old) {
 		t.Error("the old shard is still there")
 	}

@@ -155,12 +155,6 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 		stopStarting()
 		time.AfterFunc(finishTimeout, kill)
 	})
-	var nodes sync.WaitGroup
-	for i := range s.cfg.Devices {
-		nodes.Go(func() {
-			s.superviseNode(ctx, starting, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
-		})
-	}
 	go func() { // Run waits for done
 		defer close(run.done)
 		defer kill()
