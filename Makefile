@@ -2,11 +2,13 @@
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
-# make chaos             a cluster trains for MINUTES under the random faults of SEED (as root); more faults in virtual time
+# make chaos             a cluster trains for MINUTES under the random faults of SEED (as root)
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
 # make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/testing.md has the details)
+# make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
+# make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and flask
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
 
@@ -52,7 +54,14 @@ chaos:
 	go test -count=1 -v -timeout=0 -run=Chaos ./systest/cluster -minutes $(MINUTES) -seed $(SEED)
 	go test -count=1 -v -timeout=60m -run=LeavingAtAnyMoment ./systest -leaves 24
 	go test -count=1 -v -run=TwoLeaders ./checkpoint -rounds 1000
-	go test -count=1 -timeout=60m -run=Chaos ./train -schedules 2000
+
+LIVES = 5000
+
+lives:
+	go test -count=1 -timeout=0 -run=Lives ./systest/sim -lives $(LIVES)
+
+mutants:
+	go test -count=1 -v -timeout=60m ./systest/mutants -mutants
 
 # A test whose server cannot be built fails here, instead of being skipped.
 chaos resilience cluster-test: export CARILLON_REQUIRE_TOOLS = 1
@@ -82,4 +91,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu chaos resilience interop newcomer cluster-test
+.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu chaos lives mutants resilience interop newcomer cluster-test

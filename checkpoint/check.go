@@ -28,12 +28,13 @@ type Report struct {
 type Info struct {
 	Generation, Step uint64
 	Manifest         string // key of the manifest
+	Identity         string // of the job
 	Digest           string
 	Size             int64 // of the state, in bytes
 }
 
 // Check verifies all checkpoints of a job: HEAD names a stored manifest, each manifest
-// names only stored chunks, and every object has the hash in its name. The error joins
+// names only stored chunks, every object has the hash in its name, and all are of one job. The error joins
 // everything that is wrong. Check reads all objects. Do not prune while it runs.
 func Check(ctx context.Context, store objstore.Store, id job.ID) (Report, error) {
 	var report Report
@@ -55,7 +56,18 @@ func Check(ctx context.Context, store objstore.Store, id job.ID) (Report, error)
 	if key := report.Head.Manifest; key != "" && !slices.ContainsFunc(report.Checkpoints, func(i Info) bool { return i.Manifest == key }) {
 		wrong = append(wrong, fmt.Errorf("HEAD of job %s names %s, but this manifest is missing or damaged", id, key))
 	}
-	return report, errors.Join(wrong...)
+	return report, errors.Join(append(wrong, checkOneJob(id, report.Checkpoints))...)
+}
+
+// checkOneJob returns an error if the checkpoints under a name are of several jobs.
+func checkOneJob(id job.ID, all []Info) error {
+	for _, c := range all {
+		if c.Identity != all[0].Identity {
+			return fmt.Errorf("%s has checkpoints of two jobs: %s with identity %.16s, and %s with %.16s; the later one may have continued from the other's state",
+				id, Name(all[0].Generation, all[0].Step), all[0].Identity, Name(c.Generation, c.Step), c.Identity)
+		}
+	}
+	return nil
 }
 
 // storedCheckpoint lists the objects of one checkpoint, which may be incomplete.
@@ -112,7 +124,7 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 				wrong = append(wrong, checkChunk(ctx, store, m, i, object))
 			}
 		}
-		saved = append(saved, Info{m.Generation, m.Step, key, m.Digest, m.Size})
+		saved = append(saved, Info{m.Generation, m.Step, key, m.Identity, m.Digest, m.Size})
 	}
 	for _, key := range c.chunks {
 		if !named[key] {

@@ -32,7 +32,7 @@ func newCheckpoint(generation, step uint64) testCheckpoint {
 
 // largeCheckpoint makes a checkpoint that starts with chunks of zeros.
 func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
-	state := fmt.Appendf(make([]byte, chunks*ChunkSize), "state %d %d;", generation, step)
+	state := fmt.Appendf(make([]byte, int64(chunks)*ChunkSize), "state %d %d;", generation, step)
 	m := Manifest{Job: id, Identity: objstore.SHA256([]byte("identity")), Generation: generation, Step: step, Digest: objstore.SHA256(state), Size: int64(len(state)), Spec: json.RawMessage(`{"seed":1}`)}
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 
 	"carillon/job"
 	"carillon/objstore"
@@ -15,7 +16,7 @@ import (
 
 // Why a leader's checkpoint did not become HEAD.
 var (
-	// ErrDeposed says that HEAD has a newer incarnation or term than the caller.
+	// ErrDeposed says that HEAD has another ledger than the caller, or a newer incarnation or term.
 	ErrDeposed = errors.New("another leader has taken over HEAD")
 	// ErrOutdated says that HEAD names a later step, or a later generation.
 	ErrOutdated = errors.New("HEAD already names a newer checkpoint")
@@ -25,19 +26,24 @@ var (
 // (Generation, Step).
 type Head struct {
 	Version     int    `json:"version"`
-	Ledger      string `json:"ledger,omitempty"` // random id of the ledger that has claimed the job
-	Incarnation uint64 `json:"incarnation"`      // rises when another ledger claims the job, and when HEAD goes back
-	Term        uint64 `json:"term"`             // of the leader that wrote it
-	Generation  uint64 `json:"generation"`       // how often HEAD went back so far
-	Step        uint64 `json:"step"`             // of the checkpoint that it names
-	Manifest    string `json:"manifest"`         // key of the manifest; "" if nothing is saved yet
-	Nonce       string `json:"nonce"`            // random in each write, so that a writer knows its own
+	Ledger      string `json:"ledger,omitempty"`         // random id of the ledger that has claimed the job
+	Incarnation uint64 `json:"incarnation"`              // rises when another ledger claims the job, and when HEAD goes back
+	Term        uint64 `json:"term"`                     // of the leader that wrote it
+	Generation  uint64 `json:"generation"`               // how often HEAD went back so far
+	Step        uint64 `json:"step"`                     // of the checkpoint that it names
+	Manifest    string `json:"manifest"`                 // key of the manifest; "" if nothing is saved yet
+	EvalDue     bool   `json:"evaluation_due,omitempty"` // as in that manifest
+	Nonce       string `json:"nonce"`                    // random in each write, so that a writer knows its own
 }
 
 // String returns the numbers that order heads.
 func (h Head) String() string {
 	return fmt.Sprintf("incarnation %d term %d generation %d step %d", h.Incarnation, h.Term, h.Generation, h.Step)
 }
+
+// IsClaimedByOther reports whether HEAD belongs to another ledger than the one with this id. Its
+// incarnation may be lower, if a user has deleted the job's folder in between.
+func (h Head) IsClaimedByOther(ledger string) bool { return h.Ledger != "" && h.Ledger != ledger }
 
 // ReadHead returns HEAD and its tag. The error is objstore.ErrNotExist if there is none.
 func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, string, error) {
@@ -141,15 +147,21 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 		return Head{}, err
 	}
 	next := leader
-	next.Generation, next.Step, next.Manifest = m.Generation, m.Step, key
+	next.Generation, next.Step, next.Manifest, next.EvalDue = m.Generation, m.Step, key, m.EvalDue
 	now, _, err := ReadHead(ctx, store, m.Job)
 	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
 		return Head{}, err
 	}
-	if err := next.checkFollows(now); err != nil { // before anything is written
-		return now, err
+	move := func(now Head) (Head, error) {
+		if err := next.checkFollows(now); err != nil {
+			return now, err
+		}
+		if done, err := m.alreadySaved(ctx, store, now, key); done || err != nil {
+			return now, err
+		}
+		return next, nil
 	}
-	if done, err := m.alreadySaved(ctx, store, now, key); done || err != nil {
+	if to, err := move(now); err != nil || to == now { // before anything is written
 		return now, err
 	}
 	if err := checkStored(ctx, store, m); err != nil {
@@ -158,19 +170,15 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	if err := objstore.PutOnce(ctx, store, key, b); err != nil {
 		return Head{}, err
 	}
-	return moveHead(ctx, store, m.Job, func(now Head) (Head, error) {
-		if err := next.checkFollows(now); err != nil {
-			return now, err
-		}
-		if done, err := m.alreadySaved(ctx, store, now, key); done || err != nil {
-			return now, err
-		}
-		return next, nil
-	})
+	moved, err := moveHead(ctx, store, m.Job, move)
+	if err == nil && now.EvalDue && moved.Manifest == key && path.Dir(now.Manifest) == path.Dir(key) {
+		_ = store.Remove(ctx, now.Manifest) // if it stays, it only lacks the evaluation
+	}
+	return moved, err
 }
 
 // alreadySaved says whether HEAD names m already, or the same state in another manifest
-// (saved before a ledger was lost). Another state of the same step is an error, because the
+// (saved before a ledger was lost), unless only m has the evaluation. Another state of the same step is an error, because the
 // same job gives the same bits.
 func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now Head, key string) (bool, error) {
 	if now.Manifest == "" || now.Generation != m.Generation || now.Step != m.Step {
@@ -183,13 +191,13 @@ func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now He
 	if err == nil && other.Digest != m.Digest {
 		err = fmt.Errorf("job %s step %d has two digests: %s is saved, %s was to be saved now", m.Job, m.Step, other.Digest, m.Digest)
 	}
-	return err == nil, err
+	return err == nil && (m.EvalDue || !other.EvalDue), err
 }
 
 // checkFollows returns an error if h must not replace now.
 func (h Head) checkFollows(now Head) error {
 	switch {
-	case cmp.Or(cmp.Compare(h.Incarnation, now.Incarnation), cmp.Compare(h.Term, now.Term)) < 0:
+	case now.IsClaimedByOther(h.Ledger), cmp.Or(cmp.Compare(h.Incarnation, now.Incarnation), cmp.Compare(h.Term, now.Term)) < 0:
 		return fmt.Errorf("move HEAD from %v to %v: %w", now, h, ErrDeposed)
 	case cmp.Or(cmp.Compare(h.Generation, now.Generation), cmp.Compare(h.Step, now.Step)) < 0:
 		return fmt.Errorf("move HEAD from %v to %v: %w", now, h, ErrOutdated)

@@ -11,8 +11,9 @@ import (
 )
 
 // ChunkSize is the size of all chunks but the last, in bytes. Every S3 server accepts so
-// much in a single PUT, so multipart uploads are not needed.
-const ChunkSize = 8 << 20
+// much in a single PUT, so multipart uploads are not needed. It is a part of the format: only
+// the simulation changes it, so that its small states have several chunks.
+var ChunkSize int64 = 8 << 20
 
 // Range means the bytes [From, To) of an encoded state.
 type Range struct{ From, To int64 }

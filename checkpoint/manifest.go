@@ -20,20 +20,23 @@ type Manifest struct {
 	Version      int             `json:"version"`       // Version; Commit fills it in
 	StateVersion int             `json:"state_version"` // of the encoded state; Commit fills it in
 	Job          job.ID          `json:"job"`
-	Identity     string          `json:"identity"`  // of the job, SHA-256 in hex
-	BaseHash     string          `json:"base_hash"` // of the frozen base model, which is not part of the checkpoint
-	DataHash     string          `json:"data_hash"` // of the tokenized data
+	Identity     string          `json:"identity"`              // of the job, SHA-256 in hex
+	BaseHash     string          `json:"base_hash"`             // of the frozen base model, which is not part of the checkpoint
+	DataHash     string          `json:"data_hash"`             // of the tokenized data
+	Fingerprint  string          `json:"fingerprint,omitempty"` // of the backend that began the job, hex
+	Mixed        bool            `json:"mixed,omitempty"`       // a backend with another fingerprint has taken part: the state is not reproducible
 	Incarnation  uint64          `json:"incarnation"`
 	Generation   uint64          `json:"generation"` // number of restores before it was saved
 	Step         uint64          `json:"step"`       // steps done
 	Digest       string          `json:"digest"`     // of the training state, SHA-256 in hex
 	Updates      uint64          `json:"updates,omitempty"`
-	Spec         json.RawMessage `json:"spec,omitempty"`    // job.Spec
-	Params       []Param         `json:"params,omitempty"`  // the trainable parameters in flat order, if known
-	Eval         *Eval           `json:"eval,omitempty"`    // the newest evaluation
-	BestSoFar    *BestSoFar      `json:"verdict,omitempty"` // with load_best_model_at_end
-	Size         int64           `json:"size"`              // bytes of the encoded state
-	Chunks       []Chunk         `json:"chunks"`            // in order
+	Spec         json.RawMessage `json:"spec,omitempty"`           // job.Spec
+	Params       []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
+	Eval         *Eval           `json:"eval,omitempty"`           // of this state, if it has one
+	EvalDue      bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
+	BestSoFar    *BestSoFar      `json:"verdict,omitempty"`        // with load_best_model_at_end
+	Size         int64           `json:"size"`                     // bytes of the encoded state
+	Chunks       []Chunk         `json:"chunks"`                   // in order
 
 	key string // set when the manifest was read
 }
@@ -62,6 +65,17 @@ func (m Manifest) Name() string { return Name(m.Generation, m.Step) }
 
 // Key returns the key of a manifest that was read from a store.
 func (m Manifest) Key() string { return m.key }
+
+// ErrOtherJob is in the chain of the error if a checkpoint has another identity than the job.
+var ErrOtherJob = errors.New("the store holds another job of this name")
+
+// CheckIdentity returns an error unless the checkpoint is of the job with an identity (hex).
+func (m Manifest) CheckIdentity(identity string) error {
+	if m.Identity == identity {
+		return nil
+	}
+	return fmt.Errorf("%w: checkpoint %s of %s has another recipe, base model or data (identity %.16s, want %.16s); give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
+}
 
 // Validate returns an error if the manifest is invalid.
 func (m Manifest) Validate() error {

@@ -120,11 +120,11 @@ func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v
 	if err := of.Validate(); err != nil {
 		return 0, err
 	}
-	memory := sync.Pool{New: func() any { return new([ChunkSize]byte) }}
+	memory := sync.Pool{New: func() any { b := make([]byte, min(ChunkSize, of.Size)); return &b }}
 	err = eachChunk(ctx, of, func(ctx context.Context, i int, r Range) error {
-		whole := memory.Get().(*[ChunkSize]byte)
+		whole := memory.Get().(*[]byte)
 		defer memory.Put(whole)
-		b := whole[:r.To-r.From]
+		b := (*whole)[:r.To-r.From]
 		if err := readChunk(ctx, store, of, i, b); err != nil {
 			return err
 		}

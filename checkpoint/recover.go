@@ -102,24 +102,24 @@ func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 // restoreFrom moves HEAD from was to m. If m has been pruned at the same time, it moves
 // HEAD back.
 func restoreFrom(ctx context.Context, store objstore.Store, was Head, m Manifest) error {
-	moved, err := replaceHead(ctx, store, m.Job, was, m.Step, m.key)
+	moved, err := replaceHead(ctx, store, m.Job, was, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
 	if err != nil || m.key == "" {
 		return err
 	}
 	if _, err := readManifest(ctx, store, m.key); errors.Is(err, ErrDamaged) {
-		_, back := replaceHead(ctx, store, m.Job, moved, was.Step, was.Manifest)
+		_, back := replaceHead(ctx, store, m.Job, moved, was)
 		return errors.Join(fmt.Errorf("checkpoint %s was pruned while HEAD was moved to it: %w", m.Name(), err), back)
 	}
 	return nil
 }
 
-// replaceHead makes HEAD name another manifest, or none, if it has not changed since was.
-func replaceHead(ctx context.Context, store objstore.Store, id job.ID, was Head, step uint64, manifest string) (Head, error) {
+// replaceHead makes HEAD name the manifest that to names, or none, if it has not changed since was.
+func replaceHead(ctx context.Context, store objstore.Store, id job.ID, was, to Head) (Head, error) {
 	return moveHead(ctx, store, id, func(now Head) (Head, error) {
 		if now != was {
 			return now, fmt.Errorf("job %s: HEAD has changed from %v to %v: %w", id, was, now, ErrMoved)
 		}
-		return Head{Ledger: now.Ledger, Incarnation: now.Incarnation + 1, Term: now.Term, Generation: now.Generation + 1, Step: step, Manifest: manifest}, nil
+		return Head{Ledger: now.Ledger, Incarnation: now.Incarnation + 1, Term: now.Term, Generation: now.Generation + 1, Step: to.Step, Manifest: to.Manifest, EvalDue: to.EvalDue}, nil
 	})
 }
 

@@ -91,10 +91,13 @@ func (c *comparison) trainOnNodes(ctx context.Context, spec job.Spec, row *Row) 
 	defer cancel()
 	res, err := launch.Run(runCtx, launch.Config{
 		Job: job.ID(spec.Method), Spec: spec, Coordinators: 1, Data: c.data, Command: []string{c.Program},
-		NodeFlags: c.backend.Choice().Flags(), Kind: c.backend.Kind(), Force: c.Force, View: c.View, Log: slog.New(slog.DiscardHandler),
+		NodeFlags: c.backend.Choice().Flags(), Kind: c.backend.Kind(), Force: c.Force, ExportStopped: true, View: c.View, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err
+	}
+	if res.Export == "" {
+		return cmp.Or(ctx.Err(), fmt.Errorf("no step was made within the budget of %v", c.Budget))
 	}
 	return c.addResult(ctx, spec, res, row)
 }

@@ -20,7 +20,7 @@ func defaults(file string) Spec {
 		LayerLRDecay: 1, Optimizer: "adamw", LRScheduler: "cosine", LearningRate: unsetRate,
 		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
 		Compression: "q8", Algorithm: "auto",
-		SaveSteps: 100, SaveTotalLimit: 3, SaveDtype: "float32",
+		SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/" + name,
 		Nodes:     1, MinNodes: 1, CPUThreads: 4,
 		Open: Open{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},

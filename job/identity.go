@@ -81,6 +81,7 @@ func (s Spec) identityFields() map[string]any {
 	for _, key := range keysOutsideIdentity {
 		delete(m, key)
 	}
+	m["mixed"] = false // it may be set when a job is resumed; the manifest says if backends were mixed
 	delete(m, "version")
 	delete(m, "input") // it only describes the data
 	delete(m, "base_model")

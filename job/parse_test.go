@@ -25,7 +25,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42,
 		Optimizer: "adamw", LearningRate: 7.5e-4, LRScheduler: "cosine",
 		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
-		Compression: "q8", Algorithm: "auto", SaveSteps: 100, SaveTotalLimit: 3, SaveDtype: "float32",
+		Compression: "q8", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/mine", Nodes: 1, MinNodes: 1, CPUThreads: 4,
 	}
 	if !reflect.DeepEqual(s, want) {

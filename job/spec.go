@@ -209,7 +209,8 @@ type Spec struct {
 	// SaveSteps is the number of steps between two checkpoints; 0 saves only after the last
 	// step. Default: 100.
 	SaveSteps int `json:"save_steps" yaml:"save_steps"`
-	// SaveMinutes also saves a checkpoint whenever this many minutes have passed. Default: 0, never.
+	// SaveMinutes also saves a checkpoint whenever this many minutes have passed since the last one; 0 never
+	// does. Default: 10.
 	SaveMinutes float64 `json:"save_minutes" yaml:"save_minutes"`
 	// SaveTotalLimit is the number of checkpoints to keep; 0 keeps all. Default: 3.
 	SaveTotalLimit int `json:"save_total_limit" yaml:"save_total_limit"`
@@ -236,7 +237,8 @@ type Spec struct {
 	// MaxNodes is the maximum number of nodes. Default: 0, as many as there are lanes.
 	MaxNodes int `json:"max_nodes" yaml:"max_nodes"`
 	// Mixed allows nodes on different hardware, whose results differ in some bits, to train
-	// together. The job is then no longer reproducible. (For mixed precision, set BF16.)
+	// together, or to resume a job. If that happens, the result says that it is not reproducible.
+	// (For mixed precision, set BF16.)
 	// Default: false.
 	Mixed bool `json:"mixed" yaml:"mixed"`
 	// CPUThreads is the size of XLA's thread pool on CPUs. It changes the bits of the

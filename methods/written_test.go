@@ -25,7 +25,7 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 		t.Fatal(err)
 	}
 	want, out := r.outputs(t, s), filepath.Join(t.TempDir(), "out")
-	if _, err := export.FromStore(t.Context(), r.store(t, s, end), "j", out, ""); err != nil {
+	if _, err := export.FromStore(t.Context(), r.store(t, s, end), export.Job{ID: "j"}, out, ""); err != nil {
 		t.Fatal(err)
 	}
 	if job.MethodNamed(r.spec.Method).WholeModel {

@@ -18,6 +18,14 @@ import (
 // where it was interrupted.
 func Retry(s Store, timeout time.Duration) Store { return retryStore{s, timeout} }
 
+// OnRetry returns a context with which the store of Retry calls notify at each temporary failure.
+// So the caller learns at once that the store is down, and not only after the timeout.
+func OnRetry(ctx context.Context, notify func(error)) context.Context {
+	return context.WithValue(ctx, failureKey{}, notify)
+}
+
+type failureKey struct{}
+
 type retryStore struct {
 	Store
 	timeout time.Duration // since the first failure
@@ -39,6 +47,9 @@ func (s retryStore) do(ctx context.Context, call func() error) error {
 		err := call()
 		if firstFailure.IsZero() {
 			firstFailure = time.Now() // after the call: a large object may take longer than the timeout
+		}
+		if notify, ok := ctx.Value(failureKey{}).(func(error)); ok && errors.Is(err, ErrTemporary) {
+			notify(err)
 		}
 		if err != nil && (!errors.Is(err, ErrTemporary) || time.Since(firstFailure) > s.timeout) {
 			err = backoff.Permanent(err)

@@ -1,11 +1,15 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
 	"carillon/internal/durable"
 )
+
+// ErrDamaged is in the chain of Receive's error if the bytes are not the wanted shard.
+var ErrDamaged = errors.New("it is damaged")
 
 // Receive writes the shard from r to path and opens it. If the shard does not have the given
 // hash (hexadecimal), Receive returns an error and leaves path unchanged.
@@ -20,7 +24,7 @@ func Receive(path, hash string, r io.Reader) (*Set, error) {
 	}
 	s, err := mapped(f.File, hash)
 	if err != nil {
-		return nil, fmt.Errorf("receive shard %s: %w", path, err)
+		return nil, fmt.Errorf("receive shard %s: %w: %w", path, ErrDamaged, err)
 	}
 	if err := f.Replace(); err != nil {
 		s.Close()

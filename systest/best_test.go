@@ -62,7 +62,7 @@ func checkBest(t *testing.T, r *run, res launch.Result) {
 	if since != 2 || res.BestStep != best.Step || *res.HeldOutLoss != *best.EvalLoss {
 		t.Errorf("best step %d with held-out loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.HeldOutLoss, best.Step, *best.EvalLoss, since)
 	}
-	if !res.EarlyStopped || res.Stopped || res.Steps != best.Step+5 {
-		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop one step after the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.Stopped, res.Steps, best.Step+5)
+	if !res.EarlyStopped || res.Stopped || res.Steps != best.Step+4 {
+		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.Stopped, res.Steps, best.Step+4)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"carillon/checkpoint/inputs"
-	"carillon/cluster/coordinator"
 	"carillon/cluster/launch"
+	"carillon/cluster/leader"
 	"carillon/objstore/dir"
 )
 
@@ -43,7 +43,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 		}
 	}
 	c.machine("m1", "go")
-	c.until("the job has ended", func(s coordinator.Status) bool { return s.Phase == coordinator.PhaseEnded })
+	c.until("the job has ended", func(s leader.Status) bool { return s.Phase == leader.PhaseEnded })
 	onlyTheModelGoes("after the job")
 	<-c.submit("bells", s, func(cfg *launch.Config) { cfg.Resume = true })
 	onlyTheModelGoes("after a submitter has waited")
@@ -56,7 +56,7 @@ func TestPruneWhileTraining(t *testing.T) {
 	r.Spec.Store = t.TempDir()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	r.status = func(s coordinator.Status) {
+	r.status = func(s leader.Status) {
 		if p := pruneStore(t, r.Spec.Store); len(p.Removed) > 0 {
 			t.Errorf("in step %d: %+v", s.Step, p)
 		}

@@ -13,19 +13,33 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 		return err
 	}
 	t.report()
-	due, needed := t.claimSave()
+	due, needed := t.saveDue()
 	if !due {
 		return nil
 	}
-	return fatal(t.cfg.Saver.Save(&t.state, mesh.Rank(), mesh.Size(), needed))
+	return t.withState(func() error { return t.save(mesh.Rank(), mesh.Size(), needed) })
+}
+
+// save gives the state to the Saver, which stores the share of a rank. The caller has the state's
+// lock.
+func (t *Trainer) save(rank, size int, needed bool) error {
+	t.mu.Lock()
+	s := t.state
+	s.Eval = t.evaluation()
+	s.EvalDue = s.Eval == nil && t.isEvaluationStep()
+	t.mu.Unlock()
+	err := t.cfg.Saver.Save(&s, rank, size, needed)
+	t.locked(func() { t.orders.savedLocally = s.Step })
+	t.cfg.Reporter.Changed()
+	return fatal(err)
 }
 
 // report reports the last step, with its evaluation, unless that is done.
 func (t *Trainer) report() {
 	t.mu.Lock()
 	rec := t.orders.record
-	if rec != nil {
-		rec.EvalCounters = t.orders.evalCounters
+	if e := t.orders.lastEval; rec != nil && e.Step == rec.Step {
+		rec.EvalCounters = &e.Counters
 	}
 	t.orders.record = nil
 	t.mu.Unlock()
@@ -34,20 +48,15 @@ func (t *Trainer) report() {
 	}
 }
 
-// claimSave reports whether the current state has to be saved, and marks it as saved. If
-// the checkpoint is due only because of save_steps, needed is false: it may be skipped,
-// because the next one follows.
-func (t *Trainer) claimSave() (due, needed bool) {
+// saveDue reports whether the current state has to be saved. If the job can go on without this
+// checkpoint, needed is false: it may be skipped, because the next one follows.
+func (t *Trainer) saveDue() (due, needed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	step, every := t.state.Step, uint64(t.cfg.Spec.SaveSteps)
-	needed = step == t.orders.final || step == t.orders.saveAfter || t.mayBeBest()
-	due = needed || (every > 0 && step%every == 0)
-	if !due || step == 0 || step == t.orders.savedLocally || step <= t.orders.saved {
-		return false, false
-	}
-	t.orders.savedLocally = step
-	return true, needed
+	needed = step == t.orders.final || t.mayBeBest()
+	due = needed || step == t.orders.saveAfter || every > 0 && step%every == 0
+	return due && step > max(t.orders.savedLocally, t.orders.saved), needed
 }
 
 // mayBeBest reports whether load_best_model_at_end may choose the state after this step.

@@ -42,15 +42,23 @@ func (t *Trainer) replayMissedSums(ctx context.Context, from []roster.Member, to
 		if err != nil {
 			return err
 		}
-		rec, err := t.optimizerStep(sum)
-		if err != nil {
+		if err := t.changeState(func() error { return t.replay(sum, to.Node, at) }); err != nil {
 			return err
 		}
-		if theirs := hex.EncodeToString(at.digest[:]); rec.Digest != theirs {
-			return fatal(&DivergenceError{Step: rec.Step, A: t.cfg.Self, B: to.Node, DigestA: rec.Digest, DigestB: theirs})
-		}
-		t.recordMissedStep(rec)
 	}
+	return nil
+}
+
+// replay applies a sum with which another node has come to the state of a proof.
+func (t *Trainer) replay(sum *gradientSum, other job.NodeID, at proof) error {
+	rec, err := t.optimizerStep(sum)
+	if err != nil {
+		return err
+	}
+	if theirs := hex.EncodeToString(at.digest[:]); rec.Digest != theirs {
+		return fatal(&DivergenceError{Step: rec.Step, A: t.cfg.Self, B: other, DigestA: rec.Digest, DigestB: theirs})
+	}
+	t.recordMissedStep(rec)
 	return nil
 }
 
@@ -63,7 +71,7 @@ func (t *Trainer) recordMissedStep(rec Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rec.Roster, rec.Nodes = t.rosters.current.Number, len(t.rosters.current.Members)
-	t.orders.record, t.orders.evalCounters = &rec, nil
+	t.orders.record = &rec
 }
 
 // restore replaces this node's state by the newest checkpoint.
@@ -75,22 +83,34 @@ func (t *Trainer) restore(ctx context.Context) error {
 	if s.Step <= t.state.Step {
 		return fmt.Errorf("the newest checkpoint should be ahead of all members, but it is of step %d, and this node is at step %d", s.Step, t.state.Step)
 	}
-	t.setState(s, checkpoint.StateHash(s.W, s.M, s.V))
+	if err := t.setState(s, checkpoint.StateHash(s.W, s.M, s.V)); err != nil {
+		return err
+	}
 	t.cfg.Log.Info("restored", "step", s.Step)
 	return t.upload()
 }
 
 // setState makes s this node's state.
-func (t *Trainer) setState(s State, hash [32]byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.state, t.stateHash, t.partial = s, hash, nil
-	t.orders.evaluated = s.Step
-	if t.mayBeBest() && t.orders.saved < s.Step {
-		t.orders.evaluated = 0 // evaluate again: the nodes that knew the result may be dead
+func (t *Trainer) setState(s State, hash [32]byte) error {
+	t.locked(func() { t.orders.record = nil }) // of a step that the others have reported long ago
+	return t.changeState(func() error {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.useState(s, hash)
+		t.wake()
+		return nil
+	})
+}
+
+// useState is the part of setState that a new Trainer needs, too. t.mu is held.
+func (t *Trainer) useState(s State, hash [32]byte) {
+	t.state, t.stateHash, t.partial, t.orders.evaluated = s, hash, nil, s.Step
+	if s.EvalDue {
+		t.orders.evaluated = 0
 	}
-	t.orders.record = nil
-	t.wake()
+	if s.Eval != nil {
+		t.orders.lastEval = *s.Eval
+	}
 }
 
 // proof returns the proof of this node's state. t.mu is held.

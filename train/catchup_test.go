@@ -36,9 +36,9 @@ func TestMissedSumIsFetched(t *testing.T) {
 		// n3 may fetch it from n1, or from n2 once that has it.
 		sums, states := 0, 0
 		for _, node := range m {
-			sums, states = sums+node.asked[verbSum], states+node.asked[verbState]
+			sums, states = sums+node.Requests(verbSum), states+node.Requests(verbState)
 		}
-		if first := m[0].asked[verbSum]; sums != 2 || states != 0 || first < 1 {
+		if first := m[0].Requests(verbSum); sums != 2 || states != 0 || first < 1 {
 			t.Errorf("%d sums were requested, %d of them from n1, and %d states; want 2 (by n2 and n3), at least 1, and 0", sums, first, states)
 		}
 	})
@@ -56,7 +56,7 @@ func TestStateIsFetchedIfSumsAreMissing(t *testing.T) {
 		s.until("step 6", m[0].at(6))
 		s.offer(s.roster(roster.Forced, m[0], m[1], late))
 		s.checkOutcome(want)
-		if sums, states := m[0].asked[verbSum], m[0].asked[verbState]; sums < 2 || states == 0 {
+		if sums, states := m[0].Requests(verbSum), m[0].Requests(verbState); sums < 2 || states == 0 {
 			t.Errorf("%d sums and %d chunks of the state were requested, want some of both", sums, states)
 		}
 	})

@@ -14,7 +14,6 @@ func (t *Trainer) upload() error {
 	if t.onDevice == t.state.Digest {
 		return nil
 	}
-	t.releaseState() // the device may share its memory
 	w, err := t.cfg.Model.Upload(t.state.W)
 	if err != nil {
 		return fatal(fmt.Errorf("copy the parameters of step %d to the device: %w", t.state.Step, err))
@@ -30,12 +29,6 @@ func (t *Trainer) upload() error {
 		return fatal(fmt.Errorf("read %s back from the device: %w", p.Name, err))
 	}
 	return fatal(sameBits(p.Name, onDevice, t.state.W[p.Offset:p.Offset+p.Size]))
-}
-
-// releaseState ends passes that prepare has begun, and waits until the state may change.
-func (t *Trainer) releaseState() {
-	t.buffers.lanes.endStep(t.parts())
-	t.cfg.Saver.Release(func() { t.work.Add(1) })
 }
 
 // sameBits returns an error if a parameter on the device differs from the host's.

@@ -14,7 +14,6 @@ import (
 type Directive struct {
 	Algorithm allreduce.Algorithm // for this step's sum
 	Save      bool                // save a checkpoint of the state after this step
-	Stop      bool                // this step is the job's last; save it
 	Switch    job.RosterNumber    // continue on this planned roster; zero: stay
 }
 
@@ -25,7 +24,6 @@ const (
 	directiveSize    = 1 + 1 + 1 + 4 + 4
 
 	directiveSave = 1 << 0
-	directiveStop = 1 << 1
 )
 
 func (d Directive) encode() []byte {
@@ -33,22 +31,18 @@ func (d Directive) encode() []byte {
 	if d.Save {
 		flags |= directiveSave
 	}
-	if d.Stop {
-		flags |= directiveStop
-	}
 	b := []byte{directiveVersion, byte(d.Algorithm), flags}
 	b = binary.LittleEndian.AppendUint32(b, d.Switch.Incarnation)
 	return binary.LittleEndian.AppendUint32(b, d.Switch.Count)
 }
 
 func parseDirective(b []byte) (Directive, error) {
-	if len(b) != directiveSize || b[0] != directiveVersion || b[2]&^(directiveSave|directiveStop) != 0 {
+	if len(b) != directiveSize || b[0] != directiveVersion || b[2]&^directiveSave != 0 {
 		return Directive{}, fmt.Errorf("rank 0's directive % x: want %d bytes of version %d; run one version of carillon on all nodes", b, directiveSize, directiveVersion)
 	}
 	return Directive{
 		Algorithm: allreduce.Algorithm(b[1]),
 		Save:      b[2]&directiveSave != 0,
-		Stop:      b[2]&directiveStop != 0,
 		Switch: job.RosterNumber{
 			Incarnation: binary.LittleEndian.Uint32(b[3:]),
 			Count:       binary.LittleEndian.Uint32(b[7:]),
@@ -60,9 +54,10 @@ func parseDirective(b []byte) (Directive, error) {
 func (t *Trainer) directive() Directive {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	d := Directive{Algorithm: t.algorithm, Save: t.orders.save, Stop: t.orders.stop}
+	from := t.orders.saveFrom
+	d := Directive{Algorithm: t.algorithm, Save: from > max(t.orders.savedLocally, t.orders.saved) && from <= t.state.Step+1}
 	current, planned := t.rosters.current.Number, t.rosters.planned
-	if !t.orders.stop && planned.Base == current && current.Less(planned.Number) && t.joinersNear(planned) {
+	if planned.Base == current && current.Less(planned.Number) && t.joinersNear(planned) {
 		d.Switch = planned.Number
 	}
 	return d
@@ -87,12 +82,9 @@ func (t *Trainer) joinersNear(p roster.Roster) bool {
 func (t *Trainer) applyDirective(d Directive, rec Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if d.Save || d.Stop {
-		t.orders.saveAfter, t.orders.save = rec.Step, false
+	if d.Save {
+		t.orders.saveAfter = rec.Step
 	}
-	if d.Stop {
-		t.orders.final = min(t.orders.final, rec.Step)
-	}
-	t.orders.record, t.orders.evalCounters = &rec, nil
+	t.orders.record = &rec
 	t.wake()
 }

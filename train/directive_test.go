@@ -12,8 +12,8 @@ func TestDirectiveRoundTrip(t *testing.T) {
 	for _, d := range []Directive{
 		{},
 		{Algorithm: allreduce.Ring, Save: true},
-		{Algorithm: allreduce.TwoShot, Stop: true},
-		{Algorithm: allreduce.FanOut, Save: true, Stop: true, Switch: job.RosterNumber{Incarnation: 7, Count: 1 << 30}},
+		{Algorithm: allreduce.TwoShot},
+		{Algorithm: allreduce.FanOut, Save: true, Switch: job.RosterNumber{Incarnation: 7, Count: 1 << 30}},
 	} {
 		got, err := parseDirective(d.encode())
 		if err != nil || got != d {
@@ -24,8 +24,8 @@ func TestDirectiveRoundTrip(t *testing.T) {
 
 // The bytes are a format: members may run different builds.
 func TestDirectiveKeepsItsBytes(t *testing.T) {
-	d := Directive{Algorithm: allreduce.Ring, Save: true, Stop: true, Switch: job.RosterNumber{Incarnation: 2, Count: 0x0304}}
-	want := []byte{1, byte(allreduce.Ring), 3, 2, 0, 0, 0, 4, 3, 0, 0}
+	d := Directive{Algorithm: allreduce.Ring, Save: true, Switch: job.RosterNumber{Incarnation: 2, Count: 0x0304}}
+	want := []byte{1, byte(allreduce.Ring), 1, 2, 0, 0, 0, 4, 3, 0, 0}
 	if got := d.encode(); !bytes.Equal(got, want) {
 		t.Errorf("%+v is encoded as % x, want % x", d, got, want)
 	}
@@ -47,7 +47,7 @@ func TestUnknownDirectivesAreRefused(t *testing.T) {
 }
 
 func FuzzDirective(f *testing.F) {
-	f.Add(Directive{Algorithm: allreduce.Ring, Stop: true}.encode())
+	f.Add(Directive{Algorithm: allreduce.Ring, Save: true}.encode())
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if d, err := parseDirective(b); err == nil && !bytes.Equal(d.encode(), b) {

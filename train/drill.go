@@ -21,7 +21,7 @@ func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
 		defer cancel()
 		t.locked(func() { t.orders.holding = after })
 		t.cfg.Reporter.Changed()
-		err := t.await(ctx, func() bool { return t.orders.warmJoiners[after] || t.orders.stop })
+		err := t.await(ctx, func() bool { return t.orders.warmJoiners[after] })
 		t.locked(func() { t.orders.holding = 0 })
 		return err
 	}

@@ -3,7 +3,6 @@ package train
 import (
 	"errors"
 	"math"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,53 +10,6 @@ import (
 	"carillon/allreduce"
 	"carillon/train/roster"
 )
-
-// After a stop order all nodes end after the same step and save it. A later run continues
-// from there, to the same bits.
-func TestStopDirectiveEndsAllAfterOneStep(t *testing.T) {
-	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(3)
-		s.offer(s.roster(roster.Forced, m...))
-		s.until("step 4", m[0].at(4))
-		for _, m := range m {
-			m.trainer.SetOrders(Orders{Stop: true})
-		}
-		s.join()
-		end := m[0].outcome()
-		if end.step < 5 || end.step > 6 {
-			t.Errorf("ended after step %d, want 5 or 6", end.step)
-		}
-		s.checkOutcome(end)
-		if !slices.Equal(s.saves, []uint64{end.step}) {
-			t.Errorf("saved at %v, want %d", s.saves, end.step)
-		}
-		s.members = nil
-		s.offer(s.roster(roster.Forced, s.startAll(2)...))
-		s.checkOutcome(want)
-	})
-}
-
-// Members that missed the directive to stop learn of it from a hello.
-func TestStopIsLearnedFromHellos(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		s.spec.Algorithm, s.allShares = "ring", true
-		m := s.startAll(3)
-		s.faultAt("n2", 5, lastHop, false)
-		s.offer(s.roster(roster.Forced, m...))
-		s.until("step 4", m[0].at(4))
-		m[0].trainer.SetOrders(Orders{Stop: true})
-		s.until("the sum failed", func() bool { return m[1].trainer.Status().Failed && m[2].trainer.Status().Failed })
-		if got := m[0].trainer.Status(); got.Step != 5 || !got.Finished {
-			t.Fatalf("n1 is at %+v, want the end after step 5", got)
-		}
-		s.offer(s.roster(roster.Forced, m[1], m[2], m[0]))
-		s.join()
-		s.checkOutcome(m[0].outcome())
-	})
-}
 
 // A save order makes all nodes save after the same step, and training goes on.
 func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
@@ -68,7 +20,7 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 4", m[0].at(4))
 		for _, m := range m {
-			m.trainer.SetOrders(Orders{Save: true})
+			m.trainer.SetOrders(Orders{SaveFrom: 5})
 		}
 		s.checkOutcome(want)
 		if len(s.saves) != 2 || s.saves[0] < 5 || s.saves[0] > 6 {
@@ -89,7 +41,7 @@ func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 			if fail {
 				s.faultAt("n3", 5, allreduce.Hop{Phase: allreduce.PhaseEval}, true)
 			}
-			s.lead(roster.Policy{Nodes: n})
+			s.repair()
 			s.join()
 			for _, m := range m { // after the last step, the first node that finishes ends the job
 				for _, rec := range m.records {
@@ -120,7 +72,7 @@ func TestEveryStepIsReportedOnce(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		s.faultAt("n3", 6, allreduce.Hop{Phase: allreduce.PhaseReduce}, true)
-		s.lead(roster.Policy{Nodes: 3})
+		s.repair()
 		for _, m := range m[:2] {
 			for i, rec := range m.records {
 				if rec.Step != uint64(i+1) || rec.Counters[allreduce.Examples] != 10 || rec.Norm <= 0 || math.IsNaN(rec.Norm) {
@@ -175,7 +127,7 @@ func TestDrillKillsInItsStep(t *testing.T) {
 		s := newSystem(t)
 		s.start("n1")
 		victim := s.start("n2", func(c *Config) { c.KillAt = 7 })
-		s.lead(roster.Policy{Nodes: 2})
+		s.repair()
 		s.checkOutcome(want)
 		if got := victim.trainer.Status().Step; got != 6 || !victim.isDead() {
 			t.Errorf("n2 died after step %d, want 6", got)
@@ -198,23 +150,5 @@ func TestContextEndsEveryWait(t *testing.T) {
 				t.Errorf("%s ended without an error, before the job did", m.name)
 			}
 		}
-	})
-}
-
-// A node was silent while a user stopped the job. It ends when it hears of that, although it has
-// not done the last step.
-func TestSilentMemberEndsWithAStoppedJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(2)
-		s.offer(s.roster(roster.Forced, m...))
-		s.until("step 3", m[0].at(3))
-		m[0].kill()
-		s.until("a sum fails", func() bool { return m[1].trainer.Status().Failed })
-		m[1].trainer.SetOrders(Orders{Stop: true, Saved: 2, Released: true})
-		if synctest.Wait(); !m[1].ended() || m[1].err != nil {
-			t.Errorf("ended: %v, error %v", m[1].ended(), m[1].err)
-		}
-		m[1].stop()
 	})
 }

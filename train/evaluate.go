@@ -38,7 +38,6 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.orders.evaluated = t.state.Step
-	t.orders.evalCounters = &counters
 	t.orders.lastEval = checkpoint.Eval{Step: t.state.Step, Counters: counters}
 	return nil
 }
@@ -59,14 +58,24 @@ func (t *Trainer) evaluateBatch(i int, counters *allreduce.Counters) error {
 	return nil
 }
 
-// evaluationDue reports whether the recipe wants an evaluation after this step, and none has
-// finished yet.
+// evaluationDue reports whether the recipe wants an evaluation after this step, and a member lacks
+// its result.
 func (t *Trainer) evaluationDue() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.isEvaluationStep() && t.state.Step != t.orders.evaluated
+}
+
+// isEvaluationStep reports whether the recipe wants an evaluation of the state. t.mu is held.
+func (t *Trainer) isEvaluationStep() bool {
 	step, every := t.state.Step, uint64(t.cfg.Spec.EvalSteps)
-	if step == 0 || step == t.orders.evaluated || t.cfg.Data.HeldOutLen() == 0 {
-		return false
+	return step > 0 && t.cfg.Data.HeldOutLen() > 0 && (step == t.orders.final || every > 0 && step%every == 0)
+}
+
+// evaluation returns the evaluation of the state, or nil if this node has none. t.mu is held.
+func (t *Trainer) evaluation() *checkpoint.Eval {
+	if e := t.orders.lastEval; e.Step == t.state.Step && e.Step > 0 {
+		return &e
 	}
-	return step == t.orders.final || every > 0 && step%every == 0
+	return nil
 }

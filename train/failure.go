@@ -39,7 +39,7 @@ func isFatal(err error) bool {
 // return an error, which ends Run.
 func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 	var diverged *DivergenceError
-	if isFatal(err) || errors.As(err, &diverged) {
+	if isFatal(err) || errors.As(err, &diverged) || errors.Is(err, errStopped) {
 		return err
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errSuperseded) && !errors.Is(cause, errLost) {

@@ -65,11 +65,11 @@ func TestSlicesOfDeadMembersAreDropped(t *testing.T) {
 		s.until("half the state", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return old.asked[verbState] > 100
+			return old.Requests(verbState) > 100
 		})
 		old.kill()
 		s.offer(s.roster(roster.Forced, fresh, late))
-		s.every(time.Second, "late ends", late.ended)
+		s.every(20*time.Millisecond, "late ends", late.ended)
 		s.checkOutcome(want)
 	})
 }

@@ -118,7 +118,7 @@ func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, o
 	}
 	f.TooSlow = errors.Is(err, errTooSlow)
 	t.locked(func() { t.rosters.following = f }) // for the next heartbeat
-	if err != nil && !isFatal(err) && ctx.Err() == nil {
+	if err != nil && !isFatal(err) && ctx.Err() == nil && !errors.Is(err, errStopped) {
 		t.cfg.Log.Warn("following the job to join it", job.LogAt, t.at(r), "error", err)
 	}
 	if f.TooSlow {

@@ -10,6 +10,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/job"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 
@@ -63,6 +64,13 @@ func largeJob(t *testing.T, steps uint64) *system {
 	return s
 }
 
+// follow lets members train, and another node follow them from step 3.
+func (s *system) follow(late *member, members ...*member) {
+	s.offer(s.roster(roster.Forced, members...))
+	s.until("step 3", members[0].at(3))
+	late.trainer.SetOrders(Orders{Follow: true})
+}
+
 // A machine joins although the state changes many times while it is fetched, and the others
 // do not wait for it.
 func TestJoinerOfALargeJob(t *testing.T) {
@@ -71,11 +79,12 @@ func TestJoinerOfALargeJob(t *testing.T) {
 		s := largeJob(t, 60)
 		m := s.startAll(2)
 		late := s.start("late", over(2000)) // six seconds for the state, without the sums
-		late.joinAfter = 3
 		for _, m := range s.members {
 			m.pace = 400 * time.Millisecond
 		}
-		s.lead(roster.Policy{Nodes: 2})
+		s.follow(late, m...)
+		s.until("it has the state", func() bool { return !late.trainer.Status().Following.Roster.IsZero() })
+		s.offer(s.roster(roster.Planned, m[0], m[1], late))
 		s.checkOutcome(want)
 		joined := slices.IndexFunc(m[0].records, func(r Record) bool { return r.Nodes == 3 })
 		if joined < 8 || joined > 40 {
@@ -95,20 +104,13 @@ func TestTooSlowJoinerSaysSo(t *testing.T) {
 		s := largeJob(t, 100)
 		m := s.startAll(2)
 		late := s.start("late", over(300)) // nearly four seconds for a sum
-		late.joinAfter = 3
 		for _, m := range s.members {
 			m.pace = 400 * time.Millisecond
 		}
-		said := false
-		s.lead(roster.Policy{Nodes: 2}, func() {
-			said = said || late.trainer.Status().Following.TooSlow
-			if m[0].at(90)() && !late.isDead() {
-				late.kill()
-			}
-		})
-		if !said {
-			t.Error("the joiner does not report that it is too slow")
-		}
+		s.follow(late, m...)
+		s.until("it says that it is too slow", func() bool { return late.trainer.Status().Following.TooSlow })
+		late.kill()
+		s.every(time.Second, "the end", m[0].ended)
 		if slices.ContainsFunc(m[0].records, func(r Record) bool { return r.Nodes != 2 || r.Seconds > 1.3 }) {
 			t.Error("the others waited for the joiner")
 		}
@@ -116,11 +118,7 @@ func TestTooSlowJoinerSaysSo(t *testing.T) {
 }
 
 // slicesAsked returns how many slices of a member's state were requested.
-func (m *member) slicesAsked() int {
-	m.s.mu.Lock()
-	defer m.s.mu.Unlock()
-	return m.asked[verbState]
-}
+func (m *member) slicesAsked() int { return m.Requests(verbState) }
 
 // follower returns a member of a job that only this node trains, and a node that follows it over
 // links of a rate.
@@ -202,19 +200,14 @@ func TestFollowerThatMissesAMember(t *testing.T) {
 		s := largeJob(t, 400)
 		m := s.startAll(2)
 		late := s.start("late", over(40000))
-		late.joinAfter = 3
-		late.cannotReach = []string{"n2"}
-		before := 0
-		s.lead(roster.Policy{Nodes: 2}, func() {
-			if before == 0 && len(late.trainer.Status().Following.Unreachable) > 0 {
-				before = m[0].slicesAsked()
-			}
-			if m[0].at(390)() && !late.isDead() {
-				late.kill()
-			}
-		})
-		if asked := m[0].slicesAsked(); before == 0 || asked != before || s.current.Number.Count != 1 {
-			t.Errorf("late asked for %d slices before it noticed, and for %d in all; %d rosters, want 1", before, asked, s.current.Number.Count)
+		m[0].pace = 100 * time.Millisecond
+		s.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: "late", To: "n2"})
+		s.follow(late, m...)
+		s.until("it notices", func() bool { return len(late.trainer.Status().Following.Unreachable) > 0 })
+		before := m[0].slicesAsked()
+		s.every(time.Second, "step 390", m[0].at(390))
+		if asked := m[0].slicesAsked(); before == 0 || asked != before || !late.trainer.Status().Following.Roster.IsZero() {
+			t.Errorf("late asked for %d slices before it noticed, and for %d in all; it reports %+v", before, asked, late.trainer.Status().Following)
 		}
 	})
 }
@@ -256,18 +249,14 @@ func TestStrangersAreNotHeard(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSystem(t)
 				m := s.startAll(2)
-				s.lead(roster.Policy{Nodes: 2}, func() {
-					if m[0].ended() {
-						return
-					}
+				s.offer(s.roster(roster.Forced, m...))
+				s.until("the end, without a failed sum", func() bool {
 					if _, err := m[0].trainer.answerHello("stranger", mustJSON(t, tt.say(s))); (err != nil) != tt.err {
 						t.Errorf("answer with error %v", err)
 					}
+					return m[0].ended()
 				})
 				s.checkOutcome(want)
-				if s.current.Number.Count != 1 {
-					t.Errorf("%d rosters, want 1: a sum has failed", s.current.Number.Count)
-				}
 			})
 		})
 	}
@@ -278,7 +267,7 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 	const n = 1 << 23
 	s := newSystem(t)
 	start := State{W: make([]float32, n), M: make([]float32, n), V: make([]float32, n)}
-	m := &member{s: s, verbs: map[string]func(job.NodeID, []byte) ([]byte, error){}}
+	m := &member{s: s, Process: s.net.Start("n1", "n1")}
 	tr, err := New(Config{Spec: s.spec, Steps: 12, Start: start, Data: s.data, Links: m, Saver: m})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 // Protocol is the version of the messages between trainers. Nodes with different versions
 // do not train together.
-const Protocol = 4
+const Protocol = 5
 
 // Hello is what a node tells the other members of a roster about itself. A node says hello
 // on a roster only after all sums of older rosters have ended on it. From then on its step

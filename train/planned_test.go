@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"carillon/allreduce"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 
@@ -37,6 +37,24 @@ func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 		if first < 4 || first > 8 {
 			t.Errorf("the joiner's first step is %d, want one soon after 3", first)
 		}
+	})
+}
+
+// A leaver stays, and answers questions, until the leader releases it.
+func TestLeaverStaysUntilReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSystem(t)
+		stayer, leaver := s.start("stayer"), s.start("leaver")
+		stayer.pace = time.Second // so that there are steps left
+		s.offer(s.roster(roster.Forced, stayer, leaver))
+		s.until("step 2", stayer.at(2))
+		s.offer(s.roster(roster.Planned, stayer))
+		s.until("step 8", stayer.at(8))
+		if step := leaver.trainer.Status().Step; leaver.ended() || step >= 8 {
+			t.Fatalf("the leaver has made %d steps, and has ended: %v; want it to wait beside the roster", step, leaver.ended())
+		}
+		leaver.trainer.SetOrders(Orders{Released: true})
+		s.until("the leaver ends", leaver.ended)
 	})
 }
 
@@ -72,11 +90,11 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("step 2", m[0].at(2))
 		walled := s.start("walled")
-		walled.walled = true
+		s.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: "walled", To: "n1"}, nettest.Way{From: "walled", To: "n2"})
 		s.offer(s.roster(roster.Planned, m[0], m[1], walled))
 		began := time.Now()
 		<-walled.done
-		if took := time.Since(began); !errors.Is(walled.err, ErrUnreachable) || !strings.Contains(walled.err.Error(), "no answer") || took > 10*time.Second {
+		if took := time.Since(began); !errors.Is(walled.err, ErrUnreachable) || !strings.Contains(walled.err.Error(), "timeout") || took > 10*time.Second {
 			t.Errorf("after %v it ended with %v, want %v within ten seconds", took, walled.err, ErrUnreachable)
 		}
 		walled.kill()
@@ -115,36 +133,9 @@ func TestSwitchWaitsUntilTheJoinerIsNear(t *testing.T) {
 				t.Errorf("%s: announced %v, want %v", tt.name, got, tt.want)
 			}
 		}
-		tr.mu.Lock()
-		tr.orders.stop = true
-		tr.mu.Unlock()
-		if w := tr.directive(); !w.Stop || !w.Switch.IsZero() {
-			t.Errorf("after a stop order rank 0 announces %+v, want Stop and no Switch", w)
-		}
 		m.stop()
 		late.stop()
 		s.join()
-	})
-}
-
-// A node leaves between two steps. No sum fails, and the node answers until it is released
-// (docs/design.md#v6-a-leaver-stays-until-released).
-func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
-	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(3)
-		s.lead(roster.Policy{Nodes: 3}, func() { m[1].leaving = m[1].leaving || m[0].at(3)() })
-		s.checkOutcome(want)
-		if m[1].err != nil {
-			t.Errorf("the node that left: %v", m[1].err)
-		}
-		if got := m[1].trainer.Status().Step; got < 3 || got > 6 {
-			t.Errorf("the node left after step %d, want soon after 3", got)
-		}
-		if got := s.current.Number.Count; got != 2 {
-			t.Errorf("%d rosters, want 2: no sum may fail", got)
-		}
 	})
 }
 
@@ -184,37 +175,12 @@ func TestSpareStandsBy(t *testing.T) {
 		if st := spare.trainer.Status(); st.Step != 0 || st.Failed || st.Roster != s.current.Number {
 			t.Errorf("the spare is at %+v, want step 0 on the current roster", st)
 		}
-		if spare.calls != 0 || m[0].asked[verbHello] > 3 {
-			t.Errorf("the spare computed %d gradients; n1 received %d hellos", spare.calls, m[0].asked[verbHello])
+		if spare.calls != 0 || m[0].Requests(verbHello) > 3 {
+			t.Errorf("the spare computed %d gradients; n1 received %d hellos", spare.calls, m[0].Requests(verbHello))
 		}
 		m[1].kill()
 		s.offer(s.roster(roster.Forced, m[0], spare))
 		s.checkOutcome(want)
-	})
-}
-
-// If a joiner dies before the switch, another planned roster follows without it, and no sum
-// fails.
-func TestDeadJoinerIsLeftOut(t *testing.T) {
-	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(2)
-		m[0].pace, m[1].pace = 100*time.Millisecond, 100*time.Millisecond // so that it dies before the switch
-		late := s.start("late")
-		late.joinAfter = 3
-		failed := false
-		s.lead(roster.Policy{Nodes: 2}, func() {
-			if s.current.Has(late.id) && !late.isDead() {
-				late.kill()
-			}
-			status := m[0].trainer.Status() // after the last step, one member may end before the other
-			failed = failed || status.Failed && !status.Finished || s.current.Kind == roster.Forced && s.current.Number.Count > 1
-		})
-		s.checkOutcome(want)
-		if !late.isDead() || failed {
-			t.Errorf("the joiner died: %v; a sum failed on the others: %v", late.isDead(), failed)
-		}
 	})
 }
 
@@ -244,60 +210,31 @@ func TestDrillWaitsForItsJoiner(t *testing.T) {
 	})
 }
 
-// Many faults in one job.
-func TestSameBitsAfterManyFaults(t *testing.T) {
-	change := func(s *system) { s.steps, s.spec.MaxSteps, s.spec.SaveSteps, s.spec.EvalSteps = 60, 60, 10, 7 }
-	want := oneNodeOutcome(t, change)
+// If another plan has replaced the one that rank 0 announced, a member switches to the newer
+// one. It waits for a plan that it does not know yet.
+func TestMemberSwitchesToTheNewestPlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSystem(t)
-		change(s)
-		m := s.startAll(4)
-		reduce := allreduce.Hop{Phase: allreduce.PhaseReduce}
-		s.faultAt("n2", 5, reduce, true)
-		s.faultAt("n3", 11, lastHopOfTwoShot, true)
-		s.faultAt("n4", 21, allreduce.Hop{Phase: allreduce.PhaseExponents}, false)
-		s.faultAt("n1", 33, reduce, true) // rank 0
-		started := map[string]bool{}
-		once := func(name string, step uint64) func() {
-			return func() {
-				if !started[name] && m[3].at(step)() {
-					started[name] = true
-					s.start(name)
-				}
+		m := s.start("n1")
+		base, first, second := s.roster(roster.Forced, m), s.roster(roster.Planned, m), s.roster(roster.Planned, m)
+		first.Base, second.Base = base.Number, base.Number
+		for _, tt := range []struct {
+			known, announced, want roster.Roster
+		}{
+			{first, roster.Roster{}, roster.Roster{}},
+			{first, first, first},
+			{second, first, second},
+			{first, second, roster.Roster{}},
+		} {
+			m.trainer.mu.Lock()
+			m.trainer.rosters = rosterState{current: base, planned: tt.known, pendingSwitch: tt.announced.Number}
+			got, _ := m.trainer.pickRoster()
+			m.trainer.mu.Unlock()
+			if got.Number != tt.want.Number {
+				t.Errorf("roster %v is announced, %v is known: switched to %v, want %v", tt.announced.Number, tt.known.Number, got.Number, tt.want.Number)
 			}
 		}
-		s.lead(roster.Policy{Nodes: 4}, once("n5", 8), once("n6", 15), once("n7", 30),
-			func() { m[3].leaving = m[3].leaving || m[3].at(45)() })
-		s.checkOutcome(want)
-	})
-}
-
-var lastHopOfTwoShot = allreduce.Hop{Phase: allreduce.PhaseGather}
-
-// A node is silent while a forced roster without it follows, and then hears only of the planned
-// one after that. It joins again (docs/design.md#v7-a-planned-roster-names-its-base).
-func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
-	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(3)
-		for _, n := range m {
-			n.pace = 5 * time.Second
-		}
-		s.lead(roster.Policy{Nodes: 3}, func() {
-			if s.current.Number.Count == 1 && m[0].at(2)() {
-				s.change(func() { s.net.lost[way{"n3", coordinators}] = 1 })
-			}
-			if s.current.Number.Count == 2 && len(s.members) == 3 {
-				s.start("late").pace = 5 * time.Second
-			}
-			if s.current.Kind == roster.Planned {
-				s.change(func() { s.net.lost[way{"n3", coordinators}] = 0 })
-			}
-		})
-		s.checkOutcome(want)
-		if last := m[2].records[len(m[2].records)-1]; last.Nodes != 4 {
-			t.Errorf("n3 has reported step %d, on %d nodes, and then none on 4", last.Step, last.Nodes)
-		}
+		m.stop()
+		s.join()
 	})
 }

@@ -38,7 +38,8 @@ type Status struct {
 	Digest   [32]byte
 	Failed   bool            // a sum of Roster failed on this node
 	Suspects []job.NodeID    // the members that it suspects
-	Finished bool            // the job's last step is done
+	Finished bool            // the job's last step is done, evaluated and given to the Saver
+	Stopped  bool            // on an order; Step is its last one, and is given to the Saver
 	Holding  uint64          // drills: rank 0 waits after this step for a joiner
 	Eval     checkpoint.Eval // the last finished evaluation
 
@@ -55,7 +56,8 @@ func (t *Trainer) Status() Status {
 		Digest:    t.state.Digest,
 		Failed:    t.rosters.failed,
 		Suspects:  slices.Clone(t.rosters.suspects),
-		Finished:  t.state.Step >= t.orders.final,
+		Finished:  t.state.Step >= t.orders.final && max(t.orders.savedLocally, t.orders.saved) >= t.orders.final,
+		Stopped:   t.orders.stopped,
 		Holding:   t.orders.holding,
 		Eval:      t.orders.lastEval,
 		Following: t.rosters.following,

@@ -40,7 +40,7 @@ func TestSameBitsAfterAFaultAtAnyHop(t *testing.T) {
 						s.spec.Algorithm = "ring"
 						s.startAll(3)
 						s.faultAt(who, 5, hop, kill)
-						s.lead(roster.Policy{Nodes: 3})
+						s.repair()
 						s.checkOutcome(want)
 					})
 				})

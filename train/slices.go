@@ -190,9 +190,8 @@ func (t *Trainer) fetchState(ctx context.Context, from []roster.Member) error {
 	if hash := checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
 		return fmt.Errorf("the state of step %d is damaged: its hash is %.8x, want %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
 	}
-	p.Digest = p.proof.digest
-	t.setState(p.State, p.proof.stateHash)
-	return nil
+	p.Digest, p.EvalDue = p.proof.digest, true // the nodes that know its evaluation may die
+	return t.setState(p.State, p.proof.stateHash)
 }
 
 // dropSlicesAfter forgets slices of a later step than that of the members, who wait for this

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"carillon/allreduce"
+	"carillon/checkpoint"
 	"carillon/job"
 )
 
@@ -14,6 +15,10 @@ type State struct {
 	Updates uint64    // optimizer updates done; a step without any token with loss makes none
 	W, M, V []float32 // trainable parameters and AdamW's two moments, [parameters] each
 	Digest  [32]byte
+
+	// These are set only for a checkpoint, and by one.
+	Eval    *checkpoint.Eval // of this state; nil: it has none
+	EvalDue bool             // its evaluation has not finished
 }
 
 // Record is a node's report about a finished step.

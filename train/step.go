@@ -64,15 +64,18 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	}
 
 	// 5. Update the parameters. All nodes have the same integers, so they get the same bits.
-	rec, err := t.optimizerStep(total)
-	if err != nil {
-		return Directive{}, err
-	}
-	rec.Seconds, rec.SumSeconds = time.Since(start).Seconds(), sumSeconds
-	rec.BytesSent = mesh.BytesSent() - sentBefore
-	rec.Roster, rec.Nodes = r.Number, mesh.Size()
-	t.applyDirective(directive, rec)
-	return directive, t.upload()
+	err = t.changeState(func() error {
+		rec, err := t.optimizerStep(total)
+		if err != nil {
+			return err
+		}
+		rec.Seconds, rec.SumSeconds = time.Since(start).Seconds(), sumSeconds
+		rec.BytesSent = mesh.BytesSent() - sentBefore
+		rec.Roster, rec.Nodes = r.Number, mesh.Size()
+		t.applyDirective(directive, rec)
+		return t.upload()
+	})
+	return directive, err
 }
 
 // sumOfNodes adds up the integers of all nodes. Meanwhile nobody gets slices of this node's state.
@@ -102,7 +105,7 @@ func (t *Trainer) agree(ctx context.Context, mesh Mesh, exps []byte, counters al
 }
 
 // optimizerStep makes the optimizer's update: mean, clipping, AdamW. g is the finished sum of a
-// step, computed with the other nodes or fetched from one of them.
+// step, computed with the other nodes or fetched from one of them. Only changeState may call it.
 func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 	t.setSumming(true)
 	defer t.setSumming(false)
@@ -112,7 +115,6 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 		Epoch:        t.epoch(s.Step + 1),
 		LearningRate: t.schedule.At(s.Step, t.cfg.Steps),
 	}}
-	t.releaseState()
 	newDigest := checkpoint.NextDigest(s.Digest, g.canonical) // hashes the sum during the update
 	stateHash, err := t.updateState(s, g)                     // this line changes the weights
 	digest := newDigest(stateHash)

@@ -10,10 +10,8 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,12 +20,13 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/shard"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 
 // system is a whole job in one synctest bubble: its trainers, with links in memory, a model
-// of a thousand parameters, and virtual time. A test makes rosters itself (offer), or lets
-// roster.Next make them, as the coordinators' leader does (lead).
+// of a thousand parameters, and virtual time. A test makes the rosters itself (offer). Tests
+// with a real leader are in systest/sim.
 type system struct {
 	t     *testing.T
 	spec  job.Spec
@@ -36,24 +35,16 @@ type system struct {
 	holds []uint64 // Config.HoldAfter of every member
 	slice int      // parameters in a slice of a fetched state; 0: all
 	kept  int      // finished sums that every member keeps; 0: as usual
-	parts []int    // Config.Parts of every member
+	net   *nettest.Network
 
 	mu         sync.Mutex // guards the fields below, and some of the members'
 	members    []*member
-	net        network
 	faults     []*fault
 	current    roster.Roster
 	checkpoint State // the newest
 	saves      []uint64
 	allShares  bool                  // a checkpoint counts when all ranks have saved; else when the first has
 	shares     map[job.NodeID]uint64 // the last step that each node saved
-	led        bool                  // see lead
-	leaderless int                   // faults because of which there is no leader
-	stopped    bool                  // by a user
-	saveNow    bool                  // rank 0 has to save after its next step
-	over       bool                  // the job has ended, and its last step is saved
-	unfinished bool                  // more nodes come, also after all have ended
-	preparing  []string              // nodes that are starting, and cannot train yet
 }
 
 // fault is what happens to a member at a hop of a step, once.
@@ -72,7 +63,7 @@ var params = []Param{{Name: "a", Size: 300, Decay: true}, {Name: "b", Offset: 30
 
 // newSystem must be called in a bubble.
 func newSystem(t *testing.T) *system {
-	s := &system{t: t, steps: 12, net: newNetwork(), shares: map[job.NodeID]uint64{}}
+	s := &system{t: t, steps: 12, net: nettest.New(0), shares: map[job.NodeID]uint64{}}
 	s.spec = job.Spec{
 		Lanes: 5, MicroBatchSize: 2, SequenceLen: 8, Seed: 42, MaxSteps: 12, LearningRate: 1e-2, LRScheduler: "linear",
 		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, WeightDecay: 0.01, MaxGradNorm: 1, Compression: "q8", Algorithm: "auto",
@@ -104,6 +95,7 @@ func testData(t *testing.T) *shard.Set {
 
 // member is a node: a Trainer with in-memory Links, Reporter, Saver and Model.
 type member struct {
+	*nettest.Process
 	s       *system
 	name    string
 	id      job.NodeID
@@ -111,43 +103,47 @@ type member struct {
 	stop    context.CancelFunc
 	done    chan struct{}
 	err     error // why Run ended; read after done
+	deaf    bool  // it receives no rosters
 
 	// Under system.mu:
-	dead, leaving bool
-	gone          bool     // its process has ended: no other node can reach it
-	deaf          bool     // it receives no rosters
-	walled        bool     // its requests to others get no answer
-	cannotReach   []string // members whose address it cannot connect to, as behind a firewall
-	garblesAt     uint64   // the step in which it sends invalid messages, again and again
-	joinAfter     uint64
-	verbs         map[string]func(job.NodeID, []byte) ([]byte, error)
-	asked         map[string]int      // number of requests from others, by verb
-	stopped       int                 // faults that stop its process, as SIGSTOP does
-	asking        map[job.NodeID]bool // to whom it has a connection for requests
-	linked        map[job.NodeID]bool // to whom it has one for sums
-	broken        func(job.NodeID, error)
-	records       []Record
-	heartbeat     roster.Heartbeat // the last that the leader got
-	readySince    time.Time
-	copies        []State // for checkpoints (chaos)
+	dead    bool
+	records []Record
 
 	fakeModel
+}
+
+// Form implements Links.
+func (m *member) Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (Mesh, error) {
+	mesh, err := m.Process.Form(ctx, r, broken)
+	if err != nil {
+		return nil, err
+	}
+	return mesh, nil
+}
+
+// strike lets the fault happen that a test has planned for a hop.
+func (m *member) strike(ctx context.Context, step uint64, hop allreduce.Hop, _ [][]byte) error {
+	if f := m.s.fault(m.name, step, hop); f != nil && f.kill {
+		m.kill()
+		return context.Canceled
+	} else if f != nil {
+		<-ctx.Done()
+	}
+	return context.Cause(ctx)
 }
 
 // start starts a node from the newest checkpoint, if there is one.
 func (s *system) start(name string, change ...func(*Config)) *member {
 	s.t.Helper()
-	m := &member{
-		s: s, name: name, id: s.nodeID(name), done: make(chan struct{}),
-		verbs: map[string]func(job.NodeID, []byte) ([]byte, error){}, asked: map[string]int{}, readySince: time.Now(), asking: map[job.NodeID]bool{},
-		fakeModel: fakeModel{pace: 10 * time.Millisecond},
-	}
+	m := &member{s: s, name: name, id: s.nodeID(name), done: make(chan struct{}), fakeModel: fakeModel{pace: 10 * time.Millisecond}}
+	m.Process = s.net.Start(m.id, name)
+	m.BeforeExchange = m.strike
 	cfg := Config{
-		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Parts: s.parts, Start: s.newest(), Limits: Limits{s.slice, s.kept},
+		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(), Limits: Limits{s.slice, s.kept},
 		Model: &m.fakeModel, Data: s.data, Plan: shard.PlanOf(s.spec), Links: m, Reporter: m, Saver: m,
 		Restore:   func(context.Context, func()) (State, error) { return s.newest(), nil },
 		HoldAfter: s.holds,
-		Kill:      m.killNow,
+		Kill:      m.kill,
 		Log:       slog.New(slog.NewTextHandler(s.t.Output(), nil)),
 	}
 	for _, c := range change {
@@ -159,7 +155,6 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	}
 	ctx, stop := context.WithCancel(s.t.Context())
 	m.stop = stop
-	m.running = func() { _ = s.await(ctx, m.isRunning) }
 	s.mu.Lock()
 	s.members = append(s.members, m)
 	s.mu.Unlock()
@@ -169,19 +164,9 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	})
 	go func() {
 		defer close(m.done)
-		if m.err = m.trainer.Run(ctx); m.err == nil && s.isLed() { // else it lives until the coordinators know of the error
-			m.disconnect()
-		}
+		m.err = m.trainer.Run(ctx) // its connections stay, so that the others' last sums end undisturbed
 	}()
 	return m
-}
-
-// isLed reports whether the leader makes the rosters. Else a test wants the last sums to end
-// undisturbed, and connections do not break at the end of a node.
-func (s *system) isLed() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.led
 }
 
 // nodeID returns a new id for a node.
@@ -216,21 +201,6 @@ func (s *system) newest() State {
 	return c
 }
 
-func (s *system) member(id job.NodeID) *member {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.memberLocked(id)
-}
-
-func (s *system) memberLocked(id job.NodeID) *member {
-	for _, m := range s.members {
-		if m.id == id {
-			return m
-		}
-	}
-	return nil
-}
-
 // kill ends a node as SIGKILL does: no other node can reach it, and the connections to it
 // break.
 func (m *member) kill() {
@@ -238,31 +208,7 @@ func (m *member) kill() {
 	m.dead = true
 	m.s.mu.Unlock()
 	m.stop()
-	m.disconnect()
-}
-
-// disconnect breaks the connections to a process that has ended.
-func (m *member) disconnect() {
-	s := m.s
-	var broken []func(job.NodeID, error)
-	s.change(func() {
-		m.gone = true
-		for _, o := range s.members {
-			if o != m && !o.gone && o.broken != nil && o.linked[m.id] && s.net.lost[way{m.name, o.name}] == 0 {
-				broken = append(broken, o.broken)
-			}
-			delete(o.linked, m.id)
-		}
-	})
-	for _, f := range broken {
-		f(m.id, errors.New("connection closed"))
-	}
-}
-
-// killNow kills a node from its own goroutine.
-func (m *member) killNow() {
-	m.kill()
-	runtime.Goexit()
+	m.End()
 }
 
 // faultAt kills a member at a hop of a step, or silences it until the roster ends.
@@ -317,13 +263,11 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 
 // fakeModel is a deterministic Model that takes some time for each gradient.
 type fakeModel struct {
-	pace    time.Duration // for each gradient
-	running func()        // waits while the process is stopped
-	slow    atomic.Int64  // how many times longer it takes, less one
-	w       []float32
-	nan     uint64 // the gradient of this call (counted from 1) is not a number
-	calls   uint64
-	broken  bool // the device has bad memory
+	pace   time.Duration // for each gradient
+	w      []float32
+	nan    uint64 // the gradient of this call (counted from 1) is not a number
+	calls  uint64
+	broken bool // the device has bad memory
 }
 
 func (l *fakeModel) Upload(flat []float32) ([]float32, error) {
@@ -332,8 +276,7 @@ func (l *fakeModel) Upload(flat []float32) ([]float32, error) {
 }
 
 func (l *fakeModel) Start(b *shard.Batch, dropout job.RandomKey) (Backward, error) {
-	<-time.After(l.pace * time.Duration(1+l.slow.Load()))
-	l.running()
+	<-time.After(l.pace)
 	l.calls++
 	key := job.NewRandomKey(uint64(tokens(b)), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]))
 	return &fakeBackward{model: l, key: key, loss: l.loss(b), nan: l.calls == l.nan, from: size}, nil
@@ -424,6 +367,20 @@ func (m *member) isDead() bool {
 	return m.dead
 }
 
+// repair does the least that a leader does, until all members have ended: after a failed sum it
+// makes a roster of the living ones.
+func (s *system) repair() {
+	s.t.Helper()
+	s.every(100*time.Millisecond, "the end", func() bool {
+		living := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m.isDead() || m.ended() })
+		hasFailed := func(m *member) bool { st := m.trainer.Status(); return st.Failed && st.Roster == s.current.Number }
+		if len(living) > 0 && (s.current.Number.IsZero() || slices.ContainsFunc(living, hasFailed)) {
+			s.offer(s.roster(roster.Forced, living...))
+		}
+		return len(living) == 0
+	})
+}
+
 // until waits, in virtual time, for a condition.
 func (s *system) until(what string, ok func() bool) {
 	s.t.Helper()
@@ -485,7 +442,7 @@ func (s *system) checkOutcome(want outcome) {
 	s.join()
 	live := 0
 	for _, m := range s.members {
-		if m.dead || m.leaving {
+		if m.dead {
 			continue
 		}
 		live++
@@ -532,7 +489,7 @@ func oneNodeOutcome(t *testing.T, change ...func(*system)) outcome {
 
 // copyFrom makes s a deep copy of o.
 func (s *State) copyFrom(o *State) {
-	s.Step, s.Updates, s.Digest = o.Step, o.Updates, o.Digest
+	s.Step, s.Updates, s.Digest, s.Eval, s.EvalDue = o.Step, o.Updates, o.Digest, o.Eval, o.EvalDue
 	s.W = append(s.W[:0], o.W...)
 	s.M = append(s.M[:0], o.M...)
 	s.V = append(s.V[:0], o.V...)

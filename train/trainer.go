@@ -28,12 +28,15 @@ package train
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
@@ -83,11 +86,12 @@ type Reporter interface {
 // Saver stores checkpoints.
 type Saver interface {
 	// Save copies the state, and stores this node's share of it (number rank of size) in the
-	// background. Without memory for another copy, Save waits if the checkpoint is needed,
-	// and skips it otherwise.
+	// background; rank -1 has no share. Without memory for another copy, a needed checkpoint
+	// replaces an older one, and any other is skipped. The same state may be saved again.
 	Save(s *State, rank, size int, needed bool) error
 	// Release returns when the state of the last Save may change: one that is too large for a copy
-	// is stored while it stands still. stored is called for each piece meanwhile.
+	// is stored while it stands still. stored is called for each piece meanwhile. It gives the
+	// checkpoint up if the store is down.
 	Release(stored func())
 }
 
@@ -150,6 +154,7 @@ type Trainer struct {
 	buffers   buffers
 	sliceSize int           // parameters in a slice of a fetched state
 	partial   *partialState // a state that is being fetched, or nil
+	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
 	news      atomic.Uint64 // counts the progress of this node and of others
@@ -182,13 +187,12 @@ func New(cfg Config) (*Trainer, error) {
 		adam:      adamW(cfg.Spec, cfg.Params),
 		quantizer: q,
 		algorithm: alg,
-		state:     cfg.Start,
+		stateLock: make(chan struct{}, 1),
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 		answers:   map[job.NodeID]time.Time{},
 		history:   history{limit: cmp.Or(cfg.Limits.KeptSums, KeptSums(len(cfg.Start.W)))},
 		sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
-		stateHash: checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V),
 	}
 	if t.schedule, err = optim.NewSchedule(cfg.Spec); err != nil {
 		return nil, err
@@ -196,9 +200,7 @@ func New(cfg Config) (*Trainer, error) {
 	t.bounds = boundsOf(cfg.Parts, len(cfg.Start.W))
 	t.buffers = newBuffers(largestPart(t.bounds))
 	t.orders.final = cfg.Steps
-	if n := t.state.Step; n > 0 {
-		t.orders.evaluated = n // this state comes from a checkpoint, so it was evaluated already
-	}
+	t.useState(cfg.Start, checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V))
 	cfg.Links.Handle(verbHello, t.answerHello)
 	cfg.Links.Handle(verbSum, t.answerSum)
 	cfg.Links.Handle(verbState, t.answerState)
@@ -215,10 +217,26 @@ func adamW(s job.Spec, params []Param) optim.AdamW {
 	return a
 }
 
-// Run trains on one roster after another. It returns nil when the job has ended and is
-// saved, or when this node has left and was released. It returns an error when ctx ends, or
-// after an error that a new roster cannot mend.
+// Run trains on one roster after another. It returns nil when the job's last step is saved, or
+// when this node has left and was released. After an order to stop it saves, and stays for the
+// leader's requests until ctx ends. It returns an error when ctx ends, or after an error that a
+// new roster cannot mend.
 func (t *Trainer) Run(ctx context.Context) error {
+	work, drop := context.WithCancelCause(ctx)
+	var stopper errgroup.Group
+	stopper.Go(func() error { return t.stopOnOrder(work, drop) })
+	err := t.runRosters(work)
+	if !errors.Is(err, errStopped) {
+		drop(errDone)
+	}
+	if failed := stopper.Wait(); failed != nil || !errors.Is(err, errStopped) {
+		return cmp.Or(failed, err)
+	}
+	return t.await(ctx, func() bool { return t.orders.released })
+}
+
+// runRosters trains on one roster after another.
+func (t *Trainer) runRosters(ctx context.Context) error {
 	if err := t.upload(); err != nil {
 		return err
 	}
@@ -278,6 +296,9 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 		if err := t.awaitSaved(ctx); err != nil {
 			return t.reportFailure(ctx, err)
+		}
+		if t.finished() { // early stopping has made this step the last one
+			return nil
 		}
 		if err := t.waitForDrillJoiner(ctx, mesh.Rank()); err != nil {
 			return t.reportFailure(ctx, err)

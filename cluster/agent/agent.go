@@ -9,14 +9,15 @@
 //
 // # Failure
 //
-// A child that dies is started again as a new node, after a growing delay. The children end
-// with the agent, even if that is killed. Without coordinators the agent waits.
+// A child that dies is started again as a new node, after a growing delay. The heartbeats
+// say how often that has happened, and why. The children end with the agent, even if that is
+// killed. Without coordinators the agent waits.
 //
 // # Who decides
 //
 // The coordinators. SIGTERM, a cloud's notice and carillon drain all do the same: every child
 // is told to leave, the other nodes take over its lanes after a step, and the agent ends when
-// all children have.
+// all children have. If all machines leave, their nodes save the last finished step instead.
 package agent
 
 import (

@@ -3,11 +3,13 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 
+	"carillon/cluster/node"
 	"carillon/cluster/wire"
 	"carillon/internal/subprocess"
 	"carillon/job"
@@ -22,7 +24,12 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	}
 	defer context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
-	if <-p.Done(); p.Err() != nil {
+	switch <-p.Done(); {
+	case p.ExitStatus() == node.RestartStatus:
+		return fmt.Errorf("%w (%s)", node.ErrRestart, p.ExitReason())
+	case p.Killed():
+		return fmt.Errorf("its node was killed (%v); the usual cause is a lack of memory", p.Err())
+	case p.Err() != nil:
 		return errors.New(p.ExitReason())
 	}
 	return nil

@@ -189,11 +189,9 @@ func TestJobsQueueForMachines(t *testing.T) {
 	for _, id := range []job.ID{"a", "b", "d"} {
 		c.submit(wire.JobInfo{ID: id, Spec: spec, Steps: 30})
 	}
-	if a := c.sendHeartbeat(m, idle); a.Job == nil || a.Job.ID != "a" {
-		t.Fatalf("the first job is %+v, want job a", a.Job)
-	}
-	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "b"}); !a.Released || a.Refused != "" {
-		t.Errorf("a node of a queued job got %+v, want released", a)
+	testtool.Until(t, "job a's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "a" })
+	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "b"}); !a.Over || a.Refused != "" {
+		t.Errorf("a node of a queued job got %+v, want that it ends", a)
 	}
 	var s leader.Status
 	if err := c.request(VerbStatus, "\"b\"", &s); err != nil || s.Job != "b" || !strings.Contains(s.Waiting, "job a") {
@@ -205,8 +203,8 @@ func TestJobsQueueForMachines(t *testing.T) {
 		}
 	}
 	testtool.Until(t, "job b's turn", func() bool { a := c.sendHeartbeat(m, idle); return a.Job != nil && a.Job.ID == "b" })
-	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "a"}); !a.Released {
-		t.Errorf("a node of a job that has ended got %+v, want released", a)
+	if a := c.sendHeartbeat(m, wire.Heartbeat{ID: "m1-1", Name: "m1", Job: "a"}); !a.Over {
+		t.Errorf("a node of a job that has ended got %+v, want that it ends", a)
 	}
 	var jobs []leader.JobSummary
 	if err := c.request(VerbJobs, nil, &jobs); err != nil {
@@ -216,7 +214,7 @@ func TestJobsQueueForMachines(t *testing.T) {
 	for _, j := range jobs {
 		got = append(got, fmt.Sprint(j.ID, " ", j.Phase))
 	}
-	if want := []string{"a ended", "b waiting", "d failed"}; !slices.Equal(got, want) {
+	if want := []string{"a ended", "b waiting", "d ended"}; !slices.Equal(got, want) {
 		t.Errorf("jobs %q, want %q", got, want)
 	}
 }
@@ -420,9 +418,9 @@ func TestInvalidSubmissions(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", info, err, want)
 		}
 	}
-	var got wire.JobInfo
-	if err := c.request(VerbSubmit, wire.JobInfo{ID: "a", Store: "/etc"}, &got); err != nil || got.Store != "there" {
-		t.Errorf("%+v, %v; want the cluster's own store", got, err)
+	c.submit(wire.JobInfo{ID: "a", Store: "/etc"})
+	if got := c.leader().coordinator().ledger.State().Jobs["a"].Info.Store; got != "there" {
+		t.Errorf("the job's store is %s, want the cluster's own", got)
 	}
 }
 
@@ -469,19 +467,21 @@ func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	n, m, other := c.control("n1-1"), c.control("n1-2"), c.control("m1-1")
 	ready := wire.Heartbeat{ID: "n1-1", Job: "a", Addr: "nats://127.0.0.1:1", Ready: true, Warm: true, Fingerprint: "aa", State: "ready"}
 	testtool.Until(t, "a roster", func() bool { a := c.sendHeartbeat(n, ready); return a.Roster != nil })
-	if a := c.sendHeartbeat(n, ready); a.Save {
+	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save before any machine is at risk")
 	}
 	c.sendHeartbeat(other, wire.Heartbeat{ID: "m1-1", AtRisk: true})
-	if a := c.sendHeartbeat(n, ready); a.Save {
+	if a := c.sendHeartbeat(n, ready); a.SaveFrom > 0 {
 		t.Error("rank 0 must save although no member's machine is at risk")
 	}
 	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", AtRisk: true})
-	if a := c.sendHeartbeat(n, ready); !a.Save {
+	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 is not told to save")
 	}
+	ready.Step = 5
+	c.sendHeartbeat(n, ready)
 	c.sendHeartbeat(m, wire.Heartbeat{ID: "n1-2", AtRisk: true})
-	if a := c.sendHeartbeat(n, ready); a.Save {
+	if a := c.sendHeartbeat(n, ready); a.SaveFrom != 1 {
 		t.Error("rank 0 must save twice for one risk")
 	}
 }

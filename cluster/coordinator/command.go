@@ -12,8 +12,8 @@ import (
 	"carillon/objstore/open"
 )
 
-// Command runs a coordinator that carillon train starts. It ends with ctx, or when stdin
-// closes because the parent process died. It logs to stderr.
+// Command runs a coordinator that carillon train starts. It ends only when stdin closes: if a signal
+// reaches all processes of the run, it still has to commit the last checkpoint. It logs to stderr.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("coordinator", flag.ContinueOnError)
@@ -40,7 +40,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	if cfg.Store, err = open.Store(ctx, *store); err != nil {
 		return err
 	}
-	ctx, stop := subprocess.Context(ctx, stdin)
+	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
 	c, err := Open(ctx, cfg)
 	if err != nil {

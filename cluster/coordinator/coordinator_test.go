@@ -71,7 +71,7 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	if err != nil || m.Step != 20 || m.DataHash != "dd" || m.Digest != digestAt(20) {
 		t.Errorf("the newest checkpoint is %+v, %v", m, err)
 	}
-	testtool.Until(t, "all are released", func() bool { return n1.last().Released && n4.last().Released })
+	testtool.Until(t, "all are told to end", func() bool { return n1.last().Over && n4.last().Over })
 }
 
 // If the node that should store a chunk does not, another holder of the state is asked.
@@ -190,7 +190,7 @@ func TestJobFailsOnTwoDigests(t *testing.T) {
 	if st := c.status(); !strings.Contains(st.End.Error, "has digest") {
 		t.Errorf("the job ended with %q", st.End.Error)
 	}
-	testtool.Until(t, "the other node gets the error", func() bool { return strings.Contains(n1.last().Refused, "has digest") })
+	testtool.Until(t, "the other node is told to end", func() bool { return n1.last().Over })
 }
 
 func TestOpenRefusesATakenPort(t *testing.T) {

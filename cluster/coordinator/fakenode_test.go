@@ -51,6 +51,7 @@ func (p *fakeNode) run(ctx context.Context) {
 		if r := a.Roster; r != nil && p.heartbeat.Roster.Less(r.Number) {
 			p.heartbeat.Roster, p.heartbeat.Failed, p.heartbeat.Suspects = r.Number, false, nil
 		}
+		p.heartbeat.Stopped = p.heartbeat.Stopped || a.Stop
 		if a.Follow {
 			p.heartbeat.Following = p.heartbeat.Roster
 		}

@@ -194,9 +194,11 @@ func TestLeaderWhoseDiskIsFullIsReplaced(t *testing.T) {
 func TestLeaderWithALockedMetricsFileResigns(t *testing.T) {
 	c := newChangedCluster(t, impatient, nil, "c1", "c2", "c3")
 	old := c.leader()
-	lockFile(t, filepath.Join(old.cfg.OutputDir, "j", "metrics.jsonl"))
 	c.submit(oneNode(t))
-	c.waitForRoster("n1", c.node("n1"))
+	n1 := c.node("n1")
+	c.waitForRoster("n1", n1)
+	lockFile(t, filepath.Join(old.cfg.OutputDir, "j."+old.coordinator().ledger.State().Jobs["j"].Submission+".jsonl"))
+	n1.step(1)
 	c.checkReplaced(old, "locked the file")
 }
 

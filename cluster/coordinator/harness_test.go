@@ -207,6 +207,7 @@ func (c *testCluster) request(verb string, payload, into any) error {
 
 func (c *testCluster) submit(info wire.JobInfo) {
 	c.t.Helper()
+	info.Identity = cmp.Or(info.Identity, "ee")
 	if err := c.request(VerbSubmit, info, nil); err != nil {
 		c.t.Fatal(err)
 	}

@@ -159,7 +159,7 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 	t.Run("training", func(t *testing.T) {
 		c, n1, _ := savedTwice(t)
 		c.restore(4)
-		testtool.Until(t, "the node is told to start again", func() bool { return strings.Contains(n1.last().Refused, "start again") })
+		testtool.Until(t, "the node is told to start again", func() bool { return n1.last().Over })
 		n1.kill()
 		c.checkGoesOnFrom4()
 	})
@@ -182,7 +182,7 @@ func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2 := c.node("n2", func(hb *wire.Heartbeat) { hb.DamagedStep = 8 })
-	testtool.Until(t, "the node is told to start again", func() bool { return strings.Contains(n2.last().Refused, "start again") })
+	testtool.Until(t, "the node is told to start again", func() bool { return n2.last().Over })
 	n2.kill()
 	c.checkGoesOnFrom4()
 }

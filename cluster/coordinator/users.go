@@ -16,11 +16,11 @@ import (
 
 // The requests of users. Each can be repeated. The leader answers all but VerbMetrics.
 const (
-	VerbSubmit   = "submit"   // wire.JobInfo -> wire.JobInfo, as the ledger has it
+	VerbSubmit   = "submit"   // wire.JobInfo
 	VerbStatus   = "status"   // a job's id as JSON, or nothing for the current job -> leader.Status
 	VerbStop     = "stop"     // leader.StopRequest
 	VerbJobs     = "jobs"     // -> []leader.JobSummary
-	VerbMachines = "machines" // -> []leader.Machine
+	VerbMachines = "machines" // leader.MachinesRequest -> []leader.Machine
 	VerbDrain    = "drain"    // a machine's name
 	VerbCluster  = "cluster"  // -> ClusterStatus
 	VerbRemove   = "remove"   // a coordinator's id (ClusterStatus.CoordinatorID)
@@ -36,12 +36,12 @@ type handler = func(payload []byte) ([]byte, error)
 func (c *Coordinator) userHandlers() map[string]handler {
 	l := c.leader
 	return map[string]handler{
-		VerbSubmit:   decoding(func(info wire.JobInfo) ([]byte, error) { return encode(l.Submit(info)) }),
+		VerbSubmit:   decoding(func(info wire.JobInfo) ([]byte, error) { return nil, l.Submit(info) }),
 		VerbStatus:   decoding(func(id job.ID) ([]byte, error) { return encode(c.status(id)) }),
 		VerbStop:     decoding(func(r leader.StopRequest) ([]byte, error) { return nil, l.Stop(r) }),
 		VerbMetrics:  decoding(l.Metrics),
 		VerbJobs:     func([]byte) ([]byte, error) { return encode(l.Jobs()) },
-		VerbMachines: func([]byte) ([]byte, error) { return encode(l.Machines()) },
+		VerbMachines: decoding(func(r leader.MachinesRequest) ([]byte, error) { return encode(l.Machines(r)) }),
 		VerbDrain:    func(name []byte) ([]byte, error) { return nil, l.Drain(string(name)) },
 		VerbForget:   func(id []byte) ([]byte, error) { return nil, l.Forget(job.ID(id)) },
 		VerbCluster:  c.cluster,

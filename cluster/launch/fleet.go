@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/job"
@@ -139,21 +140,21 @@ func (f *fleet) peakMemory() (most int64) {
 
 const (
 	// endTimeout is how long the coordinators may take to end a job whose nodes have all
-	// ended.
+	// ended, unless they say that it is about to end.
 	endTimeout = 3 * time.Second
 	// minUptime is how long a restarted coordinator must run to be restarted again. If it
 	// ends sooner, another restart would not help: its port may be taken, for instance.
 	minUptime = 2 * time.Second
 )
 
-// supervise reports nodes that have ended, unless errs, the job's errors, contain their
-// own. It starts coordinators again, and nodes that ask for it. It returns an error if the job cannot go on. For a nil
-// fleet, whose processes run elsewhere, it does nothing.
-func (f *fleet) supervise(errs []string, note func(string)) error {
+// supervise reports nodes that have ended, unless the job's status has their errors. It starts
+// coordinators again, and nodes that ask for it. It returns an error if the job cannot go on. For a
+// nil fleet, whose processes run elsewhere, it does nothing.
+func (f *fleet) supervise(s leader.Status, note func(string)) error {
 	if f == nil {
 		return nil
 	}
-	if err := f.superviseNodes(errs, note); err != nil {
+	if err := f.superviseNodes(s, note); err != nil {
 		return err
 	}
 	for i, p := range f.coordinators {
@@ -172,14 +173,14 @@ func (f *fleet) supervise(errs []string, note func(string)) error {
 	return nil
 }
 
-func (f *fleet) superviseNodes(errs []string, note func(string)) error {
+func (f *fleet) superviseNodes(s leader.Status, note func(string)) error {
 	running := false
 	for i, p := range f.nodes {
 		if p.Running() {
 			running = true
 			continue
 		}
-		if p.ExitStatus() == node.RestartStatus {
+		if p.ExitStatus() == node.RestartStatus && !s.Ending {
 			note(fmt.Sprintf("%s: %s", p.Name, p.exitReason()))
 			next, err := f.startNode(p.Name)
 			if err != nil {
@@ -188,13 +189,13 @@ func (f *fleet) superviseNodes(errs []string, note func(string)) error {
 			next.peakBytes, f.nodes[i], running = p.peakBytes, next, true
 			continue
 		}
-		p.missing++ // reported the second time: errs may be older than its end
-		reported := slices.ContainsFunc(errs, func(e string) bool { return strings.HasPrefix(e, p.Name+"-") })
+		p.missing++ // reported the second time: the status may be older than its end
+		reported := slices.ContainsFunc(s.Errors, func(e string) bool { return strings.HasPrefix(e, p.Name+"-") })
 		if p.missing == 2 && p.Err() != nil && !reported {
 			note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}
 	}
-	if running || f.lastRunning.IsZero() {
+	if running || s.Ending || f.lastRunning.IsZero() {
 		f.lastRunning = time.Now()
 	}
 	if time.Since(f.lastRunning) > endTimeout {

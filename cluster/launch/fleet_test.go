@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/node"
 )
 
@@ -44,7 +45,7 @@ func TestANodeThatAsksForItIsStartedAgain(t *testing.T) {
 	defer f.stop()
 	<-p.Done()
 	var notes []string
-	if err := f.supervise(nil, func(text string) { notes = append(notes, text) }); err != nil {
+	if err := f.supervise(leader.Status{}, func(text string) { notes = append(notes, text) }); err != nil {
 		t.Fatal(err)
 	}
 	if !f.nodes[0].Running() || !slices.Equal(notes, []string{"n1: no other node can be reached"}) {

@@ -2,10 +2,11 @@ package launch
 
 import (
 	"context"
+	"strings"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/model/export"
-	"carillon/objstore"
 )
 
 // loadInitAdapter reads the adapter that the recipe's init_from names, if any, and makes its
@@ -38,5 +39,5 @@ func (r *run) putInitAdapter(ctx context.Context) error {
 	if r.initAdapter.File == "" {
 		return nil
 	}
-	return objstore.PutOnce(ctx, r.store, checkpoint.InitKey(r.initAdapter.SHA256), []byte(r.initAdapter.File))
+	return inputs.Put(ctx, r.store, checkpoint.InitKey(r.initAdapter.SHA256), strings.NewReader(r.initAdapter.File), int64(len(r.initAdapter.File)))
 }

@@ -33,7 +33,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
@@ -48,20 +47,21 @@ import (
 
 // Config says what to run, and how.
 type Config struct {
-	Job          job.ID
-	Spec         job.Spec // with Nodes, OutputDir and Store
-	Coordinators int      // one or three
-	Drills       []job.Drill
-	Resume       bool
-	Command      []string // this program: executable and arguments before the verb
-	NodeFlags    []string // of every node: they choose the compute backend
-	Kind         string   // of the compute backend
-	Force        bool     // run the job even if the machine's memory is too small
-	Data         *Data    // nil: Prepare is called while the nodes compile
-	View         View
-	EndWithCtx   bool          // Submit: when ctx ends, stop the job with a checkpoint
-	Notices      <-chan string `json:"-"` // messages from elsewhere to show during training, or nil
-	Log          *slog.Logger
+	Job           job.ID
+	Spec          job.Spec // with Nodes, OutputDir and Store
+	Coordinators  int      // one or three
+	Drills        []job.Drill
+	Resume        bool
+	Command       []string // this program: executable and arguments before the verb
+	NodeFlags     []string // of every node: they choose the compute backend
+	Kind          string   // of the compute backend
+	Force         bool     // run the job even if the machine's memory is too small
+	Data          *Data    // nil: Prepare is called while the nodes compile
+	View          View
+	EndWithCtx    bool          // Submit: when ctx ends, stop the job with a checkpoint
+	ExportStopped bool          // a run that is stopped exports its last checkpoint, too
+	Notices       <-chan string `json:"-"` // messages from elsewhere to show during training, or nil
+	Log           *slog.Logger
 }
 
 // LeaveError is the cause of the context's end if this machine is about to be taken away.
@@ -85,20 +85,22 @@ type Result struct {
 	Digest          string   `json:"digest"`         // of the final state
 	Identity        string   `json:"identity"`
 	Steps           uint64   `json:"steps"`
-	Stopped         bool     `json:"stopped"`                 // ended on request, before its last step
-	EarlyStopped    bool     `json:"early_stopped,omitempty"` // ended because the held-out loss stopped improving
-	BestStep        uint64   `json:"best_step,omitempty"`     // of the exported state, with load_best_model_at_end
-	Loss            float64  `json:"loss"`                    // per token, in the last step
-	HeldOutLoss     *float64 `json:"held_out_loss,omitempty"` // per token, in the last evaluation, or in the best
+	Stopped         bool     `json:"stopped"`                    // ended on request, before it was complete; Steps are saved
+	EarlyStopped    bool     `json:"early_stopped,omitempty"`    // ended because the held-out loss stopped improving
+	NotReproducible bool     `json:"not_reproducible,omitempty"` // backends that compute different bits have trained it
+	BestStep        uint64   `json:"best_step,omitempty"`        // of the exported state, with load_best_model_at_end
+	Loss            float64  `json:"loss"`                       // per token, in the last step
+	HeldOutLoss     *float64 `json:"held_out_loss,omitempty"`    // per token, in the last evaluation, or in the best
 	TokensPerSecond float64  `json:"tokens_per_second"`
 	BytesPerStep    float64  `json:"bytes_per_step"` // sent by one node, on average
 	FirstStep       float64  `json:"first_step_seconds"`
 	Seconds         float64  `json:"seconds"`
 	PeakBytes       int64    `json:"peak_bytes"` // highest peak memory of a node
 	Nodes           int      `json:"nodes"`
-	Rosters         []string `json:"rosters"` // why each was formed
+	Rosters         []string `json:"rosters"`                 // why each was formed
+	MetricsError    string   `json:"metrics_error,omitempty"` // why metrics.jsonl lacks the last steps
 	OutputDir       string   `json:"output_dir"`
-	Export          string   `json:"export"` // folder of the adapter or model
+	Export          string   `json:"export"` // folder of the adapter or model; "" after a stop
 }
 
 // Folders and files of an output directory.
@@ -127,8 +129,8 @@ type run struct {
 	*fleet
 }
 
-// Run runs a job to its end. When ctx ends during training, Run stops the job with a
-// checkpoint and returns a Result with Stopped set.
+// Run runs a job to its end. When ctx ends during training, Run saves the last finished
+// step and returns a Result with Stopped set.
 func Run(ctx context.Context, cfg Config) (Result, error) {
 	r, err := newRun(ctx, cfg)
 	if err != nil {
@@ -218,7 +220,7 @@ func (r *run) run(ctx context.Context) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return r.result(context.WithoutCancel(ctx), w, info)
+	return r.result(ctx, w, info)
 }
 
 // submitTimeout is how long the coordinators may take to elect a leader.
@@ -275,32 +277,40 @@ func (r *run) prepareData(ctx context.Context, info *wire.JobInfo) error {
 	return err
 }
 
-// result exports the final checkpoint and sums up the job.
+// result sums up a job that has ended without an error. It exports the final checkpoint, unless the
+// job was stopped: an unfinished adapter must not be taken for the result.
 func (r *run) result(ctx context.Context, w watcher, info wire.JobInfo) (Result, error) {
-	name := AdapterDir
-	if job.MethodNamed(r.Spec.Method).WholeModel {
-		name = ModelDir
-	}
-	out := filepath.Join(r.dir, name)
-	e, err := export.FromStore(ctx, r.store, r.Job, out, "")
-	if err != nil {
-		return Result{}, fmt.Errorf("export: %w", err)
-	}
-	m, err := checkpoint.Latest(ctx, r.store, r.Job)
-	if err != nil {
-		return Result{}, err
-	}
-	res := w.result()
+	res, end := w.result(), w.status.End
 	res.Job, res.Identity, res.Task = r.Job, info.Identity, r.Spec.TaskType
-	res.Steps, res.Digest = m.Step, m.Digest
-	res.Stopped = m.Step < info.Steps
-	if v := m.BestSoFar; v != nil {
-		loss := leader.MeanLoss(v.Best.Counters)
-		res.BestStep, res.HeldOutLoss, res.EarlyStopped = e.Step, &loss, r.Spec.StopsEarly(v.Since)
-		res.Stopped = res.Stopped && !res.EarlyStopped
+	res.Steps, res.Stopped, res.NotReproducible = end.Step, end.Stopped != "", w.status.Mixed
+	res.Nodes, res.OutputDir, res.PeakBytes = r.Spec.Nodes, r.dir, r.fleet.peakMemory()
+	if ctx.Err() != nil { // its end has stopped the job; only a later Ctrl-C ends the export
+		ctx = context.WithoutCancel(ctx)
 	}
-	res.Export, res.AdapterSHA256 = out, e.SHA256
-	res.Nodes, res.OutputDir = r.Spec.Nodes, r.dir
-	res.Seconds, res.PeakBytes = time.Since(r.began).Seconds(), r.fleet.peakMemory()
-	return res, nil
+	var err error
+	if !res.Stopped || r.ExportStopped && end.Step > 0 {
+		err = r.export(ctx, &res)
+	}
+	res.Seconds = time.Since(r.began).Seconds()
+	return res, err
+}
+
+// export exports the job's last checkpoint, or its best one, and describes it in res.
+func (r *run) export(ctx context.Context, res *Result) error {
+	res.Export = filepath.Join(r.dir, AdapterDir)
+	if job.MethodNamed(r.Spec.Method).WholeModel {
+		res.Export = filepath.Join(r.dir, ModelDir)
+	}
+	e, err := export.FromStore(ctx, r.store, export.Job{ID: r.Job, Identity: res.Identity, Step: res.Steps}, res.Export, "")
+	if err != nil {
+		return fmt.Errorf("export: %w", err)
+	}
+	res.AdapterSHA256, res.Digest = e.SHA256, e.Newest.Digest
+	if eval := e.Newest.Eval; eval != nil {
+		res.HeldOutLoss = new(leader.MeanLoss(eval.Counters))
+	}
+	if v := e.Newest.BestSoFar; v != nil {
+		res.BestStep, res.HeldOutLoss, res.EarlyStopped = e.Step, new(leader.MeanLoss(v.Best.Counters)), r.Spec.StopsEarly(v.Since)
+	}
+	return nil
 }

@@ -13,11 +13,13 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/hub"
 	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
+	"carillon/shard"
 )
 
 // openOutputDir creates the output directory, if needed, and locks it for this process.
@@ -160,6 +162,11 @@ func (r *run) locationFlag() string {
 // job never reads its source.
 func (r *run) loadStoredData(ctx context.Context, m checkpoint.Manifest) error {
 	d, err := fetchData(ctx, r.store, m.DataHash, r.dir)
+	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
+		_ = inputs.ReportDamage(ctx, r.store, checkpoint.ShardKey(m.DataHash), err) // so that it is replaced; else a node reports it
+		r.View.Note(fmt.Sprintf("the store has lost the job's data set (%v): reading its source again, which must not have changed", err))
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("load the job's data set from the store: %w", err)
 	}
@@ -167,7 +174,7 @@ func (r *run) loadStoredData(ctx context.Context, m checkpoint.Manifest) error {
 	if steps := r.Spec.TotalSteps(d.Train); m.Step > steps {
 		return fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", r.location(), m.Step, steps)
 	}
-	if m.Step == r.Spec.TotalSteps(d.Train) {
+	if m.Step == r.Spec.TotalSteps(d.Train) && !m.EvalDue {
 		r.View.Note(fmt.Sprintf("all %d steps are done already", m.Step))
 	} else {
 		r.View.Note(fmt.Sprintf("resuming from step %d", m.Step))
@@ -182,4 +189,27 @@ func (r *run) removeMetrics() error {
 		return nil
 	}
 	return err
+}
+
+// CheckRun returns an error if a checkpoint is of another job than the run in an output directory:
+// one with another recipe or other data. It accepts a directory that lacks these files.
+func CheckRun(dir string, m checkpoint.Manifest) error {
+	saved, err := job.DecodeSpec(m.Spec)
+	if err != nil {
+		return err
+	}
+	if spec, err := job.Load(filepath.Join(dir, RecipeFile(m.Job))); err == nil {
+		if diff := differences(spec.WithResolved(saved), saved); len(diff) > 0 {
+			return fmt.Errorf("%w, not the run in %s: %s", checkpoint.ErrOtherJob, dir, diff[0])
+		}
+	}
+	data, err := shard.Open(filepath.Join(dir, DataFile))
+	if err != nil {
+		return nil
+	}
+	defer data.Close()
+	if data.Hash().String() != m.DataHash {
+		return fmt.Errorf("%w, not the run in %s: its data has hash %.16s, and the run's %.16s", checkpoint.ErrOtherJob, dir, m.DataHash, data.Hash())
+	}
+	return nil
 }

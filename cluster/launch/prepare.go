@@ -2,14 +2,15 @@ package launch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/data"
 	"carillon/data/tokenizer"
+	"carillon/internal/diskspace"
 	"carillon/job"
 	"carillon/model"
 	"carillon/objstore"
@@ -83,11 +84,14 @@ func openTokenizer(spec job.Spec, base model.Facts) (*tokenizer.Tokenizer, error
 
 // fetchData downloads a shard from the store to dir.
 func fetchData(ctx context.Context, store objstore.Store, hash, dir string) (*Data, error) {
-	r, _, err := store.Get(ctx, checkpoint.ShardKey(hash), 0, -1)
+	r, object, err := store.Get(ctx, checkpoint.ShardKey(hash), 0, -1)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
+	if err := diskspace.Check(dir, object.Size); err != nil {
+		return nil, err
+	}
 	path := filepath.Join(dir, DataFile)
 	s, err := shard.Receive(path, hash, r)
 	if err != nil {
@@ -108,9 +112,5 @@ func (d *Data) put(ctx context.Context, store objstore.Store) error {
 	if err != nil {
 		return err
 	}
-	err = store.PutIfAbsent(ctx, checkpoint.ShardKey(d.Hash.String()), f, info.Size())
-	if errors.Is(err, objstore.ErrExist) {
-		return nil // the key is a hash of the content
-	}
-	return err
+	return inputs.Put(ctx, store, checkpoint.ShardKey(d.Hash.String()), f, info.Size())
 }

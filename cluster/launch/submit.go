@@ -43,7 +43,7 @@ func Submit(ctx context.Context, cfg Config, c *wire.Control, wait bool) (Result
 	if err != nil {
 		return Result{}, err
 	}
-	return r.result(context.WithoutCancel(ctx), w, info)
+	return r.result(ctx, w, info)
 }
 
 // newSubmission checks a job and opens its output directory and the cluster's store.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
@@ -21,7 +22,7 @@ type watcher struct {
 	shownAdvice string        // the last one
 	firstStep   time.Duration // from the start to the first finished step
 	status      leader.Status
-	lastAnswer  time.Time
+	unanswered  time.Duration // since the last answer, without the time that this machine slept
 	rosters     []string
 	joined      map[string]bool // names of all nodes that were in a roster
 	loss        float64
@@ -37,6 +38,8 @@ const (
 	statusInterval = 100 * time.Millisecond
 	// remoteStatusInterval is the same for a cluster's job.
 	remoteStatusInterval = 500 * time.Millisecond
+	// statusTimeout limits one request for the status.
+	statusTimeout = time.Second
 	// leaderTimeout is how long the coordinators may be without a leader.
 	leaderTimeout = time.Minute
 )
@@ -46,7 +49,7 @@ const (
 // processes of a local job.
 func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 	requestCtx := context.WithoutCancel(ctx)
-	w := watcher{joined: map[string]bool{}, lastAnswer: time.Now()}
+	w := watcher{joined: map[string]bool{}}
 	interval, detach := statusInterval, (<-chan struct{})(nil)
 	if r.fleet == nil {
 		interval = remoteStatusInterval
@@ -65,16 +68,15 @@ func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 			stopRequested = r.requestStop(ctx, c)
 		}
 		r.fleet.sampleMemory() // before poll, because the nodes end with the job
+		began := time.Now()
 		err := w.poll(requestCtx, r, c)
-		switch {
+		switch w.noteAnswer(err == nil, interval+time.Since(began)); {
 		case w.jobEnded():
-			return w, cmp.Or(w.jobError(), w.unfiredDrill(r), r.saveMetrics(requestCtx, c, w.status.End.Step, collected), w.readMetrics(filepath.Join(r.dir, MetricsFile)))
-		case time.Since(w.lastAnswer) > leaderTimeout:
+			return w, w.finish(requestCtx, r, c, collected)
+		case w.unanswered > leaderTimeout:
 			return w, fmt.Errorf("no coordinator has answered for %v: %w%s", leaderTimeout, err, r.fleet.exitErrors())
-		case r.fleet != nil && stopRequested && err == nil && len(w.status.Roster.Members) == 0:
-			return w, context.Cause(ctx) // no step was started: nothing is lost
 		}
-		if err := r.fleet.supervise(w.status.Errors, r.View.Note); err != nil {
+		if err := r.fleet.supervise(w.status, r.View.Note); err != nil {
 			return w, err
 		}
 		select {
@@ -83,6 +85,25 @@ func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 			return w, fmt.Errorf("%w: carillon status shows its progress, carillon cancel %s ends it", ErrStillRunning, r.Job)
 		}
 	}
+}
+
+// noteAnswer adds a request for the status, and the time that it took. More than twice its timeout
+// means that this process was paused, and says nothing about the coordinators.
+func (w *watcher) noteAnswer(answered bool, took time.Duration) {
+	if w.unanswered += min(took, 2*statusTimeout); answered {
+		w.unanswered = 0
+	}
+}
+
+// finish returns the error of a job that has ended, and reads its metrics.
+func (w *watcher) finish(ctx context.Context, r *run, c *wire.Control, collected *collector) error {
+	if err := cmp.Or(w.jobError(), w.unfiredDrill(r)); err != nil {
+		return err
+	}
+	if err := r.saveMetrics(ctx, c, w.status.End.Step, collected); err != nil {
+		return err
+	}
+	return w.readMetrics(filepath.Join(r.dir, MetricsFile))
 }
 
 // poll shows the job's status, and a message from elsewhere if there is one.
@@ -94,7 +115,6 @@ func (w *watcher) poll(ctx context.Context, r *run, c *wire.Control) error {
 	}
 	s, err := r.fetchStatus(ctx, c)
 	if err == nil {
-		w.lastAnswer = time.Now()
 		w.update(s, r)
 		r.View.Status(s)
 	}
@@ -102,7 +122,7 @@ func (w *watcher) poll(ctx context.Context, r *run, c *wire.Control) error {
 }
 
 func (r *run) fetchStatus(ctx context.Context, c *wire.Control) (s leader.Status, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	err = coordinator.Request(ctx, c, coordinator.VerbStatus, r.Job, &s)
 	return s, err
@@ -123,7 +143,7 @@ func (r *run) requestStop(ctx context.Context, c *wire.Control) bool {
 	if leave != nil {
 		r.View.Note(reason)
 	}
-	r.View.Note("stopping after this step, with a checkpoint; press Ctrl-C again to stop at once")
+	r.View.Note("stopping: the last finished step is being saved; press Ctrl-C again to end without it")
 	return true
 }
 
@@ -171,7 +191,7 @@ func (w *watcher) jobError() error {
 // readMetrics adds up the metrics file.
 func (w *watcher) readMetrics(path string) error {
 	metrics, err := leader.ReadMetrics(path)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the job may have ended before it began
 		return err
 	}
 	for _, m := range metrics {
@@ -188,7 +208,7 @@ func (w *watcher) readMetrics(path string) error {
 }
 
 func (w *watcher) result() Result {
-	res := Result{Loss: w.loss, HeldOutLoss: w.heldOut, FirstStep: w.firstStep.Seconds(), Rosters: w.rosters}
+	res := Result{Loss: w.loss, HeldOutLoss: w.heldOut, FirstStep: w.firstStep.Seconds(), Rosters: w.rosters, MetricsError: w.status.MetricsError}
 	if w.steps > 0 && w.seconds > 0 {
 		res.TokensPerSecond = float64(w.tokens) / w.seconds
 		res.BytesPerStep = float64(w.bytes) / float64(w.steps)
@@ -199,7 +219,7 @@ func (w *watcher) result() Result {
 // unfiredDrill returns an error if a drill did not happen, unless the job was stopped before
 // its last step.
 func (w *watcher) unfiredDrill(r *run) error {
-	if w.status.End.Step < w.status.Steps {
+	if w.status.End.Step < w.status.Steps || w.status.End.Stopped != "" {
 		return nil
 	}
 	for _, d := range r.Drills {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
@@ -47,5 +48,19 @@ func TestMemoryIsSampledEvenIfTheJobEndsAtOnce(t *testing.T) {
 	r := run{Config: Config{View: statusView{}}, dir: dir, fleet: &fleet{nodes: []*process{node}}}
 	if _, err := r.watch(t.Context(), c); err != nil || r.fleet.peakMemory() == 0 {
 		t.Errorf("peak memory is %d bytes (%v)", r.fleet.peakMemory(), err)
+	}
+}
+
+// A laptop sleeps during a request for the status. That is one request without an answer, not an hour.
+func TestSleepIsNotSilenceOfTheCoordinators(t *testing.T) {
+	var w watcher
+	if w.noteAnswer(false, time.Hour); w.unanswered > leaderTimeout {
+		t.Errorf("after one request they count as silent for %v", w.unanswered)
+	}
+	for range leaderTimeout / statusTimeout {
+		w.noteAnswer(false, statusTimeout)
+	}
+	if w.unanswered <= leaderTimeout {
+		t.Errorf("after a minute of requests they count as silent for %v", w.unanswered)
 	}
 }

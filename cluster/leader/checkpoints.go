@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -29,6 +31,8 @@ type checkpointKey struct {
 type pendingCheckpoint struct {
 	checkpointKey
 	size      int64                    // of the state in bytes; 0: not known yet
+	evaluated bool                     // a node has its evaluation, or none is due
+	eval      *checkpoint.Eval         // nil: it has none
 	chunks    map[int]checkpoint.Chunk // those that nodes have stored, by index
 	lost      map[int]bool             // those of them that are not in the store
 	requested bool                     // a node was asked for the lost ones
@@ -41,30 +45,50 @@ type pendingCheckpoint struct {
 type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 
 // addHeartbeat adds the chunks that a heartbeat reports, if they are of this generation
-// and above the saved step. It reports whether any chunk is new.
+// and above the saved step. It reports whether anything is new.
 func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.Heartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
-		if chunk.Generation != generation || chunk.Step <= saved {
-			continue
-		}
-		key := checkpointKey{chunk.Generation, chunk.Step, chunk.Digest}
-		p := ps[key]
-		if p == nil {
-			p = &pendingCheckpoint{checkpointKey: key, chunks: map[int]checkpoint.Chunk{}, firstSeen: now, storedAt: now, idleSince: now}
-			ps[key] = p
-		}
-		if chunk.Index == wire.WholeState {
-			p.size = chunk.Size
-			if chunk.Storing && now.Sub(p.storedAt) < storingTimeout {
-				p.idleSince = now
-			}
-		} else if old, ok := p.chunks[chunk.Index]; !ok || p.lost[chunk.Index] && old != chunk.Chunk {
-			p.chunks[chunk.Index] = chunk.Chunk
-			delete(p.lost, chunk.Index)
-			isNew, p.storedAt = true, now
+		if chunk.Generation == generation && chunk.Step > saved {
+			isNew = ps.get(now, checkpointKey{chunk.Generation, chunk.Step, chunk.Digest}).add(now, chunk) || isNew
 		}
 	}
 	return isNew
+}
+
+// maxPending is how many checkpoints the leader keeps track of. While the store is down, none
+// becomes complete.
+const maxPending = 16
+
+// get returns a checkpoint, and adds it if it is new. That may drop the one of the lowest step.
+func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheckpoint {
+	if ps[key] != nil {
+		return ps[key]
+	}
+	if len(ps) >= maxPending {
+		delete(ps, slices.MinFunc(slices.Collect(maps.Keys(ps)), func(a, b checkpointKey) int { return cmp.Compare(a.step, b.step) }))
+	}
+	ps[key] = &pendingCheckpoint{checkpointKey: key, chunks: map[int]checkpoint.Chunk{}, firstSeen: now, storedAt: now, idleSince: now}
+	return ps[key]
+}
+
+// add adds a reported chunk, and reports whether it is news.
+func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) {
+	if c.Index == wire.WholeState {
+		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
+			p.idleSince = now
+		}
+		if isNew = !p.evaluated && !c.EvalDue; isNew {
+			p.evaluated, p.eval = true, c.Eval
+		}
+		p.size = c.Size
+		return isNew
+	}
+	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
+		return false
+	}
+	p.chunks[c.Index], p.storedAt = c.Chunk, now
+	delete(p.lost, c.Index)
+	return true
 }
 
 // removeThrough forgets the checkpoints up to the saved step.
@@ -107,9 +131,10 @@ func (p *pendingCheckpoint) setLost(chunks []int, of []checkpoint.Chunk) {
 func (p *pendingCheckpoint) isComplete() bool { return p.size > 0 && len(p.missing()) == 0 }
 
 // entry returns the ledger entry of a complete checkpoint.
-func (p *pendingCheckpoint) entry(eval *checkpoint.Eval) *ledger.Checkpoint {
+func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
 	c := &ledger.Checkpoint{
-		Name: checkpoint.Name(p.generation, p.step), Generation: p.generation, Step: p.step, Digest: p.digest, Size: p.size, Eval: eval,
+		Name: checkpoint.Name(p.generation, p.step), Generation: p.generation, Step: p.step, Digest: p.digest, Size: p.size,
+		Eval: p.eval, EvalDue: !p.evaluated,
 	}
 	for i := range checkpoint.Ranges(p.size) {
 		c.Chunks = append(c.Chunks, p.chunks[i])
@@ -123,7 +148,7 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 		return s.Index == wire.WholeState && key == checkpointKey{s.Generation, s.Step, s.Digest}
 	}
 	for _, n := range v.nodes {
-		if id := n.heartbeat.ID; v.alive(n) && v.job.HasTrained(id) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
+		if id := n.heartbeat.ID; v.alive(n) && v.speaksForJob(n.heartbeat) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
 			ids = append(ids, id)
 		}
 	}

@@ -72,14 +72,35 @@ func compiling(hb *wire.Heartbeat) { hb.Ready = false }
 
 func otherBits(hb *wire.Heartbeat) { hb.Fingerprint = "bb" }
 
-// failedLater adds a node that fails two seconds after the last heartbeat of the others.
-func failedLater(name string) change {
+func hasStopped(hb *wire.Heartbeat) { hb.Stopped = true }
+
+// machine adds a machine whose nodes have failed so often.
+func machine(name string, failures int, reports ...func(*wire.Heartbeat)) change {
 	return func(v *view) {
-		n := newNode(name, failed)
-		n.lastSeen = start.Add(2 * time.Second)
-		v.nodes = append(v.nodes, n)
+		m := &nodeState{lastSeen: start, heartbeat: wire.Heartbeat{ID: job.NodeID(name), Name: name, FailedStarts: failures}}
+		if failures > 0 {
+			m.heartbeat.Error = "no driver"
+		}
+		for _, report := range reports {
+			report(&m.heartbeat)
+		}
+		v.machines = append(v.machines, m)
 	}
 }
+
+// hasTrained gives the job a checkpoint, and a roster in this submission.
+func hasTrained(v *view) {
+	complete(4)(v)
+	v.job.History = make([]ledger.RosterChange, 1)
+}
+
+func evalDue(v *view) {
+	if v.memory.evalDue = true; v.job.LastCheckpoint != nil {
+		v.job.LastCheckpoint.EvalDue = true
+	}
+}
+
+func mixed(v *view) { v.spec.Mixed = true }
 
 // cannotRead is the report of a node that found the newest checkpoint damaged.
 func cannotRead(hb *wire.Heartbeat) { hb.Step, hb.DamagedStep = 0, 4 }
@@ -132,7 +153,9 @@ func unwritten(since time.Duration) change {
 	return func(v *view) { v.memory.unwritten = lasting{start.Add(-since)} }
 }
 func complete(step uint64) change {
-	return func(v *view) { v.job.LastCheckpoint = &ledger.Checkpoint{Step: step} }
+	return func(v *view) {
+		v.job.LastCheckpoint = &ledger.Checkpoint{Step: step, Chunks: make([]checkpoint.Chunk, 1)}
+	}
 }
 func stopped(reason string) change {
 	return func(v *view) { v.job.Stop = &ledger.Stop{Reason: reason} }
@@ -164,6 +187,10 @@ func describe(e *ledger.Entry) string {
 		return ""
 	case e.End != nil && e.End.Error != "":
 		return "fail"
+	case e.End != nil && e.End.Stopped != "":
+		return fmt.Sprint("stopped ", e.End.Step)
+	case e.Mix != nil:
+		return "mix"
 	case e.End != nil:
 		return fmt.Sprint("end ", e.End.Step)
 	case e.Suspend != nil && e.Suspend.Requeue:
@@ -210,45 +237,50 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"a member's error comes before the end", []change{saved(20), node("n2", failed)}, "fail", "n2: no driver"},
 
 		{"one error at the start ends the job on a single machine", []change{notStarted, node("n1", failed), node("n2", compiling)}, "fail", "n1: no driver"},
-		{"but not if it is older than the job", []change{notStarted, node("n1", failed), func(v *view) { v.memory.jobSince = start }}, "", "0 of 2 nodes are ready"},
-		{"two errors at the start do not end a cluster's job", []change{inCluster, notStarted, node("a", failed), node("b", failed)}, "", "0 of 2 nodes are ready"},
-		{"three do", []change{inCluster, notStarted, node("a", failed), node("b", failed), node("c", failed)}, "fail", "c: no driver"},
-		{"but not if a node is starting on a healthy machine", []change{inCluster, notStarted, node("a:0", failed), node("a:1", failed), node("a:2", failed), node("b:0", compiling)}, "", "0 of 2 nodes are ready"},
-		{"one on a machine where others failed does not count", []change{inCluster, notStarted, node("a:0", failed), node("a:1", failed), node("a:2", failed), node("a:3", compiling)}, "fail", "a:2: no driver"},
-		{"unless it is ready", []change{inCluster, notStarted, node("a:0", failed), node("a:1", failed), node("a:2", failed), node("a:3", nil)}, "", "1 of 2 nodes are ready"},
-		{"nor does one that leaves", []change{inCluster, notStarted, node("a", failed), node("b", failed), node("c", failed), node("d", leaving)}, "fail", "c: no driver"},
-		{"a healthy machine without a node counts", []change{inCluster, notStarted, node("a", failed), node("b", failed), node("c", failed), func(v *view) { v.machines = []*nodeState{newNode("d", compiling)} }}, "", "0 of 2 nodes are ready"},
-		{"a job with a checkpoint waits for other machines", []change{inCluster, notStarted, complete(4), node("a", failed), node("b", failed), node("c", failed)}, "", "0 of 2 nodes are ready"},
-		{"and lets the queued jobs run first", []change{inCluster, othersWait, notStarted, complete(4), node("a", failed), node("b", failed), node("c", failed)}, "requeue", "cannot start: c: no driver"},
-		{"also if it has trained before", []change{inCluster, othersWait, silent, complete(4), failedLater("a"), failedLater("b"), failedLater("c")}, "requeue", "cannot start: c: no driver"},
-		{"but not for errors from the time when it trained", []change{inCluster, othersWait, silent, complete(4), node("a", failed), node("b", failed), node("c", failed)}, "", "0 of 2 nodes are ready"},
-		{"a refused machine is not healthy", []change{inCluster, othersWait, notStarted, complete(4), node("a", otherBits), node("b", otherBits), node("c", otherBits)}, "requeue", "give different bits"},
-		{"but not if it was stopped", []change{inCluster, othersWait, notStarted, complete(4), stopped("enough"), node("a", failed), node("b", failed), node("c", failed)}, "", "0 of 2 nodes are ready"},
-
-		{"errors at the start come before the end", []change{notStarted, saved(20), node("n1", failed)}, "fail", "n1: no driver"},
+		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "--set mixed=true"},
+		{"two failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 2)}, "", "0 of 2 nodes are ready"},
+		{"three do", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
+		{"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "", "0 of 2 nodes are ready"},
+		{"or has not failed", []change{inCluster, notStarted, machine("a", 3), machine("b", 0)}, "", "0 of 2 nodes are ready"},
+		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 3), machine("b", 0, leaving)}, "fail", "a: no driver"},
+		{"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 3), node("a:0", nil)}, "", "1 of 2 nodes are ready"},
+		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 3), node("a:0", otherBits)}, "fail", "a: no driver"},
+		{"failures of an earlier submission do not count", []change{inCluster, notStarted, machine("a", 3, func(hb *wire.Heartbeat) { hb.Submission = "old" })}, "", "0 of 2 nodes are ready"},
+		{"a resumed job that no machine can start ends, too", []change{inCluster, notStarted, complete(4), machine("a", 3)}, "fail", "a: no driver"},
+		{"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 3)}, "", "0 of 2 nodes are ready"},
+		{"but not for ever", []change{inCluster, notStarted, hasTrained, machine("a", maxFailedRestarts)}, "fail", "a: no driver"},
+		{"it lets the queued jobs run first", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3)}, "requeue", "cannot start: a: no driver"},
+		{"but not again and again", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3), func(v *view) { v.job.Requeues = maxRequeues }}, "fail", "a: no driver"},
+		{"a stop comes before failed starts", []change{inCluster, othersWait, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)"},
+		{"so does the end", []change{notStarted, saved(20), node("n1", failed)}, "end 20", "step 20 of 20 is saved"},
 
 		{"the job ends when its last step is saved", []change{saved(20)}, "end 20", "step 20 of 20 is saved"},
 		{"but not before this leader has read HEAD", []change{saved(20), storeNotOpened}, "", ""},
+		{"nor before the last evaluation is saved", []change{saved(20), evalDue}, "", ""},
 		{"the end comes before a drill", []change{saved(20), drillAt(6)}, "end 20", "step 20 of 20 is saved"},
 		{"the end waits for metrics.jsonl", []change{saved(20), unwritten(metricsTimeout - 1)}, "", "metrics.jsonl"},
 		{"also if the job fails", []change{fault, unwritten(0)}, "", "metrics.jsonl"},
 		{"but not for ever", []change{saved(20), unwritten(metricsTimeout)}, "end 20", "step 20 of 20 is saved"},
 
-		{"a stopped job ends when its last step is saved", []change{stopped("Ctrl-C"), saved(5), both(finished)}, "end 5", "stopped (Ctrl-C), step 5 is saved"},
-		{"but not before", []change{stopped("Ctrl-C"), both(finished)}, "", "have finished"},
-		{"it does not wait for a node that is only planned to join", []change{stopped("Ctrl-C"), saved(5), n2Joins, node("n1", finished)}, "end 5", "step 5 is saved"},
-		{"nor before all members have finished", []change{stopped("Ctrl-C"), saved(5), node("n1", finished)}, "", "the job is about to end"},
-		{"nor before HEAD names the last complete checkpoint", []change{stopped("Ctrl-C"), saved(5), complete(6), both(finished)}, "", "have finished"},
-		{"a stopped job without nodes ends with what is saved", []change{stopped("Ctrl-C"), disconnected}, "end 4", "stopped (Ctrl-C), step 4 is saved"},
-		{"but nodes that are only silent may come back", []change{stopped("Ctrl-C"), silent}, "", "0 of 2 nodes are ready"},
+		{"a stopped job ends when its last finished step is saved", []change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped)}, "stopped 5", "stopped (Ctrl-C), step 5 is saved"},
+		{"also without the step's evaluation", []change{stopped("Ctrl-C"), complete(20), saved(20), evalDue, both(hasStopped)}, "stopped 20", "step 20 is saved"},
+		{"but not before", []change{stopped("Ctrl-C"), complete(4), both(hasStopped)}, "", "step 5 of n1 is being saved"},
+		{"nor before all members have stopped", []change{stopped("Ctrl-C"), complete(5), saved(5), node("n1", hasStopped)}, "", "n2 has not stopped yet"},
+		{"nor before HEAD names the last complete checkpoint", []change{stopped("Ctrl-C"), complete(5), both(hasStopped)}, "", "step 5 is being committed"},
+		{"it does not wait for a spare", []change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped), node("n3", nil)}, "stopped 5", "step 5 is saved"},
+		{"nor for more machines", []change{stopped("Ctrl-C"), notStarted, node("n1", nil)}, "stopped 0", "step 0 is saved"},
+		{"nor for a store that it has not used", []change{stopped("Ctrl-C"), notStarted, notClaimed, storeNotOpened}, "stopped 0", "step 0 is saved"},
+		{"a stopped job without nodes ends with what is saved", []change{stopped("Ctrl-C"), complete(4), disconnected}, "stopped 4", "stopped (Ctrl-C), step 4 is saved"},
+		{"but members that are only silent may have trained on", []change{stopped("Ctrl-C"), complete(5), saved(5), silent}, "", "n1 has not stopped yet"},
+		{"they are not waited for for ever", []change{stopped("Ctrl-C"), complete(4), func(v *view) { v.now = start.Add(returnTimeout + 1) }}, "stopped 4", "step 4 is saved"},
 
-		{"a cluster's job is suspended if all its nodes have left", []change{inCluster, stopped(allLeavingReason), saved(5), both(finished)}, "suspend", "all nodes have left, step 5 is saved"},
-		{"carillon train's job ends then", []change{stopped(allLeavingReason), saved(5), both(finished)}, "end 5", "stopped (every node is leaving), step 5 is saved"},
-		{"a cluster's job that a user has stopped ends, too", []change{inCluster, stopped("enough"), saved(5), both(finished)}, "end 5", "stopped (enough), step 5 is saved"},
+		{"a cluster's job is suspended if all its nodes have left", []change{inCluster, stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)}, "suspend", "all nodes have left, step 5 is saved"},
+		{"carillon train's job ends then", []change{stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)}, "stopped 5", "stopped (every node is leaving), step 5 is saved"},
+		{"a cluster's job that a user has stopped ends, too", []change{inCluster, stopped("enough"), complete(5), saved(5), both(hasStopped)}, "stopped 5", "stopped (enough), step 5 is saved"},
 
 		{"the first fingerprint is recorded", []change{noFingerprint}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
 		{"but not that of a node that is refused", []change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa", "n2 is the first node, with backend fingerprint aa"},
-		{"nor one after the job's end", []change{noFingerprint, stopped("Ctrl-C"), saved(5), both(finished)}, "end 5", "stopped (Ctrl-C), step 5 is saved"},
+		{"nor one before the checkpoint's is known", []change{noFingerprint, notClaimed}, "", ""},
 		{"a fingerprint comes before a drill", []change{noFingerprint, drillAt(6)}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
 		{"and before the first roster", []change{noFingerprint, notStarted, node("n1", nil), node("n2", nil)}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
 
@@ -257,10 +289,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"nor twice", []change{drillAt(6), drillFired(6)}, "", ""},
 		{"nor because of a node that never trained", []change{drillAt(7), node("n3", stranger)}, "", ""},
 		{"nor before the first step is done", []change{drillAt(1), both(func(hb *wire.Heartbeat) { hb.Step = 0 })}, "", ""},
-		{"a drill comes before an early stop", []change{drillAt(6), bestIsOld(2)}, "drill kill=coordinator@6", "drill kill=coordinator@6: step 5 is done"},
-
-		{"no better evaluation for too long stops the job", []change{bestIsOld(2), node("n1", evaluated(6))}, "stop", "no lower held-out loss since step 2"},
-		{"only once, and no later evaluation counts", []change{bestIsOld(2), stopped("no lower loss"), node("n1", evaluated(6))}, "", ""},
+		{"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4", "no held-out loss was lower since step 2"},
+		{"which must be saved, and no later evaluation counts", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
 		{"a new evaluation counts", []change{bestIsOld(1), node("n2", evaluated(6))}, "eval 6", "step 6 was evaluated"},
 		{"also that of the last step", []change{bestIsOld(1), func(v *view) { v.job.Info.Steps = 7 }, node("n2", evaluated(7))}, "eval 7", "step 7 was evaluated"},
 		{"that of a leaver, too", []change{bestIsOld(1), formerMember("n0"), node("n0", evaluated(6))}, "eval 6", "step 6 was evaluated"},
@@ -273,16 +303,21 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 
 		{"the job stops if all members are leaving", []change{both(leaving)}, "stop", "every node is leaving"},
 		{"even if a spare is ready", []change{both(leaving), node("n3", nil)}, "stop", "every node is leaving"},
-		{"only once", []change{both(leaving), stopped(allLeavingReason)}, "", ""},
-		{"not because one gives up that cannot go on", []change{both(leaving), node("n2", givesUp)}, "", ""},
-		{"nor because the only one does: another follows when it has ended", []change{withoutN2, node("n1", givesUp)}, "", ""},
-		{"not if they have finished", []change{both(leaving), both(finished)}, "", "have finished"},
+		{"only once", []change{both(leaving), stopped(ledger.AllLeave)}, "", "n1 has not stopped yet"},
+		{"also in the last evaluation", []change{both(leaving), both(func(hb *wire.Heartbeat) { hb.Step = 20 })}, "stop", "every node is leaving"},
+		{"or if the others give up", []change{both(leaving), node("n2", givesUp)}, "stop", "every node is leaving"},
+		{"or are only planned to join", []change{n2Joins, node("n1", leaving)}, "stop", "every node is leaving"},
+		{"or if the last node with unsaved steps is no member", []change{disconnected, formerMember("n0"), node("n0", func(hb *wire.Heartbeat) { hb.Step = 5 })}, "stop", "every node is leaving"},
+		{"not because the only one gives up: another follows when it has ended", []change{withoutN2, node("n1", givesUp)}, "", ""},
 		{"if one stays it trains on", []change{node("n2", leaving)}, "roster n1", "2 -> 1 nodes: n2 leaves"},
 
 		{"the roster follows roster.Next", []change{node("n3", nil)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
 		{"nobody joins who trains another job", []change{node("n3", func(hb *wire.Heartbeat) { hb.Identity = "ff" })}, "", ""},
 		{"nor whose backend gives other bits", []change{node("n3", func(hb *wire.Heartbeat) { hb.Fingerprint = "bb" })}, "", ""},
-		{"unless the recipe allows it", []change{func(v *view) { v.spec.Mixed = true }, node("n3", func(hb *wire.Heartbeat) { hb.Fingerprint = "bb" })}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
+		{"if the recipe allows it, the ledger notes that first", []change{mixed, node("n3", otherBits)}, "mix", "n3 computes other bits"},
+		{"and then it joins", []change{mixed, func(v *view) { v.job.Mixed = true }, node("n3", otherBits)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
+		{"a node that has stopped does not join again", []change{node("n3", hasStopped)}, "", ""},
+		{"nothing is decided while all members save the last step", []change{both(finished)}, "", "have finished"},
 		{"no roster starts from a damaged checkpoint", []change{notStarted, node("n1", cannotRead), node("n2", cannotRead)}, "", "the checkpoint of step 4 is damaged"},
 		{"unless the leader found it whole", []change{notStarted, node("n1", cannotRead), node("n2", cannotRead), func(v *view) { v.memory.wholeStep = 4 }}, "roster n1 n2", "2 of 2 nodes are ready"},
 		{"or another node has a newer state", []change{node("n3", cannotRead)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
@@ -299,8 +334,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 	}
 }
 
-// The ledger must have an evaluation that counts, or the early stop that follows from it,
-// before the checkpoint of its step.
+// The ledger must have an evaluation that counts before the checkpoint of its step.
 func TestCheckpointWaitsForItsEvaluation(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -312,8 +346,6 @@ func TestCheckpointWaitsForItsEvaluation(t *testing.T) {
 		{"the step is not evaluated", []change{bestIsOld(1)}, 5, true},
 		{"its evaluation is in the ledger", []change{bestIsOld(1)}, 4, true},
 		{"its evaluation is not", []change{bestIsOld(1)}, 6, false},
-		{"the early stop is not in the ledger", []change{bestIsOld(2)}, 4, false},
-		{"the early stop is", []change{bestIsOld(2), stopped("no lower loss")}, 4, true},
 	} {
 		if v := newView(tt.changes...); canCommit(v.job, v.spec, tt.step) != tt.want {
 			t.Errorf("%s: the checkpoint may become the newest one: %v, want %v", tt.name, !tt.want, tt.want)
@@ -332,8 +364,6 @@ func TestRankZeroSavesWhenItIsDue(t *testing.T) {
 		{"59 s after the last", []change{everyMinute, after(59 * time.Second)}, false},
 		{"60 s after the last", []change{everyMinute, after(time.Minute)}, true},
 		{"without save_minutes", []change{after(time.Hour)}, false},
-		{"a stopped job saves anyway", []change{everyMinute, after(time.Minute), stopped("enough")}, false},
-		{"a machine is at risk", []change{func(v *view) { v.memory.saveNow = true }}, true},
 	} {
 		if got := newView(tt.changes...).saveDue(); got != tt.want {
 			t.Errorf("%s: due is %v, want %v", tt.name, got, tt.want)

@@ -21,9 +21,6 @@ const headInterval = 2 * time.Second
 // again, and goes back if the newest checkpoint is damaged and no node has a newer state.
 func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation == 0 {
-		if j.End != nil {
-			return nil // it has never run here
-		}
 		return w.claimHead(ctx, j)
 	}
 	var v *view
@@ -31,14 +28,14 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if v.needsOlderCheckpoint() {
 		return w.goBack(ctx, j)
 	}
-	if v.memory.storeOpened && (j.End != nil || v.now.Sub(v.memory.headRead) < headInterval) {
+	if v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval {
 		return nil
 	}
 	head, err := w.readHead(ctx, j)
 	if err != nil {
 		return err
 	}
-	if head.Incarnation > uint64(j.Incarnation) {
+	if w.hasMoved(j, head) {
 		return w.headMoved(ctx, j, head)
 	}
 	w.setHead(head)
@@ -57,13 +54,17 @@ func (w storeWorker) readHead(ctx context.Context, j *ledger.Job) (checkpoint.He
 	return head, nil
 }
 
-// headMoved handles a HEAD that this leader has not written. If another ledger has claimed
+// hasMoved reports whether a user or another ledger has written HEAD.
+func (w storeWorker) hasMoved(j *ledger.Job, head checkpoint.Head) bool {
+	return head.Incarnation > uint64(j.Incarnation) || head.IsClaimedByOther(w.writer(j).Ledger)
+}
+
+// headMoved handles a HEAD that this ledger has not written. If another ledger has claimed
 // it, the job goes on there and ends here.
 func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoint.Head) error {
-	if head.Ledger == "" || head.Ledger == w.writer(j).Ledger {
+	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
 	}
-	w.setHead(head)
 	w.fail(fmt.Sprintf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
 	return nil
 }
@@ -73,14 +74,30 @@ func (w storeWorker) writer(j *ledger.Job) checkpoint.Head {
 	return checkpoint.Head{Ledger: w.l.cfg.Ledger.State().ID, Incarnation: uint64(j.Incarnation), Term: w.term}
 }
 
-// claimHead takes over HEAD from the ledger that had the job before, if any.
+// claimHead takes over HEAD from the ledger that had the job before, if any. It leaves another
+// job's HEAD alone, because that one may be running.
 func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
+	if m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID); err == nil && w.isOtherJob(j, m) {
+		return nil
+	} else if errors.Is(err, objstore.ErrTemporary) {
+		return fmt.Errorf("open the store: %w", err)
+	}
 	by := w.writer(j)
 	by.Incarnation = uint64(j.Roster.Number.Incarnation) // the rosters of a reopened job count on
 	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, by); err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
+}
+
+// isOtherJob reports whether a checkpoint is not the job's, and ends the job then
+// (docs/design.md#a-checkpoint-belongs-to-one-job).
+func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
+	err := m.CheckIdentity(j.Info.Identity)
+	if err != nil {
+		w.fail(err.Error())
+	}
+	return err != nil
 }
 
 // followHead makes the ledger continue from what HEAD names. If that cannot be read, HEAD
@@ -90,13 +107,21 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	if err != nil {
 		return err
 	}
+	if head.IsClaimedByOther(w.writer(j).Ledger) {
+		return w.headMoved(ctx, j, head)
+	}
 	claim := ledger.Claim{Incarnation: uint32(head.Incarnation), Generation: head.Generation, Moved: j.Incarnation > 0, Reason: reason}
 	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
 	switch {
 	case errors.Is(err, checkpoint.ErrDamaged):
 		return w.goBack(ctx, j)
+	case err == nil && m.Key() != head.Manifest:
+		return errors.New("HEAD has moved while it was read")
+	case err == nil && w.isOtherJob(j, m):
+		return nil
 	case err == nil:
-		claim.Name, claim.Step, claim.BestSoFar = m.Name(), m.Step, m.BestSoFar
+		claim.Name, claim.Step, claim.BestSoFar, claim.EvalDue = m.Name(), m.Step, m.BestSoFar, m.EvalDue
+		claim.Fingerprint, claim.Mixed = m.Fingerprint, m.Mixed
 	case !errors.Is(err, objstore.ErrNotExist):
 		return fmt.Errorf("open the store: %w", err)
 	}
@@ -104,7 +129,7 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	if !w.l.propose(ctx, w.jobState, ledger.Entry{Claim: &claim}) {
 		return errors.New("the ledger did not accept the claim of the store")
 	}
-	if now := w.job(); now.WentBack != j.WentBack {
+	if now := w.job(); now != nil && now.WentBack != j.WentBack {
 		w.log.Error(now.WentBack)
 	}
 	w.l.locked(func() { w.checkpoints = pendingCheckpoints{} }) // the next heartbeats repeat what still counts
@@ -136,7 +161,7 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
 		w.memory.lastSave = time.Now()
 	}
-	w.memory.storeOpened, w.memory.savedStep, w.memory.headRead = true, head.Step, time.Now()
-	w.checkpoints.removeThrough(head.Step)
+	w.memory.storeOpened, w.memory.savedStep, w.memory.evalDue, w.memory.headRead = true, head.Step, head.EvalDue && head.Step > 0, time.Now()
+	w.checkpoints.removeThrough(w.memory.settledStep())
 	w.l.wake()
 }

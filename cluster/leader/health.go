@@ -45,7 +45,8 @@ func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 	if s.memory.unwritten.duration(now) > gapTimeout+l.cfg.Patience {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))
 	}
-	l.noStore.update(now, s.id != "" && !s.memory.storeOpened)
+	j := l.jobByID(s.id)
+	l.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == "")
 	if l.noStore.duration(now) > storePatience {
 		s.setError(topicStore, errors.New("it does not answer"))
 	}

@@ -30,106 +30,116 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	}
 	hb.Name = hb.ID.Name()
 	before := l.nodes.record(now, j, hb)
-	if hb.AtRisk && !before.heartbeat.AtRisk && l.term != nil && hasMemberOn(j, hb.Name) {
-		l.term.job.memory.saveNow = true // it may be gone before its next heartbeat
-	}
 	reply.Revoked, reply.Leader = l.cfg.Ledger.State().Revoked, l.isElected()
-	if !reply.Leader {
+	if !reply.Leader { // its ledger may be behind
 		reply.LeaderAddr = l.cfg.LeaderAddr()
-	}
-	switch {
-	case l.cfg.Cluster && (j == nil || hb.Job != j.ID):
-		if reply.Leader { // the ledger of a follower may be behind
-			l.replyToOtherJob(j, hb, &reply)
-		}
 		return reply
-	case j == nil:
-	case hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0:
-		reply.Roster = &j.Roster // docs/design.md#v2-repeat-a-lost-roster
 	}
-	if reply.Leader && j != nil && l.term.job.id == j.ID {
-		l.addReport(now, l.term.job, j, hb)
-		l.fillOrders(l.view(now, l.term.job, j), l.term.job, hb, &reply)
+	switch s := l.term.job; {
+	case hb.Job == "":
+		l.replyToMachine(now, j, before.heartbeat, hb, &reply)
+	case j == nil && !l.cfg.Cluster: // carillon train starts the nodes before it submits the job
+	case j == nil || j.End != nil || !isOfJob(hb, j):
+		reply.Over, reply.Recorded = true, math.MaxUint64
+	case s.isOf(j):
+		v := l.view(now, s, j)
+		l.addReport(v, s, hb)
+		l.fillOrders(v, s, hb, &reply)
+		l.wake()
 	}
-	l.wake()
 	return reply
+}
+
+// isOfJob reports whether a node works on the present submission of a job.
+func isOfJob(hb wire.Heartbeat, j *ledger.Job) bool {
+	return hb.Job == j.ID && (hb.Submission == "" || hb.Submission == j.Submission)
 }
 
 // isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
 
-// hasMemberOn reports whether a machine has a member of the job's roster. j may be nil.
+// hasMemberOn reports whether a machine has a member of the job's roster.
 func hasMemberOn(j *ledger.Job, machine string) bool {
-	return j != nil && slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
+	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
 }
 
-// replyToOtherJob answers a machine that has no job, or a node of a job that is not the
-// current one. l.mu is held.
-func (l *Leader) replyToOtherJob(j *ledger.Job, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
-	if hb.Job == "" {
-		reply.Drain = l.nodes.byID[hb.ID].draining
-		if j != nil && j.End == nil {
-			reply.Job = newJobInfo(j)
-		}
+// replyToMachine names the current job, which may be nil. Machines begin a job only when the
+// store has answered, so that the queue waits for a store that is down. l.mu is held.
+func (l *Leader) replyToMachine(now time.Time, j *ledger.Job, before, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
+	reply.Drain = l.nodes.byID[hb.ID].draining
+	if j == nil || j.End != nil || j.Incarnation == 0 {
 		return
 	}
-	switch old := l.jobByID(hb.Job); {
-	case old == nil:
-		reply.Refused = fmt.Sprintf("this cluster has no job %s", hb.Job)
-	case old.End == nil: // it is queued, and will start with new nodes
-		reply.Released, reply.Stop = true, true
-		if old.LastCheckpoint != nil {
-			reply.SavedStep = old.LastCheckpoint.Step
-		}
-	default:
-		reply.Released, reply.SavedStep, reply.Generation = true, old.End.Step, old.Generation
-		reply.Recorded = math.MaxUint64 // the node need not repeat its records
-		if old.End.Error != "" {
-			reply.Refused = "the job has ended: " + old.End.Error
+	reply.Job = newJobInfo(j)
+	if s := l.term.job; s.isOf(j) {
+		reply.Step = l.view(now, s, j).step()
+		if hb.AtRisk && !before.AtRisk && hasMemberOn(j, hb.Name) {
+			s.memory.saveFrom = reply.Step + 1
 		}
 	}
 }
 
-// addReport adds the records and stored chunks of a heartbeat, if the node has taken part in the
-// training (docs/design.md#v11-only-members-speak-for-the-job). l.mu is held.
-func (l *Leader) addReport(now time.Time, s *jobState, j *ledger.Job, hb wire.Heartbeat) {
-	if !j.HasTrained(hb.ID) {
-		if len(hb.Records)+len(hb.Chunks) > 0 {
+// addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
+// l.mu is held.
+func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
+	if !v.speaksForJob(hb) {
+		if len(hb.Records)+len(hb.Chunks) > 0 && !v.job.HasTrained(hb.ID) {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
 		}
 		return
 	}
+	if why := s.limits.check(v.job, hb); why != "" {
+		l.cfg.Hub.Refuse(why, hb.ID)
+		return
+	}
 	s.setFault(s.records.addHeartbeat(hb))
-	s.memory.unwritten.update(now, len(s.records.pending) > 0)
+	s.memory.unwritten.update(v.now, len(s.records.pending) > 0)
 	if len(hb.Records) > 0 {
 		wake(s.metricsCh)
 	}
-	if s.memory.storeOpened && s.checkpoints.addHeartbeat(now, hb, j.Generation, s.memory.savedStep) {
+	if s.memory.storeOpened && s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep()) {
 		wake(s.storeCh)
 	}
 }
 
-// fillOrders fills in what only the elected leader can answer. l.mu is held.
+// fillOrders fills in what a node of the current job has to do. l.mu is held.
 func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 	j := v.job
-	reply.Recorded, reply.SavedStep, reply.Generation = s.records.written, s.memory.savedStep, j.Generation
-	reply.Refused = v.refusal(hb)
-	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
-	// A roster of an earlier ledger is not foreign: the next one replaces it.
-	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
-	if !hb.Ready && j.Incarnation > 0 {
+	reply.Refused, reply.Over, reply.Stop = v.refusal(hb), v.isOver(hb), v.mustStop(hb)
+	reply.Recorded = s.records.written
+	if v.isClaimed() {
+		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()
+	}
+	if !hb.Ready {
 		reply.Job = newJobInfo(j)
 	}
-	reply.Stop = j.Stop != nil
-	reply.Released = j.End != nil || hb.Leaving && roster.Released(hb.ID, j.Roster, v.rosterHeartbeats(v.nodes))
-	reply.Follow = v.mustFollow(hb)
+	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
+		reply.Roster = &j.Roster // docs/design.md#v2-repeat-a-lost-roster
+	}
+	// A roster of an earlier ledger is not foreign: the next one replaces it.
+	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
+	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
+	reply.Released, reply.Follow = v.isReleased(hb), v.mustFollow(hb)
 	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.holders)
 	if hb.Holding > 0 {
 		reply.HoldAfter, reply.Hold = hb.Holding, v.holdsForJoiner(hb.Holding)
 	}
 	if j.Roster.Rank(hb.ID) == 0 && v.saveDue() {
-		reply.Save, s.memory.lastSave, s.memory.saveNow = true, v.now, false
+		s.memory.saveFrom, s.memory.lastSave = hb.Step+1, v.now
 	}
+	reply.SaveFrom = s.memory.saveFrom
+}
+
+// isReleased reports whether a node that wants to leave may exit: no member needs it, and it need
+// not save.
+func (v *view) isReleased(hb wire.Heartbeat) bool {
+	switch {
+	case !hb.Leaving:
+		return false
+	case !v.job.HasTrained(hb.ID):
+		return true
+	}
+	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
 }
 
 // mustFollow reports whether a node has to keep up with the members' steps, in order to join.
@@ -140,11 +150,10 @@ func (v *view) mustFollow(hb wire.Heartbeat) bool {
 	return slices.Contains(roster.Followers(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy()), hb.ID)
 }
 
-// saveDue reports whether rank 0 must save now: a machine is at risk, or a checkpoint is due
-// by the recipe's save_minutes.
+// saveDue reports whether a checkpoint is due by the recipe's save_minutes.
 func (v *view) saveDue() bool {
 	every := time.Duration(v.spec.SaveMinutes * float64(time.Minute))
-	return v.memory.saveNow || every > 0 && v.now.Sub(v.memory.lastSave) >= every && v.job.Stop == nil
+	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
 }
 
 // stepOf returns the last step that a node has done. One that never trained can have no newer
@@ -175,11 +184,13 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 	}
 }
 
-// newJobInfo returns what a node must know of a job.
+// newJobInfo returns what a node must know of a job. Until the leader has checked the job's
+// checkpoints, that is only enough to compile.
 func newJobInfo(j *ledger.Job) *wire.JobInfo {
 	i := j.Info
-	return &wire.JobInfo{
-		ID: j.ID, Spec: i.Spec, Identity: i.Identity, DataHash: i.DataHash, Steps: i.Steps,
-		Store: i.Store, Model: i.Model, BaseHash: i.BaseHash, Generation: j.Generation,
+	info := &wire.JobInfo{ID: j.ID, Submission: j.Submission, Spec: i.Spec, Store: i.Store, Model: i.Model, BaseHash: i.BaseHash}
+	if j.Incarnation > 0 {
+		info.Identity, info.DataHash, info.Steps, info.Generation = i.Identity, i.DataHash, i.Steps, j.Generation
 	}
+	return info
 }

@@ -13,19 +13,20 @@ import (
 // jobState is what a leader remembers of its current job. Another job, or another term, has a new
 // one, so work that ends late changes nothing that still counts.
 type jobState struct {
-	id        job.ID // "": there is no job
-	term      uint64
-	log       *slog.Logger
-	done      chan struct{}      // closed when it is no longer the current one: the workers finish, and end
-	cancel    context.CancelFunc // ends the workers at once
-	storeCh   chan struct{}      // wakes the storeWorker
-	metricsCh chan struct{}      // wakes the metricsWorker
-	ended     bool               // used only by Run: the job had ended when Run last looked
+	id         job.ID // "": there is no job
+	submission string
+	term       uint64
+	log        *slog.Logger
+	done       chan struct{}      // closed when it is no longer the current one: the workers finish, and end
+	cancel     context.CancelFunc // ends the workers at once
+	storeCh    chan struct{}      // wakes the storeWorker
+	metricsCh  chan struct{}      // wakes the metricsWorker
 
 	// Leader.mu guards the fields below.
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
 	records     records
+	limits      reportLimits
 	errors      map[string]currentError // by topic
 	waiting     string                  // what the leader waits for, from decide
 }
@@ -41,11 +42,16 @@ func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobS
 	if j == nil {
 		return s
 	}
-	s.id, s.ended = j.ID, j.End != nil
+	if s.id, s.submission = j.ID, j.Submission; j.End != nil {
+		return s
+	}
 	l.nodes.expectMembers(now, j)
 	ctx, s.cancel = context.WithCancel(ctx)
 	path := l.metricsPath(j)
-	l.workers.Go(func() { metricsWorker{l, s}.run(path) })
+	l.workers.Go(func() {
+		l.removeOldMetrics()
+		metricsWorker{l, s}.run(path)
+	})
 	l.workers.Go(func() {
 		defer s.cancel()
 		storeWorker{l, s}.run(ctx)
@@ -53,12 +59,13 @@ func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobS
 	return s
 }
 
-// isOf reports whether s is the state of j. A job that was reopened is a new one: its old faults
+// isOf reports whether s is the state of j, which may be nil. A job that was reopened is a new one: its old faults
 // do not count.
 func (s *jobState) isOf(j *ledger.Job) bool {
-	reopened := s.ended && j.End == nil
-	s.ended = j.End != nil
-	return s.id == j.ID && !reopened
+	if j == nil {
+		return s.id == ""
+	}
+	return s.id == j.ID && s.submission == j.Submission
 }
 
 // end lets the workers finish what they are doing, and end.

@@ -59,6 +59,8 @@ const (
 	joinWait = 10 * time.Second
 	// tickInterval is how often the leader decides when nothing happens.
 	tickInterval = 50 * time.Millisecond
+	// idleInterval replaces it on a coordinator that has nothing to decide.
+	idleInterval = 250 * time.Millisecond
 )
 
 // Leader is a coordinator's work for jobs. Call Run once. The other methods are safe for
@@ -102,7 +104,9 @@ func (l *Leader) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		l.tidy(time.Now())
 		l.publish()
-		l.lead(ctx)
+		if tick.Reset(idleInterval); l.lead(ctx) {
+			tick.Reset(tickInterval)
+		}
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
@@ -137,6 +141,9 @@ func (l *Leader) locked(change func()) {
 func (l *Leader) tidy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if j := l.currentJob(); j != nil && now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
+		l.nodes.expectMembers(now, j)
+	}
 	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
 	l.nodes.removeStale(now, l.currentJob())
 }
@@ -160,29 +167,31 @@ func (l *Leader) publish() {
 	}
 }
 
-// lead does the leader's work, if this coordinator is elected. Only this function changes l.term,
-// so it may read that without the lock.
-func (l *Leader) lead(ctx context.Context) {
+// lead does the leader's work, and reports whether this coordinator is elected and has a job. Only
+// Run changes l.term, so it may read that without the lock.
+func (l *Leader) lead(ctx context.Context) (busy bool) {
 	number := l.cfg.Ledger.Term()
 	if l.term != nil && l.term.number != number {
 		l.stepDown()
 	}
 	if number == 0 {
-		return
+		return false
 	}
 	j := l.currentJob()
 	if l.term == nil {
 		l.locked(func() { l.term = &term{number: number, since: time.Now(), job: l.beginJob(ctx, number, j)} })
 		l.log.Info("this coordinator is the leader", "term", number)
 	}
-	if j == nil {
-		return
-	}
 	if !l.term.job.isOf(j) {
 		l.term.job.end()
 		l.locked(func() { l.term.job = l.beginJob(ctx, number, j) })
 	}
+	if j == nil || j.End != nil {
+		l.locked(func() { l.term.job.waiting = "" })
+		return false
+	}
 	l.proposeNext(ctx, l.term.job, j)
+	return true
 }
 
 // stepDown ends the leader's work, if this coordinator was elected.
@@ -241,14 +250,8 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 // followUp does what an applied entry asks of the leader itself.
 func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	switch {
-	case e.End != nil:
-		s.ended = true
-	case e.Eval != nil, e.Stop != nil:
+	case e.Eval != nil:
 		wake(s.storeCh) // a checkpoint may have waited for this entry
-	case e.Suspend != nil:
-		l.locked(func() {
-			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == s.id && n.heartbeat.Leaving })
-		})
 	case e.Drill != nil:
 		l.cfg.Kill()
 	}
@@ -258,7 +261,7 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 // entry that is void or comes too late is no problem: the leader then decides again on
 // the newer state.
 func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
-	e.Job, e.Time = s.id, time.Now().UTC()
+	e.Job, e.Submission, e.Time = s.id, s.submission, time.Now().UTC()
 	limited, cancel := context.WithTimeout(ctx, l.cfg.Patience)
 	defer cancel()
 	err := l.cfg.Ledger.Propose(limited, e)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 )
 
@@ -17,7 +18,8 @@ type Machine struct {
 	State   string       `json:"state"`
 	Devices []string     `json:"devices"`
 	Silent  float64      `json:"silent_seconds"`
-	Nodes   []NodeStatus `json:"nodes"` // the current job's nodes on this machine
+	Error   string       `json:"error,omitempty"` // why it cannot run the current job
+	Nodes   []NodeStatus `json:"nodes"`           // the current job's nodes on this machine
 }
 
 // States of machines, besides those that they report themselves.
@@ -25,42 +27,48 @@ const (
 	StateLeft     = "left"
 	StateLost     = "lost"
 	StateDraining = "draining"
+	StateFailing  = "failing" // Error says why
 )
 
-// Machines lists the machines by name.
-func (l *Leader) Machines() ([]Machine, error) {
+// MachinesRequest asks for the machines whose names come after one.
+type MachinesRequest struct {
+	After string `json:"after"`
+}
+
+// Machines lists machines by name, as many as fit into an answer. The last answer is empty. Of a
+// machine that was started again it lists the newest start.
+func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 	out := []Machine{}
 	err := l.asLeader(func(now time.Time) error {
-		var nodes []NodeStatus
-		if j := l.currentJob(); j != nil {
-			nodes = l.view(now, l.term.job, j).nodeStatuses()
-		}
-		_, machines := l.nodes.of(nil)
-		for _, m := range machines {
-			out = append(out, l.describeMachine(now, m, nodes))
+		j := cmp.Or(l.currentJob(), &ledger.Job{End: &ledger.End{}})
+		v := l.view(now, l.term.job, j)
+		nodes, listed := v.nodeStatuses(), map[string]bool{}
+		for _, m := range slices.SortedFunc(slices.Values(v.machines), newestFirst) {
+			if name := m.heartbeat.Name; name > r.After && !listed[name] {
+				out, listed[name] = append(out, v.describeMachine(m, nodes)), true
+			}
 		}
 		return nil
 	})
-	slices.SortFunc(out, func(a, b Machine) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Silent, b.Silent)) })
-	return out, err
+	slices.SortFunc(out, func(a, b Machine) int { return cmp.Compare(a.Name, b.Name) })
+	kept, _ := fit(out)
+	return out[:max(len(kept), min(1, len(out)))], err
 }
 
-func (l *Leader) describeMachine(now time.Time, n *nodeState, nodes []NodeStatus) Machine {
+func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 	hb := n.heartbeat
-	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: now.Sub(n.lastSeen).Seconds()}
-	switch alive := n.alive(now, l.cfg.HeartbeatTimeout); {
-	case hb.Leaving && !alive:
+	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
+	switch m.Error = wire.Shorten(v.machineError(n), maxErrorSize); {
+	case hb.Leaving && !v.alive(n):
 		m.State = StateLeft
-	case !alive:
+	case !v.alive(n):
 		m.State = StateLost
 	case n.draining:
 		m.State = StateDraining
+	case m.Error != "":
+		m.State = StateFailing
 	}
-	for _, s := range nodes {
-		if s.Host == m.Host && wire.MachineOf(s.Name) == m.Name {
-			m.Nodes = append(m.Nodes, s)
-		}
-	}
+	m.Nodes, _ = fit(slices.DeleteFunc(slices.Clone(nodes), func(s NodeStatus) bool { return wire.MachineOf(s.Name) != m.Name }))
 	return m
 }
 
@@ -76,7 +84,7 @@ func (l *Leader) Drain(name string) error {
 			}
 		}
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("there is no machine %s, only %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+			return fmt.Errorf("there is no machine %s, only %s", name, cmp.Or(wire.Shorten(strings.Join(known, ", "), maxErrorSize), "none"))
 		}
 		return nil
 	})

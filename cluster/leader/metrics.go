@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/checkpoint"
 	"carillon/train"
 )
 
@@ -47,32 +47,31 @@ func MeanLoss(sums allreduce.Counters) float64 {
 	return float64(sums[allreduce.Loss]) / (1 << 20) / float64(sums[allreduce.Tokens])
 }
 
-// ReadMetrics reads a metrics file.
-func ReadMetrics(path string) ([]Metrics, error) {
-	f, err := os.Open(path)
+// ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a
+// killed leader may leave.
+func ReadMetrics(path string) (out []Metrics, err error) {
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	var out []Metrics
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
+	for line := range bytes.Lines(data[:bytes.LastIndexByte(data, '\n')+1]) {
 		var m Metrics
-		if err := json.Unmarshal(lines.Bytes(), &m); err != nil {
+		if err := json.Unmarshal(line, &m); err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
 		}
 		out = append(out, m)
 	}
-	return out, lines.Err()
+	return out, nil
 }
 
 // metricsLog writes metrics.jsonl: one line per step, in order, each step once. A
 // deposed leader may not know it yet, so two could write: each locks the file, and reads
 // its end again if it has changed.
 type metricsLog struct {
-	f    *os.File
-	size int64  // after this leader's last write
-	step uint64 // of the last line
+	f        *os.File
+	size     int64   // after this leader's last write
+	last     Metrics // the last line; zero: there is none
+	lastSize int64   // its length in bytes
 }
 
 // openMetricsLog opens the file to append to it. It cuts off an unfinished last line,
@@ -116,7 +115,7 @@ func (j *metricsLog) withLock(fn func() error) error {
 // lastLineSize is more than any line is long, in bytes.
 const lastLineSize = 64 << 10
 
-// readLastStep sets size and step from the last complete line, and cuts off the rest.
+// readLastStep reads the last complete line, and cuts off the rest.
 func (j *metricsLog) readLastStep() error {
 	info, err := j.f.Stat()
 	if err != nil {
@@ -128,50 +127,65 @@ func (j *metricsLog) readLastStep() error {
 		return err
 	}
 	end := bytes.LastIndexByte(b, '\n') + 1
-	j.size, j.step = from+int64(end), 0
+	j.size, j.last, j.lastSize = from+int64(end), Metrics{}, 0
 	if end == 0 {
 		return j.f.Truncate(j.size)
 	}
-	var last Metrics
 	line := b[bytes.LastIndexByte(b[:end-1], '\n')+1 : end]
-	if err := json.Unmarshal(line, &last); err != nil {
+	if err := json.Unmarshal(line, &j.last); err != nil {
 		return fmt.Errorf("the last line %.80q is not a step: %w; move the file away", line, err)
 	}
-	j.step = last.Step
+	j.lastSize = int64(len(line))
 	return j.f.Truncate(j.size)
 }
 
+// lacks reports whether the last line is of an evaluation's step, and does not have it.
+func (j *metricsLog) lacks(e checkpoint.Eval) bool {
+	return e.Step > 0 && j.last.Step == e.Step && j.last.EvalLoss == nil
+}
+
 // append writes the records of steps that are not in the file yet, and returns the
-// file's last step.
-func (j *metricsLog) append(records []train.Record) (uint64, error) {
+// file's last step. It adds the evaluation to its step's line, if that is the last one or a new one.
+func (j *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, error) {
 	err := j.withLock(func() error {
 		if info, err := j.f.Stat(); err != nil || info.Size() != j.size {
 			if err := j.readLastStep(); err != nil { // another leader has written
 				return err
 			}
 		}
-		var lines []byte
-		step := j.step
+		var lines []Metrics
+		at := j.size
+		if j.lacks(e) {
+			lines, at = append(lines, j.last), j.size-j.lastSize
+		}
 		for _, r := range records {
-			if r.Step <= step {
-				continue
+			if r.Step > j.last.Step {
+				lines = append(lines, NewMetrics(r))
 			}
-			line, err := json.Marshal(NewMetrics(r))
-			if err != nil {
-				return fmt.Errorf("step %d: %w", r.Step, err)
-			}
-			lines, step = append(append(lines, line...), '\n'), r.Step
 		}
-		if _, err := j.f.WriteAt(lines, j.size); err != nil {
-			return err
-		}
-		j.size, j.step = j.size+int64(len(lines)), step
-		return nil
+		return j.write(at, lines, e)
 	})
 	if err != nil {
 		err = fmt.Errorf("%s: %w", j.f.Name(), err)
 	}
-	return j.step, err
+	return j.last.Step, err
+}
+
+// write replaces the end of the file, from an offset, by lines.
+func (j *metricsLog) write(at int64, lines []Metrics, e checkpoint.Eval) error {
+	var text bytes.Buffer
+	for _, m := range lines {
+		if m.Step == e.Step {
+			m.EvalLoss = new(MeanLoss(e.Counters))
+		}
+		if err := json.NewEncoder(&text).Encode(m); err != nil {
+			return fmt.Errorf("step %d: %w", m.Step, err)
+		}
+	}
+	if _, err := j.f.WriteAt(text.Bytes(), at); err != nil {
+		return err
+	}
+	return j.readLastStep()
 }
 
 func (j *metricsLog) close() error { return j.f.Close() }

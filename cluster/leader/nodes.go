@@ -48,7 +48,8 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (bef
 	if !hasTrained {
 		hb.Chunks, hb.Suspects = nil, nil
 	}
-	hb.Unreachable = membersIn(j, hb.Unreachable)
+	hb.Unreachable, hb.Suspects = membersIn(j, hb.Unreachable), membersIn(j, hb.Suspects)
+	hb.Host, hb.State = wire.Shorten(hb.Host, maxNameSize), wire.Shorten(hb.State, maxNameSize)
 	before, _ = t.lookup(nil, hb.ID)
 	n := before
 	if hb.Ready && !before.heartbeat.Ready {
@@ -89,7 +90,7 @@ func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known boo
 		return n, false
 	}
 	m := j.Roster.Members[j.Roster.Rank(id)]
-	return nodeState{heartbeat: wire.Heartbeat{Job: j.ID, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
+	return nodeState{heartbeat: wire.Heartbeat{Job: j.ID, Submission: j.Submission, ID: m.ID, Name: m.Name, Addr: m.Addr}}, true
 }
 
 // change replaces the state of a node, if lookup knows it.
@@ -122,7 +123,7 @@ func (t *nodeTable) of(j *ledger.Job) (nodes, machines []*nodeState) {
 		switch {
 		case n.heartbeat.Job == "":
 			machines = append(machines, n)
-		case j != nil && n.heartbeat.Job == j.ID:
+		case j != nil && isOfJob(n.heartbeat, j):
 			nodes = append(nodes, n)
 		}
 	}

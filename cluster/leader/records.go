@@ -2,9 +2,12 @@ package leader
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"carillon/checkpoint"
@@ -21,7 +24,8 @@ type records struct {
 	gapSince  time.Time               // since when the next record is missing; zero: it is not
 	last      *train.Record           // of the highest step
 	evaluated *train.Record           // of the highest step with an evaluation
-	digests   map[uint64]digestReport // of the last keptDigests steps
+	eval      checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
+	digests   map[uint64]digestReport // of at least the last keptDigests steps
 }
 
 // digestReport is the first digest that was reported for a step.
@@ -33,6 +37,8 @@ type digestReport struct {
 const (
 	// keptDigests is the number of steps for which digests are compared.
 	keptDigests = 1024
+	// maxPendingRecords is how many records wait for the file. Nodes repeat the others.
+	maxPendingRecords = 10_000
 	// gapTimeout is how long to wait for a missing record. It is lost if the only nodes
 	// that had done the step died before they reported it.
 	gapTimeout = 2 * time.Second
@@ -46,10 +52,8 @@ func newRecords() records {
 // different digests for the same step.
 func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
 	for _, rec := range hb.Records {
-		if rec.Step > r.written {
-			if _, ok := r.pending[rec.Step]; !ok {
-				r.pending[rec.Step] = rec
-			}
+		if _, known := r.pending[rec.Step]; rec.Step > r.written && !known && len(r.pending) < maxPendingRecords {
+			r.pending[rec.Step] = rec
 		}
 		if r.last == nil || rec.Step > r.last.Step {
 			r.last = &rec
@@ -60,6 +64,9 @@ func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
 		if a := r.compareDigest(hb.ID, rec.Step, rec.Digest); a != "" {
 			return a
 		}
+	}
+	if hb.Eval != nil && hb.Eval.Step > r.eval.Step {
+		r.eval = *hb.Eval
 	}
 	if hb.Step > 0 && hb.Ready {
 		return r.compareDigest(hb.ID, hb.Step, hb.Digest)
@@ -72,7 +79,11 @@ func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (faul
 	switch {
 	case !ok:
 		r.digests[step] = digestReport{digest, id}
-		delete(r.digests, step-keptDigests)
+		if len(r.digests) > 2*keptDigests {
+			for _, old := range slices.Sorted(maps.Keys(r.digests))[:keptDigests] {
+				delete(r.digests, old)
+			}
+		}
 	case first.digest != digest:
 		return fmt.Sprintf("step %d has digest %.16s on %s and %.16s on %s: one of the two machines computes or stores wrong values", step, first.digest, first.node, digest, id)
 	}
@@ -111,14 +122,6 @@ func (r *records) markWritten(step uint64) {
 	}
 }
 
-// eval returns the evaluation after a step if it is in the newest record, else nil.
-func (r *records) eval(step uint64) *checkpoint.Eval {
-	if rec := r.last; rec != nil && rec.Step == step && rec.EvalCounters != nil {
-		return &checkpoint.Eval{Step: step, Counters: *rec.EvalCounters}
-	}
-	return nil
-}
-
 // metricsWorker writes the steps of one job to its metrics file.
 type metricsWorker struct {
 	l *Leader
@@ -136,11 +139,13 @@ func (w metricsWorker) run(path string) {
 		}
 	}
 	defer file.close()
-	w.note(file.step, nil)
+	w.note(file.last.Step, nil)
 	for w.awaitWork(w.metricsCh, tick.C) {
 		var due []train.Record
-		if w.l.locked(func() { due = w.records.next(time.Now()) }); len(due) > 0 {
-			w.note(file.append(due))
+		var eval checkpoint.Eval
+		w.l.locked(func() { due, eval = w.records.next(time.Now()), w.records.eval })
+		if len(due) > 0 || file.lacks(eval) {
+			w.note(file.append(due, eval))
 		}
 	}
 }
@@ -158,14 +163,26 @@ func (w metricsWorker) note(written uint64, err error) {
 	w.l.wake()
 }
 
-// metricsPath returns the path of a job's metrics file. A job of a forgotten one's name has its own.
+// metricsPath returns the path of a job's metrics file. In a cluster it has the job's first
+// submission, because names are used again.
 func (l *Leader) metricsPath(j *ledger.Job) string {
-	dir, name := l.cfg.OutputDir, "metrics.jsonl"
-	if l.cfg.Cluster {
-		dir = filepath.Join(dir, string(j.ID))
+	switch {
+	case !l.cfg.Cluster:
+		return filepath.Join(l.cfg.OutputDir, "metrics.jsonl")
+	case j.FirstSubmission == "": // the job is from version 1 of the ledger
+		return filepath.Join(l.cfg.OutputDir, string(j.ID), "metrics.jsonl")
 	}
-	if j.Earlier > 0 {
-		name = fmt.Sprintf("metrics-%d.jsonl", j.Earlier+1)
+	return filepath.Join(l.cfg.OutputDir, fmt.Sprintf("%s.%s.jsonl", j.ID, j.FirstSubmission))
+}
+
+// removeOldMetrics removes the files of the jobs that have left a cluster's list. Only an elected
+// coordinator writes such files, and only it knows the whole list.
+func (l *Leader) removeOldMetrics() {
+	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // the pattern is valid
+	for _, name := range files {
+		id, _, _ := strings.Cut(name, ".")
+		if j, path := l.jobByID(job.ID(id)), filepath.Join(l.cfg.OutputDir, name); l.cfg.Cluster && (j == nil || l.metricsPath(j) != path) {
+			_ = os.Remove(path) // the next job tries again
+		}
 	}
-	return filepath.Join(dir, name)
 }

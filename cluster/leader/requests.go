@@ -2,6 +2,7 @@ package leader
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -10,7 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
-	"slices"
 	"time"
 
 	"carillon/checkpoint"
@@ -32,6 +32,9 @@ func (l *Leader) asLeader(answer func(now time.Time) error) error {
 	return answer(time.Now())
 }
 
+// checkElected returns an error if this coordinator is not elected: its ledger may be behind.
+func (l *Leader) checkElected() error { return l.asLeader(func(time.Time) error { return nil }) }
+
 // proposeTimeout is how long a request waits for raft.
 const proposeTimeout = 4 * time.Second
 
@@ -51,45 +54,44 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	return err
 }
 
-// listedJob returns a job that users see, or nil; "" means the current one, or else the last.
+// listedJob returns a job, or nil; "" means the current one, or else the last.
 func (l *Leader) listedJob(id job.ID) *ledger.Job {
-	s := l.cfg.Ledger.State()
-	if j := s.Current(); id == "" && j != nil && !j.Forgotten {
-		return j
+	if id == "" {
+		return l.currentJob()
 	}
-	for _, other := range slices.Backward(s.Order) {
-		if j := s.Jobs[other]; (id == "" || j.ID == id) && !j.Forgotten {
-			return j
-		}
-	}
-	return nil
+	return l.jobByID(id)
 }
 
 func noJobError(id job.ID) error {
 	return fmt.Errorf("there is no job %s; carillon jobs lists all jobs", id)
 }
 
-// Submit creates a job, or adds to what is known of it. It returns the job as the ledger has it.
-func (l *Leader) Submit(info wire.JobInfo) (*wire.JobInfo, error) {
+// Submit creates a job, or adds to what is known of it. A job that has ended is resumed.
+func (l *Leader) Submit(info wire.JobInfo) error {
 	if err := l.checkSubmission(info); err != nil {
-		return nil, err
+		return err
 	}
 	if l.cfg.Cluster {
 		info.Store = l.cfg.StoreAddr
 	}
 	before := l.jobByID(info.ID)
 	s := &ledger.Submit{
-		NewSteps: before != nil && before.End != nil && !before.Forgotten && info.Steps > 0 && info.Steps != before.Info.Steps,
+		NewSteps: before != nil && before.End != nil && info.Steps > 0 && info.Steps != before.Info.Steps,
 		Spec:     info.Spec, Identity: info.Identity, DataHash: info.DataHash, BaseHash: info.BaseHash, Params: info.Params,
 		Steps: info.Steps, Store: info.Store, Model: info.Model, Drills: info.Drills, Ledger: rand.Text(),
 	}
 	if err := l.Propose(ledger.Entry{Job: info.ID, Submit: s}); err != nil {
-		return nil, err
+		return err
 	}
-	if before == nil || before.End != nil { // its nodes are from an earlier time
-		l.locked(func() { l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == info.ID }) })
-	}
-	return newJobInfo(l.jobByID(info.ID)), nil
+	l.locked(func() {
+		if l.term != nil {
+			wake(l.term.job.storeCh) // the job may have its identity now
+		}
+		if before != nil && before.End != nil { // these nodes are from an earlier time, and have not learned which
+			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == info.ID && n.heartbeat.Submission == "" })
+		}
+	})
+	return nil
 }
 
 // jobIDPattern restricts job ids, which are part of NATS subjects, store keys and paths.
@@ -118,28 +120,41 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 
 // StopRequest asks to end a job.
 type StopRequest struct {
-	Job    job.ID `json:"job"` // "": the current job
-	Reason string `json:"reason"`
+	Job     job.ID `json:"job"` // "": the current job
+	Reason  string `json:"reason"`
+	Discard bool   `json:"discard,omitempty"` // end it at once, without the steps since its last checkpoint
 }
 
-// Stop ends the current job after the step under way, with a checkpoint. A queued job ends at once.
+// Stop ends the current job as soon as its last finished step is saved. A queued job ends at once.
 func (l *Leader) Stop(r StopRequest) error {
-	j := l.listedJob(r.Job)
-	if r.Job != "" && j == nil {
-		return noJobError(r.Job)
+	if err := l.checkElected(); err != nil {
+		return err
 	}
-	if j == nil || j.End != nil {
+	j, reason := l.listedJob(r.Job), wire.Shorten(cmp.Or(r.Reason, "requested by a user"), maxDetailSize)
+	switch {
+	case r.Job != "" && j == nil:
+		return noJobError(r.Job)
+	case j == nil || j.End != nil || j.IsCancelled() && !r.Discard:
 		return nil
 	}
-	return l.Propose(ledger.Entry{Job: j.ID, Stop: &ledger.Stop{Reason: r.Reason}})
+	e := ledger.Entry{Job: j.ID, Stop: &ledger.Stop{Reason: reason}}
+	if r.Discard {
+		e.Stop, e.End = nil, &ledger.End{Step: j.SavedStep(), Stopped: reason}
+	}
+	if err := l.Propose(e); !errors.Is(err, ledger.ErrVoid) { // void: it has ended, or was stopped, meanwhile
+		return err
+	}
+	return nil
 }
 
-// Forget takes a job that has ended off the list.
+// Forget takes a job that has ended off the list. A job that is not listed is no error, because the
+// request may be a repeated one.
 func (l *Leader) Forget(id job.ID) error {
+	if err := l.checkElected(); err != nil {
+		return err
+	}
 	switch j := l.jobByID(id); {
 	case j == nil:
-		return noJobError(id)
-	case j.Forgotten: // the request was repeated
 		return nil
 	case j.End == nil:
 		return fmt.Errorf("job %s has not ended; end it with carillon cancel %s", id, id)
@@ -155,19 +170,18 @@ type JobSummary struct {
 	SavedStep uint64    `json:"saved_step"`
 	Steps     uint64    `json:"steps"`
 	Nodes     int       `json:"nodes"`
-	Error     string    `json:"error,omitempty"`
+	Stopped   string    `json:"stopped,omitempty"` // why it has ended before it was complete
+	Error     string    `json:"error,omitempty"`   // its beginning and end; Status has all of it
 }
 
-// Jobs lists the jobs in the order in which they run.
+// Jobs lists the jobs in the order in which they run. The ledger bounds their number.
 func (l *Leader) Jobs() ([]JobSummary, error) {
 	out := []JobSummary{}
 	err := l.asLeader(func(time.Time) error {
 		s := l.cfg.Ledger.State()
 		current := s.Current()
 		for _, id := range s.Order {
-			if j := s.Jobs[id]; !j.Forgotten {
-				out = append(out, summarize(j, j == current))
-			}
+			out = append(out, summarize(s.Jobs[id], s.Jobs[id] == current))
 		}
 		return nil
 	})
@@ -175,12 +189,9 @@ func (l *Leader) Jobs() ([]JobSummary, error) {
 }
 
 func summarize(j *ledger.Job, isCurrent bool) JobSummary {
-	s := JobSummary{ID: j.ID, Phase: phase(j), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members)}
-	if j.LastCheckpoint != nil {
-		s.SavedStep = j.LastCheckpoint.Step
-	}
+	s := JobSummary{ID: j.ID, Phase: phase(j), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members), SavedStep: j.SavedStep()}
 	if j.End != nil {
-		s.Nodes, s.Error = 0, j.End.Error
+		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)
 	} else if !isCurrent {
 		s.Phase = PhaseQueued
 	}

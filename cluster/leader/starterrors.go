@@ -2,74 +2,79 @@ package leader
 
 import (
 	"slices"
-	"time"
 
 	"carillon/cluster/ledger"
 )
 
 // This file holds the leader's rule for a job that no machine can start.
 
-// maxStartErrors is how many nodes must fail before a cluster gives up a job.
-const maxStartErrors = 3
+const (
+	// maxFailedStarts is how often the nodes of each machine must fail before a cluster gives up a job.
+	maxFailedStarts = 3
+	// A job that has trained waits for better machines: for maxFailedRestarts failures, which take about an
+	// hour, or while the queue goes first, maxRequeues times.
+	maxFailedRestarts = 100
+	maxRequeues       = 3
+)
 
-// failOnStartErrors ends the job if nodes fail or are refused while none trains. Under carillon
-// train, one failed node is enough. In a cluster the machine may be at fault, so the job
-// ends only after maxStartErrors failures, and if no healthy machine is left. A job that
-// has a checkpoint waits for other machines, and lets the queued jobs run first.
+// failOnStartErrors ends the job if its nodes fail or are refused while none trains. Under carillon
+// train, one failed node is enough. In a cluster a machine may be at fault, so all must have failed.
 func failOnStartErrors(v *view) decision {
-	since, idle := v.idleSince()
-	if !idle || !v.inCluster && len(v.job.Roster.Members) > 0 {
-		return decision{}
+	if !v.inCluster {
+		return v.fail(v.firstStartError())
 	}
-	failed := slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool {
-		return v.startError(n) == "" || !n.lastSeen.After(since)
-	})
-	if len(failed) == 0 || v.inCluster && (len(failed) < maxStartErrors || v.hasHealthyMachine(failed)) {
-		return decision{}
-	}
-	last := v.startError(failed[len(failed)-1])
+	count, why := v.failedStarts()
+	hasTrained := v.job.LastCheckpoint != nil && len(v.job.History) > 0
 	switch {
-	case !v.inCluster || v.job.LastCheckpoint == nil:
-		return fail(last)
-	case v.othersWait && v.job.Stop == nil:
-		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, "the queued jobs run first, because this one cannot start: " + last}
+	case count < maxFailedStarts:
+		return decision{}
+	case !hasTrained || count >= maxFailedRestarts || v.job.Requeues >= maxRequeues:
+		return v.fail(why)
+	case v.othersWait:
+		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, "the queued jobs run first, because this one cannot start: " + why}
 	}
 	return decision{}
 }
 
-// idleSince returns since when no member of the roster is alive, and whether that is so.
-func (v *view) idleSince() (since time.Time, idle bool) {
-	since = v.memory.jobSince
+// firstStartError returns why a node cannot train a job that has no roster yet, or "".
+func (v *view) firstStartError() string {
+	if len(v.job.Roster.Members) > 0 {
+		return ""
+	}
 	for _, n := range v.nodes {
-		if !v.job.Roster.Has(n.heartbeat.ID) {
-			continue
+		if n.heartbeat.Error != "" {
+			return n.errorText()
 		}
-		if v.alive(n) {
-			return since, false
-		}
-		if n.lastSeen.After(since) {
-			since = n.lastSeen
+		if why := v.refusal(n.heartbeat); why != "" {
+			return why
 		}
 	}
-	return since, true
+	return ""
 }
 
-// startError returns why a node cannot train this job, or "".
-func (v *view) startError(n *nodeState) string {
-	switch {
-	case n.heartbeat.Error != "":
-		return n.errorText()
-	case v.isOutdated(n.heartbeat):
-		return "" // it only has to start again
+// failedStarts returns how often the nodes of each machine that stays have failed at least, and one
+// of the errors. It returns 0 if a node is ready, or there is no machine.
+func (v *view) failedStarts() (count int, why string) {
+	for _, m := range v.machines {
+		switch hb := m.heartbeat; {
+		case !v.alive(m) || hb.Leaving:
+		case hb.FailedStarts == 0 || v.machineError(m) == "":
+			return 0, ""
+		case count == 0 || hb.FailedStarts < count:
+			count, why = hb.FailedStarts, hb.Name+": "+hb.Error
+		}
 	}
-	return v.refusal(n.heartbeat)
+	return count, why
 }
 
-// hasHealthyMachine reports whether a live node is ready, or whether there is a live machine
-// on which no node has failed.
-func (v *view) hasHealthyMachine(failed []*nodeState) bool {
-	return slices.ContainsFunc(slices.Concat(v.nodes, v.machines), func(n *nodeState) bool {
-		onFailed := slices.ContainsFunc(failed, func(f *nodeState) bool { return f.machine() == n.machine() })
-		return v.alive(n) && v.startError(n) == "" && !n.heartbeat.Leaving && (n.heartbeat.Ready || !onFailed)
-	})
+// machineError returns why a machine's nodes of this job have failed, unless one is ready now.
+func (v *view) machineError(m *nodeState) string {
+	works := func(n *nodeState) bool {
+		hb := n.heartbeat
+		return n.machine() == m.heartbeat.Name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)
+	}
+	if m.heartbeat.Submission != v.job.Submission || slices.ContainsFunc(v.nodes, works) {
+		return ""
+	}
+	return m.heartbeat.Error
 }

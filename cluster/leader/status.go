@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -20,8 +21,8 @@ const (
 	PhaseQueued   = "queued"  // earlier jobs run first; only in a JobSummary
 	PhaseWaiting  = "waiting" // for nodes
 	PhaseTraining = "training"
-	PhaseStopping = "stopping" // the last step and checkpoint are under way
-	PhaseEnded    = "ended"    // it is saved
+	PhaseStopping = "stopping" // its last finished step is being saved
+	PhaseEnded    = "ended"    // it is complete, or End.Stopped says why not
 	PhaseFailed   = "failed"   // End.Error says why
 )
 
@@ -29,6 +30,7 @@ const (
 type Status struct {
 	Version      int                   `json:"version"`
 	Job          job.ID                `json:"job"`
+	Identity     string                `json:"identity,omitempty"` // of the job, hex
 	Phase        string                `json:"phase"`
 	Step         uint64                `json:"step"`                // the highest that a node has finished
 	Steps        uint64                `json:"steps"`               // the job's number of steps
@@ -37,14 +39,18 @@ type Status struct {
 	RecordedStep uint64                `json:"recorded"`            // metrics.jsonl ends with this step
 	Roster       roster.Roster         `json:"roster"`
 	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
+	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
 	Advice       string                `json:"advice,omitempty"`
-	Rosters      []ledger.RosterChange `json:"rosters"` // the last rosters, oldest first
-	Nodes        []NodeStatus          `json:"members"` // members of the roster first, by rank
+	Rosters      []ledger.RosterChange `json:"rosters"`                // the last rosters, oldest first
+	Nodes        []NodeStatus          `json:"members"`                // members of the roster first, by rank
+	MoreNodes    int                   `json:"more_members,omitempty"` // how many nodes do not fit into the list
 	Leader       Info                  `json:"leader"`
 	SavedStep    uint64                `json:"saved_step"` // of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
-	Fired        []job.Drill           `json:"fired"` // drills that killed a coordinator
+	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
+	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator
 	Errors       []string              `json:"errors"`
+	MetricsError string                `json:"metrics_error,omitempty"` // the one of Errors that says why steps are missing in the metrics file
 	End          *ledger.End           `json:"end,omitempty"`
 }
 
@@ -95,67 +101,92 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 		Leader: Info{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
 	}
 	for _, e := range state.errors {
-		s.Errors = append(s.Errors, e.text)
+		if state.isOf(j) {
+			s.Errors = append(s.Errors, e.text)
+		}
 	}
 	if j == nil {
 		return s
 	}
-	s.Job, s.Phase, s.Steps, s.Generation = j.ID, phase(j), j.Info.Steps, j.Generation
-	s.Roster, s.Rosters, s.Fired, s.End = j.Roster, j.History, j.Fired, j.End
+	s.Job, s.Identity, s.Phase, s.Steps, s.Generation = j.ID, j.Info.Identity, phase(j), j.Info.Steps, j.Generation
+	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, len(j.Roster.Members))
 	v := l.view(now, state, j)
-	if j.ID == state.id {
-		s.Record, s.Evaluated, s.RecordedStep = state.records.last, state.records.evaluated, state.records.written
-		s.Waiting, s.SavedStep = state.waiting, state.memory.savedStep
-	} else {
-		l.addLedgerStatus(j, &s)
+	if state.isOf(j) {
+		s.Record, s.Evaluated, s.RecordedStep, s.Waiting = state.records.last, state.records.evaluated, state.records.written, state.waiting
+		s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
+		s.MetricsError = state.errors[topicMetrics].text
+	} else if cur := l.currentJob(); j.End == nil && cur.ID != j.ID {
+		s.Waiting = fmt.Sprintf("job %s runs first", cur.ID)
 	}
-	v.memory.savedStep = s.SavedStep
-	s.Nodes, s.Step = v.nodeStatuses(), max(s.Step, v.step())
-	s.Errors = append(s.Errors, v.errors()...)
+	if !state.isOf(j) || !state.memory.storeOpened {
+		v.memory.savedStep = j.SavedStep()
+	}
+	s.SavedStep, s.Step = v.memory.savedStep, v.step()
+	s.Nodes, s.MoreNodes = fit(v.nodeStatuses())
 	slices.Sort(s.Errors)
+	s.Errors = fitErrors(append(s.Errors, v.errors()...))
 	return s
 }
 
-// addLedgerStatus fills in what only the ledger knows of a job that has ended or is queued.
-func (l *Leader) addLedgerStatus(j *ledger.Job, s *Status) {
-	if j.LastCheckpoint != nil {
-		s.Step, s.SavedStep = j.LastCheckpoint.Step, j.LastCheckpoint.Step
+// maxErrors is how many errors a status lists.
+const maxErrors = 30
+
+// fitErrors shortens a list of errors, and says so.
+func fitErrors(all []string) (out []string) {
+	for _, text := range all[:min(len(all), maxErrors)] {
+		out = append(out, wire.Shorten(text, maxErrorSize))
 	}
-	if cur := l.currentJob(); j.End == nil && cur.ID != j.ID {
-		s.Waiting = fmt.Sprintf("job %s runs first", cur.ID)
+	if more := len(all) - len(out); more > 0 {
+		out = append(out, fmt.Sprintf("and %d more errors; carillon nodes lists them by machine", more))
 	}
+	return out
 }
 
-// step returns the highest step that a node has finished. Above the last checkpoint, nodes that
-// have left or are from an older generation do not count.
-func (v *view) step() (step uint64) {
+// step returns the highest step that is saved, or that a node has finished. Nodes that have left
+// or are from an older generation do not count.
+func (v *view) step() uint64 {
+	step := v.memory.savedStep
 	for _, n := range v.nodes {
 		hb := n.heartbeat
 		gone := !v.job.Roster.Has(hb.ID) && (hb.Leaving || !v.alive(n))
-		if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) && !gone && hb.Generation == v.job.Generation {
+		if v.speaksForJob(hb) && !gone && hb.Step <= v.job.Info.Steps {
 			step = max(step, hb.Step)
 		}
 	}
 	return step
 }
 
-// errors lists what is wrong with the job and its nodes.
+// errors lists what is wrong with the job, and then the newest error of each machine.
 func (v *view) errors() (all []string) {
-	skips := false
-	for _, n := range v.nodes {
-		if n.heartbeat.Error != "" {
-			all = append(all, n.errorText())
-		}
-		skips = skips || v.job.HasTrained(n.heartbeat.ID) && n.heartbeat.SkippedCheckpoint > v.memory.savedStep
-	}
-	if skips && v.job.End == nil {
-		all = append(all, "checkpoints are skipped because the store is too slow; raise save_steps")
-	}
 	if v.job.WentBack != "" {
 		all = append(all, v.job.WentBack)
 	}
-	return all
+	if v.job.End == nil && v.skipsCheckpoints() {
+		all = append(all, "checkpoints are skipped because the store is too slow; raise save_steps")
+	}
+	byMachine := map[string]string{}
+	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
+		if hb := n.heartbeat; hb.Error != "" {
+			byMachine[n.machine()] = n.errorText()
+		} else if hb.StoreError != "" && v.alive(n) && v.job.End == nil {
+			byMachine[n.machine()] = hb.Name + ": " + hb.StoreError
+		}
+	}
+	for _, m := range v.machines {
+		if text := v.machineError(m); text != "" && v.alive(m) {
+			byMachine[m.heartbeat.Name] = m.heartbeat.Name + " cannot run the job: " + text
+		}
+	}
+	return append(all, slices.Sorted(maps.Values(byMachine))...)
+}
+
+// skipsCheckpoints reports whether a node has skipped a checkpoint since the last saved one, although
+// the store answers it.
+func (v *view) skipsCheckpoints() bool {
+	return slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
+		return v.speaksForJob(n.heartbeat) && n.heartbeat.SkippedCheckpoint > v.memory.savedStep && n.heartbeat.StoreError == ""
+	})
 }
 
 func phase(j *ledger.Job) string {
@@ -172,12 +203,22 @@ func phase(j *ledger.Job) string {
 	return PhaseWaiting
 }
 
-// nodeStatuses describes the job's nodes: the roster's by rank, then the others.
+// nodeStatuses describes the job's nodes: the roster's by rank, then the others. Of a node that
+// was started again and again it has only the members and the last maxEnded that have ended.
 func (v *view) nodeStatuses() (out []NodeStatus) {
-	for _, n := range v.nodes {
+	const maxEnded = 4
+	ended := map[string]int{}
+	for _, n := range slices.SortedStableFunc(slices.Values(v.nodes), newestFirst) {
+		if !v.alive(n) && !v.job.Roster.Has(n.heartbeat.ID) {
+			if ended[n.heartbeat.Name]++; ended[n.heartbeat.Name] > maxEnded {
+				continue
+			}
+		}
 		out = append(out, v.nodeStatus(n))
 	}
-	slices.SortStableFunc(out, func(a, b NodeStatus) int { return cmp.Compare(uint(a.Rank), uint(b.Rank)) })
+	slices.SortStableFunc(out, func(a, b NodeStatus) int {
+		return cmp.Or(cmp.Compare(uint(a.Rank), uint(b.Rank)), cmp.Compare(a.ID, b.ID))
+	})
 	return out
 }
 
@@ -185,7 +226,7 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	hb, r := n.heartbeat, v.job.Roster
 	s := NodeStatus{
 		ID: hb.ID, Name: hb.Name, Host: hb.Host, PID: hb.PID, State: hb.State, Rank: r.Rank(hb.ID), Roster: hb.Roster, Step: hb.Step,
-		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: hb.Error, KeptOut: roster.KeptOut(v.now, r, v.rosterHeartbeat(n)),
+		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: wire.Shorten(hb.Error, maxErrorSize), KeptOut: wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes

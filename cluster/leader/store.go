@@ -41,8 +41,13 @@ func (w storeWorker) run(ctx context.Context) {
 	}
 }
 
-// job returns what the ledger has of the job now.
-func (w storeWorker) job() *ledger.Job { return w.l.jobByID(w.id) }
+// job returns what the ledger has of the job now; nil if it has ended, or was submitted again.
+func (w storeWorker) job() *ledger.Job {
+	if j := w.l.jobByID(w.id); j != nil && w.isOf(j) && j.End == nil {
+		return j
+	}
+	return nil
+}
 
 // remembered returns a copy of the leader's memory of the job.
 func (w storeWorker) remembered() (m leaderMemory) {
@@ -69,15 +74,19 @@ func (w storeWorker) fail(why string) {
 // checkpoint is damaged, finish the checkpoint of an earlier leader, save what is complete.
 // A checkpoint that cannot be finished does not hold up the next one.
 func (w storeWorker) sync(ctx context.Context) error {
-	if err := w.syncHead(ctx, w.job()); err != nil {
+	j := w.job()
+	if j == nil || j.Info.Identity == "" || w.remembered().fault != "" {
+		return nil
+	}
+	if err := w.syncHead(ctx, j); err != nil {
 		return err
 	}
-	err := w.commitNewest(ctx, w.job())
+	err := w.commitNewest(ctx)
 	for next := w.completeCheckpoint(); next != nil && ctx.Err() == nil; next = w.completeCheckpoint() {
 		if !w.l.propose(ctx, w.jobState, ledger.Entry{Checkpoint: next}) {
 			return err // the entry is void, or there is another leader
 		}
-		err = w.commitNewest(ctx, w.job())
+		err = w.commitNewest(ctx)
 	}
 	return err
 }
@@ -88,10 +97,10 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
 	complete := w.checkpoints.newest((*pendingCheckpoint).isComplete)
-	if complete == nil || !canCommit(j, w.l.specs.get(j), complete.step) {
+	if j == nil || complete == nil || complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
 		return nil
 	}
-	next := complete.entry(w.records.eval(complete.step))
+	next := complete.entry()
 	next.Replaces = j.LastCheckpoint != nil && j.LastCheckpoint.Step == next.Step
 	if !next.Follows(j.LastCheckpoint) {
 		return nil
@@ -101,8 +110,9 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
 // (docs/design.md#raft-first-then-the-store).
-func (w storeWorker) commitNewest(ctx context.Context, j *ledger.Job) error {
-	if m := w.remembered(); !m.storeOpened || j.LastCheckpoint == nil || j.LastCheckpoint.Step <= m.savedStep {
+func (w storeWorker) commitNewest(ctx context.Context) error {
+	j, m := w.job(), w.remembered()
+	if j == nil || !m.storeOpened || m.fault != "" || !m.lacks(j.LastCheckpoint) {
 		return nil
 	}
 	began := time.Now()
@@ -112,7 +122,7 @@ func (w storeWorker) commitNewest(ctx context.Context, j *ledger.Job) error {
 	case errors.Is(err, checkpoint.ErrOutdated):
 		w.setHead(head)
 		return nil
-	case errors.Is(err, checkpoint.ErrDeposed) && head.Incarnation > uint64(j.Incarnation):
+	case errors.Is(err, checkpoint.ErrDeposed) && w.hasMoved(j, head):
 		return w.headMoved(ctx, j, head)
 	case errors.As(err, &missing) && !w.requestAgain(j, missing.Chunks):
 		w.log.Error("a checkpoint is given up: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
@@ -123,6 +133,11 @@ func (w storeWorker) commitNewest(ctx context.Context, j *ledger.Job) error {
 	w.setHead(head)
 	w.log.Info("saved", job.LogStep, head.Step, "generation", head.Generation, "seconds", time.Since(began).Seconds())
 	return w.prune(ctx, j)
+}
+
+// lacks reports whether HEAD has yet to move to a complete checkpoint, which may be nil.
+func (m leaderMemory) lacks(c *ledger.Checkpoint) bool {
+	return c != nil && len(c.Chunks) > 0 && (c.Step > m.savedStep || c.Step == m.savedStep && m.evalDue && !c.EvalDue)
 }
 
 // requestAgain notes that chunks of the newest complete checkpoint are not in the store,
@@ -170,7 +185,8 @@ func manifestOf(j *ledger.Job) checkpoint.Manifest {
 	m := checkpoint.Manifest{
 		Job: j.ID, Identity: j.Info.Identity, BaseHash: j.Info.BaseHash, DataHash: j.Info.DataHash,
 		Incarnation: uint64(j.Incarnation), Generation: c.Generation, Step: c.Step, Digest: c.Digest,
-		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, BestSoFar: c.BestSoFar,
+		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, EvalDue: c.EvalDue, BestSoFar: c.BestSoFar,
+		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed,
 	}
 	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that it parses
 	for i, chunk := range c.Chunks {

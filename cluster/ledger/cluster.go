@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"carillon/job"
 )
 
 // The entries of this file are about the cluster, not about a job.
@@ -60,38 +58,4 @@ func (s *State) redeem(r Redeem) error {
 	tokens[r.Token] = UsedToken{append(slices.Clip(used.Machines), r.Machine), append(slices.Clip(used.Requests), r.Request)}
 	s.Tokens = tokens
 	return nil
-}
-
-// Current returns the job that is being worked on: the first in Order that has not
-// ended. If all have ended, it is the last one; without jobs it is nil.
-func (s *State) Current() *Job {
-	for _, id := range s.Order {
-		if s.Jobs[id].End == nil {
-			return s.Jobs[id]
-		}
-	}
-	if n := len(s.Order); n > 0 {
-		return s.Jobs[s.Order[n-1]]
-	}
-	return nil
-}
-
-// HasQueue reports whether jobs wait for the current one to end.
-func (s *State) HasQueue() bool {
-	open := 0
-	for _, j := range s.Jobs {
-		if j.End == nil {
-			open++
-		}
-	}
-	return open > 1
-}
-
-// enqueue moves a new or reopened job to the end of the queue.
-func (s *State) enqueue(j *Job, before *Job) {
-	if before != nil && before.End == nil {
-		return
-	}
-	rest := slices.DeleteFunc(slices.Clone(s.Order), func(id job.ID) bool { return id == j.ID })
-	s.Order = append(rest, j.ID)
 }

@@ -17,7 +17,9 @@ import (
 // field omitempty, and older coordinators go on until it is used. Raise Version if Apply
 // treats an old entry differently, and keep the old rule for entries of older versions: all
 // coordinators must make the same state from the same log.
-const Version = 1
+//
+// Version 2 tells submissions apart, bounds the list of jobs, and lets no decision undo a cancel.
+const Version = 2
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
@@ -25,10 +27,14 @@ type Entry struct {
 	Version int       `json:"version"`
 	Time    time.Time `json:"time"` // by the proposer's clock
 	Job     job.ID    `json:"job"`
+	// Submission is the job's submission when the leader decided; the entry is void for a later one.
+	// It is "" in a user's entries.
+	Submission string `json:"submission,omitempty"`
 
 	Submit      *Submit          `json:"submit,omitempty"`
 	Claim       *Claim           `json:"claim,omitempty"`
 	Fingerprint *Fingerprint     `json:"probe,omitempty"`
+	Mix         *Mix             `json:"mix,omitempty"`
 	Roster      *roster.Roster   `json:"roster,omitempty"`
 	Eval        *checkpoint.Eval `json:"judge,omitempty"`
 	Checkpoint  *Checkpoint      `json:"complete,omitempty"`
@@ -55,7 +61,7 @@ type Submit struct {
 	Store    string          `json:"store,omitempty"`
 	Model    string          `json:"model,omitempty"` // hash of the base model in the store
 	Drills   []job.Drill     `json:"drills,omitempty"`
-	Ledger   string          `json:"ledger,omitempty"`    // a random id; that of the first submission becomes State.ID
+	Ledger   string          `json:"ledger,omitempty"`    // a random id: Job.Submission, and the first one becomes State.ID
 	NewSteps bool            `json:"new_steps,omitempty"` // the job has ended, and Steps replaces its number of steps
 }
 
@@ -66,17 +72,23 @@ type Claim struct {
 	Generation  uint64                `json:"generation"`
 	Name        string                `json:"name,omitempty"` // of the checkpoint; "": nothing is saved
 	Step        uint64                `json:"step,omitempty"`
-	BestSoFar   *checkpoint.BestSoFar `json:"verdict,omitempty"` // of its manifest
-	Moved       bool                  `json:"moved,omitempty"`   // this ledger has claimed HEAD before, but must continue from there again
-	Reason      string                `json:"reason,omitempty"`  // why HEAD has gone back, if this leader knows
+	BestSoFar   *checkpoint.BestSoFar `json:"verdict,omitempty"` // this and the next three: from its manifest
+	EvalDue     bool                  `json:"evaluation_due,omitempty"`
+	Fingerprint string                `json:"fingerprint,omitempty"`
+	Mixed       bool                  `json:"mixed,omitempty"`
+	Moved       bool                  `json:"moved,omitempty"`  // this ledger has claimed HEAD before, but must continue from there again
+	Reason      string                `json:"reason,omitempty"` // why HEAD has gone back, if this leader knows
 }
 
 // Fingerprint is the backend fingerprint that all nodes of the job must have.
 type Fingerprint struct {
 	Hash string     `json:"probe"` // hex
-	Node job.NodeID `json:"node"`  // the first node that reported it
+	Node job.NodeID `json:"node"`  // the first node that reported it; "": it is from a checkpoint
 	Host string     `json:"host"`
 }
+
+// Mix says that a node with another fingerprint is about to train, as the recipe's mixed allows.
+type Mix struct{}
 
 // Checkpoint says that all chunks of a state are stored. It has all that the manifest
 // needs, so that any later leader can write it.
@@ -88,10 +100,12 @@ type Checkpoint struct {
 	Size       int64              `json:"size"`   // bytes of the state
 	Chunks     []checkpoint.Chunk `json:"chunks"` // in order
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`
-	Replaces   bool               `json:"replaces,omitempty"` // the last one, of the same state, some of whose chunks cannot be found
+	EvalDue    bool               `json:"evaluation_due,omitempty"` // see checkpoint.Manifest
+	Replaces   bool               `json:"replaces,omitempty"`       // the last one, of the same state, some of whose chunks cannot be found
 
-	// BestSoFar is the job's value when the checkpoint became complete. Apply sets it.
+	// These are the job's values when the checkpoint became complete. Apply sets them.
 	BestSoFar *checkpoint.BestSoFar `json:"verdict,omitempty"`
+	Mixed     bool                  `json:"mixed,omitempty"`
 }
 
 // Remove names checkpoints that will be removed from the store. They can never become
@@ -100,20 +114,24 @@ type Remove struct {
 	Names []string `json:"names"`
 }
 
-// Stop asks to end a job after the step under way, with a checkpoint.
+// Stop asks the nodes to drop what they are doing, and to save their last finished step.
 type Stop struct {
 	Reason string `json:"reason"`
 }
+
+// AllLeave is the reason of a Stop that only suspends a cluster's job.
+const AllLeave = "every node is leaving"
 
 // Suspend says that a job is saved and that it has no nodes. It continues when others come.
 type Suspend struct {
 	Requeue bool `json:"requeue,omitempty"` // the queued jobs run first
 }
 
-// End says that a job is over: its last state is saved, or an error ended it.
+// End says that a job is over. If it has neither Stopped nor Error, it is complete.
 type End struct {
-	Step  uint64 `json:"step,omitempty"`  // the last one
-	Error string `json:"error,omitempty"` // "": the job succeeded or was stopped
+	Step    uint64 `json:"step,omitempty"`    // of the last checkpoint
+	Stopped string `json:"stopped,omitempty"` // why it was stopped before it was complete
+	Error   string `json:"error,omitempty"`   // why it has failed
 }
 
 // Forget takes an ended job off the list. A later job of its name is a new one.

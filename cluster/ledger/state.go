@@ -32,18 +32,22 @@ type State struct {
 // Job is what the coordinators agreed on about a job. A Job that is part of a State is
 // never modified: Apply replaces it.
 type Job struct {
-	ID             job.ID         `json:"id"`
-	Info           Submit         `json:"info"`
-	Submitted      time.Time      `json:"submitted"`
-	Incarnation    uint32         `json:"incarnation"` // 0 before the store is claimed, and again after the job is reopened
-	Generation     uint64         `json:"generation"`
-	Fingerprint    Fingerprint    `json:"probe"`
-	Roster         roster.Roster  `json:"roster"`
-	Former         []job.NodeID   `json:"former,omitempty"`    // members of earlier rosters, the last maxFormer
-	History        []RosterChange `json:"history"`             // the last rosters, oldest first
-	LastCheckpoint *Checkpoint    `json:"complete"`            // the newest complete one; after a claim that of HEAD, without its chunks
-	WentBack       string         `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
-	Removed        []string       `json:"removed"`
+	ID              job.ID         `json:"id"`
+	Info            Submit         `json:"info"`
+	FirstSubmission string         `json:"first_submission,omitempty"` // tells it from earlier jobs of its name
+	Submission      string         `json:"submission,omitempty"`       // random; new each time the job is reopened
+	Submitted       time.Time      `json:"submitted"`
+	Incarnation     uint32         `json:"incarnation"` // 0 before the store is claimed, and again after the job is reopened
+	Generation      uint64         `json:"generation"`
+	Fingerprint     Fingerprint    `json:"probe"`
+	Mixed           bool           `json:"mixed,omitempty"` // a node with another fingerprint has trained
+	Roster          roster.Roster  `json:"roster"`
+	Former          []job.NodeID   `json:"former,omitempty"`    // members of earlier rosters, the last maxFormer
+	History         []RosterChange `json:"history"`             // the last rosters of this submission, oldest first
+	LastCheckpoint  *Checkpoint    `json:"complete"`            // the newest complete one; after a claim that of HEAD, without its chunks
+	WentBack        string         `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
+	Removed         []string       `json:"removed"`             // the last maxRemoved checkpoints that were pruned
+	Requeues        int            `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
 
 	// BestSoFar is zero unless the recipe has load_best_model_at_end.
 	BestSoFar checkpoint.BestSoFar `json:"verdict,omitzero"`
@@ -52,8 +56,9 @@ type Job struct {
 	Stop  *Stop       `json:"stop"`
 	End   *End        `json:"end"`
 
-	Forgotten bool `json:"forgotten,omitempty"` // a user has taken it off the list
-	Earlier   int  `json:"earlier,omitempty"`   // number of forgotten jobs of its name
+	// Only snapshots of version 1 have these.
+	Forgotten bool `json:"forgotten,omitempty"`
+	Earlier   int  `json:"earlier,omitempty"`
 }
 
 // RosterChange summarizes a past roster.
@@ -66,10 +71,11 @@ type RosterChange struct {
 	Time   time.Time        `json:"time"`
 }
 
-// The maximal lengths of Job.History and Job.Former.
+// The maximal lengths of a job's lists.
 const (
 	maxHistory = 64
 	maxFormer  = 1024
+	maxRemoved = 64
 )
 
 // HasTrained reports whether a node is or was a member of a roster. What others report about the
@@ -86,40 +92,54 @@ func (s *State) Apply(e Entry) error {
 		s.Version = Version
 		return err
 	}
-	old, known := s.Jobs[e.Job]
-	next := Job{ID: e.Job, Submitted: e.Time}
-	switch {
-	case known && old.Forgotten && e.Submit != nil:
-		next.Earlier = old.Earlier + 1
-	case known:
-		next = *old
-	}
-	switch {
-	case e.Job == "":
-		return fmt.Errorf("entry without a job: %w", ErrVoid)
-	case !known && e.Submit == nil:
-		return fmt.Errorf("job %s was never submitted: %w", e.Job, ErrVoid)
-	}
-	if cur := s.Current(); e.Stop != nil && known && cur.ID != e.Job { // a queued job ends at once
-		e.Stop, e.End = nil, &End{Error: e.Stop.Reason}
-	}
-	if err := next.apply(e); err != nil {
-		return fmt.Errorf("job %s: %w", e.Job, err)
+	old := s.Jobs[e.Job]
+	next, err := s.jobAfter(e, old)
+	if err != nil {
+		return fmt.Errorf("job %q: %w", e.Job, err)
 	}
 	s.Version = Version
 	s.Jobs = maps.Clone(s.Jobs)
 	if s.Jobs == nil {
 		s.Jobs = map[job.ID]*Job{}
 	}
-	s.Jobs[e.Job] = &next
+	s.Jobs[e.Job] = next
 	switch {
 	case e.Submit != nil:
 		s.ID = cmp.Or(s.ID, e.Submit.Ledger)
-		s.enqueue(&next, old)
+		s.enqueue(next, old)
 	case e.Suspend != nil && e.Suspend.Requeue:
-		s.enqueue(&next, nil)
+		s.enqueue(next, nil)
+	case e.Forget != nil:
+		s.forget(e.Job)
+	case next.End != nil && !e.isOld():
+		s.forgetOldest(e.Job)
 	}
 	return nil
+}
+
+// isOld reports whether a program of version 1 wrote the entry. Its rules still apply to it.
+func (e Entry) isOld() bool { return e.Version == 1 }
+
+// jobAfter returns what an entry makes of a job, which may be nil.
+func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
+	next := Job{ID: e.Job, Submitted: e.Time}
+	switch {
+	case e.Job == "" || old == nil && e.Submit == nil:
+		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
+	case e.Submit != nil && !e.isOld() && (old == nil || old.End != nil) && s.openJobs() >= MaxOpenJobs:
+		return nil, fmt.Errorf("the queue has %d jobs, its maximum; submit it when one has ended: %w", MaxOpenJobs, ErrVoid)
+	case old == nil:
+		next.beginSubmission(e)
+		next.FirstSubmission = next.Submission
+	case e.Submission != "" && e.Submission != old.Submission:
+		return nil, fmt.Errorf("it was submitted again since: %w", ErrVoid)
+	default:
+		next = *old
+	}
+	if e.Stop != nil && s.Current().ID != e.Job { // a queued job ends at once
+		e.Stop, e.End = nil, &End{Step: next.SavedStep(), Stopped: e.Stop.Reason}
+	}
+	return &next, next.apply(e)
 }
 
 // apply changes j, a copy that nobody else sees yet. Slices are shared with older
@@ -127,12 +147,11 @@ func (s *State) Apply(e Entry) error {
 func (j *Job) apply(e Entry) error {
 	switch {
 	case e.Submit != nil:
-		return j.submit(*e.Submit)
+		return j.submit(e)
 	case e.Forget != nil:
 		if j.End == nil {
 			return fmt.Errorf("it has not ended: %w", ErrVoid)
 		}
-		j.Forgotten = true
 	case j.End != nil && e.Remove == nil && (e.Claim == nil || !e.Claim.Moved): // checkpoints may be removed or restored after the end
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Claim != nil:
@@ -142,6 +161,8 @@ func (j *Job) apply(e Entry) error {
 			return fmt.Errorf("its backend fingerprint is known, from %s: %w", j.Fingerprint.Node, ErrVoid)
 		}
 		j.Fingerprint = *e.Fingerprint
+	case e.Mix != nil:
+		j.Mixed = true
 	case e.Roster != nil:
 		return j.setRoster(*e.Roster, e.Time)
 	case e.Eval != nil:
@@ -155,10 +176,12 @@ func (j *Job) apply(e Entry) error {
 			return fmt.Errorf("drill %v has fired: %w", *e.Drill, ErrVoid)
 		}
 		j.Fired = append(slices.Clip(j.Fired), *e.Drill)
+	case j.IsCancelled() && !e.isOld() && (e.Stop != nil || e.Suspend != nil): // the leader decided before it knew
+		return fmt.Errorf("it is being stopped: %w", ErrVoid)
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		j.Stop, j.Roster.Members = nil, nil
+		j.suspend(*e.Suspend)
 	case e.End != nil:
 		j.End = e.End
 	default:
@@ -167,13 +190,30 @@ func (j *Job) apply(e Entry) error {
 	return nil
 }
 
+// IsCancelled reports whether the job is being stopped for good, and not only until other nodes come.
+func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
+
+func (j *Job) suspend(s Suspend) {
+	j.Stop, j.Roster = nil, j.Roster.Emptied()
+	if s.Requeue {
+		j.Requeues++
+	}
+}
+
+// beginSubmission notes that the entry creates or reopens the job.
+func (j *Job) beginSubmission(e Entry) {
+	if !e.isOld() {
+		j.Submission, j.History, j.Requeues = e.Submit.Ledger, nil, 0
+	}
+}
+
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys
 // that are not part of the identity.
-func (j *Job) submit(s Submit) error {
-	old := j.Info
+func (j *Job) submit(e Entry) error {
+	old, s := j.Info, *e.Submit
 	switch {
 	case conflicts(old.Identity, s.Identity), conflicts(old.DataHash, s.DataHash), conflicts(old.BaseHash, s.BaseHash):
-		return fmt.Errorf("it was submitted with another identity: %w", ErrVoid)
+		return fmt.Errorf("the list of jobs has one of this name with another identity (recipe, base model or data); choose another name, or remove that job: %w", ErrVoid)
 	case s.NewSteps && (j.End == nil || j.LastCheckpoint != nil && j.LastCheckpoint.Step > s.Steps):
 		return fmt.Errorf("it is running, or has made more than %d steps: %w", s.Steps, ErrVoid)
 	case old.Steps > 0 && s.Steps > 0 && old.Steps != s.Steps && !s.NewSteps:
@@ -202,7 +242,8 @@ func (j *Job) submit(s Submit) error {
 		j.Info.Drills = s.Drills
 	}
 	if j.End != nil { // reopen it, for new nodes
-		j.End, j.Stop, j.Fired, j.Roster.Members = nil, nil, nil, nil
+		j.beginSubmission(e)
+		j.End, j.Stop, j.Fired, j.Roster = nil, nil, nil, j.Roster.Emptied()
 		if s.Ledger != "" { // others may have had the store meanwhile
 			j.Incarnation, j.Removed, j.WentBack = 0, nil, ""
 			if j.LastCheckpoint == nil { // nothing depends on the old nodes' backend
@@ -214,36 +255,6 @@ func (j *Job) submit(s Submit) error {
 }
 
 func conflicts(old, with string) bool { return old != "" && with != "" && old != with }
-
-// claim makes the job continue from what HEAD names.
-func (j *Job) claim(c Claim) error {
-	if c.Incarnation == 0 || j.Incarnation != 0 && !c.Moved || c.Incarnation < j.Incarnation {
-		return fmt.Errorf("claim incarnation %d: the ledger has incarnation %d: %w", c.Incarnation, j.Incarnation, ErrVoid)
-	}
-	if last := j.LastCheckpoint; last != nil && c.Generation > j.Generation && c.Step < last.Step {
-		j.WentBack = fmt.Sprintf("the job WENT BACK from the checkpoint of step %d to step %d (%s): %d STEPS ARE LOST and will be repeated",
-			last.Step, c.Step, cmp.Or(c.Reason, "HEAD was moved"), last.Step-c.Step)
-	}
-	j.Incarnation, j.Generation = c.Incarnation, c.Generation
-	j.LastCheckpoint, j.BestSoFar = nil, checkpoint.BestSoFar{}
-	if c.Name != "" {
-		j.LastCheckpoint = &Checkpoint{Name: c.Name, Generation: c.Generation, Step: c.Step}
-	}
-	if c.BestSoFar != nil {
-		j.BestSoFar = *c.BestSoFar
-	}
-	return nil
-}
-
-// applyEval adds an evaluation. Nodes that go back to a checkpoint repeat some, which
-// are void.
-func (j *Job) applyEval(e checkpoint.Eval) error {
-	if e.Step <= j.BestSoFar.Step {
-		return fmt.Errorf("evaluation of step %d, that of step %d has counted: %w", e.Step, j.BestSoFar.Step, ErrVoid)
-	}
-	j.BestSoFar = j.BestSoFar.After(e)
-	return nil
-}
 
 // setRoster makes r the current roster. It must have been decided on the present one, which
 // it follows, or replaces if both are planned
@@ -266,12 +277,6 @@ func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	return nil
 }
 
-// Follows reports whether c may become complete after last, which may be nil.
-func (c *Checkpoint) Follows(last *Checkpoint) bool {
-	return last == nil || c.Step > last.Step ||
-		c.Replaces && c.Step == last.Step && c.Digest == last.Digest && !slices.Equal(c.Chunks, last.Chunks)
-}
-
 // formerMembers returns the nodes that were members of a roster before r, but are not in r.
 func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 	former := slices.Clone(j.Former)
@@ -282,45 +287,6 @@ func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 	return former[max(0, len(former)-maxFormer):]
 }
 
-// applyCheckpoint records a complete checkpoint. An older one, or one of another
-// generation, is void: HEAD would go back.
-func (j *Job) applyCheckpoint(c Checkpoint) error {
-	switch {
-	case c.Generation != j.Generation:
-		return fmt.Errorf("checkpoint of generation %d, the job is at %d: %w", c.Generation, j.Generation, ErrVoid)
-	case !c.Follows(j.LastCheckpoint):
-		return fmt.Errorf("checkpoint of step %d, a newer one is complete: %w", c.Step, ErrVoid)
-	case slices.Contains(j.Removed, c.Name):
-		return fmt.Errorf("checkpoint %s was removed: %w", c.Name, ErrVoid)
-	}
-	if v := &j.BestSoFar; v.Step > 0 {
-		if v.Best.Step == c.Step {
-			v.Name = c.Name
-		}
-		now := *v
-		c.BestSoFar = &now
-	}
-	j.LastCheckpoint = &c
-	return nil
-}
-
-// remove records that checkpoints will be removed. It refuses the best one, and those
-// that HEAD names or may name later.
-func (j *Job) remove(names []string) error {
-	for _, n := range names {
-		if j.LastCheckpoint == nil || n == j.LastCheckpoint.Name {
-			return fmt.Errorf("remove checkpoint %s: it is not older than the newest complete one: %w", n, ErrVoid)
-		}
-		if n == j.BestSoFar.Name {
-			return fmt.Errorf("remove checkpoint %s: it has the best state: %w", n, ErrVoid)
-		}
-	}
-	removed := slices.Concat(j.Removed, names)
-	slices.Sort(removed)
-	j.Removed = slices.Compact(removed)
-	return nil
-}
-
 // encode returns the snapshot's bytes.
 func (s *State) encode() ([]byte, error) { return json.Marshal(s) }
 
@@ -329,6 +295,11 @@ func decodeState(data []byte) (State, error) {
 	var s State
 	if err := decodeKnown(data, &s); err != nil {
 		return State{}, fmt.Errorf("ledger snapshot: %w", err)
+	}
+	for id, j := range s.Jobs {
+		if j.Earlier = 0; j.Forgotten {
+			s.forget(id)
+		}
 	}
 	return s, nil
 }

@@ -185,7 +185,7 @@ func TestJobsTakeTurns(t *testing.T) {
 // A suspended job keeps its roster's number and waits for new nodes.
 func TestSuspended(t *testing.T) {
 	t.Parallel()
-	s := applyAll(t, append(initialEntries(), Entry{Stop: &Stop{"all leave"}}, Entry{Suspend: &Suspend{}})...)
+	s := applyAll(t, append(initialEntries(), Entry{Stop: &Stop{AllLeave}}, Entry{Suspend: &Suspend{}})...)
 	for _, j := range s.Jobs {
 		if j.Stop != nil || j.End != nil || len(j.Roster.Members) != 0 || j.Roster.Number != number(1) {
 			t.Errorf("%+v", j)

@@ -19,9 +19,7 @@ func BenchmarkSave(b *testing.B) {
 			st := &train.State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 			s := newSaver("j", &objstore.Mem{}, 0, size, 2, slog.New(slog.DiscardHandler), func() {}, func(error) {})
 			b.SetBytes(12 * int64(size))
-			for _, c := range s.copies {
-				c.busy.Wait() // in a job, the memory is ready long before the first step ends
-			}
+			s.prefaulted.Wait() // in a job, the memory is ready long before the first step ends
 			began := time.Now()
 			save := func() {
 				st.Step++

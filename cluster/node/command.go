@@ -8,10 +8,8 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"runtime/debug"
 	"strings"
-	"syscall"
 
 	"carillon/checkpoint"
 	"carillon/cluster/pki"
@@ -76,7 +74,11 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	}
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
-	cfg.Leave = leaveSignal(ctx)
+	leave := make(chan string, 1)
+	cfg.Leave = leave
+	// A signal to all processes of a machine comes twice, because the parent passes it on. To end
+	// this one at once, the parent kills it.
+	subprocess.OnStop(func(s os.Signal) { leave <- s.String() }, nil)
 	err := Run(ctx, cfg)
 	if errors.Is(err, ErrBusy) {
 		os.Exit(0) // the coordinators know that it leaves
@@ -89,22 +91,6 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		return nil
 	}
 	return err
-}
-
-// leaveSignal sends the name of the first SIGTERM or SIGINT. A second one ends the process
-// at once.
-func leaveSignal(ctx context.Context) <-chan string {
-	leave, signals := make(chan string, 1), make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
-	go func() { // ends with the process
-		leave <- (<-signals).String()
-		select {
-		case <-signals:
-			os.Exit(1)
-		case <-ctx.Done():
-		}
-	}()
-	return leave
 }
 
 // maxGarbage is how much garbage a node's collector may leave, in bytes.

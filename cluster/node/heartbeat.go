@@ -34,7 +34,9 @@ type report struct {
 	damagedStep  uint64         // step of the newest checkpoint, if this node cannot read it
 	records      []train.Record // of steps; the leader has not written them yet
 	jobInfo      wire.JobInfo
-	keptOut      string // the leader's last HeartbeatReply.KeptOut
+	savedStep    uint64    // as the leader has said last
+	lastReply    time.Time // of a leader
+	keptOut      string    // the leader's last HeartbeatReply.KeptOut
 	reachability reachability
 	foreignSince time.Time // since when the leader does not know this node's roster
 }
@@ -105,9 +107,11 @@ func (n *node) heartbeatLoop(ctx context.Context) {
 func (n *node) sendHeartbeat(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	reply, err := n.Control.SendHeartbeat(ctx, n.newHeartbeat())
+	hb := n.newHeartbeat()
+	reply, err := n.Control.SendHeartbeat(ctx, hb)
 	if err != nil {
 		n.noteUnanswered() // there may be no leader; the next heartbeat reports everything again
+		n.leaveWithoutLeader(hb.Step)
 		return
 	}
 	n.applyReply(reply)
@@ -138,7 +142,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
-		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, ID: n.ID, Name: n.cfg.Name,
+		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
 		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Error: n.report.failure,
 		Warm: n.report.warm, Fingerprint: n.report.fingerprint, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
@@ -147,7 +151,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()
 		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
-		b.Failed, b.Suspects, b.Finished, b.Holding = s.Failed, s.Suspects, s.Finished, s.Holding
+		b.Failed, b.Suspects, b.Finished, b.Stopped, b.Holding = s.Failed, s.Suspects, s.Finished, s.Stopped, s.Holding
 		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
 		if s.Following.TooSlow {
 			b.State = "too slow to join"
@@ -155,7 +159,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		if e := s.Eval; e.Step > 0 {
 			b.Eval = &e
 		}
-		b.Chunks, b.SkippedCheckpoint = n.report.saver.chunks(), n.report.saver.lastSkipped()
+		n.report.saver.report(&b)
 		b.Identity, b.Generation, b.DamagedStep = n.report.jobInfo.Identity, n.report.generation, n.report.damagedStep
 	}
 	return b
@@ -166,19 +170,15 @@ const maxRecords = 200
 
 // applyReply passes on what the leader has answered.
 func (n *node) applyReply(reply wire.HeartbeatReply) {
-	n.report.mu.Lock()
-	for len(n.report.records) > 0 && n.report.records[0].Step <= reply.Recorded {
-		n.report.records = n.report.records[1:]
+	n.applyRevocations(reply.Revoked)
+	if reply.Refused != "" {
+		n.cancelWork(errors.New(reply.Refused))
+		return
 	}
-	more := len(n.report.records) > maxRecords
-	t, s := n.report.trainer, n.report.saver
-	isNews := reply.Leader && reply.KeptOut != n.report.keptOut
-	if isNews {
-		n.report.keptOut = reply.KeptOut
-	}
-	n.report.mu.Unlock()
-	if isNews && reply.KeptOut != "" {
-		n.log.Warn("this node is kept out of the roster", "why", reply.KeptOut)
+	t, s := n.noteReply(reply)
+	if reply.Over || t == nil && reply.Released {
+		n.exitNow()
+		return
 	}
 	if reply.Job != nil {
 		n.setJobInfo(*reply.Job)
@@ -186,22 +186,34 @@ func (n *node) applyReply(reply wire.HeartbeatReply) {
 	if reply.Roster != nil {
 		n.offerRoster(*reply.Roster)
 	}
-	if t != nil && reply.Leader {
-		t.SetOrders(train.Orders{Stop: reply.Stop, Save: reply.Save, Saved: reply.SavedStep, Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply)})
-		s.setCommitted(reply.SavedStep, reply.Generation)
+	if t != nil {
+		t.SetOrders(train.Orders{
+			Stop: reply.Stop, SaveFrom: reply.SaveFrom, Saved: reply.SavedStep, Final: reply.LastStep,
+			Released: reply.Released, Follow: reply.Follow, WarmFor: warmFor(reply),
+		})
+		s.setCommitted(reply.SavedStep)
 		s.storeChunks(reply.WantStep, reply.WantChunks)
 	}
-	if t == nil && reply.Released {
-		n.cancelWork(ErrLeft) // the job has ended without this node
-	}
-	n.applyRevocations(reply.Revoked)
 	n.checkRoster(reply.Foreign)
-	if reply.Refused != "" {
-		n.cancelWork(errors.New(reply.Refused))
+}
+
+// noteReply updates the report, and returns its trainer and saver, which may be nil.
+func (n *node) noteReply(reply wire.HeartbeatReply) (*train.Trainer, *saver) {
+	r := &n.report
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := len(r.records)
+	for len(r.records) > 0 && r.records[0].Step <= reply.Recorded {
+		r.records = r.records[1:]
 	}
-	if more {
+	if len(r.records) > maxRecords && len(r.records) < before { // the leader takes more
 		n.Changed()
 	}
+	if reply.KeptOut != r.keptOut && reply.KeptOut != "" {
+		n.log.Warn("this node is kept out of the roster", "why", reply.KeptOut)
+	}
+	r.keptOut, r.savedStep, r.lastReply = reply.KeptOut, max(r.savedStep, reply.SavedStep), time.Now()
+	return r.trainer, r.saver
 }
 
 func hostname() string {
@@ -215,7 +227,9 @@ func hostname() string {
 // setJobInfo stores what the coordinators have sent about the job.
 func (n *node) setJobInfo(info wire.JobInfo) {
 	n.report.mu.Lock()
-	n.report.jobInfo = info
+	if n.report.jobInfo.DataHash == "" { // else work has begun with it
+		n.report.jobInfo = info
+	}
 	n.report.mu.Unlock()
 	select {
 	case n.jobChanged <- struct{}{}:

@@ -10,8 +10,9 @@ import (
 	"slices"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
+	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
-	"carillon/job"
 	"carillon/model"
 	"carillon/objstore"
 	"carillon/shard"
@@ -59,7 +60,7 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != hash {
-		return nil, fmt.Errorf("%s is damaged in the store: its SHA-256 is %x", key, sum)
+		return nil, inputs.ReportDamage(ctx, store, key, fmt.Errorf("%s is damaged in the store: its SHA-256 is %x", key, sum))
 	}
 	tensors, err := safetensors.Decode(data)
 	if err != nil {
@@ -69,9 +70,12 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 }
 
 // loadCheckpoint returns the newest checkpoint of a job, with the trainable parameters in w.
-func loadCheckpoint(ctx context.Context, store objstore.Store, id job.ID, w []float32) (train.State, error) {
+func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo, w []float32) (train.State, error) {
 	s := train.State{W: w}
-	m, err := checkpoint.Load(ctx, store, id, func(m checkpoint.Manifest) (err error) {
+	m, err := checkpoint.Load(ctx, store, info.ID, func(m checkpoint.Manifest) (err error) {
+		if err := m.CheckIdentity(info.Identity); err != nil { // docs/design.md#a-checkpoint-belongs-to-one-job
+			return err
+		}
 		if s.M == nil {
 			s.M, s.V = make([]float32, len(w)), make([]float32, len(w))
 		}
@@ -81,7 +85,7 @@ func loadCheckpoint(ctx context.Context, store objstore.Store, id job.ID, w []fl
 	if err != nil {
 		return train.State{}, err
 	}
-	s.Step = m.Step
+	s.Step, s.Eval, s.EvalDue = m.Step, m.Eval, m.EvalDue
 	digest, err := hex.DecodeString(m.Digest)
 	if err != nil || len(digest) != len(s.Digest) {
 		return train.State{}, errors.Join(fmt.Errorf("checkpoint of step %d: digest %q is not a SHA-256", m.Step, m.Digest), err)

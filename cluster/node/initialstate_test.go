@@ -3,11 +3,13 @@ package node
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"carillon/checkpoint"
+	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
 	"carillon/model"
 	"carillon/objstore"
@@ -47,5 +49,23 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 	}
 	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, hash, params, make([]float32, 4)); err == nil || !strings.Contains(err.Error(), hash) {
 		t.Errorf("not in the store: %v", err)
+	}
+}
+
+// The leader checks this, too, but HEAD may change before a node reads it.
+func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
+	store, state := &objstore.Mem{}, checkpoint.EncodeState(nil, []float32{1}, []float32{2}, []float32{3}, 7)
+	sum, err := checkpoint.PutChunk(t.Context(), store, "j", 0, 7, state)
+	if err == nil {
+		size := int64(len(state))
+		_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{Job: "j", Identity: "ee", Step: 7, Digest: sum, Size: size, Chunks: []checkpoint.Chunk{{SHA256: sum, Size: size}}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for identity, want := range map[string]error{"ee": nil, "ff": checkpoint.ErrOtherJob} {
+		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity}, make([]float32, 1)); !errors.Is(err, want) {
+			t.Errorf("identity %s: the error is %v, want %v", identity, err, want)
+		}
 	}
 }

@@ -6,54 +6,70 @@ import (
 	"time"
 )
 
-// ErrLeft is in the chain of Run's error if the node left before it could train.
+// ErrLeft is in the chain of Run's error if the node has ended early, and nothing is wrong: it was
+// told to leave and is not needed, or its job is over.
 var ErrLeft = errors.New("left")
 
 // ErrBusy is in the chain of Run's error if something still runs that cannot be
 // interrupted, such as a compilation. The caller must end the process.
 var ErrBusy = errors.New("something that cannot be interrupted is still running")
 
-const (
-	// leaveTimeout is how long this node waits until the others go on without it. Clouds
-	// give 30 seconds, and the node may still have to store a checkpoint.
-	leaveTimeout = 20 * time.Second
-	// cancelTimeout is how long work may take to end after its context has.
-	cancelTimeout = 300 * time.Millisecond
-)
+// cancelTimeout is how long work may take to end after ErrLeft.
+const cancelTimeout = 300 * time.Millisecond
 
-// workOrLeave returns when work has ended, or when this node has left.
+// workOrLeave returns when work has ended, or when this node is not needed any more. A node that is
+// told to leave has no time limit of its own: it hands over or saves for as long as it lives
+// (docs/design.md#saving-comes-first).
 func (n *node) workOrLeave(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- n.work(ctx) }()
-	select {
-	case err := <-done:
-		return err
-	case why := <-n.cfg.Leave:
-		if n.leave(why) { // work ends when the others have taken over the lanes
-			stop := time.AfterFunc(leaveTimeout, func() { n.cancelWork(ErrLeft) })
-			defer stop.Stop()
-			return <-done
+	for {
+		select {
+		case err := <-done:
+			return err
+		case why := <-n.cfg.Leave:
+			n.leave(why)
+		case <-n.left:
+			n.cancelWork(ErrLeft)
+			select {
+			case err := <-done:
+				return errors.Join(ErrLeft, err)
+			case <-time.After(cancelTimeout):
+				return errors.Join(ErrLeft, ErrBusy)
+			}
 		}
-	}
-	select { // no other node needs this one yet
-	case err := <-done:
-		return errors.Join(ErrLeft, err)
-	case <-time.After(cancelTimeout):
-		return errors.Join(ErrLeft, ErrBusy)
 	}
 }
 
-// leave reports that this node wants to leave. If it cannot train yet, its work ends at
-// once. leave returns whether it can.
-func (n *node) leave(why string) (ready bool) {
+// exitNow ends this node without waiting for its work or its uploads.
+func (n *node) exitNow() {
+	select {
+	case n.left <- struct{}{}:
+	default: // it is ending already
+	}
+}
+
+// leave reports that this node wants to leave. If it cannot train yet, it ends at once.
+func (n *node) leave(why string) {
 	n.report.mu.Lock()
 	n.report.leaving, n.report.askedToLeave, n.report.state = true, true, "leaving"
-	ready = n.report.trainer != nil
+	ready := n.report.trainer != nil
 	n.report.mu.Unlock()
 	n.log.Info("leaving", "why", why)
 	if !ready {
-		n.cancelWork(ErrLeft)
+		n.exitNow()
 	}
 	n.Changed()
-	return ready
+}
+
+// noLeaderTimeout is how long a leaving node without unsaved steps waits for a leader.
+const noLeaderTimeout = 10 * time.Second
+
+// leaveWithoutLeader ends a leaving node that nobody can release, unless steps would be lost with it.
+func (n *node) leaveWithoutLeader(step uint64) {
+	n.report.mu.Lock()
+	defer n.report.mu.Unlock()
+	if r := &n.report; r.askedToLeave && step <= r.savedStep && time.Since(r.lastReply) > noLeaderTimeout {
+		n.exitNow()
+	}
 }

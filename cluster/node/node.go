@@ -29,9 +29,11 @@ import (
 	"sync"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
+	"carillon/internal/diskspace"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore"
@@ -92,13 +94,16 @@ type Control interface {
 // Serve trains until the job has ended, the node has left, or ctx ends. It uses only the fields of
 // cfg that env does not replace.
 func Serve(ctx context.Context, cfg Config, env Env) error {
-	n := &node{cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1)}
+	n := &node{cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1), left: make(chan struct{}, 1)}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
 	var loop sync.WaitGroup
 	loopCtx, stopLoop := context.WithCancel(context.WithoutCancel(ctx))
 	loop.Go(func() { n.heartbeatLoop(loopCtx) })
 	err := n.workOrLeave(ctx)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil && !errors.Is(err, ErrLeft) {
+		err = context.Cause(ctx) // such as the leader's refusal
+	}
 	n.sendLastHeartbeat(ctx, err)
 	stopLoop()
 	loop.Wait()
@@ -117,6 +122,7 @@ type node struct {
 	log        *slog.Logger
 	wake       chan struct{}           // send the next heartbeat now
 	jobChanged chan struct{}           // report.jobInfo has changed
+	left       chan struct{}           // end now: see exitNow
 	cancelWork context.CancelCauseFunc // ends work
 
 	report report // for the next heartbeat
@@ -165,7 +171,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines", got, info.Identity, spec.BaseModel)
 	}
 	restore := func(ctx context.Context, received func(), w []float32) (train.State, error) {
-		s, err := loadCheckpoint(ctx, progressStore{store, received}, n.cfg.Job, w)
+		s, err := loadCheckpoint(ctx, progressStore{store, received}, info, w)
 		return s, n.noteDamage(ctx, store, err)
 	}
 	start, err := restore(ctx, func() {}, m.Weights())
@@ -254,12 +260,18 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 		n.log.Warn("cannot use the shard in the cache; fetching it again", "error", err)
 	}
 	key := checkpoint.ShardKey(hash)
-	r, _, err := store.Get(ctx, key, 0, -1)
+	r, object, err := store.Get(ctx, key, 0, -1)
 	if err != nil {
 		return nil, fmt.Errorf("fetch shard %.16s from the store: %w", hash, err)
 	}
 	defer r.Close()
-	if s, err = shard.Receive(path, hash, r); err != nil {
+	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
+		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
+	}
+	if s, err = shard.Receive(path, hash, r); errors.Is(err, shard.ErrDamaged) {
+		err = inputs.ReportDamage(ctx, store, key, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
 	}
 	return s, nil

@@ -1,17 +1,12 @@
 package node
 
 import (
-	"context"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
@@ -21,22 +16,24 @@ import (
 )
 
 // saver copies the state for checkpoints, and stores this node's share of the chunks in the
-// background. Training only waits for the copy. A large state is not copied: it is stored while it
-// stands still, and the next update waits for that.
+// background (upload.go). Training only waits for the copy. A large state is not copied: it is
+// stored while it stands still, and the next update waits for that, unless the store is down.
 type saver struct {
-	copying   bool
-	job       job.ID
-	store     objstore.Store
-	log       *slog.Logger
-	onStored  func()      // called when chunks were stored
-	onFailure func(error) // called, without mu, when the store is full
-	uploads   sync.WaitGroup
-
-	mu         sync.Mutex // guards the fields below
+	copying    bool
+	job        job.ID
 	generation uint64
-	copies     [2]*stateCopy // the first one is older, and is overwritten next
+	store      objstore.Store
+	log        *slog.Logger
+	onStored   func()      // called when an upload has ended
+	onFailure  func(error) // called, without mu, when the store is full
+	prefaulted sync.WaitGroup
+	uploads    sync.WaitGroup
+
+	mu         sync.Mutex    // guards the fields below, and those of the copies
+	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
+	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
 	skipped    uint64        // the last step whose checkpoint was skipped
-	progress   func()        // called for each stored chunk, if Release has set it
+	storeError string        // why the last chunk was not stored
 }
 
 var _ train.Saver = (*saver)(nil)
@@ -45,17 +42,15 @@ var _ train.Saver = (*saver)(nil)
 // many copies in the background. Otherwise the first checkpoints of a job take many times
 // longer than the others, because the system has to provide new pages.
 func newSaver(id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(), onFailure func(error)) *saver {
-	s := &saver{copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored, onFailure: onFailure, copies: [2]*stateCopy{{}, {}}}
-	first := s.copies // Save changes it
-	for _, c := range first[:copies] {
-		c.busy.Add(1)
+	s := &saver{copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored, onFailure: onFailure, changed: make(chan struct{})}
+	for range max(1, copies) {
+		s.copies = append(s.copies, &stateCopy{})
 	}
-	go func() {
-		for _, c := range first[:copies] {
+	s.prefaulted.Go(func() {
+		for _, c := range s.copies[:copies] {
 			c.data = prefault(checkpoint.StateSize(size))
-			c.busy.Done()
 		}
-	}()
+	})
 	return s
 }
 
@@ -72,46 +67,85 @@ func prefault(n int64) []byte {
 const maxCopied = 4 << 30
 
 // CheckpointCopies returns how many copies of the state a node keeps for checkpoints, if it has so
-// many trainable parameters: none if it is large, one if the job saves only at its end, else two,
-// because one may still be on its way to the store.
+// many trainable parameters: none if it is large, one if the job saves only by the clock and at
+// its end, else two, because one may still be on its way to the store.
 func CheckpointCopies(s job.Spec, trainable int) int { return copiesOf(s, trainable, maxCopied) }
 
 func copiesOf(s job.Spec, trainable int, maxCopied int64) int {
 	if checkpoint.StateSize(trainable) > maxCopied {
 		return 0
 	}
-	if s.SaveMinutes == 0 && s.MaxSteps > 0 && (s.SaveSteps == 0 || s.SaveSteps >= s.MaxSteps) {
+	if s.SaveSteps == 0 || s.MaxSteps > 0 && s.SaveSteps >= s.MaxSteps {
 		return 1
 	}
 	return 2
 }
 
-// Save implements train.Saver. If both copies are still being stored, the store is slower
-// than the job saves. Then Save waits if the checkpoint is needed, and skips it otherwise.
+// Save implements train.Saver.
 func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
-	s.mu.Lock()
-	c := s.copies[0]
-	if c.uploads > 0 && !needed {
-		s.skipped = st.Step
-		s.mu.Unlock()
-		s.log.Warn("checkpoint skipped: the two before it are still being stored", "step", st.Step)
+	s.prefaulted.Wait()
+	c := s.copyOf(st, needed)
+	if c == nil {
 		return nil
 	}
-	c.reused = true // no other upload of it may start
-	s.mu.Unlock()
-	c.busy.Wait()
-	next := &stateCopy{step: st.Step, digest: hex.EncodeToString(st.Digest[:]), started: map[int]bool{}}
-	if next.state = *st; s.copying {
-		next.data = checkpoint.EncodeState(c.data[:0], st.W, st.M, st.V, st.Updates)
+	s.locked(func() {
+		c.reused, c.retryAt, c.failingSince = false, time.Time{}, time.Time{}
+		c.whole.Eval, c.whole.EvalDue = st.Eval, st.EvalDue
+	})
+	if rank >= 0 {
+		s.upload(c, checkpoint.ChunksOfRank(len(checkpoint.Ranges(c.whole.Size)), rank, size))
 	}
-	s.mu.Lock()
-	next.generation = s.generation
-	next.chunks = []wire.StoredChunk{next.stored(checkpoint.Chunk{Index: wire.WholeState, Size: next.size()})}
-	s.copies = [2]*stateCopy{s.copies[1], next}
-	s.mu.Unlock()
-	s.upload(next, checkpoint.ChunksOfRank(len(checkpoint.Ranges(next.size())), rank, size))
 	return nil
 }
+
+// copyOf returns the copy of a state, and makes it if it is new. If the oldest copy is still being
+// stored, the store is slower than the job saves. Then a needed checkpoint replaces that one, and
+// for any other copyOf returns nil.
+func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest, newest := s.copies[0], s.copies[len(s.copies)-1]
+	switch {
+	case newest.whole.Step == st.Step && newest.started != nil:
+		return newest
+	case oldest.uploads > 0 && !needed:
+		s.skipped = st.Step
+		s.log.Warn("checkpoint skipped: an earlier one is still being stored", "step", st.Step)
+		return nil
+	}
+	s.giveUp(oldest)
+	s.mu.Unlock() // heartbeats need it, and copying takes long
+	next := s.newCopy(st, oldest.data)
+	s.mu.Lock()
+	s.copies = append(slices.Clone(s.copies[1:]), next)
+	return next
+}
+
+// newCopy encodes a state into memory, if it is copied.
+func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
+	c := &stateCopy{state: *st, started: map[int]bool{}, whole: wire.StoredChunk{
+		Chunk:      checkpoint.Chunk{Index: wire.WholeState, Size: checkpoint.StateSize(len(st.W))},
+		Generation: s.generation, Step: st.Step, Digest: hex.EncodeToString(st.Digest[:]),
+	}}
+	if s.copying {
+		c.data = checkpoint.EncodeState(memory[:0], st.W, st.M, st.V, st.Updates)
+	}
+	return c
+}
+
+// giveUp ends the uploads of a copy, and waits for that. s.mu is held, but not all the time.
+func (s *saver) giveUp(c *stateCopy) {
+	c.reused = true
+	for _, cancel := range c.cancels {
+		cancel()
+	}
+	for c.uploads > 0 {
+		s.awaitChange(nil)
+	}
+}
+
+// storePatience is how long training waits for a store that answers only with errors.
+const storePatience = 5 * time.Second
 
 // Release implements train.Saver. It does nothing if the state is copied.
 func (s *saver) Release(stored func()) {
@@ -119,121 +153,62 @@ func (s *saver) Release(stored func()) {
 		return
 	}
 	s.mu.Lock()
-	c := s.copies[1]
-	c.reused, s.progress = true, stored
-	s.mu.Unlock()
-	c.busy.Wait()
-}
-
-// storeChunks stores chunks that the leader asks for, because their node has not stored
-// them, or because the store has lost them.
-func (s *saver) storeChunks(step uint64, chunks []int) {
-	for _, c := range s.current() {
-		if c.step == step && len(chunks) > 0 {
-			s.mu.Lock()
-			c.forgetReported(chunks)
-			s.mu.Unlock()
-			s.upload(c, chunks)
+	defer s.mu.Unlock()
+	c := s.copies[len(s.copies)-1]
+	for c.reused = true; c.uploads > 0; stored() {
+		if !c.failingSince.IsZero() && time.Since(c.failingSince) >= storePatience {
+			s.log.Warn("checkpoint given up, so that training goes on: the store is down", "step", c.whole.Step)
+			s.giveUp(c)
+			return
 		}
+		s.awaitChange(time.After(time.Second))
 	}
 }
 
-func (s *saver) current() []*stateCopy {
+func (s *saver) locked(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.copies[:])
+	change()
 }
 
-// chunks returns for the next heartbeat what this node has stored of the copies that are newer
-// than HEAD.
-func (s *saver) chunks() []wire.StoredChunk {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return append(s.copies[0].nextChunks(), s.copies[1].nextChunks()...)
+// awaitChange waits for the next call of signal, or for a timer. s.mu is held, but not meanwhile.
+func (s *saver) awaitChange(timer <-chan time.Time) {
+	changed := s.changed
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	select {
+	case <-changed:
+	case <-timer:
+	}
 }
 
-// lastSkipped returns the last step whose checkpoint this node has skipped, or 0.
-func (s *saver) lastSkipped() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.skipped
+// signal ends every awaitChange. s.mu is held.
+func (s *saver) signal() {
+	close(s.changed)
+	s.changed = make(chan struct{})
 }
 
-// setCommitted sets the step that HEAD names, and the generation of the next checkpoint.
-func (s *saver) setCommitted(saved, generation uint64) {
+// report fills in for a heartbeat what this node has stored of the copies that are newer than
+// HEAD, and what it could not store.
+func (s *saver) report(hb *wire.Heartbeat) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.generation = max(s.generation, generation)
 	for _, c := range s.copies {
-		if c.step <= saved {
-			c.chunks, c.reported, c.listed = nil, 0, 0
-		}
+		hb.Chunks = append(hb.Chunks, c.nextChunks()...)
 	}
+	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
 }
 
-// maxUploads is how many chunks a node stores at the same time.
-const maxUploads = 4
-
-// upload stores chunks of c in the background, except those that are being stored already.
-func (s *saver) upload(c *stateCopy, chunks []int) {
-	s.mu.Lock()
-	chunks = c.claimChunks(chunks)
-	s.mu.Unlock()
-	if len(chunks) == 0 {
-		return
-	}
-	s.uploads.Go(func() {
-		defer s.uploadDone(c)
-		var g errgroup.Group
-		g.SetLimit(maxUploads)
-		for _, i := range chunks {
-			g.Go(func() error {
-				s.storeChunk(c, i)
-				return nil
-			})
-		}
-		_ = g.Wait() // storeChunk handles its errors
-		s.onStored()
-	})
-}
-
-// uploadDone ends an upload of c.
-func (s *saver) uploadDone(c *stateCopy) {
-	s.mu.Lock()
-	c.uploads--
-	s.mu.Unlock()
-	c.busy.Done()
-}
-
-// putRetryDelay is how long a node stores no further chunks of a copy after one has failed.
-const putRetryDelay = time.Second
-
-// storeChunk stores one chunk. If that fails, the leader asks this node or another one for
-// the chunk again. It may take long: the store ends calls that make no progress. Only a full
-// store ends the job, because a person has to make room.
-func (s *saver) storeChunk(c *stateCopy, i int) {
-	ranges := checkpoint.Ranges(c.size())
-	if i < 0 || i >= len(ranges) {
-		return
-	}
-	data, free := c.encoded(ranges[i])
-	defer free()
-	sha, err := checkpoint.PutChunk(context.Background(), s.store, s.job, c.generation, c.step, data)
-	if errors.Is(err, objstore.ErrFull) {
-		s.onFailure(fmt.Errorf("save step %d: %w", c.step, err))
-	}
+// setCommitted ends the reports of the checkpoints up to the saved step.
+func (s *saver) setCommitted(saved uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err != nil {
-		c.started[i], c.retryAt = false, time.Now().Add(putRetryDelay)
-		s.log.Error("cannot store a chunk of a checkpoint", "step", c.step, "chunk", i, "error", err)
-		return
+	for _, c := range s.copies {
+		if c.whole.Step <= saved {
+			c.committed, c.chunks = true, nil
+		}
 	}
-	c.chunks = append(c.chunks, c.stored(checkpoint.Chunk{Index: i, SHA256: sha, Size: int64(len(data))}))
-	if s.progress != nil {
-		s.progress()
+	if s.copies[len(s.copies)-1].committed { // by other nodes, if this one has failed
+		s.storeError = ""
 	}
 }
-
-// wait waits until all uploads have ended.
-func (s *saver) wait() { s.uploads.Wait() }

@@ -124,11 +124,11 @@ func TestLostChunkIsStoredAgain(t *testing.T) {
 // still short.
 func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	const chunks = 50_000 // 400 GB
-	c := &stateCopy{step: 3, digest: strings.Repeat("a", 64)}
-	for i := range chunks + 1 {
-		c.chunks = append(c.chunks, c.stored(checkpoint.Chunk{Index: i - 1, SHA256: strings.Repeat("b", 64), Size: checkpoint.ChunkSize}))
+	c := &stateCopy{whole: wire.StoredChunk{Chunk: checkpoint.Chunk{Index: wire.WholeState}, Step: 3, Digest: strings.Repeat("a", 64)}, started: map[int]bool{}}
+	for i := range chunks {
+		c.chunks = append(c.chunks, checkpoint.Chunk{Index: i, SHA256: strings.Repeat("b", 64), Size: checkpoint.ChunkSize})
 	}
-	s, seen := &saver{copies: [2]*stateCopy{c, {}}}, map[int]bool{}
+	s, seen := &saver{copies: []*stateCopy{c}}, map[int]bool{}
 	for range chunks/maxListed + 1 {
 		all := s.chunks()
 		if text, err := json.Marshal(all); err != nil || len(text) > 1<<19 || all[0].Index != wire.WholeState {
@@ -150,7 +150,10 @@ type slowStore struct {
 }
 
 func (s slowStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
-	<-s.goOn
+	select {
+	case <-s.goOn:
+	case <-ctx.Done():
+	}
 	return s.Store.PutIfAbsent(ctx, key, r, size)
 }
 
@@ -169,22 +172,11 @@ func slowStoreDoesNotHoldTraining(t *testing.T) {
 	for step := uint64(1); step <= 9; step++ {
 		save(step, false)
 	}
-	if s.lastSkipped() != 9 {
-		t.Errorf("the last skipped checkpoint is of step %d, want 9", s.lastSkipped())
+	if got := s.heartbeat().SkippedCheckpoint; got != 9 {
+		t.Errorf("the last skipped checkpoint is of step %d, want 9", got)
 	}
-	saved := false
-	last := make(chan struct{})
-	go func() { // the job's last checkpoint
-		defer close(last)
-		save(10, true)
-		saved = true
-	}()
-	synctest.Wait()
-	if saved {
-		t.Error("Save did not wait for the memory of a needed copy")
-	}
+	save(10, true) // the job's last checkpoint takes the place of the oldest one
 	close(slow.goOn)
-	<-last
 	s.wait()
 	stored := map[uint64]bool{}
 	for _, p := range s.chunks() {
@@ -241,5 +233,58 @@ func TestStateThatIsNotCopied(t *testing.T) {
 	reported := s.chunks()
 	if want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3)); len(reported) != 1 || reported[0].SHA256 != want {
 		t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
+	}
+}
+
+// heartbeat returns what the saver reports.
+func (s *saver) heartbeat() (hb wire.Heartbeat) {
+	s.report(&hb)
+	return hb
+}
+
+func (s *saver) chunks() []wire.StoredChunk { return s.heartbeat().Chunks }
+
+// downStore answers each PUT as a bucket does with 503.
+type downStore struct{ objstore.Store }
+
+func (downStore) PutIfAbsent(context.Context, string, io.Reader, int64) error {
+	return objstore.ErrTemporary
+}
+
+// While the store is down, training waits seconds at most, however many chunks the state has. The
+// heartbeats say why nothing is saved.
+func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
+	v := make([]float32, 6*checkpoint.ChunkSize/12)
+	for copies := range 3 {
+		for _, needed := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+				defer s.wait()
+				for step := range uint64(3) {
+					began := time.Now()
+					_ = s.Save(&train.State{Step: step + 1, W: v, M: v, V: v}, 0, 1, needed)
+					if s.Release(func() {}); time.Since(began) > 10*time.Second {
+						t.Errorf("%d copies, needed %v: training has waited for %v", copies, needed, time.Since(began))
+					}
+				}
+				if synctest.Wait(); !strings.Contains(s.heartbeat().StoreError, "temporarily unavailable") {
+					t.Errorf("%d copies, needed %v: the heartbeat has the error %q", copies, needed, s.heartbeat().StoreError)
+				}
+			})
+		}
+	}
+}
+
+// A node that is stopped saves the state that it may have saved before. No chunk is stored twice.
+func TestSavingAStateAgainOnlyAddsItsEvaluation(t *testing.T) {
+	store := &fullStore{}
+	s := newSaver("j", store, 0, 1, 1, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	state := stateAt(3, 1)
+	for _, due := range []bool{true, false} {
+		state.EvalDue = due
+		_ = s.Save(state, 0, 1, true)
+		if s.wait(); len(s.chunks()) != 2 || s.chunks()[0].EvalDue != due || store.puts.Load() != 1 {
+			t.Errorf("after %d puts it reports %+v", store.puts.Load(), s.chunks())
+		}
 	}
 }

@@ -119,7 +119,7 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 // found, the error is ErrNoLeader. The reply is then that of another coordinator, whose
 // roster counts too, or has Version 0 if none replied.
 func (c *Control) SendHeartbeat(ctx context.Context, hb Heartbeat) (HeartbeatReply, error) {
-	hb.Version, hb.Error = Version, shorten(hb.Error)
+	hb.Version, hb.Error, hb.StoreError = Version, Shorten(hb.Error, maxErrorSize), Shorten(hb.StoreError, maxErrorSize)
 	data, err := json.Marshal(hb)
 	if err != nil {
 		return HeartbeatReply{}, fmt.Errorf("encode heartbeat: %w", err)

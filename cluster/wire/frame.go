@@ -10,7 +10,7 @@ import (
 	"carillon/job"
 )
 
-// # Frame format, version 2
+// # Frame format, versions 2 and 3
 //
 // In version 1 only the trailer named the sender; now the subject does, too.
 //

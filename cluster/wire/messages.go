@@ -12,7 +12,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 2
+const Version = 3
 
 // WholeState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the whole state, of Size bytes, and can store any chunk of it.
@@ -23,16 +23,21 @@ type StoredChunk struct {
 	checkpoint.Chunk        // its Index may be WholeState
 	Generation       uint64 `json:"generation"`
 	Step             uint64 `json:"step"`
-	Digest           string `json:"digest"`            // of the state, hex
-	Storing          bool   `json:"storing,omitempty"` // with WholeState: the sender is storing chunks of it now
+	Digest           string `json:"digest"` // of the state, hex
+
+	// Only with WholeState:
+	Storing bool             `json:"storing,omitempty"`        // the sender is storing chunks of it now
+	Eval    *checkpoint.Eval `json:"eval,omitempty"`           // of this state
+	EvalDue bool             `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
 }
 
 // Heartbeat is a node's report to the coordinators. Each is complete, so a lost one does
 // no harm, and a new leader needs only the next.
 type Heartbeat struct {
-	Version           int              `json:"version"`  // Version
-	Protocol          int              `json:"protocol"` // train.Protocol
-	Job               job.ID           `json:"job"`      // "": from a machine, whose nodes report for themselves
+	Version           int              `json:"version"`              // Version
+	Protocol          int              `json:"protocol"`             // train.Protocol
+	Job               job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
+	Submission        string           `json:"submission,omitempty"` // of the job that the sender works on; "": not known yet
 	ID                job.NodeID       `json:"id"`
 	Name              string           `json:"name"`
 	Addr              string           `json:"addr"` // from Links.Addr
@@ -45,26 +50,29 @@ type Heartbeat struct {
 	Ready             bool             `json:"ready,omitempty"`  // the node can train
 	Warm              bool             `json:"warm,omitempty"`   // the programs are compiled
 	Leaving           bool             `json:"leaving,omitempty"`
-	GaveUp            bool             `json:"gave_up,omitempty"`      // with Leaving: nobody asked the node to leave; it cannot go on
-	Finished          bool             `json:"finished,omitempty"`     // the job's last step is done
-	Holding           uint64           `json:"holding,omitempty"`      // drill: rank 0 waits after this step for a joiner
-	JoinAfter         uint64           `json:"join_after,omitempty"`   // drill: this node joins after this step
-	Suspects          []job.NodeID     `json:"suspects,omitempty"`     // with Failed: the nodes that it suspects
-	Following         job.RosterNumber `json:"following,omitzero"`     // of a node that is no member: the roster at whose step it is, or nearly
-	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`  // members that do not answer this node, if it follows a roster
-	Fingerprint       string           `json:"probe,omitempty"`        // of the compute backend, hex
-	Identity          string           `json:"identity,omitempty"`     // of the job, hex
-	Records           []train.Record   `json:"records,omitempty"`      // those after HeartbeatReply.Recorded
-	Eval              *checkpoint.Eval `json:"eval,omitempty"`         // the last finished one
-	Chunks            []StoredChunk    `json:"parts,omitempty"`        // of a large state a part; the rest follows
-	Generation        uint64           `json:"generation,omitempty"`   // of the job when this node loaded its state
-	DamagedStep       uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
-	SkippedCheckpoint uint64           `json:"left_out,omitempty"`     // last step whose checkpoint was skipped, because earlier ones were still being stored
-	Devices           []string         `json:"devices,omitempty"`      // of a machine
-	AtRisk            bool             `json:"at_risk,omitempty"`      // the cloud may soon take this machine away
-	State             string           `json:"state,omitempty"`        // one word for people: installing, compiling, ready, …
-	Error             string           `json:"error,omitempty"`        // the error that ended this node
-	RefusedCount      uint64           `json:"refused,omitempty"`      // connections and messages that this node has refused
+	GaveUp            bool             `json:"gave_up,omitempty"`       // with Leaving: nobody asked the node to leave; it cannot go on
+	Finished          bool             `json:"finished,omitempty"`      // the job's last step is done and evaluated
+	Stopped           bool             `json:"stopped,omitempty"`       // it has obeyed HeartbeatReply.Stop: Step is its last one
+	Holding           uint64           `json:"holding,omitempty"`       // drill: rank 0 waits after this step for a joiner
+	JoinAfter         uint64           `json:"join_after,omitempty"`    // drill: this node joins after this step
+	Suspects          []job.NodeID     `json:"suspects,omitempty"`      // with Failed: the nodes that it suspects
+	Following         job.RosterNumber `json:"following,omitzero"`      // of a node that is no member: the roster at whose step it is, or nearly
+	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`   // members that do not answer this node, if it follows a roster
+	Fingerprint       string           `json:"probe,omitempty"`         // of the compute backend, hex
+	Identity          string           `json:"identity,omitempty"`      // of the job, hex
+	Records           []train.Record   `json:"records,omitempty"`       // those after HeartbeatReply.Recorded
+	Eval              *checkpoint.Eval `json:"eval,omitempty"`          // the last finished one
+	Chunks            []StoredChunk    `json:"parts,omitempty"`         // of a large state a part; the rest follows
+	Generation        uint64           `json:"generation,omitempty"`    // of the job when this node loaded its state
+	DamagedStep       uint64           `json:"damaged_step,omitempty"`  // step of the newest checkpoint, if this node cannot read it
+	SkippedCheckpoint uint64           `json:"left_out,omitempty"`      // last step whose checkpoint was skipped, because earlier ones were still being stored
+	StoreError        string           `json:"store_error,omitempty"`   // why it cannot store its checkpoint
+	FailedStarts      int              `json:"failed_starts,omitempty"` // of a machine: how often each device's node has failed since the job's last new step
+	Devices           []string         `json:"devices,omitempty"`       // of a machine
+	AtRisk            bool             `json:"at_risk,omitempty"`       // the cloud may soon take this machine away
+	State             string           `json:"state,omitempty"`         // one word for people: installing, compiling, ready, …
+	Error             string           `json:"error,omitempty"`         // the error that ended this node, or a machine's last node
+	RefusedCount      uint64           `json:"refused,omitempty"`       // connections and messages that this node has refused
 }
 
 // A coordinator keeps the texts of a node's last heartbeat, and sends them to users.
@@ -73,19 +81,20 @@ const (
 	maxTextSize  = 4 * maxErrorSize
 )
 
-// shorten returns the beginning and the end of an error text that is too long.
-func shorten(text string) string {
-	if len(text) <= maxErrorSize {
+// Shorten returns the beginning and the end of a text that has more than size bytes; size is at
+// least 16.
+func Shorten(text string, size int) string {
+	if len(text) <= size {
 		return text
 	}
-	half := maxErrorSize/2 - 8
+	half := size/2 - 8
 	return strings.ToValidUTF8(text[:half]+" [...] "+text[len(text)-half:], "")
 }
 
 // textSize returns the size of the texts that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices)
-	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Error}, hb.Devices...) {
+	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Error, hb.StoreError, hb.Submission}, hb.Devices...) {
 		n += len(s)
 	}
 	return n
@@ -102,13 +111,15 @@ type HeartbeatReply struct {
 	Foreign    bool           `json:"foreign,omitempty"`     // the leader's ledger has never made the heartbeat's roster
 	Recorded   uint64         `json:"recorded"`              // metrics.jsonl is complete through this step
 	Released   bool           `json:"released,omitempty"`    // a leaving node may exit
+	Over       bool           `json:"over,omitempty"`        // the job has ended or was suspended: the node must exit now
 	Follow     bool           `json:"follow,omitempty"`      // keep up with the members' steps, to join them
-	SavedStep  uint64         `json:"saved_step"`            // the step that HEAD names
-	Generation uint64         `json:"generation"`            // of the job's checkpoints
+	SavedStep  uint64         `json:"saved_step"`            // of the newest checkpoint that lacks no evaluation
+	LastStep   uint64         `json:"last_step,omitempty"`   // the job is complete after this step; early stopping lowers it
+	Step       uint64         `json:"step,omitempty"`        // for a machine: the highest step that a node has finished
 	WantStep   uint64         `json:"want_step,omitempty"`   // the step of WantChunks
 	WantChunks []int          `json:"want_chunks,omitempty"` // chunks of a checkpoint that the node must store now, also if it has reported them
-	Stop       bool           `json:"stop,omitempty"`        // rank 0 must announce a checkpoint and the end
-	Save       bool           `json:"save,omitempty"`        // rank 0 must announce a checkpoint
+	Stop       bool           `json:"stop,omitempty"`        // drop the step or evaluation, and save the last finished state
+	SaveFrom   uint64         `json:"save_from,omitempty"`   // rank 0 must announce a checkpoint, unless it has one of this step or a later one
 	HoldAfter  uint64         `json:"hold_after,omitempty"`  // drill: while Hold is set, rank 0 starts no step after this one
 	Hold       bool           `json:"hold,omitempty"`        // the joining node is not ready yet
 	Refused    string         `json:"refused,omitempty"`     // why this node can never take part
@@ -118,10 +129,12 @@ type HeartbeatReply struct {
 }
 
 // JobInfo submits a job, and tells the nodes about it. Fields are set as they become known:
-// a node compiles the model from Spec while the data is still being tokenized.
+// a node compiles the model from Spec while the data is still being tokenized. Nodes get DataHash
+// only when the leader has checked the job's checkpoints.
 type JobInfo struct {
 	ID         job.ID          `json:"id"`
-	Spec       json.RawMessage `json:"spec,omitempty"` // job.Spec
+	Submission string          `json:"submission,omitempty"` // the leader sets it: a job that is resumed has a new one, and new nodes
+	Spec       json.RawMessage `json:"spec,omitempty"`       // job.Spec
 	Identity   string          `json:"identity,omitempty"`
 	DataHash   string          `json:"data_hash,omitempty"`
 	Steps      uint64          `json:"steps,omitempty"` // of the whole job

@@ -12,8 +12,12 @@ import (
 )
 
 func cancelCommand() *cobra.Command {
-	return clusterVerb("cancel JOB", "Ends a job", `Ends a job. A running job finishes its current step and saves a checkpoint, from which
-"carillon submit --resume" can continue. A queued job ends at once.`, arguments(1, 1, "JOB"),
+	var discard bool
+	cmd := clusterVerb("cancel JOB", "Ends a job", `Ends a job. A running job drops its current step or evaluation, and saves the last finished
+step, from which "carillon submit --resume" can continue. A queued job ends at once.
+
+While the store is down the job waits for it, and "carillon status" says so. --discard ends it
+without that checkpoint.`, arguments(1, 1, "JOB"),
 		func(cmd *cobra.Command, c *wire.Control, args []string) error {
 			id := job.ID(args[0])
 			var before leader.Status
@@ -23,6 +27,8 @@ func cancelCommand() *cobra.Command {
 			if before.End != nil {
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s takes it off the list", id, id)
 			}
-			return requestCluster(cmd.Context(), c, coordinator.VerbStop, leader.StopRequest{Job: id, Reason: "cancelled by a user"}, nil)
+			return requestCluster(cmd.Context(), c, coordinator.VerbStop, leader.StopRequest{Job: id, Reason: "cancelled by a user", Discard: discard}, nil)
 		})
+	cmd.Flags().BoolVar(&discard, "discard", false, "end the job at once, and lose the steps since its last checkpoint")
+	return cmd
 }

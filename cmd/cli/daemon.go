@@ -4,14 +4,14 @@ import (
 	"context"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/spot"
+	"carillon/internal/subprocess"
 )
 
 // This file has what node and coordinator share: they run until they are told to leave.
@@ -27,33 +27,25 @@ func spotFlag(cmd *cobra.Command, cloud *string) {
 	cmd.Flags().StringVar(cloud, "spot", "auto", "watch for this `cloud`'s notice that it will take the machine away: "+spot.Names())
 }
 
+// orphanTimeout is how long a process may take to leave after the command that started it has ended.
+// Its coordinators end, too, so it may have nobody to hand over to.
+const orphanTimeout = 25 * time.Second
+
 // notifyLeave returns a channel that gets the reason when this process should leave: a
-// signal, or with untilStdinEnds the end of standard input. A second signal cancels the
-// context.
+// signal, or with untilStdinEnds the end of standard input. A second signal ends the
+// process, and with it its children.
 func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-chan string, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
-	leave, signals := make(chan string, 2), make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	leave := make(chan string, 2)
+	subprocess.SurviveClosedOutput()
+	subprocess.OnStop(func(s os.Signal) { leave <- s.String() }, nil)
 	if untilStdinEnds {
 		go func() { // a read cannot be cancelled, so this goroutine may live as long as the process
 			_, _ = io.Copy(io.Discard, cmd.InOrStdin())
 			leave <- "standard input has ended"
+			time.AfterFunc(orphanTimeout, cancel)
 		}()
 	}
-	go func() {
-		defer signal.Stop(signals)
-		select {
-		case s := <-signals:
-			leave <- s.String()
-		case <-ctx.Done():
-			return
-		}
-		select {
-		case <-signals:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	return ctx, leave, cancel
 }
 

@@ -24,7 +24,8 @@ func drainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "drain [MACHINE]", Short: "Makes a machine leave the cluster, without losing a step",
 		Long: `Makes a machine leave the cluster: after the current step the other nodes take over its lanes,
-and its process ends. The command returns when the machine has left.
+and its process ends. The last machine saves the job first. The command returns when the machine
+has left, however long that takes.
 
 Without a name it is this machine, found by --dir; that needs no certificate. Use it in
 shutdown hooks, such as Kubernetes' preStop.`,
@@ -46,16 +47,12 @@ shutdown hooks, such as Kubernetes' preStop.`,
 	return cmd
 }
 
-// drainTimeout is longer than a machine takes to leave.
-const drainTimeout = 40 * time.Second
-
 // drain repeats the request until the machine has left, because a new leader does not know
 // of it.
 func drain(cmd *cobra.Command, c *wire.Control, name string) error {
 	absent := time.Time{} // when it was first missing in the list: a new leader's list is empty at first
 	gone := func() (bool, error) {
-		var all []leader.Machine
-		err := requestCluster(cmd.Context(), c, coordinator.VerbMachines, nil, &all)
+		all, err := listMachines(cmd.Context(), c)
 		present, listed := false, false
 		for _, m := range all {
 			listed = listed || m.Name == name
@@ -87,9 +84,10 @@ func drain(cmd *cobra.Command, c *wire.Control, name string) error {
 	return err
 }
 
-// waitUntil waits until done returns true or an error, for drainTimeout at most.
+// waitUntil waits until done returns true or an error. Saving a large state takes minutes, so it
+// has no time limit.
 func waitUntil(cmd *cobra.Command, done func() (bool, error)) error {
-	for limit := time.Now().Add(drainTimeout); time.Now().Before(limit); {
+	for {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
@@ -99,7 +97,6 @@ func waitUntil(cmd *cobra.Command, done func() (bool, error)) error {
 			return cmd.Context().Err()
 		}
 	}
-	return fmt.Errorf("the machine has not left within %v", drainTimeout)
 }
 
 // drainHere sends SIGTERM to this machine's carillon node, and waits until it has ended.

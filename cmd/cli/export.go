@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
+	"carillon/cluster/launch"
 	"carillon/job"
 	"carillon/model/export"
 	"carillon/objstore"
@@ -18,7 +19,7 @@ import (
 // exportFlags are the flags of export.
 type exportFlags struct {
 	storeFlags
-	base, out, gguf string
+	base, out, gguf, identity string
 }
 
 func exportCommand() *cobra.Command {
@@ -36,6 +37,7 @@ that trained it.`,
 	f.add(cmd)
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if it has moved since the training")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create (default: adapter or model in the run's directory)")
+	cmd.Flags().StringVar(&f.identity, "identity", "", "refuse a checkpoint whose job identity does not begin with these `digits` (carillon status prints them)")
 	ggufFlag(cmd, &f.gguf)
 	return cmd
 }
@@ -57,6 +59,9 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if err := f.checkJob(m); err != nil {
+		return err
+	}
 	out, err := f.outputDir(m)
 	if err != nil {
 		return err
@@ -64,14 +69,28 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err := locate(cmd, &f.base); err != nil {
 		return err
 	}
-	r, err := export.FromStore(cmd.Context(), store, m.Job, out, f.base)
+	r, err := export.FromStore(cmd.Context(), store, export.Job{ID: m.Job, Identity: m.Identity}, out, f.base)
 	if err != nil {
 		return err
 	}
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: step %d, sha256 %s\n", out, r.Step, r.SHA256); err != nil {
 		return err
 	}
+	if r.Newest.Mixed {
+		cmd.PrintErrln(notReproducible)
+	}
 	return writeGGUF(cmd, out, f.gguf)
+}
+
+// checkJob returns an error if the checkpoint is of another job than the flags name.
+func (f exportFlags) checkJob(m checkpoint.Manifest) error {
+	if !strings.HasPrefix(m.Identity, f.identity) {
+		return m.CheckIdentity(f.identity)
+	}
+	if f.run == "" {
+		return nil
+	}
+	return launch.CheckRun(f.run, m)
 }
 
 // onlyJob returns the job of a store that has checkpoints of exactly one.

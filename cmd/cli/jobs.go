@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
@@ -9,12 +10,13 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 )
 
 func jobsCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
-	cmd := clusterVerb("jobs", "Lists a cluster's jobs", "Lists a cluster's jobs, in the order in which they run.", arguments(0, 0, ""),
+	cmd := clusterVerb("jobs", "Lists a cluster's jobs", fmt.Sprintf("Lists a cluster's jobs, in the order in which they run. Of those that have ended it keeps the last %d.", ledger.MaxEndedJobs), arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
 			var all []leader.JobSummary
 			if err := requestCluster(cmd.Context(), c, coordinator.VerbJobs, nil, &all); err != nil {
@@ -22,7 +24,7 @@ func jobsCommand() *cobra.Command {
 			}
 			return show(all, func(w io.Writer) {
 				for _, j := range all {
-					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n", j.ID, j.Phase, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), j.Error)
+					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n", j.ID, j.Phase, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
 				}
 			})
 		})
@@ -35,6 +37,9 @@ func removeJobCommand() *cobra.Command {
 	return clusterVerb("remove JOB", "Takes a job that has ended off the list", `Takes a job that has ended off the list. Its checkpoints stay in the store, in the folder with the
 job's name. Delete that folder if you no longer need them, or to give the name to another job.`, arguments(1, 1, "JOB"),
 		func(cmd *cobra.Command, c *wire.Control, args []string) error {
+			if err := requestCluster(cmd.Context(), c, coordinator.VerbStatus, args[0], nil); err != nil { // there is no such job
+				return err
+			}
 			return requestCluster(cmd.Context(), c, coordinator.VerbForget, []byte(args[0]), nil)
 		})
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
+	"carillon/internal/subprocess"
 	"carillon/objstore/open"
 )
 
@@ -70,6 +72,7 @@ it has lanes: set lanes to use more than 8.`,
 }
 
 func (f launchFlags) run(cmd *cobra.Command, recipe string) error {
+	subprocess.SurviveClosedOutput()
 	hosts, runner, err := f.machines()
 	if err != nil {
 		return err
@@ -105,7 +108,7 @@ func (f launchFlags) run(cmd *cobra.Command, recipe string) error {
 	if err != nil {
 		return err
 	}
-	return f.submit.showResult(cmd, res, cfg.Spec.BaseModel)
+	return cmp.Or(f.submit.showResult(cmd, res, cfg.Spec.BaseModel), unfinished(res))
 }
 
 // train submits the job to the started cluster, and waits until it has ended or the

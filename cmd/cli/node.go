@@ -37,8 +37,9 @@ a token (carillon ca token) it creates its own key and gets a certificate, which
 --dir and renews; later starts need no token. --tls names an existing certificate.
 
 The machine leaves the cluster on SIGTERM, on Ctrl-C, on "carillon drain", and when its cloud
-announces that it takes the machine away. The other nodes take over at the end of a step, so no
-step is lost, and this process ends within 25 seconds. A second signal ends it at once.`,
+announces that it takes the machine away. The other nodes take over at the end of a step. If all
+machines leave, they drop the step and save the one before. This process waits for that, however
+long it takes; a second signal ends it at once.`,
 		Example: `  carillon node --token-file token --devices cuda:0,1
   CARILLON_TOKEN=... carillon node
   carillon node --coordinators c1,c2,c3 --tls n1`,

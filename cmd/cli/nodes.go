@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -17,13 +18,16 @@ func nodesCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("nodes", "Lists a cluster's machines", "Lists a cluster's machines, with the devices of each and the state of its nodes.", arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			var all []leader.Machine
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbMachines, nil, &all); err != nil {
+			all, err := listMachines(cmd.Context(), c)
+			if err != nil {
 				return err
 			}
 			return show(all, func(w io.Writer) {
 				for _, m := range all {
 					fmt.Fprintf(w, "%s\t%s\t%s\t%s\tlast heartbeat %.1f s ago\n", m.Name, m.Host, m.State, strings.Join(m.Devices, " "), m.Silent)
+					if m.Error != "" {
+						fmt.Fprintf(w, "  error: %s\n", m.Error)
+					}
 					for _, n := range m.Nodes {
 						fmt.Fprintf(w, "  %s\t%s\tstep %d\tlanes %s\t%s\n", n.Name, n.State, n.Step, formatLanes(n.Lanes), cmp.Or(n.Error, n.KeptOut))
 					}
@@ -32,4 +36,15 @@ func nodesCommand() *cobra.Command {
 		})
 	show = jsonFlag(cmd)
 	return cmd
+}
+
+// listMachines asks for one page of machines after another.
+func listMachines(ctx context.Context, c *wire.Control) ([]leader.Machine, error) {
+	for all, after := []leader.Machine{}, ""; ; after = all[len(all)-1].Name {
+		var page []leader.Machine
+		if err := requestCluster(ctx, c, coordinator.VerbMachines, leader.MachinesRequest{After: after}, &page); err != nil || len(page) == 0 {
+			return all, err
+		}
+		all = append(all, page...)
+	}
 }

@@ -35,6 +35,7 @@ func processCommand(name, short string, run func(ctx context.Context, args []str
 	return &cobra.Command{
 		Use: name, Short: short, Hidden: true, DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			handlesSignals.Store(true) // its parent ends it
 			return run(cmd.Context(), args, cmd.InOrStdin(), cmd.ErrOrStderr())
 		},
 	}

@@ -8,23 +8,38 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
+	"sync/atomic"
 	"syscall"
+
+	"carillon/internal/subprocess"
 
 	"github.com/spf13/cobra"
 )
 
-// Main runs a program with the arguments of this process, and ends the process.
+// Main runs a program with the arguments of this process, and ends the process. The first signal
+// ends the command's context, and a second one the process.
 func Main(program *cobra.Command) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal then kills the program
-	code := run(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
+	ctx, stop := context.WithCancel(context.Background())
+	subprocess.OnStop(func(os.Signal) { stop() }, func(s os.Signal) {
+		if !handlesSignals.Load() {
+			os.Exit(128 + int(s.(syscall.Signal)))
+		}
+	})
+	os.Exit(run(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run runs a program and returns its exit status: 1 for an error, 2 for a wrong command line.
+// handlesSignals is set by the commands that decide themselves what a second signal does.
+var handlesSignals atomic.Bool
+
+// stoppedStatus is the exit status of a job that is saved, but not finished.
+const stoppedStatus = 3
+
+// errStopped ends a command with stoppedStatus. The command has told the user how to continue.
+var errStopped = errors.New("the job is not finished")
+
+// run runs a program and returns its exit status: 1 for an error, 2 for a wrong command line, or
+// stoppedStatus.
 func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	cmd.SilenceErrors = true // printed below
 	cmd.SilenceUsage = true
@@ -39,6 +54,8 @@ func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader
 	switch {
 	case err == nil:
 		return 0
+	case errors.Is(err, errStopped):
+		return stoppedStatus
 	case errors.As(err, &usageErr):
 		fmt.Fprintf(stderr, "%s: %v (see %s)\n", cmd.Name(), err, usageErr.see)
 		return 2

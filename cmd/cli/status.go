@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func readStatus(ctx context.Context, c *wire.Control, id string) (s jobStatus, e
 	}
 	var all coordinator.ClusterStatus
 	err = requestCluster(ctx, c, coordinator.VerbCluster, nil, &all)
-	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --out DIR", all.Store, s.Job)
+	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", all.Store, s.Job, s.Identity)
 	return s, err
 }
 
@@ -88,12 +89,18 @@ func printStatus(w io.Writer, s jobStatus) {
 			fmt.Fprintf(w, "node\t%s\t%s\tstep %d\tlanes %s\t%s\n", m.Name, m.State, m.Step, formatLanes(m.Lanes), m.KeptOut)
 		}
 	}
+	if s.MoreNodes > 0 {
+		fmt.Fprintf(w, "node\tand %d more; carillon nodes lists all machines\n", s.MoreNodes)
+	}
 	if n := len(s.Rosters); n > 0 {
 		fmt.Fprintf(w, "roster\t%v: %s\n", s.Rosters[n-1].Number, s.Rosters[n-1].Reason)
 	}
 	printErrors(w, s)
-	if s.End != nil && s.End.Error != "" {
-		fmt.Fprintf(w, "ended\t%s\n", s.End.Error)
+	if s.Mixed {
+		fmt.Fprintf(w, "warning\t%s\n", notReproducible)
+	}
+	if s.End != nil && s.End.Error+s.End.Stopped != "" {
+		fmt.Fprintf(w, "ended\tunfinished: %s\n", cmp.Or(s.End.Error, s.End.Stopped))
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ for more.
 
 With --wait the command shows the progress, and at the end writes the adapter (or the model)
 with its metrics and report to the output directory. Ctrl-C then only stops watching;
-"carillon cancel" ends the job.
+"carillon cancel" ends the job. Both give exit status 3: the job is not finished.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes: set lanes to use more than 8.`,
@@ -80,12 +81,12 @@ func (f submitFlags) run(cmd *cobra.Command, recipe string) error {
 	v.end()
 	if errors.Is(err, launch.ErrStillRunning) && cmd.Context().Err() != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "carillon: %v\n", err)
-		return nil
+		return errStopped
 	}
 	if err != nil {
 		return err
 	}
-	return f.showResult(cmd, res, cfg.Spec.BaseModel)
+	return cmp.Or(f.showResult(cmd, res, cfg.Spec.BaseModel), unfinished(res))
 }
 
 // showResult prints a result, and writes the report of a job that was watched to its end. It evaluates no

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 
 	"carillon/cluster/launch"
 	"carillon/cluster/spot"
+	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/model/backend"
 )
@@ -46,7 +48,8 @@ together as they would on several machines.
 With --base the file is data (CSV, TSV, JSON lines, JSON or Parquet), and the settings are
 chosen as "carillon init" does it. What you --set takes part in that choice.
 
-Ctrl-C saves a checkpoint and ends the run; a second Ctrl-C ends it at once. --resume
+Ctrl-C, SIGTERM or a closed terminal saves the last finished step, and ends the run with exit
+status 3 and without a result; a second Ctrl-C ends it at once. --resume
 continues from the newest checkpoint, on any number of nodes. The recipe with all its settings
 is in the output directory, so "carillon train DIR --resume" needs nothing else. With a
 --store that other machines can reach, any of them can continue, if it has the recipe and the
@@ -90,6 +93,7 @@ the cache.`,
 
 // runTrain runs a recipe and prints the result.
 func runTrain(cmd *cobra.Command, recipe string, f trainFlags) error {
+	subprocess.SurviveClosedOutput()
 	recipe, err := f.recipeOf(cmd, recipe)
 	if err != nil {
 		return err
@@ -131,8 +135,18 @@ func runTrain(cmd *cobra.Command, recipe string, f trainFlags) error {
 		return err
 	}
 	v.end()
-	return f.showResult(cmd, res, cfg.Spec.BaseModel)
+	return cmp.Or(f.showResult(cmd, res, cfg.Spec.BaseModel), unfinished(res))
 }
+
+// unfinished returns errStopped for a run that was stopped, so that scripts do not take it for done.
+func unfinished(res launch.Result) error {
+	if res.Stopped {
+		return errStopped
+	}
+	return nil
+}
+
+const notReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
 
 // showResult evaluates a run's result, and writes and prints it.
 func (f trainFlags) showResult(cmd *cobra.Command, res launch.Result, base string) error {
@@ -140,17 +154,15 @@ func (f trainFlags) showResult(cmd *cobra.Command, res launch.Result, base strin
 	if err != nil {
 		return err
 	}
-	if err := f.judge(cmd, r); err != nil {
-		return err
-	}
+	unwritten := f.judge(cmd, r) // the result is there without its report, too
 	if f.json {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
+		return cmp.Or(json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			launch.Result
 			HeldOut  map[string]any `json:"held_out,omitempty"`
 			BaseLoss *float64       `json:"base_loss,omitempty"`
-		}{res, r.facts(), r.BaseLoss})
+		}{res, r.facts(), r.BaseLoss}), unwritten)
 	}
-	return cmp.Or(printResult(cmd.OutOrStdout(), res, "carillon train "+shellescape.Quote(res.OutputDir)), r.printVerdict(cmd))
+	return cmp.Or(printResult(cmd.OutOrStdout(), res, "carillon train "+shellescape.Quote(res.OutputDir)), unwritten, r.printVerdict(cmd))
 }
 
 // recipeOf returns the recipe's file. If the argument is the output directory of a run, that is the
@@ -271,6 +283,9 @@ func printMemory(cmd *cobra.Command, cfg launch.Config, v *view) error {
 func printResult(w io.Writer, r launch.Result, command string) error {
 	if r.Stopped {
 		_, err := fmt.Fprintf(w, "stopped after step %d; continue with: %s --resume\n", r.Steps, command)
+		if r.MetricsError != "" {
+			err = errors.New(r.MetricsError)
+		}
 		return err
 	}
 	heldOut := ""
@@ -284,5 +299,8 @@ func printResult(w io.Writer, r launch.Result, command string) error {
 		heldOut += "; stopped early"
 	}
 	_, err := fmt.Fprintf(w, "%d steps in %.1f s, loss %.4f%s\n%s\nsha256 %s\n", r.Steps, r.Seconds, r.Loss, heldOut, r.Export, r.AdapterSHA256)
+	if err == nil && r.NotReproducible {
+		_, err = fmt.Fprintln(w, notReproducible)
+	}
 	return err
 }

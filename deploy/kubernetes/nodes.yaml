@@ -29,7 +29,7 @@ spec:
     metadata:
       labels: {app: carillon-node}
     spec:
-      terminationGracePeriodSeconds: 40
+      terminationGracePeriodSeconds: 1800
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

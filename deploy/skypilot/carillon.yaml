@@ -27,5 +27,5 @@ run: |
   fi
   ssh="ssh -i $HOME/.ssh/sky-cluster-key -o StrictHostKeyChecking=accept-new"
   echo "$SKYPILOT_NODE_IPS" > hosts
-  ./carillon launch "$RECIPE" --hosts hosts --ssh "$ssh" --store "$STORE" --resume || exit
+  ./carillon launch "$RECIPE" --hosts hosts --ssh "$ssh" --store "$STORE" --resume || exit # also with 3: stopped, not finished
   for host in $SKYPILOT_NODE_IPS; do $ssh "$host" touch "$done"; done

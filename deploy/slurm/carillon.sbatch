@@ -16,15 +16,12 @@ shift
 case " $* " in *" --store"*) ;; *) set -- --store "$PWD/carillon-store" "$@" ;; esac
 
 # Slurm sends SIGTERM two minutes before the time limit. The job is then saved, and continues when Slurm runs this script again.
-result=$(mktemp)
-carillon launch "$recipe" --json "$@" > "$result" &
+carillon launch "$recipe" --json "$@" &
 pid=$!
 trap 'kill -TERM "$pid" 2>/dev/null' TERM
 wait "$pid"; status=$?
 while kill -0 "$pid" 2>/dev/null; do wait "$pid"; status=$?; done # the signal also ends wait
-cat "$result"
-if [ "$status" = 0 ] && grep -q '"stopped":true' "$result"; then
+if [ "$status" = 3 ]; then # saved, but not finished
 	scontrol requeue "$SLURM_JOB_ID"
 fi
-rm -f "$result"
 exit "$status"

@@ -1,8 +1,11 @@
 package durable
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -43,5 +46,24 @@ func TestRenameMovesAFolder(t *testing.T) {
 	}
 	if err := Rename(from, to); err == nil {
 		t.Error("renaming a folder that is gone is no error")
+	}
+}
+
+// A path that is too long cannot be opened, not even by root, so it cannot be synced.
+func TestWhatIsNotSyncedGetsNoName(t *testing.T) {
+	from, to := t.TempDir(), filepath.Join(t.TempDir(), "name")
+	root, err := os.OpenRoot(from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	if err := root.MkdirAll(strings.Repeat(strings.Repeat("x", 200)+"/", 25), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := Rename(from, to); !errors.Is(err, syscall.ENAMETOOLONG) {
+		t.Errorf("Rename: %.100v, want the error of the sync", err)
+	}
+	if _, err := os.Stat(to); err == nil {
+		t.Error("the folder has its new name")
 	}
 }

@@ -215,12 +215,12 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 	} {
 		store := saved(t, tt.spec, tt.tensors)
 		out, direct := filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "direct")
-		got, err := FromStore(t.Context(), store, "j1", out, dir)
+		got, err := FromStore(t.Context(), store, Job{ID: "j1"}, out, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
 		want, err := tt.direct(direct)
-		if err != nil || got != (Result{want, 7}) {
+		if err != nil || got.SHA256 != want || got.Step != 7 {
 			t.Errorf("%s: exported %+v, want step 7 and %s (%v)", tt.spec.Method, got, want, err)
 		}
 		for _, name := range testtool.NamesIn(t, direct) {
@@ -231,7 +231,7 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 			}
 		}
 	}
-	if _, err := FromStore(t.Context(), &objstore.Mem{}, "j1", filepath.Join(t.TempDir(), "out"), dir); !errors.Is(err, objstore.ErrNotExist) {
+	if _, err := FromStore(t.Context(), &objstore.Mem{}, Job{ID: "j1"}, filepath.Join(t.TempDir(), "out"), dir); !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("an empty store: %v, want ErrNotExist", err)
 	}
 }
@@ -289,5 +289,18 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 		if !slices.Equal(got[name].Data, x.Data) {
 			t.Errorf("tensor %s is another", name)
 		}
+	}
+}
+
+// Names are used again, and HEAD can move. Only the wanted job's checkpoint is exported.
+func TestCheckpointOfAnotherJobIsNotExported(t *testing.T) {
+	store, out := saved(t, adapterOf("c_attn").Spec, fixture(t)), filepath.Join(t.TempDir(), "out")
+	for why, want := range map[string]Job{"another job": {ID: "j1", Identity: "ff"}, "restored an older one": {ID: "j1", Step: 8}} {
+		if _, err := FromStore(t.Context(), store, want, out, ""); err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%+v: the error is %v, want %q", want, err, why)
+		}
+	}
+	if _, err := os.Stat(out); err == nil {
+		t.Error("the directory was written")
 	}
 }

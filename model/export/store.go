@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,34 +15,66 @@ import (
 
 // Result describes an export.
 type Result struct {
-	SHA256 string // of the weights file, in hex: adapter_sha256
-	Step   uint64 // steps done in the checkpoint
+	SHA256 string              // of the weights file, in hex: adapter_sha256
+	Step   uint64              // steps done in the exported checkpoint
+	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
+}
+
+// Job says whose checkpoint is wanted. Names are used again, and HEAD can move.
+type Job struct {
+	ID       job.ID
+	Identity string // hex; "": any
+	Step     uint64 // the newest checkpoint is of this step or a later one
+}
+
+// check returns an error if a manifest is not the wanted job's
+// (docs/design.md#a-checkpoint-belongs-to-one-job).
+func (j Job) check(m checkpoint.Manifest) error {
+	if err := m.CheckIdentity(cmp.Or(j.Identity, m.Identity)); err != nil {
+		return err
+	}
+	if m.Step < j.Step {
+		return fmt.Errorf("job %s has saved step %d, but its newest checkpoint is now %s: somebody has restored an older one", j.ID, j.Step, m.Name())
+	}
+	return nil
 }
 
 // FromStore exports the newest checkpoint of a job to the directory out, or the best one
 // if the job has load_best_model_at_end. The result is a whole model or an adapter, as
 // job.Methods says. baseDir is the base model's directory; "" is the one in the
 // spec. The error is objstore.ErrNotExist if the job has saved nothing.
-func FromStore(ctx context.Context, store objstore.Store, id job.ID, out, baseDir string) (Result, error) {
+func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
+	var m checkpoint.Manifest
 	var weights []float32
-	read := func(m checkpoint.Manifest) (err error) {
-		weights, err = readTrained(ctx, store, m)
-		return err
-	}
-	m, err := checkpoint.Load(ctx, store, id, read)
-	if err == nil && m.BestSoFar != nil && m.BestSoFar.Name != m.Name() && m.BestSoFar.Name != "" {
-		if m, err = checkpoint.Find(ctx, store, id, m.BestSoFar.Name); err == nil {
-			err = read(m)
+	newest, err := checkpoint.Load(ctx, store, want.ID, func(newest checkpoint.Manifest) (err error) {
+		if err = want.check(newest); err == nil {
+			m, err = exported(ctx, store, newest)
 		}
-	}
+		if err == nil {
+			weights, err = readTrained(ctx, store, m)
+		}
+		return err
+	})
 	if err != nil {
 		return Result{}, err
 	}
 	sum, err := fromWeights(m, weights, out, baseDir)
 	if err != nil {
-		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", id, m.Step, out, err)
+		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)
 	}
-	return Result{SHA256: sum, Step: m.Step}, nil
+	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
+}
+
+// exported returns the checkpoint to export: the best one if the newest names it, else the newest.
+func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manifest) (checkpoint.Manifest, error) {
+	if best := newest.BestSoFar; best == nil || best.Name == "" || best.Name == newest.Name() {
+		return newest, nil
+	}
+	m, err := checkpoint.Find(ctx, store, newest.Job, newest.BestSoFar.Name)
+	if err != nil {
+		return m, err
+	}
+	return m, m.CheckIdentity(newest.Identity)
 }
 
 // readTrained returns the trainable parameters in a checkpoint.

@@ -42,7 +42,8 @@ type chaos struct {
 	voting []ledger.Peer   // the coordinators when all three were healthy
 	lost   map[string]bool // of them, by ID, those whose disk was lost
 
-	spoiled []string // folders of the checkpoints that the test has damaged
+	submit  func(flags ...string) // starts c.job, the command that submits the current job and waits
+	spoiled []string              // folders of the checkpoints that the test has damaged
 }
 
 type activeFault struct {
@@ -176,7 +177,11 @@ func (c *chaos) recipe(method string) []string {
 func (c *chaos) trainUnderFaults(name, method string) {
 	began, before := time.Now(), total(c.struck)
 	var out bytes.Buffer
-	c.job = c.runLocal(name, &out, append([]string{c.bin, "submit", "--wait", "--name", name, "--out", c.path(name)}, c.recipe(method)...)...)
+	c.submit = func(flags ...string) {
+		out.Reset()
+		c.job = c.runLocal(name, &out, slices.Concat([]string{c.bin, "submit", "--wait", "--name", name, "--out", c.path(name)}, c.recipe(method), flags)...)
+	}
+	c.submit()
 	c.strikeUntilEnd()
 	var res launch.Result
 	if err := json.Unmarshal(out.Bytes(), &res); err != nil {

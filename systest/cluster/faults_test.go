@@ -47,6 +47,8 @@ var faults = []fault{
 	{"all nodes are killed", allNodes, killAll},
 	{"all nodes are killed, and the newest checkpoint is damaged", nodesAndCheckpoint, first(damageChunk, killAll)},
 	{"all nodes are killed, and the newest checkpoint lacks a chunk", nodesAndCheckpoint, first(removeChunk, killAll)},
+	{"all machines are taken away, with a notice", allHealthy, takeAway},
+	{"the job is cancelled and resumed", allHealthy, cancelAndResume},
 }
 
 func names(list string) []string { return strings.Split(list, ",") }

@@ -21,7 +21,7 @@ type Heartbeat struct {
 	Failed      bool             // a sum of Roster failed on the node
 	Ready       bool             // it can train
 	Leaving     bool             // it wants to leave
-	Finished    bool             // it has done the job's last step
+	Finished    bool             // it has done and evaluated the job's last step, and is saving it
 	JoinAfter   uint64           // drills: it may join after this step
 	Suspects    []job.NodeID     // with Failed: the nodes that it suspects
 	Fingerprint string           // of its compute backend; "": not known yet
@@ -56,7 +56,7 @@ type Policy struct {
 //  1. If no member of cur is alive, a forced roster starts as soon as Nodes nodes are ready.
 //     After JoinWait, MinNodes are enough. Only the job's first roster also waits for nodes
 //     that are still preparing, for a while.
-//  2. If all living members have done the last step, no roster is needed.
+//  2. If all living members have finished, no roster is needed.
 //  3. If a member is lost, a forced roster without it follows. A member is lost if its
 //     connection broke, if it ended with an error, or if no heartbeat came for HeartbeatTimeout
 //     (for SuspectTimeout if another member suspects it).
@@ -106,7 +106,7 @@ type view struct {
 
 func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view {
 	v := &view{now: now, cur: cur, policy: p, heartbeats: heartbeats, members: cur.Members}
-	if stay := cur.Members[:len(cur.Members)-cur.Joiners]; cur.Kind == Planned && v.areStillOn(cur.Base, stay) {
+	if stay := cur.staying(); cur.Kind == Planned && v.areStillOn(cur.Base, stay) {
 		v.planned, v.members = true, stay
 	}
 	for _, m := range v.members {

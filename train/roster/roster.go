@@ -68,7 +68,19 @@ func (r Roster) Rank(id job.NodeID) int {
 func (r Roster) Has(id job.NodeID) bool { return r.Rank(id) >= 0 }
 
 // IsJoiner reports whether a node is a member of a planned roster, and not of its base.
-func (r Roster) IsJoiner(id job.NodeID) bool { return r.Rank(id) >= len(r.Members)-r.Joiners }
+func (r Roster) IsJoiner(id job.NodeID) bool { return r.Rank(id) >= len(r.staying()) }
+
+// staying returns the members without the joiners. Ledgers of version 1 have emptied rosters that
+// still count joiners.
+func (r Roster) staying() []Member {
+	return r.Members[:len(r.Members)-max(0, min(r.Joiners, len(r.Members)))]
+}
+
+// Emptied returns the roster without members. It keeps its number, from which the next one counts.
+func (r Roster) Emptied() Roster {
+	r.Members, r.Joiners = nil, 0
+	return r
+}
 
 // AssignLanes spreads lanes evenly over members. Each gets consecutive lanes, and the
 // first members get one more if the lanes do not divide evenly.

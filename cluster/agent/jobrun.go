@@ -1,0 +1,131 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"carillon/cluster/node"
+	"carillon/cluster/wire"
+)
+
+// jobRun is this machine's work on one job: a node for each device.
+type jobRun struct {
+	job      wire.JobInfo
+	finish   func()        // starts no more nodes, and lets the others end with their job
+	done     chan struct{} // closed when all nodes have ended
+	failures failures
+}
+
+// finishTimeout is how long nodes may take to end after their job. Then they are killed.
+const finishTimeout = 10 * time.Second
+
+// startJob starts a node for each device.
+func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
+	ctx, kill := context.WithCancel(ctx)
+	leave, tellToLeave := context.WithCancel(s.leaving)
+	context.AfterFunc(ctx, tellToLeave)
+	starting, stopStarting := context.WithCancel(leave)
+	run := &jobRun{job: info, done: make(chan struct{}), failures: failures{counts: make([]int, len(s.cfg.Devices))}}
+	run.finish = sync.OnceFunc(func() {
+		stopStarting()
+		time.AfterFunc(finishTimeout, kill)
+	})
+	go func() { // Run waits for done
+		defer close(run.done)
+		defer kill()
+		s.cfg.TrimCache(info)
+		var nodes sync.WaitGroup
+		for i := range s.cfg.Devices {
+			nodes.Go(func() {
+				s.superviseNode(ctx, starting, &run.failures, NodeStart{Job: info, Name: s.nodeName(i), Device: i, Leave: leave})
+			})
+		}
+		nodes.Wait()
+		s.cfg.TrimCache(wire.JobInfo{})
+	}()
+	return run
+}
+
+func (run *jobRun) hasEnded() bool {
+	select {
+	case <-run.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// The delay before a dead node is started again doubles from the minimum to the
+// maximum. After a node that ended well or lived for stableUptime, it is the minimum again.
+const (
+	minRestartDelay = time.Second
+	maxRestartDelay = 30 * time.Second
+	stableUptime    = time.Minute
+)
+
+// superviseNode runs a device's node, again and again, until starting ends.
+func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failures, start NodeStart) {
+	for delay := minRestartDelay; starting.Err() == nil; start.Attempt, delay = start.Attempt+1, min(2*delay, maxRestartDelay) {
+		began := time.Now()
+		err := s.cfg.RunNode(ctx, start)
+		if starting.Err() != nil {
+			return
+		}
+		if err != nil && !errors.Is(err, node.ErrRestart) {
+			failed.add(start.Device, err)
+		}
+		if err == nil || time.Since(began) > stableUptime {
+			delay = minRestartDelay
+		}
+		s.cfg.Log.Warn("a node has ended; starting it again", "node", start.Name, "error", err, "in", delay)
+		select {
+		case <-time.After(delay):
+		case <-starting.Done():
+		}
+	}
+}
+
+// nodeName returns the machine's name, with the device's number if there are several.
+func (s *Supervisor) nodeName(i int) string {
+	if len(s.cfg.Devices) == 1 {
+		return s.cfg.ID.Name()
+	}
+	return fmt.Sprintf("%s%s%d", s.cfg.ID.Name(), wire.DeviceSeparator, i)
+}
+
+// failures counts how often the nodes of a job have failed on this machine. A node that cannot
+// start, or is killed for lack of memory, sends no heartbeat that says so.
+type failures struct {
+	mu     sync.Mutex // guards the fields below
+	counts []int      // by device, since the job's last new step
+	last   string     // the error
+	step   uint64     // the job's highest so far
+}
+
+func (f *failures) add(device int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.counts[device]++
+	f.last = err.Error()
+}
+
+// noteStep begins to count again if the job has come further than ever.
+func (f *failures) noteStep(step uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if step > f.step {
+		f.step = step
+		clear(f.counts)
+	}
+}
+
+// report returns how often each device's node has failed at least, and the last error.
+func (f *failures) report() (count int, last string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Min(f.counts), f.last
+}

@@ -1,0 +1,44 @@
+package leader
+
+import (
+	"fmt"
+
+	"carillon/cluster/wire"
+)
+
+// This file says which nodes may take part in a job. Its rules are pure, like those of decide.go.
+
+// mayTrain reports whether a node may be in a roster.
+func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == "" }
+
+// speaksForJob reports whether a node's steps, evaluations and chunks count
+// (docs/design.md#v11-only-members-speak-for-the-job).
+func (v *view) speaksForJob(hb wire.Heartbeat) bool {
+	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == ""
+}
+
+// isOver reports whether a node has to end, although nothing is wrong with it. A new one may follow.
+func (v *view) isOver(hb wire.Heartbeat) bool {
+	return v.isOutdated(hb) || hb.Stopped && v.job.Stop == nil
+}
+
+// isOutdated reports whether the job has gone back since a node loaded its state.
+func (v *view) isOutdated(hb wire.Heartbeat) bool {
+	return hb.Ready && hb.Generation != v.job.Generation
+}
+
+// refusal returns why a node can never take part in the job, or "".
+func (v *view) refusal(hb wire.Heartbeat) string {
+	switch j, first := v.job, v.job.Fingerprint; {
+	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
+		return fmt.Sprintf("%s has another recipe, base model or data than this job (identity %.16s, want %.16s); start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
+	case j.Incarnation == 0 || first.Hash == "" || hb.Fingerprint == "" || hb.Fingerprint == first.Hash || v.spec.Mixed:
+		return ""
+	case first.Node == "":
+		return fmt.Sprintf("the compute backend of %s on %s gives different bits than the one that began this job (fingerprint %.16s, want %.16s); %s", hb.ID, hb.Host, hb.Fingerprint, first.Hash, mixedHint)
+	default:
+		return fmt.Sprintf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %s", first.Node, first.Host, first.Hash, hb.ID, hb.Host, hb.Fingerprint, mixedHint)
+	}
+}
+
+const mixedHint = "use equal machines and the same backend, or continue with --set mixed=true, whose result is not reproducible"

@@ -1,0 +1,102 @@
+package ledger
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/checkpoint"
+)
+
+// This file applies the entries about a job's checkpoints.
+
+// applyEval adds an evaluation. Nodes that go back to a checkpoint repeat some, which
+// are void.
+func (j *Job) applyEval(e checkpoint.Eval) error {
+	if e.Step <= j.BestSoFar.Step {
+		return fmt.Errorf("evaluation of step %d, that of step %d has counted: %w", e.Step, j.BestSoFar.Step, ErrVoid)
+	}
+	j.BestSoFar = j.BestSoFar.After(e)
+	return nil
+}
+
+// Follows reports whether c may become complete after last, which may be nil: it is of a later
+// step, has the evaluation that last lacks, or replaces chunks that are lost.
+func (c *Checkpoint) Follows(last *Checkpoint) bool {
+	if last == nil || c.Step != last.Step {
+		return last == nil || c.Step > last.Step
+	}
+	return last.EvalDue && !c.EvalDue || c.Replaces && c.Digest == last.Digest && !slices.Equal(c.Chunks, last.Chunks)
+}
+
+// applyCheckpoint records a complete checkpoint. An older one, or one of another
+// generation, is void: HEAD would go back.
+func (j *Job) applyCheckpoint(c Checkpoint) error {
+	switch {
+	case c.Generation != j.Generation:
+		return fmt.Errorf("checkpoint of generation %d, the job is at %d: %w", c.Generation, j.Generation, ErrVoid)
+	case !c.Follows(j.LastCheckpoint):
+		return fmt.Errorf("checkpoint of step %d, a newer one is complete: %w", c.Step, ErrVoid)
+	case slices.Contains(j.Removed, c.Name):
+		return fmt.Errorf("checkpoint %s was removed: %w", c.Name, ErrVoid)
+	}
+	if v := &j.BestSoFar; v.Step > 0 {
+		if v.Best.Step == c.Step {
+			v.Name = c.Name
+		}
+		now := *v
+		c.BestSoFar = &now
+	}
+	c.Mixed = j.Mixed
+	j.LastCheckpoint, j.Requeues = &c, 0
+	return nil
+}
+
+// remove records that checkpoints will be removed. It refuses the best one, and those
+// that HEAD names or may name later.
+func (j *Job) remove(names []string) error {
+	for _, n := range names {
+		if j.LastCheckpoint == nil || n == j.LastCheckpoint.Name {
+			return fmt.Errorf("remove checkpoint %s: it is not older than the newest complete one: %w", n, ErrVoid)
+		}
+		if n == j.BestSoFar.Name {
+			return fmt.Errorf("remove checkpoint %s: it has the best state: %w", n, ErrVoid)
+		}
+	}
+	removed := slices.Concat(j.Removed, names)
+	slices.Sort(removed)
+	removed = slices.Compact(removed)
+	j.Removed = removed[max(0, len(removed)-maxRemoved):] // older ones cannot follow the last checkpoint
+	return nil
+}
+
+// claim makes the job continue from what HEAD names.
+func (j *Job) claim(c Claim) error {
+	if c.Incarnation == 0 || j.Incarnation != 0 && !c.Moved || c.Incarnation < j.Incarnation {
+		return fmt.Errorf("claim incarnation %d: the ledger has incarnation %d: %w", c.Incarnation, j.Incarnation, ErrVoid)
+	}
+	if last := j.LastCheckpoint; last != nil && c.Generation > j.Generation && c.Step < last.Step {
+		j.WentBack = fmt.Sprintf("the job WENT BACK from the checkpoint of step %d to step %d (%s): %d STEPS ARE LOST and will be repeated",
+			last.Step, c.Step, cmp.Or(c.Reason, "HEAD was moved"), last.Step-c.Step)
+	}
+	if c.Fingerprint != "" && c.Fingerprint != j.Fingerprint.Hash || c.Name == "" && !c.Moved && j.Submission != "" {
+		j.Fingerprint = Fingerprint{Hash: c.Fingerprint}
+	}
+	j.Incarnation, j.Generation, j.Mixed = c.Incarnation, c.Generation, c.Mixed || j.Mixed && c.Moved
+	j.LastCheckpoint, j.BestSoFar = nil, checkpoint.BestSoFar{}
+	if c.Name != "" {
+		j.LastCheckpoint = &Checkpoint{Name: c.Name, Generation: c.Generation, Step: c.Step, EvalDue: c.EvalDue}
+	}
+	if c.BestSoFar != nil {
+		j.BestSoFar = *c.BestSoFar
+	}
+	return nil
+}
+
+// SavedStep returns the step of the newest complete checkpoint; 0 if there is none.
+func (j *Job) SavedStep() uint64 {
+	if j.LastCheckpoint == nil {
+		return 0
+	}
+	return j.LastCheckpoint.Step
+}

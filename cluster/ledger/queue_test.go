@@ -1,0 +1,90 @@
+package ledger
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"carillon/job"
+	"carillon/train/roster"
+)
+
+func mustApply(t *testing.T, s *State, id job.ID, entries ...Entry) {
+	t.Helper()
+	for _, e := range entries {
+		e.Job = id
+		if err := s.Apply(e); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// The ledger of a cluster that has run 100,000 jobs is as large as after 500. A run of 2,000 shows
+// that it has stopped growing.
+func TestEndedJobsLeaveTheLedger(t *testing.T) {
+	var s State
+	var sizes []int
+	for i := range 4 * MaxEndedJobs {
+		mustApply(t, &s, job.ID(fmt.Sprintf("job-%06d", i)), Entry{Submit: &Submit{Ledger: "l"}}, Entry{End: &End{}})
+		if (i+1)%MaxEndedJobs == 0 {
+			snapshot, _ := s.encode()
+			sizes = append(sizes, len(snapshot))
+		}
+	}
+	if sizes[3] != sizes[0] || len(s.Order) != MaxEndedJobs || s.Current().ID != "job-001999" {
+		t.Errorf("its snapshots have %d bytes; it lists %d jobs, up to %s", sizes, len(s.Order), s.Current().ID)
+	}
+}
+
+func TestTheQueueHasABound(t *testing.T) {
+	var s State
+	for i := range MaxOpenJobs {
+		mustApply(t, &s, job.ID(fmt.Sprint(i)), Entry{Submit: &Submit{}})
+	}
+	if err := s.Apply(Entry{Job: "more", Submit: &Submit{}}); !errors.Is(err, ErrVoid) {
+		t.Errorf("one more job: %v", err)
+	}
+	mustApply(t, &s, "7", Entry{Submit: &Submit{Steps: 5}}) // a listed job may be added to
+}
+
+// The leader decides on a state that may be old when raft applies the entry.
+func TestLateDecisionsAreVoid(t *testing.T) {
+	cancel, allLeave := Entry{Stop: &Stop{Reason: "cancelled"}}, Entry{Stop: &Stop{Reason: AllLeave}}
+	for name, tt := range map[string]struct {
+		before []Entry
+		late   Entry
+	}{
+		"all nodes leave after a cancel": {[]Entry{cancel}, allLeave},
+		"a suspension after a cancel":    {[]Entry{allLeave, cancel}, Entry{Suspend: &Suspend{}}},
+		"the end of an old submission":   {[]Entry{{End: &End{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", End: &End{}}},
+		"a checkpoint of an old job":     {[]Entry{{End: &End{}}, {Forget: &Forget{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", Checkpoint: &Checkpoint{Step: 9}}},
+	} {
+		var s State
+		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{Ledger: "first"}}}, tt.before...)...)
+		if tt.late.Job = "j"; !errors.Is(s.Apply(tt.late), ErrVoid) {
+			t.Errorf("%s is applied", name)
+		}
+	}
+}
+
+func TestEmptiedRosterHasNoJoiners(t *testing.T) {
+	joined := Entry{Roster: &roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Planned, Joiners: 1, Members: make([]roster.Member, 2)}}
+	for name, then := range map[string][]Entry{
+		"all machines leave": {{Suspend: &Suspend{}}},
+		"the job is resumed": {{End: &End{}}, {Submit: &Submit{}}},
+	} {
+		var s State
+		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{}}, {Claim: &Claim{Incarnation: 1}}, joined}, then...)...)
+		if r := s.Jobs["j"].Roster; len(r.Members) > 0 || r.Joiners > 0 {
+			t.Errorf("%s: the roster is %+v", name, r)
+		}
+	}
+}
+
+// A snapshot of version 1 has jobs that users have removed.
+func TestForgottenJobsOfAnOldSnapshotAreDropped(t *testing.T) {
+	s, err := decodeState([]byte(`{"version":1,"jobs":{"a":{"id":"a","end":{},"forgotten":true},"b":{"id":"b","earlier":1}},"order":["a","b"]}`))
+	if err != nil || len(s.Jobs) != 1 || len(s.Order) != 1 || s.Current().ID != "b" {
+		t.Errorf("the state is %+v, %v", s, err)
+	}
+}

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/objstore"
+)
+
+const (
+	// maxUploads is how many chunks a node stores at the same time.
+	maxUploads = 4
+	// putRetryDelay is how long a node stores no further chunks of a copy after one has failed.
+	putRetryDelay = time.Second
+)
+
+// storeChunks stores chunks that the leader asks for, because their node has not stored
+// them, or because the store has lost them.
+func (s *saver) storeChunks(step uint64, chunks []int) {
+	s.mu.Lock()
+	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.whole.Step == step && c.started != nil })
+	if i < 0 || len(chunks) == 0 {
+		s.mu.Unlock()
+		return
+	}
+	c := s.copies[i]
+	c.forgetReported(chunks)
+	s.mu.Unlock()
+	s.upload(c, chunks)
+}
+
+// upload stores chunks of c in the background, except those that are being stored already. After
+// one has failed for good it stores no others: the leader asks this node or another one for them.
+func (s *saver) upload(c *stateCopy, chunks []int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if chunks = c.claimChunks(chunks); len(chunks) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	c.uploads, c.cancels = c.uploads+1, append(c.cancels, cancel)
+	s.uploads.Go(func() {
+		defer cancel()
+		g, ctx := errgroup.WithContext(objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) }))
+		g.SetLimit(maxUploads)
+		for _, i := range chunks {
+			g.Go(func() error { return s.storeChunk(ctx, c, i) })
+		}
+		s.endUpload(c, g.Wait())
+	})
+}
+
+// storeChunk stores one chunk. It may take long: the store ends calls that make no progress.
+func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
+	chunk, err := c.put(ctx, s.store, s.job, i)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.started[i] = err == nil; err == nil {
+		c.chunks, c.failingSince, s.storeError = append(c.chunks, chunk), time.Time{}, ""
+		s.signal()
+	}
+	return err
+}
+
+// noteFailure records for the heartbeats that the store has refused a chunk.
+func (s *saver) noteFailure(c *stateCopy, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.failingSince.IsZero() {
+		c.failingSince = time.Now()
+		s.log.Error("cannot store a chunk of a checkpoint", "step", c.whole.Step, "error", err)
+	}
+	s.storeError = fmt.Sprintf("the checkpoint of step %d cannot be stored: %v", c.whole.Step, err)
+}
+
+// endUpload ends an upload of c. Only a full store ends the job, because a person has to make room.
+func (s *saver) endUpload(c *stateCopy, err error) {
+	failed := err != nil && !errors.Is(err, context.Canceled)
+	if failed {
+		s.noteFailure(c, err)
+	}
+	if errors.Is(err, objstore.ErrFull) {
+		s.onFailure(fmt.Errorf("save step %d: %w", c.whole.Step, err))
+	}
+	s.locked(func() {
+		if c.uploads--; c.uploads == 0 {
+			c.cancels = nil
+		}
+		if failed {
+			c.retryAt = time.Now().Add(putRetryDelay)
+		}
+		s.signal()
+	})
+	s.onStored()
+}
+
+// wait waits until all uploads have ended.
+func (s *saver) wait() { s.uploads.Wait() }
+
+// put stores chunk i of the copy.
+func (c *stateCopy) put(ctx context.Context, store objstore.Store, id job.ID, i int) (checkpoint.Chunk, error) {
+	if err := ctx.Err(); err != nil {
+		return checkpoint.Chunk{}, err
+	}
+	data, free := c.encoded(checkpoint.Ranges(c.whole.Size)[i])
+	defer free()
+	sha, err := checkpoint.PutChunk(ctx, store, id, c.whole.Generation, c.whole.Step, data)
+	return checkpoint.Chunk{Index: i, SHA256: sha, Size: int64(len(data))}, err
+}

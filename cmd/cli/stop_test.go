@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gofrs/flock"
+	"github.com/shirou/gopsutil/v4/process"
+
+	"carillon/checkpoint"
+	"carillon/cluster/leader"
+	"carillon/internal/testtool"
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
+	"carillon/objstore/dir"
+)
+
+// training is a carillon train that would never end by itself.
+type training struct {
+	*exec.Cmd
+	t      *testing.T
+	output bytes.Buffer
+}
+
+const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequence_len: 16, method: lora, lora: {r: 2, target_modules: [c_attn]},
+  lanes: 2, micro_batch_size: 1, max_steps: 1000000, save_steps: 0, val_set_size: 0}`
+
+func newTraining(t *testing.T) *training {
+	r := &training{t: t, Cmd: exec.Command("carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go")}
+	r.Dir, r.Stdout, r.Stderr = t.TempDir(), &r.output, &r.output
+	if err := infertest.BaseWithSeed(backendtest.Go(t), r.path("base"), 1); err != nil {
+		t.Fatal(err)
+	}
+	r.write("job.yaml", endlessRecipe)
+	r.write("data.jsonl", strings.Repeat(`{"text": "the bell rings"}`+"\n", 8))
+	return r
+}
+
+func (r *training) path(name string) string { return filepath.Join(r.Dir, name) }
+
+func (r *training) write(name, text string) {
+	if err := os.WriteFile(r.path(name), []byte(text), 0o644); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *training) start() {
+	if err := r.Start(); err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(func() { _ = r.Process.Kill() })
+	r.awaitSteps(3)
+}
+
+func (r *training) steps() uint64 {
+	lines, _ := leader.ReadMetrics(r.path("run/metrics.jsonl")) // it may not be there yet
+	return uint64(len(lines))
+}
+
+func (r *training) awaitSteps(more uint64) {
+	want := r.steps() + more
+	testtool.Until(r.t, "more steps", func() bool { return r.steps() >= want })
+}
+
+// stop checks that the run ends with an exit status, has saved its steps, and has no result.
+func (r *training) stop(status int, how func()) {
+	r.t.Helper()
+	steps := r.steps()
+	how()
+	if _ = r.Wait(); r.ProcessState.ExitCode() != status {
+		r.t.Errorf("it has ended with %v, want status %d:\n%s", r.ProcessState, status, &r.output)
+	}
+	store, err := dir.Open(r.path("run/store"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	if m, err := checkpoint.Latest(r.t.Context(), store, "job"); err != nil || m.Step < steps {
+		r.t.Errorf("%d steps were done, and step %d is saved (%v)", steps, m.Step, err)
+	}
+	if _, err := os.Stat(r.path("run/adapter")); err == nil {
+		r.t.Error("the unfinished run has an adapter")
+	}
+}
+
+func (r *training) signal(s syscall.Signal) { _ = r.Process.Signal(s) }
+
+func TestClosedTerminalSavesTheRun(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.start()
+	r.stop(stoppedStatus, func() { r.signal(syscall.SIGHUP); r.signal(syscall.SIGHUP) }) // from the system, and from the shell
+}
+
+// systemd and Slurm signal all processes of a run, and the launcher's own stop comes on top.
+func TestSignalToAllProcessesSavesTheRun(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.start()
+	children, err := (&process.Process{Pid: int32(r.Process.Pid)}).Children()
+	if err != nil || len(children) != 2 {
+		t.Fatalf("its children are %v, %v", children, err)
+	}
+	r.stop(stoppedStatus, func() {
+		for _, c := range append(children, children...) {
+			_ = c.SendSignal(syscall.SIGTERM)
+		}
+		r.signal(syscall.SIGTERM)
+	})
+}
+
+// An ssh connection without a terminal breaks: there is no signal, but nobody reads the output.
+func TestRunSurvivesItsReader(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.Stdout, r.Stderr = nil, nil
+	reader, err := r.StderrPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.start()
+	reader.Close()
+	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) }) // it answers with a message
+}
+
+// The metrics cannot be written, as on a full disk. The run's last words say why.
+func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.start()
+	lock := flock.New(r.path("run/metrics.jsonl"))
+	if err := lock.Lock(); err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	testtool.Until(t, "the leader's error", func() bool {
+		log, _ := os.ReadFile(r.path("run/logs/c1.log"))
+		return bytes.Contains(log, []byte("locked the file"))
+	})
+	r.stop(1, func() { r.signal(syscall.SIGINT) })
+	if text := r.output.String(); !strings.Contains(text, "continue with") || !strings.HasSuffix(text, "metrics.jsonl: another process has locked the file\n") {
+		t.Errorf("its output is:\n%s", text)
+	}
+}
+
+// A stopped run can be exported, but only from its own checkpoints.
+func TestExportChecksTheJob(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.start()
+	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) })
+	export := func(want string, flags ...string) {
+		t.Helper()
+		cmd := exec.Command("carillon", append([]string{"export", "--run", "run"}, flags...)...)
+		cmd.Dir = r.Dir
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
+			t.Errorf("export %s printed %q, want %q", flags, out, want)
+		}
+	}
+	export("sha256")
+	export("holds another job", "--identity", "xyz")
+	r.write("run/job.yaml", strings.Replace(endlessRecipe, "r: 2", "r: 4", 1))
+	export("holds another job of this name, not the run in run: lora is")
+}

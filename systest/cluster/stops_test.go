@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"syscall"
+	"time"
+)
+
+// This file has the faults that stop a job. Each must save the steps that were finished before it.
+
+// allHealthy returns all nodes, if no machine has a fault, and the job is far from its end.
+func allHealthy(c *chaos) []string {
+	now := c.last()
+	if len(c.active) > 0 || now.Step == 0 || now.Step+50 > now.Steps || !c.allVote() {
+		return nil
+	}
+	return names(nodeNames)
+}
+
+// takeAway sends SIGTERM to all machines, and starts them again later.
+func takeAway(c *chaos, machines []string) func() {
+	c.checkSaved(func() {
+		for _, name := range machines {
+			c.running[name].signal(syscall.SIGTERM)
+		}
+		for _, name := range machines {
+			if !c.running[name].ended(stopTime) {
+				c.t.Errorf("%s has not left within %v of SIGTERM", name, stopTime)
+			}
+		}
+	})
+	return killAll(c, machines)
+}
+
+// stopTime is the time that Google's and Azure's notices give.
+const stopTime = 30 * time.Second
+
+// cancelAndResume cancels the job, and submits it again.
+func cancelAndResume(c *chaos, _ []string) func() {
+	c.checkSaved(func() {
+		c.carillon("cancel", c.job.name)
+		if !c.job.ended(stopTime) || c.job.cmd.ProcessState.ExitCode() != 3 {
+			c.t.Errorf("%v after cancel, submit --wait has ended with %v; want exit status 3", stopTime, c.job.cmd.ProcessState)
+		}
+	})
+	c.submit("--resume")
+	c.excuse(false)
+	return func() {}
+}
+
+// checkSaved checks that stop saves the steps that are finished now. It leaves the job excused.
+func (c *chaos) checkSaved(stop func()) {
+	c.excuse(true)
+	step := c.cluster.status().Step
+	stop()
+	if now := c.cluster.status(); now.SavedStep < step {
+		c.t.Errorf("step %d was finished, and step %d is saved: %+v", step, now.SavedStep, now)
+	}
+}

@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"carillon/cluster/pki"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/train"
+	"carillon/train/nettest"
+	"carillon/train/roster"
+)
+
+// control connects a process with the coordinators, as wire.Control does.
+type control struct {
+	group   *coordinators
+	from    *nettest.Process
+	job     job.ID
+	rosters chan roster.Roster
+	leader  atomic.Int64                   // index of the coordinator that is asked first
+	last    atomic.Pointer[wire.Heartbeat] // that was sent
+
+	mu     sync.Mutex // guards newest
+	newest job.RosterNumber
+}
+
+// dial connects a node of a job, or a machine if that is "".
+func (g *coordinators) dial(from *nettest.Process, id job.ID) *control {
+	c := &control{group: g, from: from, job: id, rosters: make(chan roster.Roster, 1)}
+	c.last.Store(&wire.Heartbeat{ID: from.ID, Job: id})
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.controls = append(g.controls, c)
+	return c
+}
+
+// close ends the process. The coordinators that it reaches notice that.
+func (c *control) close() {
+	g := c.group
+	reached := slices.DeleteFunc(g.list(), func(to *coordinator) bool { return !g.w.net.Reach(c.from, to.Process) })
+	c.from.End()
+	for _, to := range reached {
+		to.Disconnected(c.from.ID)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.controls = slices.DeleteFunc(g.controls, func(other *control) bool { return other == c })
+}
+
+func (c *control) lastHeartbeat() *wire.Heartbeat   { return c.last.Load() }
+func (c *control) Rosters() <-chan roster.Roster    { return c.rosters }
+func (c *control) CloseRevoked(func(pki.Name) bool) {}
+
+func (c *control) receiveRoster(r roster.Roster) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.newest.Less(r.Number) {
+		return
+	}
+	c.newest = r.Number
+	select {
+	case <-c.rosters:
+	default:
+	}
+	c.rosters <- r
+}
+
+// SendHeartbeat tries one coordinator after another, until one says that it leads.
+func (c *control) SendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
+	if err := c.from.Run(ctx); err != nil {
+		return wire.HeartbeatReply{}, err
+	}
+	c.group.w.judge.sawHeartbeat(c.last.Swap(&hb), &hb)
+	all := c.group.list()
+	for range all {
+		if reply, err := c.sendTo(ctx, all[int(c.leader.Load())%len(all)], hb); err == nil && (reply.Leader || reply.Refused != "") {
+			return reply, nil
+		}
+		c.leader.Add(1)
+	}
+	return wire.HeartbeatReply{}, wire.ErrNoLeader
+}
+
+func (c *control) sendTo(ctx context.Context, to *coordinator, hb wire.Heartbeat) (reply wire.HeartbeatReply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	err = c.from.Call(ctx, to.Process, 0, func() int {
+		defer c.group.w.catchPanic()
+		reply = to.Heartbeat(hb)
+		return 0
+	})
+	return reply, err
+}
+
+// links is a node's node.Links.
+type links struct{ *nettest.Process }
+
+func (l links) Addr() string         { return l.Machine }
+func (l links) Expect(roster.Roster) {}
+func (l links) Refused() uint64      { return 0 }
+func (l links) CloseRevoked()        {}
+
+func (l links) Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (train.Mesh, error) {
+	mesh, err := l.Process.Form(ctx, r, broken)
+	if err != nil {
+		return nil, err
+	}
+	return mesh, nil
+}

@@ -1,0 +1,184 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"carillon/allreduce"
+	"carillon/cluster/agent"
+	"carillon/cluster/node"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/train/nettest"
+)
+
+// machine runs a real Supervisor, with one device.
+type machine struct {
+	*agent.Supervisor
+	w        *world
+	name     string
+	ctx      context.Context // ends when the machine is switched off, or has left
+	off      context.CancelFunc
+	process  *nettest.Process
+	backend  string       // its fingerprint; another one computes other bits
+	slowness atomic.Int64 // how many more batches' time it needs for each batch
+	noDriver atomic.Bool  // its nodes cannot start
+	leaving  atomic.Bool
+}
+
+// The errors of nodes that send no heartbeat about them.
+var (
+	errNoDriver = errors.New("the GPU's driver is missing")
+	errKilled   = errors.New("signal: killed")
+)
+
+// addMachine starts a machine with a new name.
+func (w *world) addMachine(changes ...func(*machine)) *machine {
+	return w.startMachine(fmt.Sprintf("m%d", w.names.Add(1)), changes...)
+}
+
+// addMachines starts n machines.
+func (w *world) addMachines(n int, changes ...func(*machine)) (all []*machine) {
+	for range n {
+		all = append(all, w.addMachine(changes...))
+	}
+	return all
+}
+
+func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
+	m := &machine{w: w, name: name, process: w.net.Start(job.NewNodeID(name), name), backend: usualBackend}
+	m.ctx, m.off = context.WithCancel(w.ctx)
+	for _, change := range changes {
+		change(m)
+	}
+	control := w.cluster.dial(m.process, "")
+	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
+		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: control.SendHeartbeat, RunNode: m.runNode, TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name),
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.machines = append(w.machines, m)
+	w.spawn(func() {
+		defer m.off()
+		defer control.close()
+		m.Run(m.ctx)
+	})
+	return m
+}
+
+// node returns the machine's live node, or nil.
+func (m *machine) node() *nodeProcess {
+	for _, n := range m.w.liveNodes() {
+		if n.machine == m {
+			return n
+		}
+	}
+	return nil
+}
+
+// losePower ends the machine's processes without a word to the others.
+func (m *machine) losePower() {
+	if n := m.node(); n != nil {
+		n.Vanish()
+	}
+	m.process.Vanish()
+	m.off()
+}
+
+// notice is a cloud's notice that it takes the machine away after some time.
+func (m *machine) notice(d time.Duration) {
+	m.leaving.Store(true)
+	m.Leave("a notice")
+	m.w.after(d, m.losePower)
+}
+
+// hasLeft reports whether the machine's agent has ended.
+func (m *machine) hasLeft() bool { return m.ctx.Err() != nil }
+
+// runNode implements agent.SupervisorConfig.RunNode.
+func (m *machine) runNode(ctx context.Context, s agent.NodeStart) error {
+	if m.noDriver.Load() {
+		return errNoDriver
+	}
+	leave := make(chan string, 1)
+	defer context.AfterFunc(s.Leave, func() { leave <- "terminated" })()
+	n := m.newNode(ctx, m.w.cluster, s.Job.ID, s.Name)
+	m.w.mu.Lock()
+	m.w.nodes = append(m.w.nodes, n)
+	m.w.mu.Unlock()
+	return n.run(leave)
+}
+
+// nodeProcess runs a real node.
+type nodeProcess struct {
+	*nettest.Process
+	*control
+	machine    *machine
+	ctx        context.Context // ends with the process
+	kill       func()
+	evaluating atomic.Bool              // the last batch that it has begun is a held-out one
+	onExchange atomic.Pointer[exchange] // nil: nothing
+}
+
+// exchange is called before each hop of a sum, with its messages.
+type exchange func(step uint64, hop allreduce.Hop, out [][]byte)
+
+func (m *machine) newNode(ctx context.Context, g *coordinators, id job.ID, name string) *nodeProcess {
+	n := &nodeProcess{Process: m.w.net.Start(job.NewNodeID(name), m.name), machine: m}
+	n.control = g.dial(n.Process, id)
+	var cancel context.CancelFunc
+	n.ctx, cancel = context.WithCancel(context.Background())
+	n.kill = sync.OnceFunc(func() { n.close(); cancel() })
+	context.AfterFunc(ctx, n.kill)
+	n.BeforeExchange = func(_ context.Context, step uint64, hop allreduce.Hop, out [][]byte) error {
+		if f := n.onExchange.Load(); f != nil {
+			(*f)(step, hop, out)
+		}
+		return nil
+	}
+	return n
+}
+
+// run returns when the node's process has ended.
+func (n *nodeProcess) run(leave <-chan string) error {
+	defer n.kill()
+	w, ended := n.machine.w, make(chan error, 1)
+	env := node.Env{
+		ID: n.ID, Links: links{n.Process}, Control: n.control, Kill: n.kill, Compile: n.compile,
+		OpenStore: func(context.Context, string) (objstore.Store, error) { return w.bucket.open(n.Process), nil },
+	}
+	env.Limits, env.MaxCopied = w.limits()
+	w.spawn(func() {
+		ended <- node.Serve(n.ctx, node.Config{Job: n.job, Name: n.ID.Name(), Leave: leave, Cache: cacheDir, Log: w.log}, env)
+	})
+	select {
+	case <-n.ctx.Done():
+		return errKilled
+	case err := <-ended:
+		if errors.Is(err, node.ErrLeft) {
+			return nil
+		}
+		return err
+	}
+}
+
+// compile implements node.Env.Compile.
+func (n *nodeProcess) compile(_ context.Context, spec job.Spec, _ wire.JobInfo, setState func(string)) (*node.Model, error) {
+	setState("compiling")
+	n.compute(n.machine.w.prepare)
+	return newModel(n, spec), nil
+}
+
+// compute takes time that nothing but the end of the process cuts short.
+func (n *nodeProcess) compute(d time.Duration) {
+	sleep(n.ctx, d)
+	_ = n.Run(n.ctx) // a dead node's numbers reach nobody
+}
+
+// batchTime returns how long the machine needs for a batch now.
+func (m *machine) batchTime() time.Duration { return m.w.pace * time.Duration(1+m.slowness.Load()) }

@@ -1,0 +1,6 @@
+//go:build !race
+
+package sim
+
+// usualLives is how many lives go test runs.
+const usualLives = 200

@@ -1,0 +1,125 @@
+package sim
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/shard"
+	"carillon/train"
+)
+
+// recipe is a job, and what it gives on one undisturbed machine.
+type recipe struct {
+	name string
+	keys string // YAML, beyond commonKeys
+
+	records map[uint64]train.Record // by step
+	last    checkpoint.Manifest
+}
+
+const commonKeys = `base_model: toy
+datasets: [{path: toy.jsonl}]
+sequence_len: 8
+val_set_size: 24
+lanes: 4
+micro_batch_size: 2
+learning_rate: 0.01
+`
+
+// The recipes of all lives. The last step of plain is no evaluation step, so both kinds of
+// evaluation happen.
+var (
+	plain    = &recipe{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
+	inParts  = &recipe{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
+	best     = &recipe{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
+	patient  = &recipe{name: "early stopping", keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n"}
+	long     = &recipe{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
+	shortest = []*recipe{plain, inParts, best, patient}
+	recipes  = append(shortest[:4:4], long)
+)
+
+// The data set of all jobs, and the nodes' cache.
+var (
+	shardBytes []byte
+	shardHash  shard.Hash
+	cacheDir   string
+)
+
+// heldOutBatches is how many batches an evaluation has.
+const heldOutBatches = 12
+
+func TestMain(m *testing.M) {
+	checkpoint.ChunkSize = 2 << 10 // the toy's state has four chunks
+	var err error
+	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
+		defer os.RemoveAll(cacheDir)
+		err = buildShard(filepath.Join(cacheDir, "toy"))
+	}
+	if err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+func buildShard(path string) (err error) {
+	examples := make([]shard.Example, 60+2*heldOutBatches)
+	for i := range examples {
+		examples[i].HeldOut = i >= 60
+		for j := range 3 + i%6 {
+			examples[i].Tokens = append(examples[i].Tokens, int32((i*7+j*3)%50))
+		}
+	}
+	if shardHash, err = shard.Build(path, shard.Info{Vocab: 50, Blank: -1}, examples); err == nil {
+		shardBytes, err = os.ReadFile(path)
+	}
+	return err
+}
+
+// submission returns what a user submits under a name. The other keys must not change the result.
+func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
+	spec, err := job.Parse("toy.yaml", []byte(commonKeys+r.keys+otherKeys))
+	if err != nil {
+		panic(err)
+	}
+	var base [32]byte
+	identity := spec.Identity(base, shardHash)
+	return wire.JobInfo{
+		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(), BaseHash: hex.EncodeToString(base[:]),
+		Steps: uint64(spec.MaxSteps), Model: "toy", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
+	}
+}
+
+// recipeOf has the recipes by identity, once their undisturbed runs are known.
+var (
+	recipeOf    = map[string]*recipe{}
+	undisturbed sync.Once
+)
+
+// runUndisturbed trains each recipe on one machine, unless that is done.
+func runUndisturbed(t *testing.T) {
+	undisturbed.Do(func() {
+		for _, r := range recipes {
+			simulate(t, usual, func(w *world) {
+				w.addMachine()
+				w.mustSubmit("a", r, "save_steps: 0\n")
+				w.awaitEnd("a", time.Hour)
+				r.records, r.last = w.judge.records(), w.bucket.latest("a")
+			})
+		}
+		for _, r := range recipes {
+			recipeOf[r.last.Identity] = r
+		}
+	})
+	if len(recipeOf) != len(recipes) {
+		t.Fatal("the undisturbed runs have failed")
+	}
+}

@@ -1,0 +1,164 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/allreduce"
+	"carillon/cluster/ledger"
+	"carillon/train/nettest"
+	"carillon/train/roster"
+)
+
+// This file has scenarios for the rules for rosters (docs/design.md#rules-for-rosters).
+
+// cutOff cuts a machine's ways to the coordinators.
+func (w *world) cutOff(m *machine) (mend func()) {
+	return w.net.Break(nettest.Fault{Cut: true}, bothWays(m.name, w.cluster.machine)...)
+}
+
+// rosters returns the rosters of job a so far.
+func (w *world) rosters() []ledger.RosterChange { return w.cluster.ledger().Jobs["a"].History }
+
+// checkNoSumFailed checks that all rosters after the first were planned ones.
+func (w *world) checkNoSumFailed() {
+	w.t.Helper()
+	for _, r := range w.rosters()[1:] {
+		if r.Kind == roster.Forced {
+			w.errorf("roster %v is forced: %s", r.Number, r.Reason)
+		}
+	}
+}
+
+// isMember reports whether a machine's node trains on the current roster.
+func (w *world) isMember(m *machine) bool {
+	n, j := m.node(), w.cluster.current()
+	return n != nil && j != nil && j.Roster.Has(n.ID) && n.lastHeartbeat().Roster == j.Roster.Number
+}
+
+// A machine leaves between two steps, and its last message to one member is slow. No sum fails
+// (docs/design.md#v6-a-leaver-stays-until-released).
+func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 3, "", 3)
+		w.net.Break(nettest.Fault{Delay: 300 * time.Millisecond}, nettest.Way{From: m[1].name, To: m[2].name})
+		w.drain(m[1])
+		w.until("it has left", 5*time.Second, m[1].hasLeft)
+		w.awaitEnd("a", time.Minute)
+		w.checkNoSumFailed()
+	})
+}
+
+// A joiner dies at any moment of its planned roster, while the members hear of the next plan at
+// different times (docs/design.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
+// no sum fails.
+func TestJoinerDiesAtAnyMoment(t *testing.T) {
+	for after := time.Duration(0); after < 1200*time.Millisecond; after += 40 * time.Millisecond {
+		t.Run(fmt.Sprint(after), func(t *testing.T) {
+			scenario(t, usual, func(w *world) {
+				m := w.train(plain, 2, "", 1)
+				w.net.Break(nettest.Fault{Delay: 100 * time.Millisecond}, nettest.Way{From: w.cluster.machine, To: m[1].name})
+				joiner := w.addMachine()
+				w.until("a plan", time.Minute, func() bool { return len(w.members()) == 3 })
+				sleep(w.ctx, after)
+				joiner.node().kill()
+				joiner.losePower()
+				if w.awaitEnd("a", time.Minute); after == 0 {
+					w.checkNoSumFailed()
+				}
+			})
+		})
+	}
+}
+
+// A node is silent while a forced roster without it follows, and then hears only of the planned
+// one after that. It joins again (docs/design.md#v7-a-planned-roster-names-its-base).
+func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
+	s := usual
+	s.pace = 5 * time.Second
+	scenario(t, s, func(w *world) {
+		m := w.train(inParts, 3, "", 2)
+		mend := w.cutOff(m[2])
+		w.until("a forced roster", time.Minute, func() bool { return len(w.rosters()) == 2 })
+		w.addMachine()
+		w.until("a planned roster", time.Minute, func() bool { return len(w.rosters()) == 3 })
+		mend()
+		w.until("it has joined again", time.Minute, func() bool { return w.isMember(m[2]) })
+	})
+}
+
+// A node whose messages are invalid, although it is alive, is suspected and left out.
+func TestSenderOfInvalidMessagesIsLeftOut(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		garble := exchange(func(_ uint64, _ allreduce.Hop, out [][]byte) {
+			for i := range out {
+				out[i] = out[i][:min(1, len(out[i]))]
+			}
+		})
+		w.train(plain, 3, "", 2)[1].node().onExchange.Store(&garble)
+		w.awaitEnd("a", time.Minute)
+		if !slices.ContainsFunc(w.rosters(), func(r ledger.RosterChange) bool { return strings.Contains(r.Reason, "m2 is left out") }) {
+			w.errorf("m2 was never left out")
+		}
+	})
+}
+
+// Two members lose the network between them, and both still reach the coordinators. The others
+// go on with one of them (docs/design.md#v9-remember-who-fails-with-whom).
+func TestMembersNoticeThatOneFallsSilent(t *testing.T) {
+	for ways := range 2 {
+		scenario(t, usual, func(w *world) {
+			m := w.train(plain, 3, "", 3)
+			w.net.Break(nettest.Fault{Cut: true}, bothWays(m[0].name, m[2].name)[:ways+1]...)
+			w.awaitEnd("a", time.Minute)
+		})
+	}
+}
+
+// halfReachable lists the ways between m2 and the fourth machine that a firewall may block.
+var halfReachable = [][]nettest.Way{bothWays("m2", "m4")[:1], bothWays("m2", "m4")[1:], bothWays("m2", "m4")}
+
+// A node that does not reach every member, or that not every member reaches, costs the others
+// at most one step in twenty: also after a death, when each node is needed.
+func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
+	s := usual
+	s.pace = time.Second
+	took := func(blocked []nettest.Way) (d time.Duration) {
+		scenario(t, s, func(w *world) {
+			m := w.train(long, 3, "", 3)
+			if w.net.Break(nettest.Fault{Firewall: true}, blocked...); blocked != nil {
+				w.addMachine()
+			}
+			w.awaitStep(20)
+			died := time.Now()
+			m[2].losePower()
+			w.until("the last step", time.Hour, func() bool { sleep(w.ctx, time.Second); return w.step() == 200 || w.cluster.end("a") != nil })
+			d = time.Since(died)
+		})
+		return d
+	}
+	alone := took(nil)
+	for _, blocked := range halfReachable {
+		if with := took(blocked); with > alone*100/95 {
+			t.Errorf("%v: the others needed %v after the death, alone %v", blocked, with, alone)
+		}
+	}
+}
+
+// While such a node tries to join, others join and leave as usual.
+func TestHalfReachableNodeHoldsUpNobody(t *testing.T) {
+	for _, blocked := range halfReachable {
+		scenario(t, usual, func(w *world) {
+			m := w.train(long, 3, "", 3)
+			w.net.Break(nettest.Fault{Firewall: true}, blocked...)
+			w.addMachine()
+			w.awaitStep(10)
+			good := w.addMachine()
+			w.drain(m[2])
+			w.until("one has joined, and one has left", 12*time.Second, func() bool { return w.isMember(good) && m[2].hasLeft() })
+		})
+	}
+}

@@ -1,0 +1,265 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
+	"carillon/job"
+)
+
+// scenario runs a fixed script. The judge checks each job's end, as in a life.
+func scenario(t *testing.T, s setup, script func(*world)) {
+	t.Helper()
+	runUndisturbed(t)
+	simulate(t, s, script)
+}
+
+// train starts job a on new machines, which are its members in this order, and waits for a step.
+func (w *world) train(r *recipe, machines int, otherKeys string, step uint64) []*machine {
+	w.t.Helper()
+	all := w.addMachines(machines)
+	w.mustSubmit("a", r, fmt.Sprintf("nodes: %d\n%s", machines, otherKeys))
+	w.awaitStep(step)
+	return all
+}
+
+// statusSays waits until the errors in the current job's status have a text.
+func (w *world) statusSays(text string, limit time.Duration) {
+	w.t.Helper()
+	w.until("the status says "+text, limit, func() bool {
+		s, _ := w.cluster.status("")
+		return strings.Contains(strings.Join(s.Errors, "\n"), text)
+	})
+}
+
+// mustFail waits until a job has ended with an error that has a text.
+func (w *world) mustFail(name job.ID, text string) {
+	w.t.Helper()
+	w.judge.excuse(name, text)
+	if end := w.awaitEnd(name, time.Minute); !strings.Contains(end.Error, text) {
+		w.errorf("job %s has ended with %+v, want the error %q", name, end, text)
+	}
+}
+
+// An ordinary day on spot machines: one joins, all are taken away, and others come.
+func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
+	for _, large := range []bool{false, true} {
+		s := usual
+		s.large = large
+		scenario(t, s, func(w *world) {
+			w.train(long, 1, "", 3)
+			w.addMachine()
+			w.until("it joins", time.Minute, func() bool { return len(w.members()) == 2 })
+			w.slowDown()
+			w.takeAllMachines()
+			w.addMachine()
+			w.awaitEnd("a", time.Hour)
+		})
+	}
+}
+
+func TestNodeDiesInTheLastEvaluation(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 2, "", 20)
+		m[1].losePower()
+		w.awaitEnd("a", time.Minute)
+	})
+}
+
+// A stop drops the last evaluation. The job is then not complete, and a resumed run makes up for it:
+// with load_best_model_at_end it chooses the result.
+func TestStopInTheLastEvaluation(t *testing.T) {
+	for _, r := range []*recipe{plain, best, patient} {
+		runUndisturbed(t)
+		scenario(t, usual, func(w *world) {
+			w.train(r, 2, "", r.last.Step)
+			w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", time.Second) })
+			if end, m := w.cluster.end("a"), w.bucket.latest("a"); end.Stopped == "" || !m.EvalDue {
+				w.errorf("it has ended with %+v; its checkpoint lacks the evaluation: %v", end, m.EvalDue)
+			}
+			w.judge.forgetExcuses()
+			w.mustSubmit("a", r, "")
+			w.awaitEnd("a", time.Minute)
+			w.checkLastLineIsEvaluated("a")
+		})
+	}
+}
+
+func (w *world) checkLastLineIsEvaluated(name job.ID) {
+	sleep(w.ctx, time.Second)
+	lines, err := w.cluster.leading().Metrics(leader.MetricsRequest{Job: name, After: w.cluster.end(name).Step - 1})
+	if !strings.Contains(string(lines), "eval_loss") {
+		w.errorf("the last line of the metrics is %s, %v", lines, err)
+	}
+}
+
+func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine()
+		w.mustSubmit("a", plain, "min_nodes: 2\nnodes: 2\n")
+		w.mustSubmit("b", plain, "")
+		sleep(w.ctx, time.Minute)
+		w.cancel("a")
+		w.awaitEnd("a", time.Second)
+		w.awaitEnd("b", time.Minute)
+	})
+}
+
+// A drained machine has no time limit: it stays for a store that needs minutes.
+func TestLastMachineSavesForAsLongAsItTakes(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(long, 1, "", 5)[0]
+		w.bucket.delay.Store(int64(50 * time.Second))
+		w.checkSaved(func() { w.drain(m); w.until("it has left", time.Hour, m.hasLeft) })
+	})
+}
+
+func TestJobIsSavedEveryTenMinutesByDefault(t *testing.T) {
+	s := usual
+	s.pace = 5 * time.Second
+	scenario(t, s, func(w *world) {
+		w.train(long, 1, "", 1)
+		if sleep(w.ctx, 9*time.Minute); w.bucket.latest("a").Step > 0 {
+			w.errorf("a checkpoint is saved after nine minutes")
+		}
+		w.until("a checkpoint", 2*time.Minute, func() bool { return w.bucket.latest("a").Step > 0 })
+	})
+}
+
+// The steps of a job that trains alone for a while, unheard, are saved when it is cancelled.
+func TestCancelWaitsForASilentMember(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(long, 1, "save_steps: 1\n", 3)[0]
+		w.until("a checkpoint", time.Minute, func() bool { return w.bucket.latest("a").Step == w.step() })
+		mend := w.cutOff(m)
+		sleep(w.ctx, 10*time.Second)
+		w.after(5*time.Second, mend)
+		w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", stopTime) })
+	})
+}
+
+func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
+	for _, large := range []bool{false, true} {
+		s := usual
+		s.large = large
+		scenario(t, s, func(w *world) {
+			w.train(long, 2, "save_steps: 50\nsave_minutes: 1\n", 3)
+			w.bucket.down.Store(1)
+			w.until("step 190", 100*time.Second, func() bool { return w.step() >= 190 }) // 75 s are steps
+			w.statusSays("cannot be stored: the store is temporarily unavailable", 0)
+			w.bucket.down.Store(0)
+			w.awaitEnd("a", time.Minute)
+		})
+	}
+}
+
+// While the store is down, a cancelled job waits for it, unless the user gives up the last steps.
+func TestCancelWhileTheStoreIsDown(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.train(long, 2, "", 3)
+		w.bucket.down.Store(1)
+		w.cancel("a")
+		if sleep(w.ctx, 5*time.Minute); w.cluster.end("a") != nil {
+			w.errorf("it has ended without its steps")
+		}
+		w.statusSays("cannot be stored", 0)
+		_ = w.cluster.leading().Stop(leader.StopRequest{Job: "a", Reason: cancelled, Discard: true})
+		w.awaitEnd("a", 0)
+		w.until("the nodes have ended", 2*time.Second, func() bool { return len(w.liveNodes()) == 0 })
+	})
+}
+
+// A queued job finds another one's checkpoints under its name, with more steps or with fewer.
+func TestJobRefusesTheCheckpointOfAnother(t *testing.T) {
+	for _, other := range []*recipe{best, inParts} {
+		scenario(t, usual, func(w *world) {
+			w.mustSubmit("first", plain, "")
+			w.mustSubmit("a", plain, "")
+			w.trainLocally("a", other, "")
+			before, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a")
+			w.addMachine()
+			w.mustFail("a", "holds another job")
+			if now, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a"); now != before {
+				w.errorf("the other job's HEAD has changed from %v to %v", before, now)
+			}
+		})
+	}
+}
+
+// A user deletes the folder of a running job, and trains another one there, whose HEAD counts from 1.
+func TestJobNoticesAnotherRunWithALowerIncarnation(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.train(long, 1, "", 3)
+		w.deleteCheckpoints("a")
+		w.judge.excuse("a", "another run has claimed")
+		w.trainLocally("a", plain, "")
+		w.mustFail("a", "another run has claimed")
+	})
+}
+
+func otherBackend(m *machine) { m.backend = "bb" }
+
+// The fingerprint is in the checkpoint, so it also binds a new ledger.
+func TestResumingOnAnotherBackend(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 1, "", 3)[0]
+		w.cancel("a")
+		w.awaitEnd("a", stopTime)
+		m.losePower()
+		w.judge.excuse("a", "mixed=true")
+		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !strings.Contains(end.Error, "--set mixed=true") {
+			w.errorf("on a laptop it ends with %+v", end)
+		}
+		w.addMachine(otherBackend)
+		w.mustSubmit("a", plain, "")
+		w.mustFail("a", "--set mixed=true")
+		w.mustSubmit("a", plain, "mixed: true\n")
+		if end := w.awaitEnd("a", time.Minute); *end != (ledger.End{Step: 20}) || !w.bucket.latest("a").Mixed {
+			w.errorf("with mixed it ends with %+v; its checkpoint says so: %v", end, w.bucket.latest("a").Mixed)
+		}
+	})
+}
+
+// A machine says why it cannot start a node. If no machine can, the job ends with that error, and
+// the queue moves.
+func TestMachineThatCannotStartSaysWhy(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(long, 1, "", 1)[0]
+		w.addMachine(func(m *machine) { m.noDriver.Store(true) })
+		w.statusSays("m2 cannot run the job: "+errNoDriver.Error(), 5*time.Second)
+		all, _ := w.cluster.leading().Machines(leader.MachinesRequest{})
+		if !slices.ContainsFunc(all, func(m leader.Machine) bool { return m.State == leader.StateFailing && m.Error == errNoDriver.Error() }) {
+			w.errorf("the machines are %+v", all)
+		}
+		m.noDriver.Store(true)
+		w.mustSubmit("b", plain, "")
+		w.mustSubmit("c", plain, "")
+		w.judge.excuse("", errNoDriver.Error())
+		w.awaitEnd("a", time.Hour)
+		w.mustFail("b", errNoDriver.Error())
+		m.noDriver.Store(false)
+		if end := w.awaitEnd("c", time.Minute); end.Error != "" {
+			w.errorf("the next job has failed, too: %s", end.Error)
+		}
+	})
+}
+
+// A node that the system kills in the same step each time, for lack of memory, cannot say so itself.
+func TestJobWhoseNodeIsAlwaysKilledEnds(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 1, "save_steps: 2\n", 1)[0]
+		w.judge.excuse("a", errKilled.Error())
+		w.until("the end", 2*time.Hour, func() bool {
+			if n := m.node(); n != nil && n.lastHeartbeat().Step >= 5 {
+				n.kill()
+			}
+			return w.cluster.end("a") != nil
+		})
+	})
+}

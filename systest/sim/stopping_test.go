@@ -1,0 +1,76 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/wire"
+	"carillon/job"
+)
+
+// This file has the verdicts on a job that is stopped while nothing else is wrong.
+
+const (
+	// stopTime is how long a job may take to stop, in whatever phase.
+	stopTime = 10 * time.Second
+	// recoveryTime is how long earlier faults may delay that: a silent node may have unsaved steps.
+	recoveryTime = 35 * time.Second
+)
+
+// recovery returns for how much longer the last fault may have effects.
+func (l *life) recovery() time.Duration {
+	return max(0, recoveryTime-time.Since(time.Unix(0, l.disturbedAt.Load())))
+}
+
+// cancelAndWait cancels the running job, and returns its name; "" if there is none.
+func (l *life) cancelAndWait() job.ID {
+	j := l.cluster.current()
+	if j == nil {
+		return ""
+	}
+	l.checkSaved(func() {
+		l.cancel(j.ID)
+		l.awaitEnd(j.ID, stopTime+l.recovery())
+	})
+	return j.ID
+}
+
+// takeAllMachines gives all machines a notice of 30 seconds, and waits until they are gone.
+func (w *world) takeAllMachines() {
+	w.checkSaved(func() {
+		w.mu.Lock()
+		all := slices.Clone(w.machines)
+		w.mu.Unlock()
+		for _, m := range all {
+			m.notice(30 * time.Second)
+		}
+		w.until("all machines are gone", time.Minute, func() bool { return !slices.ContainsFunc(all, func(m *machine) bool { return !m.hasLeft() }) })
+		sleep(w.ctx, time.Second)
+	})
+}
+
+// checkSaved checks that the steps which the current job has finished are saved after stop,
+// unless HEAD was taken away from it, or an earlier notice leaves too little time.
+func (w *world) checkSaved(stop func()) {
+	w.t.Helper()
+	before, step := w.cluster.current(), w.step()
+	isDoomed := w.anyMember(func(hb *wire.Heartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
+	stop()
+	if step == 0 || isDoomed {
+		return
+	}
+	head, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, before.ID)
+	if head.Step < step && head.Incarnation == uint64(before.Incarnation) {
+		w.errorf("job %s had finished step %d, but step %d is saved%s", before.ID, step, head.Step, w.dump())
+	}
+}
+
+// slowDown lets each batch that begins within a second take longer than a notice gives.
+func (w *world) slowDown() {
+	for _, m := range w.liveMachines() {
+		m.slowness.Store(int64(35 * time.Second / w.pace))
+		w.after(time.Second, func() { m.slowness.Store(0) })
+	}
+	sleep(w.ctx, time.Second)
+}

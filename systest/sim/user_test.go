@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"carillon/checkpoint"
+	"carillon/cluster/leader"
+	"carillon/cluster/ledger"
+	"carillon/cluster/node"
+	"carillon/cluster/wire"
+	"carillon/job"
+)
+
+// This file has what users do. Unlike the commands, they check nothing first: another user may
+// always be faster than such a check.
+
+func (g *coordinators) submit(info wire.JobInfo) error {
+	return g.ask(func(l *leader.Leader) error { return l.Submit(info) })
+}
+
+// submit submits a job to the cluster, or resumes it.
+func (w *world) submit(name job.ID, r *recipe, otherKeys string) error {
+	w.note("submit %s: %s %s", name, r.name, strings.Fields(otherKeys))
+	if m := w.bucket.latest(name); m.Identity != "" && recipeOf[m.Identity] != r {
+		w.judge.excuse(name, sharedName...)
+	}
+	return w.cluster.submit(r.submission(name, otherKeys))
+}
+
+func (w *world) mustSubmit(name job.ID, r *recipe, otherKeys string) {
+	w.t.Helper()
+	if err := w.submit(name, r, otherKeys); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// cancel stops a job.
+func (w *world) cancel(name job.ID) {
+	w.note("cancel %s", name)
+	w.judge.excuse(name, cancelled)
+	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Stop(leader.StopRequest{Job: name, Reason: cancelled}) }) // it may be gone
+}
+
+// remove takes a job off the list.
+func (w *world) remove(name job.ID) error {
+	w.note("remove %s", name)
+	return w.cluster.ask(func(l *leader.Leader) error { return l.Forget(name) })
+}
+
+// drain tells a machine to leave, without a time limit.
+func (w *world) drain(m *machine) {
+	w.note("drain %s", m.name)
+	if w.cluster.ask(func(l *leader.Leader) error { return l.Drain(m.name) }) == nil {
+		m.leaving.Store(true)
+	}
+}
+
+// deleteCheckpoints deletes a job's folder in the store.
+func (w *world) deleteCheckpoints(name job.ID) {
+	w.note("delete the checkpoints of %s", name)
+	w.judge.sawDamage(name)
+	for _, key := range w.bucket.keys(string(name) + "/") {
+		_ = w.bucket.Remove(w.ctx, key)
+	}
+}
+
+// restore moves a job's HEAD to its oldest checkpoint.
+func (w *world) restore(name job.ID) {
+	if all, _ := checkpoint.List(w.ctx, w.bucket.Mem, name); len(all) > 0 {
+		w.note("restore %s to %s: %v", name, all[0].Name(), checkpoint.RestoreTo(w.ctx, w.bucket.Mem, all[0]))
+	}
+}
+
+// damage removes a chunk of a job's newest checkpoint.
+func (w *world) damage(name job.ID) {
+	if m := w.bucket.latest(name); m.Step > 0 {
+		w.note("damage checkpoint %s of %s", m.Name(), name)
+		w.judge.sawDamage(name)
+		_ = w.bucket.Remove(w.ctx, fmt.Sprintf("%s/%s/%s", name, m.Name(), m.Chunks[0].SHA256))
+	}
+}
+
+// end returns how a job has ended, or nil.
+func (g *coordinators) end(name job.ID) *ledger.End {
+	if j := g.ledger().Jobs[name]; j != nil {
+		return j.End
+	}
+	return nil
+}
+
+// awaitEnd waits for a job's end. The judge looks at it.
+func (w *world) awaitEnd(name job.ID, limit time.Duration) *ledger.End {
+	w.t.Helper()
+	w.until(fmt.Sprintf("the end of job %s", name), limit, func() bool { return w.cluster.end(name) != nil })
+	return w.cluster.end(name)
+}
+
+// awaitStep waits until a member of the current job has finished a step.
+func (w *world) awaitStep(step uint64) {
+	w.t.Helper()
+	w.until(fmt.Sprintf("step %d", step), time.Hour, func() bool { return w.step() >= step })
+}
+
+// trainLocally runs a job as carillon train does, on the cluster's store, and returns its end: nil
+// if all its nodes have ended before.
+func (w *world) trainLocally(name job.ID, r *recipe, otherKeys string, changes ...func(*machine)) *ledger.End {
+	w.note("train %s on a laptop: %s", name, r.name)
+	laptop := &machine{w: w, name: fmt.Sprintf("laptop%d", w.names.Add(1)), backend: usualBackend}
+	for _, change := range changes {
+		change(laptop)
+	}
+	g, info := w.startCoordinators(laptop.name, 1, false), r.submission(name, otherKeys)
+	defer g.list()[0].kill()
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	info.Model = ""
+	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec}) // fails only at the end of the world
+	w.spawn(func() {
+		for errors.Is(laptop.newNode(ctx, g, name, "n1").run(nil), node.ErrRestart) {
+		}
+		sleep(ctx, 10*time.Second)
+		cancel()
+	})
+	sleep(ctx, w.prepare/2) // the data is being tokenized
+	if g.end(name) == nil {
+		_ = g.submit(info)
+	}
+	w.within(time.Hour, func() bool { return g.end(name) != nil || ctx.Err() != nil })
+	return g.end(name)
+}

@@ -1,0 +1,202 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"carillon/train"
+	"carillon/train/nettest"
+)
+
+// setup is all that may differ between clusters that give the same bits.
+type setup struct {
+	latency time.Duration // of the network
+	pace    time.Duration // a node's time for one batch
+	prepare time.Duration // a node's time to load and compile
+	large   bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
+}
+
+// usual is the setup of most scenarios.
+var usual = setup{latency: time.Millisecond, pace: 200 * time.Millisecond, prepare: time.Second}
+
+func (s setup) limits() (limits train.Limits, maxCopied int64) {
+	if s.large {
+		return train.Limits{SliceSize: 20, KeptSums: 1}, 1
+	}
+	return limits, 0
+}
+
+// world is a cluster with its machines, its store and its users.
+type world struct {
+	setup
+	t       *testing.T
+	ctx     context.Context // ends with the world
+	net     *nettest.Network
+	bucket  *bucket
+	cluster *coordinators
+	judge   *judge
+	log     *slog.Logger
+	running sync.WaitGroup
+	names   atomic.Int64 // numbers the machines
+
+	mu       sync.Mutex // guards the fields below
+	machines []*machine
+	nodes    []*nodeProcess
+}
+
+// simulate runs a script in a new world, in virtual time. If it fails, the log is printed.
+func simulate(t *testing.T, s setup, script func(*world)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		var text bytes.Buffer
+		w := &world{setup: s, t: t, ctx: ctx, net: nettest.New(s.latency), log: newLog(&text)}
+		w.judge = newJudge(w)
+		w.bucket = newBucket(w)
+		w.cluster = w.startCoordinators("c", 3, true)
+		defer func() {
+			cancel()
+			w.running.Wait()
+			time.Sleep(time.Hour) // for goroutines that a killed process has left
+			if t.Failed() || *showLog {
+				t.Logf("log:\n%s", &text)
+			}
+		}()
+		w.spawn(w.judge.watchProgress)
+		script(w)
+	})
+}
+
+// newLog returns a log whose lines begin with the virtual time.
+func newLog(to *bytes.Buffer) *slog.Logger {
+	short := func(_ []string, a slog.Attr) slog.Attr {
+		switch a.Key {
+		case slog.TimeKey:
+			return slog.String("t", a.Value.Time().Format("15:04:05.000"))
+		case slog.LevelKey:
+			return slog.Attr{}
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(to, &slog.HandlerOptions{ReplaceAttr: short}))
+}
+
+// note logs what the script does.
+func (w *world) note(format string, args ...any) { w.log.Info("==== " + fmt.Sprintf(format, args...)) }
+
+// errorf fails the test, and marks the moment in the log.
+func (w *world) errorf(format string, args ...any) {
+	w.t.Helper()
+	w.note("WRONG: "+format, args...)
+	w.t.Errorf(time.Now().Format("15:04:05.000 ")+format, args...)
+}
+
+// spawn runs a goroutine that ends with the world.
+func (w *world) spawn(run func()) {
+	w.running.Go(func() {
+		defer w.catchPanic()
+		run()
+	})
+}
+
+// catchPanic is deferred, so that a panic fails only this world's test.
+func (w *world) catchPanic() {
+	if p := recover(); p != nil {
+		w.errorf("panic: %v\n%s", p, debug.Stack())
+	}
+}
+
+// after calls do after some time, unless the world has ended.
+func (w *world) after(d time.Duration, do func()) {
+	w.spawn(func() {
+		if sleep(w.ctx, d) {
+			do()
+		}
+	})
+}
+
+// sleep reports whether the time has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// within reports whether a condition comes to hold within a time.
+func (w *world) within(limit time.Duration, holds func() bool) bool {
+	for began := time.Now(); !holds(); {
+		if time.Since(began) > limit || w.t.Failed() || !sleep(w.ctx, 20*time.Millisecond+time.Since(began)/100) {
+			return false
+		}
+	}
+	return true
+}
+
+// until waits for a condition, and ends the test if it does not hold within a time.
+func (w *world) until(what string, limit time.Duration, holds func() bool) {
+	w.t.Helper()
+	if !w.within(limit, holds) {
+		if !w.t.Failed() {
+			w.errorf("%s: not within %v%s", what, limit, w.dump())
+		}
+		w.t.FailNow()
+	}
+}
+
+// dump describes the current job and the nodes.
+func (w *world) dump() (text string) {
+	if s, err := w.cluster.status(""); err == nil {
+		text = fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q", s.Job, s.Phase, s.Step, s.SavedStep, s.Waiting, s.Errors)
+	}
+	for _, n := range w.liveNodes() {
+		hb := n.lastHeartbeat()
+		text += fmt.Sprintf("\n%s of %s: %s, roster %v, step %d, failed %v, finished %v", hb.ID, hb.Job, hb.State, hb.Roster, hb.Step, hb.Failed, hb.Finished)
+	}
+	return text
+}
+
+// liveMachines returns the machines that are switched on, and have not been told to leave.
+func (w *world) liveMachines() []*machine {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.ctx.Err() != nil || m.leaving.Load() })
+}
+
+// liveNodes returns the nodes of the cluster's machines that have not ended.
+func (w *world) liveNodes() []*nodeProcess {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.nodes = slices.DeleteFunc(w.nodes, func(n *nodeProcess) bool { return n.ctx.Err() != nil })
+	return slices.Clone(w.nodes)
+}
+
+// members returns the live members of the current job's roster, by rank.
+func (w *world) members() (members []*nodeProcess) {
+	j := w.cluster.current()
+	if j == nil {
+		return nil
+	}
+	members = slices.DeleteFunc(w.liveNodes(), func(n *nodeProcess) bool { return !j.Roster.Has(n.ID) })
+	slices.SortFunc(members, func(a, b *nodeProcess) int { return j.Roster.Rank(a.ID) - j.Roster.Rank(b.ID) })
+	return members
+}
+
+// step returns the highest step of the current job that a live member has finished.
+func (w *world) step() (step uint64) {
+	for _, n := range w.members() {
+		step = max(step, n.lastHeartbeat().Step)
+	}
+	return step
+}

@@ -1,0 +1,139 @@
+package nettest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/allreduce"
+	"carillon/job"
+	"carillon/train/roster"
+)
+
+// Form connects this process with all members of a roster. Its error suspects each member to
+// which it cannot connect.
+func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (*Mesh, error) {
+	m := &Mesh{process: p, roster: r}
+	p.net.mu.Lock()
+	for _, peer := range r.Members {
+		m.peers = append(m.peers, p.net.processes[peer.ID])
+	}
+	before := p.linked
+	p.net.mu.Unlock()
+	linked := map[job.NodeID]bool{}
+	var failed []error
+	for rank, err := range p.connect(ctx, m.peers, before) {
+		if linked[m.ID(rank)] = err == nil; err != nil {
+			failed = append(failed, &allreduce.PeerError{Rank: rank, ID: m.ID(rank), Err: err})
+		}
+	}
+	p.net.change(func() {
+		if p.linked = linked; len(failed) == 0 {
+			p.broken = broken
+		}
+	})
+	if len(failed) > 0 {
+		return nil, errors.Join(failed...)
+	}
+	return m, nil
+}
+
+// Mesh implements train.Mesh, which documents the methods.
+type Mesh struct {
+	process *Process
+	roster  roster.Roster
+	peers   []*Process // by rank
+	step    uint64
+	round   uint32
+}
+
+// Begin starts a round of a step.
+func (m *Mesh) Begin(step uint64, round uint32) { m.step, m.round = step, round }
+
+// BytesSent counts nothing.
+func (m *Mesh) BytesSent() uint64 { return 0 }
+
+// Rank returns this process's rank.
+func (m *Mesh) Rank() int { return m.roster.Rank(m.process.ID) }
+
+// Size returns the number of members.
+func (m *Mesh) Size() int { return len(m.peers) }
+
+// ID returns the member of a rank.
+func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
+
+// Close ends the reports of broken connections.
+func (m *Mesh) Close() { m.process.net.change(func() { m.process.broken = nil }) }
+
+// box is where a message of a sum arrives.
+type box struct {
+	roster   job.RosterNumber
+	step     uint64
+	round    uint32
+	hop      allreduce.Hop
+	from, to job.NodeID
+}
+
+type parcel struct {
+	data []byte
+	sent time.Time
+}
+
+// box returns the box of a message from one rank to another.
+func (m *Mesh) box(hop allreduce.Hop, from, to int) chan parcel {
+	n, key := m.process.net, box{m.roster.Number, m.step, m.round, hop, m.ID(from), m.ID(to)}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.boxes[key] == nil {
+		n.boxes[key] = make(chan parcel, 1)
+	}
+	return n.boxes[key]
+}
+
+// Exchange implements allreduce.Mesh.
+func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, from []int, limit int) ([][]byte, error) {
+	if err := m.send(ctx, hop, slices.Clone(out)); err != nil {
+		return nil, err
+	}
+	in := make([][]byte, m.Size())
+	for _, r := range from {
+		var err error
+		if in[r], err = m.receive(ctx, hop, r); err != nil {
+			return nil, err
+		}
+		if len(in[r]) > limit {
+			return nil, &allreduce.PeerError{Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(in[r]), limit)}
+		}
+	}
+	return in, nil
+}
+
+func (m *Mesh) send(ctx context.Context, hop allreduce.Hop, out [][]byte) error {
+	if before := m.process.BeforeExchange; before != nil {
+		if err := before(ctx, m.step, hop, out); err != nil {
+			return err
+		}
+	}
+	if err := m.process.Run(ctx); err != nil {
+		return err
+	}
+	for to, data := range out {
+		if data != nil {
+			m.box(hop, m.Rank(), to) <- parcel{append([]byte{}, data...), time.Now()}
+		}
+	}
+	return nil
+}
+
+// receive waits for a message.
+func (m *Mesh) receive(ctx context.Context, hop allreduce.Hop, from int) ([]byte, error) {
+	select {
+	case p := <-m.box(hop, from, m.Rank()):
+		n := m.process.net
+		return p.data, n.await(ctx, func() time.Time { return n.arrival(m.peers[from], m.process, len(p.data), p.sent) })
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}

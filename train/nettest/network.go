@@ -1,0 +1,135 @@
+// Package nettest is a network in memory, for tests of trainers in virtual time (testing/synctest).
+// Its processes can be paused and killed, and each direction between two machines can be cut or
+// slowed down.
+package nettest
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"carillon/job"
+)
+
+// Way is a direction between two machines. It has their names, because a restarted process has
+// the same network.
+type Way struct{ From, To string }
+
+// Fault is what is wrong with a Way.
+type Fault struct {
+	Cut      bool          // all packets are lost
+	Firewall bool          // new connections fail
+	Lossy    bool          // some packets are lost, and repeated later
+	Delay    time.Duration // of each message
+	PerKB    time.Duration // more delay for each kilobyte
+}
+
+// Network connects processes. It is safe for concurrent use.
+type Network struct {
+	latency time.Duration
+
+	mu        sync.Mutex    // guards the fields below, and the processes' fields
+	changed   chan struct{} // closed and replaced at each change
+	faults    map[Way][]*Fault
+	processes map[job.NodeID]*Process
+	boxes     map[box]chan parcel
+}
+
+// New returns a network on which each message takes the latency.
+func New(latency time.Duration) *Network {
+	return &Network{latency: latency, changed: make(chan struct{}), faults: map[Way][]*Fault{}, processes: map[job.NodeID]*Process{}, boxes: map[box]chan parcel{}}
+}
+
+// Break gives a fault to some ways, until mend is called.
+func (n *Network) Break(f Fault, ways ...Way) (mend func()) {
+	n.change(func() {
+		for _, w := range ways {
+			n.faults[w] = append(n.faults[w], &f)
+		}
+	})
+	return func() {
+		n.change(func() {
+			for _, w := range ways {
+				n.faults[w] = slices.DeleteFunc(n.faults[w], func(other *Fault) bool { return other == &f })
+			}
+		})
+	}
+}
+
+// Reach reports whether two processes can connect with each other now, in both directions.
+func (n *Network) Reach(a, b *Process) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.whyApart(a, b, false) == nil && n.whyApart(b, a, false) == nil
+}
+
+// change changes the network or a process, and lets every await look again.
+func (n *Network) change(f func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f()
+	close(n.changed)
+	n.changed = make(chan struct{})
+}
+
+// await calls due, with n.mu held, until it returns a time that has come, or ctx ends. The
+// zero time means never, as long as the network does not change.
+func (n *Network) await(ctx context.Context, due func() time.Time) error {
+	for {
+		n.mu.Lock()
+		at, changed := due(), n.changed
+		n.mu.Unlock()
+		var timer <-chan time.Time
+		if left := time.Until(at); !at.IsZero() && left <= 0 {
+			return nil
+		} else if !at.IsZero() {
+			timer = time.After(left)
+		}
+		select {
+		case <-timer:
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// fault returns the sum of the faults between two processes. n.mu is held.
+func (n *Network) fault(from, to *Process) (sum Fault) {
+	for _, f := range n.faults[Way{from.Machine, to.Machine}] {
+		sum = Fault{sum.Cut || f.Cut, sum.Firewall || f.Firewall, sum.Lossy || f.Lossy, sum.Delay + f.Delay, sum.PerKB + f.PerKB}
+	}
+	return sum
+}
+
+// retransmission is how late a packet is that was lost twice.
+const retransmission = 600 * time.Millisecond
+
+// arrival returns when a message arrives, or the zero time if that is not known yet. n.mu is held.
+func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time {
+	f := n.fault(from, to)
+	switch {
+	case f.Cut || to.isSilent():
+		return time.Time{}
+	case from.Machine == to.Machine:
+		return sent
+	case f.Lossy && sent.UnixMilli()%10 == 0:
+		f.Delay += retransmission
+	}
+	return sent.Add(n.latency + f.Delay + f.PerKB*time.Duration(size)/1000)
+}
+
+// whyApart says why a process cannot connect to another one now or, if it is connected already,
+// why it gets no answer. n.mu is held.
+func (n *Network) whyApart(from, to *Process, connected bool) error {
+	there, back := n.fault(from, to), n.fault(to, from)
+	switch {
+	case to == from:
+	case there.Cut || back.Cut || there.Firewall && !connected || to.isSilent():
+		return errTimeout
+	case to.ended:
+		return errRefused
+	}
+	return nil
+}
