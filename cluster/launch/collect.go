@@ -54,7 +54,7 @@ func (c *collector) result() []leader.Metrics {
 	return c.lines
 }
 
-// mergeLines returns the lines of both lists by step, each step once.
+// mergeLines returns the lines of both lists by step, each step once: from a, if it has it.
 func mergeLines(a, b []leader.Metrics) []leader.Metrics {
 	all := slices.Concat(a, b)
 	slices.SortStableFunc(all, func(x, y leader.Metrics) int { return cmp.Compare(x.Step, y.Step) })

@@ -59,7 +59,7 @@ type Config struct {
 	Data          *Data    // nil: Prepare is called while the nodes compile
 	View          View
 	EndWithCtx    bool          // Submit: when ctx ends, stop the job with a checkpoint
-	ExportStopped bool          // a run that is stopped exports its last checkpoint, too
+	ExportStopped bool          // a run that is stopped by its deadline exports its last checkpoint, too
 	Notices       <-chan string `json:"-"` // messages from elsewhere to show during training, or nil
 	Log           *slog.Logger
 }
@@ -284,11 +284,12 @@ func (r *run) result(ctx context.Context, w watcher, info wire.JobInfo) (Result,
 	res.Job, res.Identity, res.Task = r.Job, info.Identity, r.Spec.TaskType
 	res.Steps, res.Stopped, res.NotReproducible = end.Step, end.Stopped != "", w.status.Mixed
 	res.Nodes, res.OutputDir, res.PeakBytes = r.Spec.Nodes, r.dir, r.fleet.peakMemory()
+	exportStopped := r.ExportStopped && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if ctx.Err() != nil { // its end has stopped the job; only a later Ctrl-C ends the export
 		ctx = context.WithoutCancel(ctx)
 	}
 	var err error
-	if !res.Stopped || r.ExportStopped && end.Step > 0 {
+	if !res.Stopped || exportStopped && end.Step > 0 {
 		err = r.export(ctx, &res)
 	}
 	res.Seconds = time.Since(r.began).Seconds()

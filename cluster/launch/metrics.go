@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,14 +52,19 @@ func (r *run) collectMetrics(ctx context.Context, c *wire.Control) *collector {
 }
 
 // saveMetrics writes a cluster's metrics of the job, which has ended after so many steps, into the
-// output directory: those collected, and the rest.
+// output directory: those that are there from earlier submissions, those collected, and the rest.
 func (r *run) saveMetrics(ctx context.Context, c *wire.Control, steps uint64, collected *collector) error {
 	if collected == nil {
 		return nil
 	}
+	earlier, err := leader.ReadMetrics(filepath.Join(r.dir, MetricsFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	earlier = slices.DeleteFunc(earlier, func(m leader.Metrics) bool { return m.Step > steps })
 	lines, err := awaitMetrics(func() ([]leader.Metrics, error) {
 		lines, err := FetchMetrics(ctx, c, r.Job, 0)
-		return mergeLines(collected.result(), lines), err
+		return mergeLines(lines, slices.Concat(collected.result(), earlier)), err
 	}, steps, metricsTimeout)
 	if errors.Is(err, ErrPartial) {
 		r.View.Note("metrics: " + err.Error())

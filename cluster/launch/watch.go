@@ -22,6 +22,8 @@ type watcher struct {
 	shownAdvice string        // the last one
 	firstStep   time.Duration // from the start to the first finished step
 	status      leader.Status
+	began       time.Time
+	toldWaiting bool
 	unanswered  time.Duration // since the last answer, without the time that this machine slept
 	rosters     []string
 	joined      map[string]bool // names of all nodes that were in a roster
@@ -49,7 +51,7 @@ const (
 // processes of a local job.
 func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 	requestCtx := context.WithoutCancel(ctx)
-	w := watcher{joined: map[string]bool{}}
+	w := watcher{began: time.Now(), joined: map[string]bool{}}
 	interval, detach := statusInterval, (<-chan struct{})(nil)
 	if r.fleet == nil {
 		interval = remoteStatusInterval
@@ -63,15 +65,20 @@ func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 	if collected != nil {
 		defer collected.result()
 	}
-	for stopRequested := false; ; {
-		if ctx.Err() != nil && detach == nil && !stopRequested {
-			stopRequested = r.requestStop(ctx, c)
-		}
+	stopping, done := make(chan string, 1), make(chan struct{})
+	defer close(done)
+	if detach == nil {
+		go r.stopWithContext(ctx, c, stopping, done) // beside the loop, which waits if nobody reads the output
+	}
+	for {
 		r.fleet.sampleMemory() // before poll, because the nodes end with the job
 		began := time.Now()
 		err := w.poll(requestCtx, r, c)
 		switch w.noteAnswer(err == nil, interval+time.Since(began)); {
 		case w.jobEnded():
+			if len(stopping) > 0 {
+				r.View.Note(<-stopping)
+			}
 			return w, w.finish(requestCtx, r, c, collected)
 		case w.unanswered > leaderTimeout:
 			return w, fmt.Errorf("no coordinator has answered for %v: %w%s", leaderTimeout, err, r.fleet.exitErrors())
@@ -81,6 +88,8 @@ func (r *run) watch(ctx context.Context, c *wire.Control) (watcher, error) {
 		}
 		select {
 		case <-tick.C:
+		case note := <-stopping:
+			r.View.Note(note)
 		case <-detach:
 			return w, fmt.Errorf("%w: carillon status shows its progress, carillon cancel %s ends it", ErrStillRunning, r.Job)
 		}
@@ -103,7 +112,11 @@ func (w *watcher) finish(ctx context.Context, r *run, c *wire.Control, collected
 	if err := r.saveMetrics(ctx, c, w.status.End.Step, collected); err != nil {
 		return err
 	}
-	return w.readMetrics(filepath.Join(r.dir, MetricsFile))
+	err := w.readMetrics(filepath.Join(r.dir, MetricsFile))
+	if missing := int(w.status.End.Step) - w.steps; err == nil && missing > 0 && w.status.MetricsError == "" {
+		r.View.Note(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine", MetricsFile, missing, w.status.End.Step))
+	}
+	return err
 }
 
 // poll shows the job's status, and a message from elsewhere if there is one.
@@ -128,23 +141,32 @@ func (r *run) fetchStatus(ctx context.Context, c *wire.Control) (s leader.Status
 	return s, err
 }
 
-// requestStop asks the leader to end the job, because ctx has ended. It reports success.
-func (r *run) requestStop(ctx context.Context, c *wire.Control) bool {
-	reason := "requested by the user"
-	var leave *LeaveError
-	if errors.As(context.Cause(ctx), &leave) {
-		reason = leave.Reason
+// stopWithContext asks the leader to stop the job when ctx ends, until it has answered or done is closed.
+// Then it sends a message for the user.
+func (r *run) stopWithContext(ctx context.Context, c *wire.Control, note chan<- string, done <-chan struct{}) {
+	select {
+	case <-ctx.Done():
+	case <-done:
+		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	reason, text := "requested by the user", "stopping: the last finished step is being saved; press Ctrl-C again to end without it"
+	if leave, ok := errors.AsType[*LeaveError](context.Cause(ctx)); ok {
+		reason, text = leave.Reason, leave.Reason+"\n"+text
+	}
+	for r.requestStop(context.WithoutCancel(ctx), c, reason) != nil {
+		select {
+		case <-done:
+			return
+		case <-time.After(statusInterval):
+		}
+	}
+	note <- text
+}
+
+func (r *run) requestStop(ctx context.Context, c *wire.Control, reason string) error {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	if err := coordinator.Request(ctx, c, coordinator.VerbStop, leader.StopRequest{Job: r.Job, Reason: reason}, nil); err != nil {
-		return false
-	}
-	if leave != nil {
-		r.View.Note(reason)
-	}
-	r.View.Note("stopping: the last finished step is being saved; press Ctrl-C again to end without it")
-	return true
+	return coordinator.Request(ctx, c, coordinator.VerbStop, leader.StopRequest{Job: r.Job, Reason: reason}, nil)
 }
 
 // update shows what is new in a status.
@@ -174,7 +196,19 @@ func (w *watcher) update(s leader.Status, r *run) {
 		w.shownAdvice = s.Advice
 		r.View.Note(s.Advice)
 	}
+	w.noteWaiting(s, r)
 	w.status = s
+}
+
+// patience is how long a job may wait for nodes before the user is told.
+const patience = 30 * time.Second
+
+// noteWaiting says once why a job has not begun after a while.
+func (w *watcher) noteWaiting(s leader.Status, r *run) {
+	if !w.toldWaiting && s.Phase == leader.PhaseWaiting && len(s.Nodes) == 0 && time.Since(w.began) > patience {
+		w.toldWaiting = true
+		r.View.Note("no machine has joined the job yet: " + s.Waiting)
+	}
 }
 
 func (w *watcher) jobEnded() bool {

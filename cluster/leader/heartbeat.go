@@ -93,8 +93,7 @@ func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
 		return
 	}
 	s.setFault(s.records.addHeartbeat(hb))
-	s.memory.unwritten.update(v.now, len(s.records.pending) > 0)
-	if len(hb.Records) > 0 {
+	if len(hb.Records) > 0 || s.records.eval.Step > s.records.evalAdded {
 		wake(s.metricsCh)
 	}
 	if s.memory.storeOpened && s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep()) {

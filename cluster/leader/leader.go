@@ -229,7 +229,11 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 // proposeNext proposes the entry that decide returns, if any.
 func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 	var v *view
-	l.locked(func() { v = l.view(time.Now(), s, j) })
+	l.locked(func() {
+		v = l.view(time.Now(), s, j)
+		s.memory.unwritten.update(v.now, s.records.isBehind(v))
+		v.memory.unwritten = s.memory.unwritten
+	})
 	d := decide(v)
 	l.locked(func() {
 		if s.waiting = ""; d.entry == nil {

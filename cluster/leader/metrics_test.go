@@ -6,9 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
+	"carillon/cluster/wire"
 	"carillon/train"
 )
 
@@ -119,4 +122,29 @@ func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 	if err != nil || len(lines) != 3 || lines[1].Loss != 2.5 || lines[1].EvalLoss == nil || *lines[1].EvalLoss != 1.5 || lines[2].EvalLoss != nil {
 		t.Errorf("the file has %+v, %v", lines, err)
 	}
+}
+
+// A heartbeat has room for only some records. The end of a job waits for the others, and for an
+// evaluation that comes without one.
+func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, a := runLeader(t)
+		hb := startJob(t, l)
+		isBehind := func(records ...train.Record) (is bool) {
+			hb.Records = records
+			l.Heartbeat(hb)
+			synctest.Wait()
+			l.locked(func() { is = l.term.job.records.isBehind(l.view(time.Now(), l.term.job, a.State().Jobs["j"])) })
+			return is
+		}
+		hb.Step, hb.Digest = 2, record(2).Digest
+		if !isBehind(record(1)) || isBehind(record(2)) {
+			t.Error("want the file behind after the first of two records, and not after the second")
+		}
+		var r records
+		r.addHeartbeat(wire.Heartbeat{Eval: &checkpoint.Eval{Step: 2}})
+		if !r.isBehind(&view{}) {
+			t.Error("nothing waits for the evaluation")
+		}
+	})
 }

@@ -43,7 +43,7 @@ func newNodeTable(timeout time.Duration) nodeTable {
 
 // record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
 func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.Heartbeat) (before nodeState) {
-	hb.Records = nil // the job's state keeps them
+	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))]) // the job's state keeps them; one shows that there are some
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
 		hb.Chunks, hb.Suspects = nil, nil

@@ -25,6 +25,7 @@ type records struct {
 	last      *train.Record           // of the highest step
 	evaluated *train.Record           // of the highest step with an evaluation
 	eval      checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
+	evalAdded uint64                  // the step of the newest evaluation that the file has, or cannot take
 	digests   map[uint64]digestReport // of at least the last keptDigests steps
 }
 
@@ -112,6 +113,16 @@ func (r *records) next(now time.Time) (out []train.Record) {
 	return out
 }
 
+// isBehind reports whether the file lacks an evaluation, or steps that a living node has or will
+// report: a heartbeat has room for only some.
+func (r *records) isBehind(v *view) bool {
+	hasMore := func(n *nodeState) bool {
+		hb := n.heartbeat
+		return len(hb.Records) > 0 && hb.Step > r.written && v.alive(n) && v.speaksForJob(hb)
+	}
+	return len(r.pending) > 0 || r.eval.Step > r.evalAdded || slices.ContainsFunc(v.nodes, hasMore)
+}
+
 // markWritten records that the file is complete through step.
 func (r *records) markWritten(step uint64) {
 	r.written = max(r.written, step)
@@ -147,6 +158,7 @@ func (w metricsWorker) run(path string) {
 		if len(due) > 0 || file.lacks(eval) {
 			w.note(file.append(due, eval))
 		}
+		w.l.locked(func() { w.records.evalAdded = eval.Step })
 	}
 }
 
@@ -159,7 +171,6 @@ func (w metricsWorker) note(written uint64, err error) {
 		w.memory.unwritten = lasting{}
 	}
 	w.records.markWritten(written)
-	w.memory.unwritten.update(time.Now(), len(w.records.pending) > 0)
 	w.l.wake()
 }
 

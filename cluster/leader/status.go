@@ -163,7 +163,7 @@ func (v *view) errors() (all []string) {
 		all = append(all, v.job.WentBack)
 	}
 	if v.job.End == nil && v.skipsCheckpoints() {
-		all = append(all, "checkpoints are skipped because the store is too slow; raise save_steps")
+		all = append(all, "checkpoints are skipped, because the store has not taken the earlier ones yet: it does not answer, or is too slow for save_steps")
 	}
 	byMachine := map[string]string{}
 	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {

@@ -32,7 +32,7 @@ func spotFlag(cmd *cobra.Command, cloud *string) {
 const orphanTimeout = 25 * time.Second
 
 // notifyLeave returns a channel that gets the reason when this process should leave: a
-// signal, or with untilStdinEnds the end of standard input. A second signal ends the
+// signal, or with untilStdinEnds the end of standard input. A second Ctrl-C ends the
 // process, and with it its children.
 func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-chan string, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))

@@ -48,7 +48,7 @@ long it takes; a second signal ends it at once.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this machine (default: the certificate's, or the host's name)")
-	flags.StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"), "the coordinators: `host` or host:port, separated by commas (default: the token's; $CARILLON_COORDINATORS)")
+	flags.StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"), "the coordinators: `host` or host:port, separated by commas (default: the token's, or $CARILLON_COORDINATORS)")
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with the join token (or $CARILLON_TOKEN)")
 	f.cert.add(cmd)
 	flags.StringVar(&f.dir, "dir", stateDir(), "directory for the certificate, data and base models")
@@ -100,7 +100,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if cfg.Token, err = f.token(); err != nil {
 		return cfg, err
 	}
-	if f.coordinators != "" {
+	if f.coordinators != "" && (cfg.Token == "" || cmd.Flags().Changed("coordinators")) { // the variable may name another cluster
 		if cfg.Coordinators, err = wire.HubURLs(f.coordinators); err != nil {
 			return cfg, usage(cmd, "--coordinators: %v", err)
 		}

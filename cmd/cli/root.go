@@ -18,7 +18,7 @@ import (
 )
 
 // Main runs a program with the arguments of this process, and ends the process. The first signal
-// ends the command's context, and a second one the process.
+// ends the command's context, and a second Ctrl-C the process.
 func Main(program *cobra.Command) {
 	ctx, stop := context.WithCancel(context.Background())
 	subprocess.OnStop(func(os.Signal) { stop() }, func(s os.Signal) {
@@ -32,7 +32,7 @@ func Main(program *cobra.Command) {
 // handlesSignals is set by the commands that decide themselves what a second signal does.
 var handlesSignals atomic.Bool
 
-// stoppedStatus is the exit status of a job that is saved, but not finished.
+// stoppedStatus is the exit status of a command that was stopped before it had finished.
 const stoppedStatus = 3
 
 // errStopped ends a command with stoppedStatus. The command has told the user how to continue.
@@ -61,7 +61,9 @@ func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader
 		return 2
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		fmt.Fprintf(stderr, "%s: interrupted\n", cmd.Name())
-		return 1
+		return stoppedStatus
+	case ctx.Err() != nil && errors.Is(err, syscall.EPIPE): // Ctrl-C has ended the reader of the output, too
+		return stoppedStatus
 	}
 	fmt.Fprintf(stderr, "%s: %v\n", cmd.Name(), err)
 	return 1

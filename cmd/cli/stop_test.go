@@ -67,6 +67,15 @@ func (r *training) awaitSteps(more uint64) {
 	testtool.Until(r.t, "more steps", func() bool { return r.steps() >= want })
 }
 
+func (r *training) savedStep() uint64 {
+	store, err := dir.Open(r.path("run/store"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	m, _ := checkpoint.Latest(r.t.Context(), store, "job") // there may be none
+	return m.Step
+}
+
 // stop checks that the run ends with an exit status, has saved its steps, and has no result.
 func (r *training) stop(status int, how func()) {
 	r.t.Helper()
@@ -75,12 +84,8 @@ func (r *training) stop(status int, how func()) {
 	if _ = r.Wait(); r.ProcessState.ExitCode() != status {
 		r.t.Errorf("it has ended with %v, want status %d:\n%s", r.ProcessState, status, &r.output)
 	}
-	store, err := dir.Open(r.path("run/store"))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	if m, err := checkpoint.Latest(r.t.Context(), store, "job"); err != nil || m.Step < steps {
-		r.t.Errorf("%d steps were done, and step %d is saved (%v)", steps, m.Step, err)
+	if saved := r.savedStep(); saved < steps {
+		r.t.Errorf("%d steps were done, and step %d is saved", steps, saved)
 	}
 	if _, err := os.Stat(r.path("run/adapter")); err == nil {
 		r.t.Error("the unfinished run has an adapter")
@@ -94,6 +99,37 @@ func TestClosedTerminalSavesTheRun(t *testing.T) {
 	r := newTraining(t)
 	r.start()
 	r.stop(stoppedStatus, func() { r.signal(syscall.SIGHUP); r.signal(syscall.SIGHUP) }) // from the system, and from the shell
+}
+
+// timeout(1) signals its child, and then the child's group.
+func TestRepeatedSIGTERMSavesTheRun(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	r.start()
+	r.stop(stoppedStatus, func() {
+		for range 100 {
+			r.signal(syscall.SIGTERM)
+		}
+	})
+}
+
+// The reader of the output is stuck, as less is. The checkpoint does not wait for it.
+func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
+	t.Parallel()
+	r := newTraining(t)
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Args, r.Stderr = append(r.Args, "--set", "logging_steps=1"), writer
+	r.start()
+	go writer.Write(make([]byte, 1<<20)) // fills the pipe
+	r.awaitSteps(200)
+	r.stop(stoppedStatus, func() {
+		r.signal(syscall.SIGTERM)
+		testtool.Until(t, "a checkpoint", func() bool { return r.savedStep() > 0 })
+		reader.Close()
+	})
 }
 
 // systemd and Slurm signal all processes of a run, and the launcher's own stop comes on top.

@@ -298,7 +298,11 @@ func printResult(w io.Writer, r launch.Result, command string) error {
 	if r.EarlyStopped {
 		heldOut += "; stopped early"
 	}
-	_, err := fmt.Fprintf(w, "%d steps in %.1f s, loss %.4f%s\n%s\nsha256 %s\n", r.Steps, r.Seconds, r.Loss, heldOut, r.Export, r.AdapterSHA256)
+	loss := ""
+	if r.TokensPerSecond > 0 { // else metrics.jsonl has no step
+		loss = fmt.Sprintf(", loss %.4f", r.Loss)
+	}
+	_, err := fmt.Fprintf(w, "%d steps in %.1f s%s%s\n%s\nsha256 %s\n", r.Steps, r.Seconds, loss, heldOut, r.Export, r.AdapterSHA256)
 	if err == nil && r.NotReproducible {
 		_, err = fmt.Fprintln(w, notReproducible)
 	}

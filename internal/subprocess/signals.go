@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 // notifyStop relays to c the signals that ask a process to save and end: Ctrl-C, SIGTERM, and
@@ -18,15 +19,21 @@ func notifyStop(c chan<- os.Signal) {
 // hangupIgnored is read at the start, because Notify changes it.
 var hangupIgnored = signal.Ignored(syscall.SIGHUP)
 
-// OnStop calls first at the first signal of notifyStop, and second when a person insists with
-// another one. A closing terminal sends SIGHUP several times, which counts once. second may be nil.
+// echoTime is how long after a signal another one is the same request: timeout(1) and some
+// supervisors signal a process, and then its group.
+const echoTime = 250 * time.Millisecond
+
+// OnStop calls first at the first signal of notifyStop, and second when a person insists with Ctrl-C.
+// Programs repeat SIGTERM and SIGHUP without that meaning. second may be nil.
 func OnStop(first func(os.Signal), second func(os.Signal)) {
 	signals := make(chan os.Signal, 2)
 	notifyStop(signals)
 	go func() { // ends with the process
-		first(<-signals)
+		s := <-signals
+		began := time.Now()
+		first(s)
 		for s := range signals {
-			if s != syscall.SIGHUP && second != nil {
+			if s == os.Interrupt && time.Since(began) > echoTime && second != nil {
 				second(s)
 			}
 		}

@@ -76,7 +76,7 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeChatTemplate(tmp, spec), writeInputFormat(tmp, spec.Input)); err != nil || spec.TaskType != job.CausalLM {
+		if err := cmp.Or(copyFiles(tmp, baseDir), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, spec)); err != nil || spec.TaskType != job.CausalLM {
 			return err
 		}
 		return writeStopTokens(tmp)

@@ -25,14 +25,15 @@ type metadata struct {
 	Base    string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
 	Labels  []string `json:"labels,omitempty"`
 	job.InputFormat
+	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
 
-// writeInputFormat writes the metadata of a whole model, if there is anything to say.
-func writeInputFormat(dir string, f job.InputFormat) error {
-	if f == (job.InputFormat{}) {
+// writeModelMetadata writes the metadata of a whole model, if there is anything to say.
+func writeModelMetadata(dir string, spec job.Spec) error {
+	if spec.Input == (job.InputFormat{}) && !spec.Mixed {
 		return nil
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{Version: metadataVersion, InputFormat: f})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{Version: metadataVersion, InputFormat: spec.Input, Mixed: spec.Mixed})
 }
 
 // ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for those of
@@ -58,7 +59,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, a.Spec.Labels, a.Spec.Input})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, a.Spec.Labels, a.Spec.Input, a.Spec.Mixed})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -82,7 +83,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
-	a.BaseSHA256, a.Spec.Input = n.Base, n.InputFormat
+	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
 	if a.Spec.TaskType == job.SeqCls && len(n.Labels) > 0 {
 		a.Spec.Labels = n.Labels
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 
 	"carillon/checkpoint"
@@ -98,9 +99,11 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 		return "", fmt.Errorf("manifest: spec: %w", err)
 	}
 	tensors := tensorsOf(m, weights)
-	if baseDir == "" {
-		baseDir = spec.BaseModel
+	spec.Mixed = m.Mixed // what has happened, not what was allowed
+	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
+		return "", fmt.Errorf("the job's base model is no longer in %s; name its place with --base", spec.BaseModel)
 	}
+	baseDir = cmp.Or(baseDir, spec.BaseModel)
 	if spec.Method != "full" {
 		spec.SaveDtype = "" // stored as the base is
 	}
