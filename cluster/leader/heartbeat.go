@@ -30,7 +30,7 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	}
 	hb.Name = hb.ID.Name()
 	before := l.nodes.record(now, j, hb)
-	reply.Revoked, reply.Leader = l.cfg.Ledger.State().Revoked, l.isElected()
+	reply.Revoked, reply.Leader = l.cfg.Ledger.State().Revoked, l.isElected() && !l.mayHaveMissedJob(now, hb, j)
 	if !reply.Leader { // its ledger may be behind
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
@@ -57,6 +57,14 @@ func isOfJob(hb wire.Heartbeat, j *ledger.Job) bool {
 
 // isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
+
+// mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun
+// while this one stood still. Until raft has had the time to depose this leader, it must not say
+// that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
+func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.Heartbeat, current *ledger.Job) bool {
+	isOther := hb.Submission != "" && (current == nil || hb.Submission != current.Submission)
+	return isOther && (l.hasStoodStill(now) || now.Sub(l.wokeAt) < deposeTime)
+}
 
 // hasMemberOn reports whether a machine has a member of the job's roster.
 func hasMemberOn(j *ledger.Job, machine string) bool {

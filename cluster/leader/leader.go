@@ -61,6 +61,8 @@ const (
 	tickInterval = 50 * time.Millisecond
 	// idleInterval replaces it on a coordinator that has nothing to decide.
 	idleInterval = 250 * time.Millisecond
+	// deposeTime is how long a leader that was replaced may still believe that it leads: raft's lease.
+	deposeTime = time.Second
 )
 
 // Leader is a coordinator's work for jobs. Call Run once. The other methods are safe for
@@ -77,8 +79,9 @@ type Leader struct {
 
 	mu      sync.Mutex // guards the fields below, and all that they point to
 	nodes   nodeTable
-	term    *term   // nil: this coordinator is not elected
-	noStore lasting // the leader has not read HEAD yet
+	term    *term     // nil: this coordinator is not elected
+	noStore lasting   // the leader has not read HEAD yet
+	wokeAt  time.Time // when the loop last turned after it had stood still
 }
 
 // term is a time in which this coordinator is elected.
@@ -144,9 +147,15 @@ func (l *Leader) tidy(now time.Time) {
 	if j := l.currentJob(); j != nil && now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
 		l.nodes.expectMembers(now, j)
 	}
+	if l.hasStoodStill(now) {
+		l.wokeAt = now
+	}
 	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
 	l.nodes.removeStale(now, l.currentJob())
 }
+
+// hasStoodStill reports whether the loop has missed a turn.
+func (l *Leader) hasStoodStill(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
 
 // publishedRoster names the roster that was published last.
 type publishedRoster struct {

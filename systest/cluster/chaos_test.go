@@ -69,11 +69,20 @@ func TestChaos(t *testing.T) {
 	}
 	c := startChaos(t)
 	c.end = time.Now().Add(time.Duration(*minutes * float64(time.Minute)))
-	for n := 1; time.Now().Before(c.end) && !t.Failed(); n++ {
+	for n := 1; c.goesOn() && !t.Failed(); n++ {
 		c.trainUnderFaults(fmt.Sprintf("chaos%d", n), []string{"full", "lora"}[n%2])
 	}
 	c.reportFaults()
 	t.Logf("seed %d: the longest time without a step was %.1f s, after: %s", *seed, c.longest.Seconds(), c.longestAfter)
+}
+
+// spareTime is how long the test goes on after its end, for kinds of fault that have not had their turn: on a
+// fast machine a job ends before all have.
+const spareTime = 8 * time.Minute
+
+// goesOn reports whether faults still strike.
+func (c *chaos) goesOn() bool {
+	return time.Now().Before(c.end) || len(c.struck) < len(faults) && time.Since(c.end) < spareTime
 }
 
 // reportFaults logs how often each kind of fault struck. One that never did has tested nothing.
@@ -243,7 +252,7 @@ func (c *chaos) strikeUntilEnd() {
 		c.checkProgress()
 		c.endFaults(time.Now())
 		if !c.t.Failed() && !time.Now().Before(next) {
-			if next.Before(c.end) || len(c.struck) < len(faults) {
+			if c.goesOn() {
 				c.strike()
 			}
 			next = time.Now().Add(c.between(time.Second, 6*time.Second))

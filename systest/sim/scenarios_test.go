@@ -144,6 +144,28 @@ func TestCancelWaitsForASilentMember(t *testing.T) {
 	})
 }
 
+// A leader that was paused before a job began wakes up, and is the only one that answers.
+func TestPausedLeaderDoesNotEndALaterJob(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.until("a leader", time.Minute, func() bool { return w.cluster.leading() != nil })
+		sleep(w.ctx, time.Second)
+		wakeUp := w.cluster.leading().Pause()
+		m := w.train(long, 1, "", 3)[0]
+		node := m.node()
+		w.cluster.leading().kill()
+		for _, c := range w.cluster.list() {
+			if c.IsRunning() { // so that there is no majority, which would depose the old leader
+				w.after(900*time.Millisecond, c.Pause())
+			}
+		}
+		wakeUp()
+		sleep(w.ctx, 15*time.Second)
+		if m.node() != node {
+			w.errorf("the node has exited with unsaved steps")
+		}
+	})
+}
+
 func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for _, large := range []bool{false, true} {
 		s := usual
