@@ -7,6 +7,7 @@ import (
 	"carillon/allreduce"
 	"carillon/job"
 	"carillon/shard"
+	"carillon/train/nettest"
 )
 
 // BenchmarkHost measures everything in a step but the gradient, on one node with one lane.
@@ -18,31 +19,26 @@ func BenchmarkHost(b *testing.B) {
 }
 
 func benchmarkHost(b *testing.B, size int) {
-	q, err := allreduce.NewQuantizer(allreduce.Q8, 1)
+	spec := job.Spec{Lanes: 1, Compression: "q8", Algorithm: "ring", LRScheduler: "constant", AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1}
+	start := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
+	m := &member{Process: nettest.New(0).Start("n1", "n1")}
+	t, err := New(Config{Spec: spec, Start: start, Data: &shard.Set{}, Links: m, Saver: m})
 	if err != nil {
 		b.Fatal(err)
 	}
-	t := &Trainer{
-		cfg:       Config{Data: &shard.Set{}, Saver: &member{}, Spec: job.Spec{Lanes: 1, AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1}},
-		quantizer: q,
-		state:     State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)},
-		history:   history{limit: KeptSums(size)},
-		bounds:    []int{0, size},
-		buffers:   newBuffers(size),
-	}
-	t.adam = adamW(t.cfg.Spec, nil)
+	u, q := t.updater, t.updater.quantizer
 	lane := make([]float32, size)
 	for i := range lane {
 		lane[i] = float32(i%1009)*1e-3 - 0.5
 	}
 	b.SetBytes(4 * int64(size))
 	for b.Loop() {
-		clear(t.buffers.exps)
-		allreduce.MaxExponents(t.buffers.exps, lane)
-		q.SumLanes(t.buffers.sum, t.buffers.exps, allreduce.Lane{Gradient: lane, Noise: job.RandomKey{1, 2}})
-		q.Requantize(t.buffers.sum, t.buffers.exps, job.RandomKey{3, 4}, 0)
-		sum := t.newSum(1, t.history.memory(1, true))
-		if err := t.addPart(sum, 0, t.buffers.sum, t.buffers.exps, allreduce.Counters{allreduce.Tokens: 100}); err != nil {
+		clear(u.exps)
+		allreduce.MaxExponents(u.exps, lane)
+		q.SumLanes(u.sum, u.exps, allreduce.Lane{Gradient: lane, Noise: job.RandomKey{1, 2}})
+		q.Requantize(u.sum, u.exps, job.RandomKey{3, 4}, 0)
+		sum := u.newSum(1, t.server.sumMemory(1, true))
+		if err := u.addPart(sum, 0, u.sum, u.exps, allreduce.Counters{allreduce.Tokens: 100}); err != nil {
 			b.Fatal(err)
 		}
 		if _, err := t.optimizerStep(sum); err != nil {

@@ -19,7 +19,11 @@ func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) e
 	err := t.replayMissedSums(ctx, from, to)
 	if errors.Is(err, errNotKept) {
 		t.locked(func() { t.rosters.following.Roster = job.RosterNumber{} }) // heartbeats say that it is behind: this takes long
-		err = t.fetchState(ctx, from)
+		var s State
+		var hash [32]byte
+		if s, hash, err = t.fetcher.fetchState(ctx, from); err == nil {
+			err = t.setState(s, hash)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("catch up from step %d to %d: %w", before, to.Step, err)
@@ -38,7 +42,7 @@ func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) e
 // it must lead to the digest that the others have.
 func (t *Trainer) replayMissedSums(ctx context.Context, from []roster.Member, to Hello) error {
 	for t.state.Step < to.Step {
-		at, sum, err := t.fetchSum(ctx, from, t.state.Step+1)
+		at, sum, err := t.fetcher.fetchSum(ctx, from, t.state.Step+1)
 		if err != nil {
 			return err
 		}
@@ -65,7 +69,7 @@ func (t *Trainer) replay(sum *gradientSum, other job.NodeID, at proof) error {
 // recordMissedStep keeps the record of a step that other nodes made, in case they died
 // before they reported it. A node that only follows reports none before it has joined.
 func (t *Trainer) recordMissedStep(rec Record) {
-	if t.isMember() {
+	if t.isMember(t.cfg.Self) {
 		t.report()
 	}
 	t.mu.Lock()
@@ -104,23 +108,12 @@ func (t *Trainer) setState(s State, hash [32]byte) error {
 
 // useState is the part of setState that a new Trainer needs, too. t.mu is held.
 func (t *Trainer) useState(s State, hash [32]byte) {
-	t.state, t.stateHash, t.partial, t.orders.evaluated = s, hash, nil, s.Step
+	t.state, t.stateHash, t.fetcher.partial, t.orders.evaluated = s, hash, nil, s.Step
+	t.server.publish(s, hash, nil)
 	if s.EvalDue {
 		t.orders.evaluated = 0
 	}
 	if s.Eval != nil {
 		t.orders.lastEval = *s.Eval
 	}
-}
-
-// proof returns the proof of this node's state. t.mu is held.
-func (t *Trainer) proof() proof { return proof{t.state.Step, t.state.Digest, t.stateHash} }
-
-// setSumming says whether a sum is under way. Until it is applied or has failed, nobody gets
-// slices of this node's state.
-func (t *Trainer) setSumming(now bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.summing = now
-	t.wake()
 }

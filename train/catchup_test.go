@@ -50,7 +50,7 @@ func TestStateIsFetchedIfSumsAreMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
-		m[0].trainer.history.limit = 2
+		m[0].trainer.server.keep = 2
 		late := s.start("late")
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("step 6", m[0].at(6))
@@ -159,7 +159,7 @@ func TestHalfCaughtUpNodeTrainsOn(t *testing.T) {
 			if string(payload) != string(mustJSON(t, sumRequest{Step: 1})) {
 				return nil, errors.New("the connection broke")
 			}
-			return m[0].trainer.answerSum(from, payload)
+			return m[0].trainer.server.answerSum(from, payload)
 		})
 		s.offer(s.roster(roster.Forced, m[0]))
 		s.until("n1 has step 3", m[0].at(3))
@@ -191,7 +191,7 @@ func TestDamagedAnswersAreErrors(t *testing.T) {
 				m := s.startAll(2)
 				m[1].Handle(verbState, func(job.NodeID, []byte) ([]byte, error) { return tt.answer, nil })
 				r := s.roster(roster.Forced, m...)
-				err := m[0].trainer.fetchState(t.Context(), r.Members[1:])
+				_, _, err := m[0].trainer.fetcher.fetchState(t.Context(), r.Members[1:])
 				if err == nil || !strings.Contains(err.Error(), tt.err) {
 					t.Errorf("got %v, want an error with %q", err, tt.err)
 				}

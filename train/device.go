@@ -19,6 +19,7 @@ func (t *Trainer) upload() error {
 		return fatal(fmt.Errorf("copy the parameters of step %d to the device: %w", t.state.Step, err))
 	}
 	t.locked(func() { t.state.W = w })
+	t.server.publish(t.state, t.stateHash, nil)
 	t.onDevice = t.state.Digest
 	if t.state.Step%readBackEvery != 0 {
 		return nil

@@ -44,7 +44,7 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 
 // evaluateBatch adds the loss of an evaluation batch to the counters.
 func (t *Trainer) evaluateBatch(i int, counters *allreduce.Counters) error {
-	b := &t.buffers.lanes.batch
+	b := &t.lanes.batch
 	t.cfg.Data.EvalBatch(b, t.cfg.Plan, i)
 	if b.Real == 0 {
 		return nil

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +15,23 @@ import (
 	"carillon/job"
 	"carillon/train/roster"
 )
+
+// fetcher gets finished sums, or the whole state, from the stateServers of other nodes. It never
+// touches this node's state. Only the trainer's goroutine uses it, except for answeredSince.
+type fetcher struct {
+	links     Links
+	updater   *updater
+	work      *atomic.Uint64 // raised for each answer with data
+	sliceSize int            // parameters per slice
+	partial   *partialState  // the state that is being fetched, or nil
+	answered  sync.Map       // job.NodeID to the time.Time of its last answer
+}
+
+// answeredSince reports whether a node has answered a request after the given time.
+func (f *fetcher) answeredSince(id job.NodeID, since time.Time) bool {
+	last, ok := f.answered.Load(id)
+	return ok && last.(time.Time).After(since)
+}
 
 // proof names a state, and proves that another node has the same one.
 type proof struct {
@@ -46,24 +65,24 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 
 // request sends a request to a member, and decodes its answer. total is the size of all the
 // data, of which the answer may be a part.
-func (t *Trainer) request(ctx context.Context, peer roster.Member, verb string, request any) (at proof, data []byte, total int64, err error) {
+func (f *fetcher) request(ctx context.Context, peer roster.Member, verb string, request any) (at proof, data []byte, total int64, err error) {
 	payload, err := json.Marshal(request)
 	if err != nil {
 		return at, nil, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout) // the network may be slow; a dead peer ends ctx earlier
 	defer cancel()
-	b, err := t.cfg.Links.Request(ctx, peer, verb, payload)
+	b, err := f.links.Request(ctx, peer, verb, payload)
 	if err != nil {
 		return at, nil, 0, err
 	}
-	t.locked(func() { t.answers[peer.ID] = time.Now() })
+	f.answered.Store(peer.ID, time.Now())
 	if len(b) < answerHeader || b[0] != answerVersion {
 		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d", verb, peer.ID, len(b), answerVersion)
 	}
 	at = proof{binary.LittleEndian.Uint64(b[1:]), [32]byte(b[9:]), [32]byte(b[41:])}
 	if data = b[answerHeader:]; len(data) > 0 {
-		t.work.Add(1)
+		f.work.Add(1)
 	}
 	return at, data, int64(binary.LittleEndian.Uint64(b[73:])), nil
 }
@@ -81,42 +100,18 @@ type sumRequest struct {
 // errNotKept says that a peer no longer has the requested sum.
 var errNotKept = errors.New("the peer no longer has it")
 
-// keepSumsFor keeps enough sums for a node that follows this one. t.mu is held.
-func (t *Trainer) keepSumsFor(id job.NodeID) {
-	if !t.rosters.current.Has(id) {
-		t.history.joinedBy = t.state.Step + joinerSteps
-	}
-}
-
-// answerSum answers requests for a finished sum. If it has none, the answer says at which step
-// this node is: the sum is gone, or still to come.
-func (t *Trainer) answerSum(from job.NodeID, payload []byte) ([]byte, error) {
-	var req sumRequest
-	if err := json.Unmarshal(payload, &req); err != nil {
-		return nil, fmt.Errorf("request for a sum from %v: %w", from, err)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.keepSumsFor(from)
-	s := t.history.get(req.Step)
-	if s.canonical == nil {
-		s.proof = t.proof()
-	}
-	return encodeAnswer(s.proof, s.canonical, req.Off), nil
-}
-
 // fetchSum gets the finished sum of a step from one of the members, and the proof of the
 // state after it. The error is errNotKept only if no member has the sum any more.
-func (t *Trainer) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, sum *gradientSum, err error) {
+func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, sum *gradientSum, err error) {
 	err = errNotKept
 	for _, peer := range from {
-		at, canonical, failed := t.fetchCanonical(ctx, peer, step)
+		at, canonical, failed := f.fetchCanonical(ctx, peer, step)
 		if failed == nil {
-			sum, err = t.parseSum(step, canonical)
+			sum, err = f.updater.parseSum(step, canonical)
 			return at, sum, err
 		}
 		if errors.Is(err, errNotKept) {
-			err = failed
+			err = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, failed)
 		}
 	}
 	return at, nil, err
@@ -124,36 +119,26 @@ func (t *Trainer) fetchSum(ctx context.Context, from []roster.Member, step uint6
 
 // fetchCanonical gets a sum in its canonical form: the first chunk says how long it is, and
 // the others are requested at once.
-func (t *Trainer) fetchCanonical(ctx context.Context, peer roster.Member, step uint64) (proof, []byte, error) {
-	fail := func(err error) (proof, []byte, error) {
-		return proof{}, nil, fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, err)
-	}
-	at, first, total, err := t.request(ctx, peer, verbSum, sumRequest{step, 0})
+func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, step uint64) (proof, []byte, error) {
+	maxSize := int64(f.updater.size())*5 + 1<<20 // no sum is larger
+	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{step, 0})
 	switch {
 	case err != nil:
-		return fail(err)
+		return at, nil, err
 	case total == 0 && at.step < step:
-		return fail(fmt.Errorf("it is at step %d still", at.step))
+		return at, nil, fmt.Errorf("it is at step %d still", at.step)
 	case total == 0:
-		return fail(errNotKept)
-	case at.step != step || total > t.maxSumSize() || int64(len(first)) != min(total, chunkSize):
-		return fail(fmt.Errorf("an answer with %d of %d bytes of step %d does not fit", len(first), total, at.step))
+		return at, nil, errNotKept
+	case at.step != step || total > maxSize || int64(len(first)) != min(total, chunkSize):
+		return at, nil, fmt.Errorf("an answer with %d of %d bytes of step %d does not fit", len(first), total, at.step)
 	}
 	canonical := make([]byte, total)
 	copy(canonical, first)
-	if err := t.fetchChunks(ctx, peer, step, canonical); err != nil {
-		return fail(err)
-	}
-	return at, canonical, nil
-}
-
-// fetchChunks fills all chunks of a sum but the first.
-func (t *Trainer) fetchChunks(ctx context.Context, peer roster.Member, step uint64, canonical []byte) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(concurrentRequests)
 	for off := chunkSize; off < len(canonical); off += chunkSize {
 		g.Go(func() error {
-			_, data, _, err := t.request(ctx, peer, verbSum, sumRequest{step, int64(off)})
+			_, data, _, err := f.request(ctx, peer, verbSum, sumRequest{step, int64(off)})
 			if err == nil && len(data) != len(canonical[off:min(off+chunkSize, len(canonical))]) {
 				err = errNotKept
 			}
@@ -161,8 +146,5 @@ func (t *Trainer) fetchChunks(ctx context.Context, peer roster.Member, step uint
 			return err
 		})
 	}
-	return g.Wait()
+	return at, canonical, g.Wait()
 }
-
-// maxSumSize is the size of the largest possible sum.
-func (t *Trainer) maxSumSize() int64 { return int64(t.size())*5 + 1<<20 }

@@ -16,9 +16,9 @@ func TestSumsAreKeptForFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m, late, _ := follower(t, 40000)
 		kept := func() int {
-			m.trainer.mu.Lock()
-			defer m.trainer.mu.Unlock()
-			return len(m.trainer.history.sums)
+			m.trainer.server.mu.Lock()
+			defer m.trainer.server.mu.Unlock()
+			return len(m.trainer.server.sums)
 		}
 		s.until("three sums", func() bool { return kept() == sumsForJoiners })
 		late.stop()
@@ -36,7 +36,7 @@ func TestSumToComeIsNotGone(t *testing.T) {
 		late.stop()
 		s.until("late ends", late.ended)
 		for step, gone := range map[uint64]bool{1: true, 100: false} {
-			_, _, err := late.trainer.fetchSum(t.Context(), s.current.Members, step)
+			_, _, err := late.trainer.fetcher.fetchSum(t.Context(), s.current.Members, step)
 			if err == nil || errors.Is(err, errNotKept) != gone {
 				t.Errorf("sum of step %d: %v; is it gone? want %v", step, err, gone)
 			}

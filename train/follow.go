@@ -61,7 +61,7 @@ func (t *Trainer) follow(ctx context.Context, r roster.Roster) (started bool, _ 
 			return false, err
 		}
 		if t.state.Step == mine.Step {
-			t.pause(ctx, changed)
+			sleep(ctx, helloInterval, changed)
 		}
 	}
 	if cause := context.Cause(ctx); !errors.Is(cause, errSuperseded) {
@@ -122,7 +122,7 @@ func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, o
 		t.cfg.Log.Warn("following the job to join it", job.LogAt, t.at(r), "error", err)
 	}
 	if f.TooSlow {
-		t.sleep(ctx, tooSlowPause)
+		sleep(ctx, tooSlowPause, nil)
 	}
 	return err
 }

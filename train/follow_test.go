@@ -272,13 +272,13 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range tr.buffers.exps {
-		tr.buffers.exps[i] = 120
+	for i := range tr.updater.exps {
+		tr.updater.exps[i] = 120
 	}
 	done := make(chan error)
 	go func() {
-		sum := tr.newSum(1, nil)
-		err := tr.addPart(sum, 0, tr.buffers.sum, tr.buffers.exps, allreduce.Counters{allreduce.Tokens: 100})
+		sum := tr.updater.newSum(1, nil)
+		err := tr.updater.addPart(sum, 0, tr.updater.sum, tr.updater.exps, allreduce.Counters{allreduce.Tokens: 100})
 		if err == nil {
 			_, err = tr.optimizerStep(sum)
 		}
@@ -293,15 +293,15 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 			}
 			return
 		default:
-			if tr.Status(); tr.isSumming() {
+			if tr.Status(); tr.server.isPaused() {
 				during++
 			}
 		}
 	}
 }
 
-func (t *Trainer) isSumming() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.summing
+func (s *stateServer) isPaused() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.resumed != nil
 }

@@ -30,7 +30,7 @@ type laneCache struct {
 // gradients computes a part of the lanes' gradients, and their counters. Lanes without examples
 // are left out. It stops when ctx ends, because then this step's sum has failed.
 func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part int) ([]*laneGradient, allreduce.Counters, error) {
-	t.buffers.lanes.evictExcept(step, lanes)
+	t.lanes.evictExcept(step, lanes)
 	var counters allreduce.Counters
 	out := make([]*laneGradient, 0, len(lanes))
 	for _, lane := range lanes {
@@ -55,7 +55,7 @@ func (t *Trainer) gradient(step uint64, lane, part int) (l *laneGradient, err er
 	if l, err = t.lane(step, lane); err != nil || l.backward == nil {
 		return l, err
 	}
-	l.grad = l.grad[:t.bounds[part+1]-t.bounds[part]]
+	l.grad = l.grad[:t.updater.partSize(part)]
 	if l.loss, err = l.backward.Next(l.grad); err != nil || part > 0 {
 		return l, err
 	}
@@ -69,15 +69,15 @@ func (t *Trainer) prepare(lanes []int) (more bool, err error) {
 		return false, nil
 	}
 	step := t.state.Step
-	t.buffers.lanes.evictExcept(step, lanes)
+	t.lanes.evictExcept(step, lanes)
 	for _, lane := range lanes {
-		if t.buffers.lanes.gradients[lane] != nil {
+		if t.lanes.gradients[lane] != nil {
 			continue
 		}
 		if err := t.upload(); err != nil {
 			return false, err
 		}
-		if t.parts() == 1 {
+		if t.updater.parts() == 1 {
 			_, err = t.gradient(step, lane, 0)
 		} else {
 			_, err = t.lane(step, lane)
@@ -90,25 +90,25 @@ func (t *Trainer) prepare(lanes []int) (more bool, err error) {
 
 // lane returns a lane whose forward pass has run, from the cache if it is there.
 func (t *Trainer) lane(step uint64, lane int) (l *laneGradient, err error) {
-	if l = t.buffers.lanes.gradients[lane]; l != nil {
+	if l = t.lanes.gradients[lane]; l != nil {
 		return l, nil
 	}
 	if l, err = t.startLane(step, lane); err != nil {
 		return nil, err
 	}
-	t.buffers.lanes.gradients[lane] = l
+	t.lanes.gradients[lane] = l
 	return l, nil
 }
 
 // startLane runs a lane's batch, if it has examples.
 func (t *Trainer) startLane(step uint64, lane int) (*laneGradient, error) {
-	c := &t.buffers.lanes
+	c := &t.lanes
 	t.cfg.Data.Batch(&c.batch, t.cfg.Plan, step, lane)
 	l := &laneGradient{lane: lane, examples: int64(c.batch.Real)}
 	if l.examples == 0 {
 		return l, nil
 	}
-	l.tokens, l.grad = c.batch.Predicted(), c.buffer(len(t.buffers.sum))
+	l.tokens, l.grad = c.batch.Predicted(), c.buffer(len(t.updater.sum))
 	dropout := job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(lane))
 	var err error
 	l.backward, err = t.cfg.Model.Start(&c.batch, dropout)

@@ -182,11 +182,11 @@ func (t *Trainer) setPendingSwitch(n job.RosterNumber) {
 	t.cfg.Reporter.Changed()
 }
 
-// isMember reports whether this node is in the current roster.
-func (t *Trainer) isMember() bool {
+// isMember reports whether a node is in the current roster.
+func (t *Trainer) isMember(id job.NodeID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.rosters.current.Has(t.cfg.Self)
+	return t.rosters.current.Has(id)
 }
 
 // finished reports whether the job's last step is done.

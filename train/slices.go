@@ -3,7 +3,6 @@ package train
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
-	"carillon/job"
 	"carillon/train/roster"
 )
 
@@ -40,29 +38,6 @@ type sliceRequest struct {
 	From int  `json:"from"`
 	To   int  `json:"to"`
 	Wait bool `json:"wait"` // for the end of a sum that is under way; else the answer is empty
-}
-
-// answerState answers requests for a slice of the state, but not during a sum: then the
-// nodes need the network for it, and its update changes the state.
-func (t *Trainer) answerState(from job.NodeID, payload []byte) ([]byte, error) {
-	var req sliceRequest
-	if err := json.Unmarshal(payload, &req); err != nil {
-		return nil, fmt.Errorf("request for the state from %v: %w", from, err)
-	}
-	if size := t.size(); req.From < 0 || req.To <= req.From || req.To > size || req.To-req.From > maxSlice {
-		return nil, fmt.Errorf("request for the state from %v: elements %d to %d; want at most %d of the %d", from, req.From, req.To, maxSlice, size)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), steadyTimeout)
-	defer cancel()
-	answer := encodeAnswer(proof{}, nil, 0)
-	_ = t.await(ctx, func() bool { // after the timeout the answer is empty, and the peer asks again
-		if !t.summing {
-			t.keepSumsFor(from)
-			answer = encodeAnswer(t.proof(), t.state.encodeSlice(req.From, req.To), 0)
-		}
-		return !t.summing || !req.Wait
-	})
-	return answer, nil
 }
 
 // encodeSlice encodes the number of updates, and the elements [from, to) of the parameters
@@ -171,40 +146,40 @@ func (p *partialState) endStep(updated bool) {
 	}
 }
 
-// fetchState replaces this node's state by that of the given members, who may go on
-// training. After an error the next call continues.
-func (t *Trainer) fetchState(ctx context.Context, from []roster.Member) error {
-	if t.partial == nil {
-		t.partial = newPartialState(t.size(), t.sliceSize)
+// fetchState returns the state of the given members, who may go on training, and its hash.
+// After an error the next call continues.
+func (f *fetcher) fetchState(ctx context.Context, from []roster.Member) (_ State, hash [32]byte, _ error) {
+	if f.partial == nil {
+		f.partial = newPartialState(f.updater.size(), f.sliceSize)
 	}
-	p := t.partial
+	p := f.partial
 	for !p.isComplete() {
-		if err := t.fetchSlices(ctx, from, p); err != nil {
-			return err
+		if err := f.fetchSlices(ctx, from, p); err != nil {
+			return State{}, hash, err
 		}
-		if err := t.applyNewSums(ctx, from, p); err != nil {
-			return err
+		if err := f.applyNewSums(ctx, from, p); err != nil {
+			return State{}, hash, err
 		}
 	}
-	t.partial = nil // also if it is damaged: then all of it is fetched again
-	if hash := checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
-		return fmt.Errorf("the state of step %d is damaged: its hash is %.8x, want %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
+	f.partial = nil // also if it is damaged: then all of it is fetched again
+	if hash = checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
+		return State{}, hash, fmt.Errorf("the state of step %d is damaged: its hash is %.8x, want %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
 	}
 	p.Digest, p.EvalDue = p.proof.digest, true // the nodes that know its evaluation may die
-	return t.setState(p.State, p.proof.stateHash)
+	return p.State, hash, nil
 }
 
 // dropSlicesAfter forgets slices of a later step than that of the members, who wait for this
 // node: those who made that step have died, so the other slices of it would never come.
-func (t *Trainer) dropSlicesAfter(step uint64) {
-	if t.partial != nil && t.partial.proof.step > step {
-		t.partial = nil
+func (f *fetcher) dropSlicesAfter(step uint64) {
+	if f.partial != nil && f.partial.proof.step > step {
+		f.partial = nil
 	}
 }
 
 // fetchSlices gets missing slices from all the members at once. It stops when they begin a sum,
 // because that is the time to fetch the sum of the step before, or when they are two steps ahead.
-func (t *Trainer) fetchSlices(ctx context.Context, from []roster.Member, p *partialState) error {
+func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *partialState) error {
 	wanted := make(chan int, len(p.steps))
 	for _, i := range p.missingSlices() {
 		wanted <- i
@@ -217,7 +192,7 @@ func (t *Trainer) fetchSlices(ctx context.Context, from []roster.Member, p *part
 		workers.Go(func() {
 			first := true // only the first request waits for the end of a sum
 			for i := range wanted {
-				goOn, err := t.fetchSlice(ctx, from[w%len(from)], p, i, first)
+				goOn, err := f.fetchSlice(ctx, from[w%len(from)], p, i, first)
 				if errs[w] = err; err == nil {
 					answered.Store(true)
 				}
@@ -237,9 +212,9 @@ func (t *Trainer) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 // fetchSlice gets slice i from a member, unless a sum is under way there. It reports whether
 // this is a good time for another slice.
-func (t *Trainer) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (goOn bool, err error) {
+func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (goOn bool, err error) {
 	from, to := p.bounds(i)
-	at, data, _, err := t.request(ctx, peer, verbState, sliceRequest{from, to, wait})
+	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{from, to, wait})
 	if err != nil || len(data) == 0 {
 		return false, err
 	}
@@ -254,17 +229,17 @@ func (t *Trainer) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 // applyNewSums fetches the sums of the steps that the members have made meanwhile. If a sum
 // is gone, all slices are worthless: this machine gets them more slowly than the job changes
 // them.
-func (t *Trainer) applyNewSums(ctx context.Context, from []roster.Member, p *partialState) error {
+func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *partialState) error {
 	for p.here > 0 && p.Step < p.proof.step {
-		at, sum, err := t.fetchSum(ctx, from, p.Step+1)
+		at, sum, err := f.fetchSum(ctx, from, p.Step+1)
 		if errors.Is(err, errNotKept) {
-			t.partial = nil
+			f.partial = nil
 			return fmt.Errorf("%w: the sum of step %d is gone already", errTooSlow, p.Step+1)
 		}
 		if err != nil {
 			return err
 		}
-		if err := t.apply(&p.State, sum, p.change); err != nil {
+		if err := f.updater.apply(&p.State, sum, p.change); err != nil {
 			return err
 		}
 		p.endStep(sum.counters[allreduce.Tokens] > 0)

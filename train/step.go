@@ -23,12 +23,13 @@ const laneTimeout = 10 * time.Minute
 func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive Directive, err error) {
 	start, sentBefore, sumSeconds := time.Now(), mesh.BytesSent(), 0.0
 	done := t.state.Step // steps done so far; random numbers use it, too
-	defer t.buffers.lanes.endStep(t.parts())
-	total := t.newSum(done+1, t.sumMemory(done+1, mesh.Size()))
+	u := t.updater
+	defer t.lanes.endStep(u.parts())
+	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its
 	// gradient is in memory. The backward pass ends with the first part.
-	for part := t.parts() - 1; part >= 0; part-- {
+	for part := u.parts() - 1; part >= 0; part-- {
 		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32. Nothing is sent.
 		lanes, counters, err := t.gradients(ctx, done, r.Members[mesh.Rank()].Lanes, part)
 		if err != nil {
@@ -39,25 +40,24 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 
 		// 2. Agree on one exponent for each block of 256 values: the largest in any lane of any node.
 		// The same messages add up the counters (tokens, losses) and carry rank 0's directive.
-		sum := t.buffers.sum[:t.bounds[part+1]-t.bounds[part]]
-		exps := t.buffers.exps[:allreduce.Blocks(len(sum))]
+		sum, exps := u.buffers(part)
 		clear(exps)
 		for _, l := range lanes {
 			allreduce.MaxExponents(exps, l.grad)
 		}
-		mesh.Begin(done+1, uint32(t.parts()-1-part))
+		mesh.Begin(done+1, uint32(u.parts()-1-part))
 		if counters, directive, err = t.agree(ctx, mesh, exps, counters); err != nil {
 			return Directive{}, err
 		}
 
 		// 3. Round each lane to integers, on the scale that these exponents set, and add them up.
-		t.quantizer.SumLanes(sum, exps, withNoise(lanes, t.cfg.Spec.Seed, done, part)...)
+		u.quantizer.SumLanes(sum, exps, withNoise(lanes, t.cfg.Spec.Seed, done, part)...)
 
 		// 4. Add up the integers of all nodes.
 		if err := t.sumOfNodes(ctx, mesh, directive.Algorithm, sum, exps, part); err != nil {
 			return Directive{}, err
 		}
-		if err := t.addPart(total, part, sum, exps, counters); err != nil {
+		if err := u.addPart(total, part, sum, exps, counters); err != nil {
 			return Directive{}, err
 		}
 		sumSeconds += time.Since(sumStart).Seconds()
@@ -80,12 +80,11 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 
 // sumOfNodes adds up the integers of all nodes. Meanwhile nobody gets slices of this node's state.
 func (t *Trainer) sumOfNodes(ctx context.Context, mesh Mesh, alg allreduce.Algorithm, sum []int32, exps []byte, part int) error {
-	t.setSumming(true)
-	defer t.setSumming(false)
+	defer t.server.pause()()
 	ctx, cancel := t.untilStalled(ctx, stallTimeout)
 	defer cancel()
 	noise := job.NewRandomKey(t.cfg.Spec.Seed, job.ForRequantize, t.state.Step, uint64(part))
-	return allreduce.Sum(ctx, mesh, alg, t.quantizer, sum, exps, noise)
+	return allreduce.Sum(ctx, mesh, alg, t.updater.quantizer, sum, exps, noise)
 }
 
 // agree replaces exps by the largest exponents of all nodes. It returns the sum of their
@@ -107,16 +106,15 @@ func (t *Trainer) agree(ctx context.Context, mesh Mesh, exps []byte, counters al
 // optimizerStep makes the optimizer's update: mean, clipping, AdamW. g is the finished sum of a
 // step, computed with the other nodes or fetched from one of them. Only changeState may call it.
 func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
-	t.setSumming(true)
-	defer t.setSumming(false)
+	defer t.server.pause()()
 	s := &t.state
 	rec := Record{Counters: g.counters, Norm: g.norm(), StepInfo: StepInfo{
 		Step:         s.Step + 1,
 		Epoch:        t.epoch(s.Step + 1),
-		LearningRate: t.schedule.At(s.Step, t.cfg.Steps),
+		LearningRate: t.updater.schedule.At(s.Step, t.cfg.Steps),
 	}}
 	newDigest := checkpoint.NextDigest(s.Digest, g.canonical) // hashes the sum during the update
-	stateHash, err := t.updateState(s, g)                     // this line changes the weights
+	stateHash, err := t.updater.updateState(s, g)             // this line changes the weights
 	digest := newDigest(stateHash)
 	if err != nil {
 		return Record{}, err
@@ -130,7 +128,8 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 		s.Updates++
 	}
 	s.Step, s.Digest, t.stateHash = rec.Step, digest, stateHash
-	t.history.add(s.Step, finishedSum{g.canonical, t.proof()})
+	t.server.publish(*s, stateHash, g.canonical)
+	t.wake()
 	return rec, nil
 }
 

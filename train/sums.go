@@ -27,42 +27,78 @@ type gradientSum struct {
 
 const lengthSize = 8
 
-func (t *Trainer) newSum(step uint64, canonical []byte) *gradientSum {
-	n := t.parts()
-	return &gradientSum{step: step, canonical: canonical, begin: make([]int, n), squares: make([]float64, n)}
+// updater builds and parses sums, and applies them to a state. Only the trainer's goroutine uses it.
+type updater struct {
+	quantizer   allreduce.Quantizer
+	adam        optim.AdamW
+	schedule    optim.Schedule
+	steps       uint64 // length of the schedule
+	maxGradNorm float64
+	bounds      []int   // part i of the parameters is [bounds[i], bounds[i+1])
+	sum         []int32 // [largest part] the sum of this node's lanes, then of all; then the mean gradient as float32
+	exps        []byte  // [blocks] exponents
 }
 
-// sumMemory returns memory for a step's sum, if so many nodes train.
-func (t *Trainer) sumMemory(step uint64, nodes int) []byte {
-	t.mu.Lock()
-	b := t.history.memory(step, nodes == 1)
-	t.mu.Unlock() // a large allocation takes long, and heartbeats need t.mu
-	if t.parts() == 1 {
+func newUpdater(cfg Config) (_ *updater, err error) {
+	s := cfg.Spec
+	u := &updater{steps: cfg.Steps, maxGradNorm: s.MaxGradNorm, bounds: []int{0, len(cfg.Start.W)}}
+	if len(cfg.Parts) > 0 {
+		u.bounds = append(slices.Clone(cfg.Parts), len(cfg.Start.W))
+	}
+	largest := 0
+	for part := range u.parts() {
+		largest = max(largest, u.partSize(part))
+	}
+	u.sum, u.exps = make([]int32, largest), make([]byte, allreduce.Blocks(largest))
+	u.adam = optim.AdamW{Beta1: s.AdamBeta1, Beta2: s.AdamBeta2, Epsilon: s.AdamEpsilon, WeightDecay: s.WeightDecay}
+	for _, p := range cfg.Params {
+		u.adam.Groups = append(u.adam.Groups, optim.ParamGroup{From: p.Offset, To: p.Offset + p.Size, Decay: p.Decay, Rate: p.Rate})
+	}
+	if u.quantizer, err = allreduce.NewQuantizer(allreduce.Codec(s.Compression), s.Lanes); err != nil {
+		return nil, err
+	}
+	u.schedule, err = optim.NewSchedule(s)
+	return u, err
+}
+
+func (u *updater) newSum(step uint64, canonical []byte) *gradientSum {
+	return &gradientSum{step: step, canonical: canonical, begin: make([]int, u.parts()), squares: make([]float64, u.parts())}
+}
+
+// reserve makes room for a sum in b. Growing later would take twice the memory for a while.
+func (u *updater) reserve(b []byte) []byte {
+	if u.parts() == 1 {
 		return b
 	}
-	// Growing would take twice the memory for a while. Most integers have the codec's width.
-	return slices.Grow(b, (t.quantizer.Bits()+1)*t.size()/8)
+	return slices.Grow(b, (u.quantizer.Bits()+1)*u.size()/8) // most integers have the codec's width
 }
 
 // size returns the number of parameters.
-func (t *Trainer) size() int { return t.bounds[t.parts()] }
+func (u *updater) size() int { return u.bounds[u.parts()] }
 
 // parts returns the number of parts of the flat vector.
-func (t *Trainer) parts() int { return len(t.bounds) - 1 }
+func (u *updater) parts() int { return len(u.bounds) - 1 }
+
+func (u *updater) partSize(part int) int { return u.bounds[part+1] - u.bounds[part] }
+
+// buffers returns memory for the integers and exponents of a part. All parts share it.
+func (u *updater) buffers(part int) (sum []int32, exps []byte) {
+	return u.sum[:u.partSize(part)], u.exps[:allreduce.Blocks(u.partSize(part))]
+}
 
 // addPart adds a part of the finished integers, whose memory it then uses for the mean gradient.
-func (t *Trainer) addPart(g *gradientSum, part int, sum []int32, exps []byte, counters allreduce.Counters) error {
+func (u *updater) addPart(g *gradientSum, part int, sum []int32, exps []byte, counters allreduce.Counters) error {
 	at := len(g.canonical) + lengthSize
 	g.canonical = allreduce.Canonical(append(g.canonical, make([]byte, lengthSize)...), exps, sum, counters)
 	binary.LittleEndian.PutUint64(g.canonical[at-lengthSize:], uint64(len(g.canonical)-at))
 	g.begin[part], g.counters = at, counters
-	return t.addMean(g, part, sum, exps)
+	return u.addMean(g, part, sum, exps)
 }
 
 // addMean computes the mean gradient of a part, over all tokens with loss of all lanes.
-func (t *Trainer) addMean(g *gradientSum, part int, sum []int32, exps []byte) (err error) {
+func (u *updater) addMean(g *gradientSum, part int, sum []int32, exps []byte) (err error) {
 	mean := optim.NewMean(len(sum), max(1, g.counters[allreduce.Tokens]))
-	if g.mean, err = t.quantizer.Dequantize(sum, exps, mean.Divide); err != nil {
+	if g.mean, err = u.quantizer.Dequantize(sum, exps, mean.Divide); err != nil {
 		return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)", g.step, err, g.counters[allreduce.BadLoss]))
 	}
 	g.squares[part] = mean.Squares()
@@ -70,9 +106,9 @@ func (t *Trainer) addMean(g *gradientSum, part int, sum []int32, exps []byte) (e
 }
 
 // parseSum checks the canonical form of a step's sum from another node.
-func (t *Trainer) parseSum(step uint64, canonical []byte) (*gradientSum, error) {
-	g, at := t.newSum(step, canonical), 0
-	for part := t.parts() - 1; part >= 0; part-- {
+func (u *updater) parseSum(step uint64, canonical []byte) (*gradientSum, error) {
+	g, at := u.newSum(step, canonical), 0
+	for part := u.parts() - 1; part >= 0; part-- {
 		if len(canonical)-at < lengthSize {
 			return nil, errors.New("the sum ends early")
 		}
@@ -80,12 +116,12 @@ func (t *Trainer) parseSum(step uint64, canonical []byte) (*gradientSum, error) 
 		if at += lengthSize; n > uint64(len(canonical)-at) {
 			return nil, fmt.Errorf("part %d of the sum has %d bytes, but only %d came", part, n, len(canonical)-at)
 		}
-		exps, sum, counters, err := allreduce.ParseCanonical(canonical[at:at+int(n)], t.bounds[part+1]-t.bounds[part])
+		exps, sum, counters, err := allreduce.ParseCanonical(canonical[at:at+int(n)], u.partSize(part))
 		if err != nil {
 			return nil, err
 		}
 		g.begin[part], g.counters = at, counters
-		if err := t.addMean(g, part, sum, exps); err != nil {
+		if err := u.addMean(g, part, sum, exps); err != nil {
 			return nil, err
 		}
 		at += int(n)
@@ -107,16 +143,16 @@ func (g *gradientSum) norm() float64 {
 
 // apply makes the optimizer's update of s, part by part. change gets a range of the flat vector, and
 // the function that updates a part of it. A sum without tokens changes nothing.
-func (t *Trainer) apply(s *State, g *gradientSum, change func(from, to int, update func(from, to int))) error {
-	clip, rate := optim.ClipFactor(g.norm(), t.cfg.Spec.MaxGradNorm), t.schedule.At(s.Step, t.cfg.Steps)
-	for part := range t.parts() {
-		from, to := t.bounds[part], t.bounds[part+1]
+func (u *updater) apply(s *State, g *gradientSum, change func(from, to int, update func(from, to int))) error {
+	clip, rate := optim.ClipFactor(g.norm(), u.maxGradNorm), u.schedule.At(s.Step, u.steps)
+	for part := range u.parts() {
+		from, to := u.bounds[part], u.bounds[part+1]
 		if part > 0 { // the first part was added last, and its mean gradient is still here
-			if err := t.readMean(g, part); err != nil {
+			if err := u.readMean(g, part); err != nil {
 				return err
 			}
 		}
-		update := t.adam.Updater(from, s.W, g.mean, s.M, s.V, s.Updates, rate, clip)
+		update := u.adam.Updater(from, s.W, g.mean, s.M, s.V, s.Updates, rate, clip)
 		if g.counters[allreduce.Tokens] == 0 {
 			update = func(int, int) {}
 		}
@@ -126,21 +162,20 @@ func (t *Trainer) apply(s *State, g *gradientSum, change func(from, to int, upda
 }
 
 // readMean makes the mean gradient of a part again from its canonical form.
-func (t *Trainer) readMean(g *gradientSum, part int) error {
-	n := t.bounds[part+1] - t.bounds[part]
-	sum, exps := t.buffers.sum[:n], t.buffers.exps[:allreduce.Blocks(n)]
+func (u *updater) readMean(g *gradientSum, part int) error {
+	sum, exps := u.buffers(part)
 	at := g.begin[part]
 	length := binary.LittleEndian.Uint64(g.canonical[at-lengthSize:])
 	if err := allreduce.ReadCanonical(g.canonical[at:at+int(length)], sum, exps); err != nil {
 		return fatal(err)
 	}
-	return t.addMean(g, part, sum, exps)
+	return u.addMean(g, part, sum, exps)
 }
 
 // updateState updates s with a sum, and returns the hash of its vectors.
-func (t *Trainer) updateState(s *State, g *gradientSum) ([32]byte, error) {
+func (u *updater) updateState(s *State, g *gradientSum) ([32]byte, error) {
 	h := checkpoint.NewStateHasher(s.W, s.M, s.V)
-	err := t.apply(s, g, updateAndHash(h, len(s.W)))
+	err := u.apply(s, g, updateAndHash(h, len(s.W)))
 	return h.Sum(), err
 }
 
@@ -160,20 +195,4 @@ func updateAndHash(h *checkpoint.StateHasher, size int) func(from, to int, updat
 			}
 		})
 	}
-}
-
-// boundsOf returns the bounds of the parts of a vector of size elements.
-func boundsOf(parts []int, size int) []int {
-	if len(parts) == 0 {
-		parts = []int{0}
-	}
-	return append(slices.Clone(parts), size)
-}
-
-// largestPart returns the size of the largest part.
-func largestPart(bounds []int) (size int) {
-	for i := range len(bounds) - 1 {
-		size = max(size, bounds[i+1]-bounds[i])
-	}
-	return size
 }

@@ -71,7 +71,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 			t.cfg.Log.Warn("catching up", job.LogAt, t.at(r), "error", err)
 		}
 		if err != nil || next == syncWait || next == syncPrepare && !more {
-			t.pause(ctx, changed)
+			sleep(ctx, helloInterval, changed)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func (t *Trainer) getState(ctx context.Context, r roster.Roster, next syncAction
 	switch next {
 	case syncCatchUp:
 		newest, from := newestMembers(r, sayingHelloOn(r.Number, others))
-		t.dropSlicesAfter(newest.Step)
+		t.fetcher.dropSlicesAfter(newest.Step)
 		return t.catchUp(ctx, from, newest)
 	case syncRestore:
 		return t.restore(ctx)

@@ -8,6 +8,9 @@
 // and those that are behind catch up. When all have the same step and digest, they train,
 // until the job ends or another roster follows.
 //
+// An updater applies sums to a state. A stateServer gives sums and slices of the state to other
+// nodes, and a fetcher gets them from there. None of the three knows the Trainer.
+//
 // # Failure
 //
 // A failed sum leaves the state unchanged. The node reports the failure, and which members
@@ -34,7 +37,6 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,7 +44,6 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/shard"
-	"carillon/train/optim"
 	"carillon/train/roster"
 )
 
@@ -146,35 +147,29 @@ type Limits struct {
 // concurrent use.
 type Trainer struct {
 	cfg       Config
-	adam      optim.AdamW
-	schedule  optim.Schedule
-	quantizer allreduce.Quantizer
 	algorithm allreduce.Algorithm
-	bounds    []int // part i of the parameters is [bounds[i], bounds[i+1])
-	buffers   buffers
-	sliceSize int           // parameters in a slice of a fetched state
-	partial   *partialState // a state that is being fetched, or nil
+	lanes     laneCache
+	updater   *updater
+	fetcher   *fetcher
+	server    *stateServer
 	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
 	news      atomic.Uint64 // counts the progress of this node and of others
 
-	mu        sync.Mutex    // guards the fields below
-	mesh      Mesh          // of the current roster; nil before the first
-	changed   chan struct{} // closed and replaced by wake
-	state     State         // while summing, only the trainer's goroutine uses its vectors
-	stateHash [32]byte      // checkpoint.StateHash of state
-	summing   bool          // a sum is under way, or changes the state
-	history   history
-	hellos    map[job.NodeID]Hello     // the last hello of each node
-	answers   map[job.NodeID]time.Time // when each node last answered a request for data
+	mu        sync.Mutex           // guards the fields below
+	mesh      Mesh                 // of the current roster; nil before the first
+	changed   chan struct{}        // closed and replaced by wake
+	state     State                // its vectors change only while the server is paused
+	stateHash [32]byte             // checkpoint.StateHash of state
+	hellos    map[job.NodeID]Hello // the last hello of each node
 	rosters   rosterState
 	orders    orderState
 }
 
 // New returns a Trainer that starts from cfg.Start.
 func New(cfg Config) (*Trainer, error) {
-	q, err := allreduce.NewQuantizer(allreduce.Codec(cfg.Spec.Compression), cfg.Spec.Lanes)
+	u, err := newUpdater(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -184,37 +179,21 @@ func New(cfg Config) (*Trainer, error) {
 	}
 	t := &Trainer{
 		cfg:       cfg,
-		adam:      adamW(cfg.Spec, cfg.Params),
-		quantizer: q,
 		algorithm: alg,
+		updater:   u,
 		stateLock: make(chan struct{}, 1),
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
-		answers:   map[job.NodeID]time.Time{},
-		history:   history{limit: cmp.Or(cfg.Limits.KeptSums, KeptSums(len(cfg.Start.W)))},
-		sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
 	}
-	if t.schedule, err = optim.NewSchedule(cfg.Spec); err != nil {
-		return nil, err
-	}
-	t.bounds = boundsOf(cfg.Parts, len(cfg.Start.W))
-	t.buffers = newBuffers(largestPart(t.bounds))
+	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
+	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, KeptSums(u.size()))}
 	t.orders.final = cfg.Steps
 	t.useState(cfg.Start, checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V))
 	cfg.Links.Handle(verbHello, t.answerHello)
-	cfg.Links.Handle(verbSum, t.answerSum)
-	cfg.Links.Handle(verbState, t.answerState)
+	cfg.Links.Handle(verbSum, t.server.answerSum)
+	cfg.Links.Handle(verbState, t.server.answerState)
 	cfg.Links.Handle(verbPing, t.answerPing)
 	return t, nil
-}
-
-// adamW gives each trainable its weight decay and learning rate.
-func adamW(s job.Spec, params []Param) optim.AdamW {
-	a := optim.AdamW{Beta1: s.AdamBeta1, Beta2: s.AdamBeta2, Epsilon: s.AdamEpsilon, WeightDecay: s.WeightDecay}
-	for _, p := range params {
-		a.Groups = append(a.Groups, optim.ParamGroup{From: p.Offset, To: p.Offset + p.Size, Decay: p.Decay, Rate: p.Rate})
-	}
-	return a
 }
 
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or

@@ -42,21 +42,11 @@ func (t *Trainer) changedChan() chan struct{} {
 	return t.changed
 }
 
-// sleep waits for some time, or until ctx ends.
-func (t *Trainer) sleep(ctx context.Context, d time.Duration) {
+// sleep waits for some time, or until ctx ends or changed is closed. changed may be nil.
+func sleep(ctx context.Context, d time.Duration, changed chan struct{}) {
 	select {
 	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
-// pause waits for helloInterval, or until changed is closed.
-func (t *Trainer) pause(ctx context.Context, changed chan struct{}) {
-	timer := time.NewTimer(helloInterval)
-	defer timer.Stop()
-	select {
 	case <-changed:
-	case <-timer.C:
 	case <-ctx.Done():
 	}
 }

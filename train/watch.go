@@ -42,7 +42,7 @@ func (t *Trainer) watchMembers(ctx context.Context, r roster.Roster) (stop func(
 
 func (t *Trainer) watchMember(ctx context.Context, m roster.Member) {
 	var progress []byte
-	for silent := (silence{}); ctx.Err() == nil; t.sleep(ctx, pingInterval) {
+	for silent := (silence{}); ctx.Err() == nil; sleep(ctx, pingInterval, nil) {
 		asked := time.Now()
 		pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 		answer, err := t.cfg.Links.Request(pingCtx, m, verbPing, nil)
@@ -52,7 +52,7 @@ func (t *Trainer) watchMember(ctx context.Context, m roster.Member) {
 			t.news.Add(1)
 		}
 		// Data that is on its way may delay the answer on a slow link, but is a sign of life, too.
-		if silent.update(asked, err == nil || t.lastAnswer(m.ID).After(asked)); silent.isLong() && ctx.Err() == nil {
+		if silent.update(asked, err == nil || t.fetcher.answeredSince(m.ID, asked)); silent.isLong() && ctx.Err() == nil {
 			t.memberLost(m.ID, errSilent)
 			return
 		}
@@ -73,13 +73,6 @@ func (t *Trainer) progress() uint64 {
 		return t.work.Load()
 	}
 	return t.work.Load() + mesh.BytesSent()
-}
-
-// lastAnswer returns when a node last answered a request for data.
-func (t *Trainer) lastAnswer(id job.NodeID) time.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.answers[id]
 }
 
 // silence counts the requests in a row that a node has not answered.

@@ -48,7 +48,7 @@ var mutants = []mutant{
 		"return v.job.HasTrained(hb.ID) && ", "return ",
 		[]string{"cluster/leader TestDecideHasRowsForEveryRuleAndTheirOrder"}},
 	{"a-joiner-listens", "slices of a step that died with its nodes are kept", "train/slices.go",
-		"t.partial != nil && t.partial.proof.step > step", "false",
+		"f.partial != nil && f.partial.proof.step > step", "false",
 		[]string{"train TestSlicesOfDeadMembersAreDropped"}},
 	{"chunks-then-manifest-then-head", "HEAD moves without a look at the chunks", "checkpoint/head.go",
 		"err := checkStored(ctx, store, m); err != nil", "err := error(nil); err != nil",

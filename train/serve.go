@@ -1,0 +1,151 @@
+package train
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"carillon/job"
+)
+
+const (
+	// keptBytes is about how much memory the kept sums may use: enough for sixteen sums of an
+	// adapter, or for one of a large model that is trained whole.
+	keptBytes = 64 << 20
+	// sumsForJoiners is how many sums a node keeps at least while another one follows it. The
+	// follower fetches a sum while the next step is made, and may be a little late.
+	sumsForJoiners = 3
+	// joinerSteps is for how many steps a node counts as following after a request.
+	joinerSteps = 20
+)
+
+// KeptSums is how many finished sums a node keeps for others, if each has size values.
+func KeptSums(size int) int { return max(1, min(16, keptBytes/(4*max(1, size)))) }
+
+// stateServer answers the fetchers of other nodes: with slices of the state that the trainer has
+// published, and with the last sums.
+type stateServer struct {
+	isMember func(job.NodeID) bool // takes Trainer.mu, so mu must not be held
+	keep     int                   // how many sums to keep
+
+	mu       sync.Mutex // guards the fields below; taken after Trainer.mu
+	state    State      // shares its vectors with the trainer
+	proof    proof
+	resumed  chan struct{} // closed when a pause ends; nil: not paused
+	sums     []finishedSum // the last sums, for nodes that missed them
+	spare    []byte        // memory of the last sum that was removed
+	joinedBy uint64        // up to this step another node may be joining, which needs sumsForJoiners
+}
+
+type finishedSum struct {
+	canonical []byte
+	proof     // names the state after it
+}
+
+// publish sets the state to serve. sum is the canonical sum that led to it, or nil.
+func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state, s.proof = state, proof{state.Step, state.Digest, hash}
+	if sum == nil {
+		return
+	}
+	if len(s.sums) > 0 && s.sums[len(s.sums)-1].step+1 != state.Step {
+		s.sums = nil
+	}
+	keep := s.keep
+	if state.Step <= s.joinedBy {
+		keep = max(keep, sumsForJoiners)
+	}
+	for len(s.sums) >= keep {
+		s.spare = s.sums[0].canonical
+		s.sums = slices.Delete(s.sums, 0, 1)
+	}
+	s.sums = append(s.sums, finishedSum{sum, s.proof})
+}
+
+// sumMemory returns memory for the canonical form of a step's sum, which the caller then gives
+// to publish. So a model that is trained whole does not allocate hundreds of megabytes in each
+// step. A node that trains alone needs no sum of a large model: nobody has missed one.
+func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy {
+		s.spare, s.sums = s.sums[0].canonical, nil
+	}
+	b := s.spare[:0]
+	s.spare = nil
+	return b
+}
+
+// pause stops serving slices, because a sum needs the network or an update changes the vectors.
+func (s *stateServer) pause() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.resumed = make(chan struct{})
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		close(s.resumed)
+		s.resumed = nil
+	}
+}
+
+// answerState answers a request for a slice of the state. During a pause the answer is empty,
+// and the peer asks again.
+func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, error) {
+	var req sliceRequest
+	if err := json.Unmarshal(payload, &req); err != nil {
+		return nil, fmt.Errorf("request for the state from %v: %w", from, err)
+	}
+	for timeout := time.After(steadyTimeout); ; {
+		answer, resumed, err := s.slice(from, req)
+		if resumed == nil || !req.Wait {
+			return answer, err
+		}
+		select {
+		case <-resumed:
+		case <-timeout:
+			return answer, nil
+		}
+	}
+}
+
+// slice returns the answer to req. During a pause it also returns s.resumed.
+func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, resumed chan struct{}, _ error) {
+	member := s.isMember(from)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch size := len(s.state.W); {
+	case req.From < 0 || req.To <= req.From || req.To > size || req.To-req.From > maxSlice:
+		return nil, nil, fmt.Errorf("request for the state from %v: elements %d to %d; want at most %d of the %d", from, req.From, req.To, maxSlice, size)
+	case s.resumed != nil:
+		return encodeAnswer(proof{}, nil, 0), s.resumed, nil
+	case !member:
+		s.joinedBy = s.state.Step + joinerSteps
+	}
+	return encodeAnswer(s.proof, s.state.encodeSlice(req.From, req.To), 0), nil, nil
+}
+
+// answerSum answers a request for a finished sum. If it has none, the answer says at which step
+// this node is: the sum is gone, or still to come.
+func (s *stateServer) answerSum(from job.NodeID, payload []byte) ([]byte, error) {
+	var req sumRequest
+	if err := json.Unmarshal(payload, &req); err != nil {
+		return nil, fmt.Errorf("request for a sum from %v: %w", from, err)
+	}
+	member := s.isMember(from)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !member {
+		s.joinedBy = s.state.Step + joinerSteps
+	}
+	for _, sum := range s.sums {
+		if sum.step == req.Step {
+			return encodeAnswer(sum.proof, sum.canonical, req.Off), nil
+		}
+	}
+	return encodeAnswer(s.proof, nil, 0), nil
+}
