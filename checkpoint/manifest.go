@@ -34,7 +34,7 @@ type Manifest struct {
 	Params       []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
 	Eval         *Eval           `json:"eval,omitempty"`           // of this state, if it has one
 	EvalDue      bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar    *BestSoFar      `json:"verdict,omitempty"`        // with load_best_model_at_end
+	BestSoFar    *BestSoFar      `json:"best_so_far,omitempty"`    // with load_best_model_at_end
 	Size         int64           `json:"size"`                     // bytes of the encoded state
 	Chunks       []Chunk         `json:"chunks"`                   // in order
 
@@ -50,7 +50,7 @@ type Param struct {
 // Eval is the evaluation of the state after Step on the held-out data.
 type Eval struct {
 	Step     uint64             `json:"step"`
-	Counters allreduce.Counters `json:"tail"` // summed over all lanes
+	Counters allreduce.Counters `json:"counters"` // summed over all lanes
 }
 
 // Chunk describes a chunk of a state.

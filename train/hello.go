@@ -24,7 +24,7 @@ type Hello struct {
 	Node        job.NodeID       `json:"node"`
 	Roster      job.RosterNumber `json:"roster"`
 	Identity    string           `json:"identity"`
-	Fingerprint string           `json:"probe,omitempty"`
+	Fingerprint string           `json:"fingerprint,omitempty"`
 	Step        uint64           `json:"step"`
 	Digest      string           `json:"digest"`
 	Evaluated   uint64           `json:"evaluated"` // last step with a finished evaluation

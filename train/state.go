@@ -22,9 +22,9 @@ type State struct {
 // Record is a node's report about a finished step.
 type Record struct {
 	StepInfo
-	Counters     allreduce.Counters  `json:"tail"`                // summed over all lanes
-	EvalCounters *allreduce.Counters `json:"eval_tail,omitempty"` // of the evaluation after this step; nil: there was none
-	Norm         float64             `json:"norm"`                // of the mean gradient, before clipping
+	Counters     allreduce.Counters  `json:"counters"`                // summed over all lanes
+	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // of the evaluation after this step; nil: there was none
+	Norm         float64             `json:"norm"`                    // of the mean gradient, before clipping
 }
 
 // StepInfo is the part of a Record that is written to metrics.jsonl unchanged. All nodes

@@ -36,14 +36,14 @@ type Status struct {
 	Steps        uint64                `json:"steps"`               // the job's number of steps
 	Record       *train.Record         `json:"record,omitempty"`    // the newest
 	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest with an evaluation
-	RecordedStep uint64                `json:"recorded"`            // metrics.jsonl ends with this step
+	RecordedStep uint64                `json:"recorded_step"`       // metrics.jsonl ends with this step
 	Roster       roster.Roster         `json:"roster"`
 	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
 	Ending       bool                  `json:"ending,omitempty"`  // it will end without further steps
 	Advice       string                `json:"advice,omitempty"`
-	Rosters      []ledger.RosterChange `json:"rosters"`                // the last rosters, oldest first
-	Nodes        []NodeStatus          `json:"members"`                // members of the roster first, by rank
-	MoreNodes    int                   `json:"more_members,omitempty"` // how many nodes do not fit into the list
+	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
+	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
+	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
 	Leader       Info                  `json:"leader"`
 	SavedStep    uint64                `json:"saved_step"` // of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`

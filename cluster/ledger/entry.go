@@ -33,15 +33,15 @@ type Entry struct {
 
 	Submit      *Submit          `json:"submit,omitempty"`
 	Claim       *Claim           `json:"claim,omitempty"`
-	Fingerprint *Fingerprint     `json:"probe,omitempty"`
+	Fingerprint *Fingerprint     `json:"fingerprint,omitempty"`
 	Mix         *Mix             `json:"mix,omitempty"`
 	Roster      *roster.Roster   `json:"roster,omitempty"`
-	Eval        *checkpoint.Eval `json:"judge,omitempty"`
-	Checkpoint  *Checkpoint      `json:"complete,omitempty"`
+	Eval        *checkpoint.Eval `json:"eval,omitempty"`
+	Checkpoint  *Checkpoint      `json:"checkpoint,omitempty"`
 	Remove      *Remove          `json:"remove,omitempty"`
 	Drill       *job.Drill       `json:"drill,omitempty"`
 	Stop        *Stop            `json:"stop,omitempty"`
-	Suspend     *Suspend         `json:"vacate,omitempty"`
+	Suspend     *Suspend         `json:"suspend,omitempty"`
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
@@ -72,7 +72,7 @@ type Claim struct {
 	Generation  uint64                `json:"generation"`
 	Name        string                `json:"name,omitempty"` // of the checkpoint; "": nothing is saved
 	Step        uint64                `json:"step,omitempty"`
-	BestSoFar   *checkpoint.BestSoFar `json:"verdict,omitempty"` // this and the next three: from its manifest
+	BestSoFar   *checkpoint.BestSoFar `json:"best_so_far,omitempty"` // this and the next three: from its manifest
 	EvalDue     bool                  `json:"evaluation_due,omitempty"`
 	Fingerprint string                `json:"fingerprint,omitempty"`
 	Mixed       bool                  `json:"mixed,omitempty"`
@@ -82,8 +82,8 @@ type Claim struct {
 
 // Fingerprint is the backend fingerprint that all nodes of the job must have.
 type Fingerprint struct {
-	Hash string     `json:"probe"` // hex
-	Node job.NodeID `json:"node"`  // the first node that reported it; "": it is from a checkpoint
+	Hash string     `json:"hash"` // hex
+	Node job.NodeID `json:"node"` // the first node that reported it; "": it is from a checkpoint
 	Host string     `json:"host"`
 }
 
@@ -104,7 +104,7 @@ type Checkpoint struct {
 	Replaces   bool               `json:"replaces,omitempty"`       // the last one, of the same state, some of whose chunks cannot be found
 
 	// These are the job's values when the checkpoint became complete. Apply sets them.
-	BestSoFar *checkpoint.BestSoFar `json:"verdict,omitempty"`
+	BestSoFar *checkpoint.BestSoFar `json:"best_so_far,omitempty"`
 	Mixed     bool                  `json:"mixed,omitempty"`
 }
 
@@ -163,10 +163,16 @@ func decodeKnown(data []byte, to any) error {
 	if header.Version < 1 || header.Version > Version {
 		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrNewer)
 	}
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	if err := d.Decode(to); err != nil {
+	if err := decodeStrict(data, to); err != nil {
 		return fmt.Errorf("%w: %w", err, ErrNewer)
 	}
 	return nil
+}
+
+// decodeStrict refuses unknown fields. An UnmarshalJSON method must call it too, because it does
+// not inherit the decoder's options.
+func decodeStrict(data []byte, to any) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	return d.Decode(to)
 }

@@ -39,18 +39,18 @@ type Job struct {
 	Submitted       time.Time      `json:"submitted"`
 	Incarnation     uint32         `json:"incarnation"` // 0 before the store is claimed, and again after the job is reopened
 	Generation      uint64         `json:"generation"`
-	Fingerprint     Fingerprint    `json:"probe"`
+	Fingerprint     Fingerprint    `json:"fingerprint"`
 	Mixed           bool           `json:"mixed,omitempty"` // a node with another fingerprint has trained
 	Roster          roster.Roster  `json:"roster"`
 	Former          []job.NodeID   `json:"former,omitempty"`    // members of earlier rosters, the last maxFormer
 	History         []RosterChange `json:"history"`             // the last rosters of this submission, oldest first
-	LastCheckpoint  *Checkpoint    `json:"complete"`            // the newest complete one; after a claim that of HEAD, without its chunks
+	LastCheckpoint  *Checkpoint    `json:"last_checkpoint"`     // the newest complete one; after a claim that of HEAD, without its chunks
 	WentBack        string         `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
 	Removed         []string       `json:"removed"`             // the last maxRemoved checkpoints that were pruned
 	Requeues        int            `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
 
 	// BestSoFar is zero unless the recipe has load_best_model_at_end.
-	BestSoFar checkpoint.BestSoFar `json:"verdict,omitzero"`
+	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
 
 	Fired []job.Drill `json:"fired"`
 	Stop  *Stop       `json:"stop"`

@@ -50,29 +50,29 @@ type Heartbeat struct {
 	Ready             bool             `json:"ready,omitempty"`  // the node can train
 	Warm              bool             `json:"warm,omitempty"`   // the programs are compiled
 	Leaving           bool             `json:"leaving,omitempty"`
-	GaveUp            bool             `json:"gave_up,omitempty"`       // with Leaving: nobody asked the node to leave; it cannot go on
-	Finished          bool             `json:"finished,omitempty"`      // the job's last step is done and evaluated
-	Stopped           bool             `json:"stopped,omitempty"`       // it has obeyed HeartbeatReply.Stop: Step is its last one
-	Holding           uint64           `json:"holding,omitempty"`       // drill: rank 0 waits after this step for a joiner
-	JoinAfter         uint64           `json:"join_after,omitempty"`    // drill: this node joins after this step
-	Suspects          []job.NodeID     `json:"suspects,omitempty"`      // with Failed: the nodes that it suspects
-	Following         job.RosterNumber `json:"following,omitzero"`      // of a node that is no member: the roster at whose step it is, or nearly
-	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`   // members that do not answer this node, if it follows a roster
-	Fingerprint       string           `json:"probe,omitempty"`         // of the compute backend, hex
-	Identity          string           `json:"identity,omitempty"`      // of the job, hex
-	Records           []train.Record   `json:"records,omitempty"`       // those after HeartbeatReply.Recorded
-	Eval              *checkpoint.Eval `json:"eval,omitempty"`          // the last finished one
-	Chunks            []StoredChunk    `json:"parts,omitempty"`         // of a large state a part; the rest follows
-	Generation        uint64           `json:"generation,omitempty"`    // of the job when this node loaded its state
-	DamagedStep       uint64           `json:"damaged_step,omitempty"`  // step of the newest checkpoint, if this node cannot read it
-	SkippedCheckpoint uint64           `json:"left_out,omitempty"`      // last step whose checkpoint was skipped, because earlier ones were still being stored
-	StoreError        string           `json:"store_error,omitempty"`   // why it cannot store its checkpoint
-	FailedStarts      int              `json:"failed_starts,omitempty"` // of a machine: how often each device's node has failed since the job's last new step
-	Devices           []string         `json:"devices,omitempty"`       // of a machine
-	AtRisk            bool             `json:"at_risk,omitempty"`       // the cloud may soon take this machine away
-	State             string           `json:"state,omitempty"`         // one word for people: installing, compiling, ready, …
-	Error             string           `json:"error,omitempty"`         // the error that ended this node, or a machine's last node
-	RefusedCount      uint64           `json:"refused,omitempty"`       // connections and messages that this node has refused
+	GaveUp            bool             `json:"gave_up,omitempty"`            // with Leaving: nobody asked the node to leave; it cannot go on
+	Finished          bool             `json:"finished,omitempty"`           // the job's last step is done and evaluated
+	Stopped           bool             `json:"stopped,omitempty"`            // it has obeyed HeartbeatReply.Stop: Step is its last one
+	Holding           uint64           `json:"holding,omitempty"`            // drill: rank 0 waits after this step for a joiner
+	JoinAfter         uint64           `json:"join_after,omitempty"`         // drill: this node joins after this step
+	Suspects          []job.NodeID     `json:"suspects,omitempty"`           // with Failed: the nodes that it suspects
+	Following         job.RosterNumber `json:"following,omitzero"`           // of a node that is no member: the roster at whose step it is, or nearly
+	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`        // members that do not answer this node, if it follows a roster
+	Fingerprint       string           `json:"fingerprint,omitempty"`        // of the compute backend, hex
+	Identity          string           `json:"identity,omitempty"`           // of the job, hex
+	Records           []train.Record   `json:"records,omitempty"`            // those after HeartbeatReply.Recorded
+	Eval              *checkpoint.Eval `json:"eval,omitempty"`               // the last finished one
+	Chunks            []StoredChunk    `json:"chunks,omitempty"`             // of a large state a part; the rest follows
+	Generation        uint64           `json:"generation,omitempty"`         // of the job when this node loaded its state
+	DamagedStep       uint64           `json:"damaged_step,omitempty"`       // step of the newest checkpoint, if this node cannot read it
+	SkippedCheckpoint uint64           `json:"skipped_checkpoint,omitempty"` // last step whose checkpoint was skipped, because earlier ones were still being stored
+	StoreError        string           `json:"store_error,omitempty"`        // why it cannot store its checkpoint
+	FailedStarts      int              `json:"failed_starts,omitempty"`      // of a machine: how often each device's node has failed since the job's last new step
+	Devices           []string         `json:"devices,omitempty"`            // of a machine
+	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
+	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …
+	Error             string           `json:"error,omitempty"`              // the error that ended this node, or a machine's last node
+	RefusedCount      uint64           `json:"refused_count,omitempty"`      // connections and messages that this node has refused
 }
 
 // A coordinator keeps the texts of a node's last heartbeat, and sends them to users.
