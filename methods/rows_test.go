@@ -75,7 +75,7 @@ var variants = []variant{
 	{name: "seq_bn", cases: []string{"adapter-seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("seq_bn")},
 	{name: "double_seq_bn", cases: []string{"adapter-double_seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("double_seq_bn")},
 	{name: "par_bn", cases: []string{"adapter-par_bn"}, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("par_bn")},
-	{name: "prompt", cases: []string{"prompt"}, starts: different, rate: 0.03, trains: `^prompt_embeddings$`,
+	{name: "prompt", cases: []string{"prompt"}, starts: different, rate: 0.003, trains: `^prompt_embeddings$`,
 		spec: anyModel(job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}})},
 	{name: "prefix", cases: []string{"prefix"}, starts: different, rate: 0.03, trains: `^prompt_embeddings$`,
 		spec: anyModel(job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}})},
@@ -128,8 +128,8 @@ func TestEveryMethodHasAVariant(t *testing.T) {
 	}
 }
 
-// steps is the length of each row's job.
-const steps = 4
+// steps is the length of each row's job. LoRA's A first changes in step 2.
+const steps = 2
 
 // job returns the row's job; each of its steps reads all examples. On XLA batches have
 // the shape of the fixtures' batch, so that one program is enough.

@@ -27,7 +27,7 @@ func TestEveryMethodInEveryFamily(t *testing.T) {
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			f.runVariants(t, backendtest.Go(t), func(v variant) bool { return !raceDetector || f.one == v.name || f.name == "gpt2" })
+			f.runVariants(t, backendtest.Go(t), func(v variant) bool { return !raceDetector || f.isMain(v) })
 			if !raceDetector || f.name == "gpt2" {
 				t.Run("feature", func(t *testing.T) { testFeature(t, f, backendtest.Go(t)) })
 			}
@@ -35,8 +35,12 @@ func TestEveryMethodInEveryFamily(t *testing.T) {
 	}
 }
 
-// allOnXLA is an environment variable: 1 tests one method in every model on XLA too,
-// which compiles for some seconds a row. By default only the models in graphs run on XLA.
+// isMain selects the rows for costly checks: each method in one family, and one method in each.
+func (f family) isMain(v variant) bool { return f.name == "gpt2" || f.one == v.name }
+
+// allOnXLA is an environment variable: 1 tests one method in every model on XLA too, which
+// compiles for some seconds a row, and trains every row on three nodes. By default only the
+// models in graphs run on XLA.
 const allOnXLA = "CARILLON_FIXTURES_XLA"
 
 // On XLA the checks of files (export and merge) are left out.
@@ -227,21 +231,24 @@ func (r row) checkGradient(t *testing.T, s *model.Session) {
 	checkDifferences(t, s, r.in, regexp.MustCompile(r.differs).MatchString)
 }
 
-// checkTraining trains the row's job on one node, on three, and from the three nodes'
-// checkpoint half-way, and returns the last state.
+// checkTraining trains the row's job on one node, resumes it half-way in a new session, and
+// returns the last state. A main row is resumed from a job on three nodes.
 func (r row) checkTraining(t *testing.T, s *model.Session) train.State {
 	t.Helper()
 	w := s.Initial()
 	begin := train.State{W: w, M: make([]float32, len(w)), V: make([]float32, len(w))}
 	begin.Digest = checkpoint.InitialDigest([32]byte{}, [32]byte{}, r.data.Hash(), w)
 	one := trainOn(t, r.spec, r.data, begin, s)
-	three := trainOn(t, r.spec, r.data, begin, r.nodes(t, s, 3)...)
-	again := trainOn(t, r.spec, r.data, three.saved[steps/2], r.nodes(t, s, 1)...)
+	first := one
+	if r.family.isMain(r.variant) || os.Getenv(allOnXLA) != "" {
+		first = trainOn(t, r.spec, r.data, begin, r.nodes(t, s, 3)...)
+	}
+	resumed := trainOn(t, r.spec, r.data, first.saved[steps/2], r.nodes(t, s, 1)...)
 	if t.Failed() {
 		t.FailNow()
 	}
-	three.checkSame(t, one)
-	again.checkSame(t, one)
+	first.checkSame(t, one)
+	resumed.checkSame(t, one)
 	before, after := one.records[0].Counters[allreduce.Loss], one.records[steps-1].Counters[allreduce.Loss]
 	if after >= before {
 		t.Errorf("the loss went from %v to %v", before, after)

@@ -64,18 +64,22 @@ var gptCases = []refCase{
 
 // Every number of a case equals that of transformers, PEFT or adapters.
 func TestFixturesMatchTheReference(t *testing.T) {
+	trained := map[string]bool{} // by the case's name
 	for _, c := range cases() {
+		// Five steps check the optimizer. Each family's gradient is checked without them.
+		steps := !trained[c.name] || c.xla || os.Getenv(allOnXLA) != ""
+		trained[c.name] = true
 		t.Run(cmp.Or(c.dir, c.model)+"/"+c.name, func(t *testing.T) {
 			if !c.xla && os.Getenv(allOnXLA) == "" {
-				c.check(t, backendtest.Go(t))
+				c.check(t, backendtest.Go(t), steps)
 				return
 			}
-			backendtest.Each(t, func(t *testing.T, be *backend.Backend) { c.check(t, be) })
+			backendtest.Each(t, func(t *testing.T, be *backend.Backend) { c.check(t, be, steps) })
 		})
 	}
 }
 
-func (c refCase) check(t *testing.T, be *backend.Backend) {
+func (c refCase) check(t *testing.T, be *backend.Backend, steps bool) {
 	want := openFixture(t, c.model+"/"+c.name)
 	s := c.start(t, openModel(t, be, cmp.Or(c.dir, c.model)), want)
 	in := want.batch()
@@ -88,7 +92,7 @@ func (c refCase) check(t *testing.T, be *backend.Backend) {
 	if want.has("grad/" + s.Params()[0].Name) {
 		checkGradient(t, s, in, want)
 	}
-	if want.facts.Train.LR != nil {
+	if steps && want.facts.Train.LR != nil {
 		checkFinal(t, s, trainFive(t, s, in, want), want)
 	}
 }

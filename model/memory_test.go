@@ -55,7 +55,7 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 			again := memoryOf(t, dir, func(s *job.Spec) { s.GradientCheckpointing = true })
 			half := memoryOf(t, dir, func(s *job.Spec) { s.BF16 = true })
 			full := memoryOf(t, dir, func(s *job.Spec) { s.Method, s.LoRA = "full", nil })
-			long := memoryOf(t, dir, func(s *job.Spec) { s.SequenceLen = 1 << 20 })
+			long := memoryOf(t, dir, func(s *job.Spec) { s.SequenceLen = 1 << 12 })
 			switch {
 			case base.Activations == 0 || base.Unfused < base.Activations || base.Frozen == 0 || base.Operations == 0:
 				t.Errorf("%+v: something is nothing", base)

@@ -61,13 +61,11 @@ func FuzzEncode(f *testing.F) {
 	}
 	var others []*Tokenizer
 	for _, name := range fixtureNames {
-		if dir := fixtureDir(name); dir != "" {
-			other, err := Open(dir, "")
-			if err != nil {
-				f.Fatal(err)
-			}
-			others = append(others, other)
+		other, err := openOnce(fixtureDir(name))
+		if err != nil {
+			f.Fatal(err)
 		}
+		others = append(others, other)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if got := tok.Decode(tok.Encode(text, nil)); got != text {

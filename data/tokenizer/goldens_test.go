@@ -9,19 +9,11 @@ import (
 	"testing"
 )
 
-// fixtureNames are the tokenizers with golden values from the reference implementation.
-var fixtureNames = []string{"gpt2", "llama3", "qwen2", "bert-uncased", "bert-cased", "t5", "t5-nonlegacy", "llama2", "llama2-nonlegacy"}
+// fixtureNames are the tokenizers with golden values from the reference implementation. All have
+// small vocabularies of our own; testdata/small.py makes some. make interop tests published ones.
+var fixtureNames = []string{"small-gpt2", "llama3", "qwen2", "bert-uncased", "bert-cased", "t5", "t5-nonlegacy", "small-llama2", "small-llama2-nonlegacy"}
 
-// fixtureDir returns a fixture's directory, "" if it is missing: gpt2, llama2 and
-// llama2-nonlegacy are not in the repository, because their vocabularies belong to others.
-func fixtureDir(name string) string {
-	for _, dir := range []string{filepath.Join("testdata", name), filepath.Join("../../../shared/fixtures/tokenizers", name)} {
-		if _, err := os.Stat(filepath.Join(dir, FileName)); err == nil {
-			return dir
-		}
-	}
-	return ""
-}
+func fixtureDir(name string) string { return filepath.Join("testdata", name) }
 
 // golden holds the reference's results for a text. Decoded is the text of IDsSpecial.
 type golden struct {
@@ -33,14 +25,11 @@ type golden struct {
 	DecodedSkip string   `json:"decoded_skip"`
 }
 
-// eachFixture runs a test for each fixture that exists.
+// eachFixture runs a test for each fixture.
 func eachFixture(t *testing.T, test func(t *testing.T, tok *Tokenizer, rows []golden)) {
 	for _, name := range fixtureNames {
 		t.Run(name, func(t *testing.T) {
 			dir := fixtureDir(name)
-			if dir == "" {
-				t.Skipf("the %s vocabulary is not here; it is not part of the repository", name)
-			}
 			tok, err := openOnce(dir)
 			if err != nil {
 				t.Fatal(err)
@@ -125,7 +114,7 @@ func checkTokens(t *testing.T, tok *Tokenizer, g golden) {
 // Package data truncates pairs, so its tests read the rows with a strategy.
 func TestPairGoldens(t *testing.T) {
 	for _, name := range []string{"bert-uncased", "bert-cased", "llama3", "t5"} {
-		tok, err := Open(fixtureDir(name), "")
+		tok, err := openOnce(fixtureDir(name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,13 +19,14 @@ const (
 	maxSpecial    = 1000              // special tokens around a text
 	maxExtra      = 10_000            // extra_ids of T5, which has 100
 	maxExpression = 16 << 10          // bytes of a regular expression
-	maxPiece      = 64 << 20          // bytes of a decoded piece
 	maxGrowth     = 64                // how many times longer a section of text may become; see grown
 )
 
-// maxMatchTime is the time for finding the next word with a regular expression. Only tests
-// change it.
-var maxMatchTime = 10 * time.Second
+// Only tests change these.
+var (
+	maxMatchTime = 10 * time.Second // to find the next word with a regular expression
+	maxPiece     = 64 << 20         // bytes of a decoded piece
+)
 
 // tooMuch is the panic of a step that takes too much time or memory. Encoding and decoding
 // recover from it; see Err.

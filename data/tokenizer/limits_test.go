@@ -45,9 +45,8 @@ func TestFilesThatWouldTakeTooMuchAreRefused(t *testing.T) {
 // A few steps that each double a text, or an expression that tries every way to split it, must
 // end with an error.
 func TestTextsThatWouldTakeTooMuch(t *testing.T) {
-	full := maxMatchTime
-	defer func() { maxMatchTime = full }()
-	maxMatchTime = 10 * time.Millisecond
+	defer func(d time.Duration, n int) { maxMatchTime, maxPiece = d, n }(maxMatchTime, maxPiece)
+	maxMatchTime, maxPiece = 10*time.Millisecond, 1<<20
 	double := `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`
 	matched := `{"type":"Replace","pattern":{"Regex":"a"},"content":"aa"}`
 	slow := `"pattern":{"Regex":"(?:a|aa|aaa)+(?=!)"}`

@@ -52,18 +52,17 @@ func asMaps(t testing.TB, data []byte) map[string]any {
 // The converted models are identical to those that transformers converted, down to each merge
 // and score.
 func TestSentencePieceConversionMatchesTransformers(t *testing.T) {
-	const shared = "../../../shared/fixtures/tokenizers/"
-	const llama = "../../../shared/data/tokenizers/llama2/tokenizer.model" // belongs to others, so it is not in the repository
+	const llama = "testdata/small-llama2/tokenizer.model"
 	for _, tt := range []struct{ name, model, config, want string }{
-		{"llama2 alone", llama, "", shared + "llama2/tokenizer.json"},
-		{"llama2 with legacy false", llama, shared + "llama2-nonlegacy/tokenizer_config.json", shared + "llama2-nonlegacy/tokenizer.json"},
+		{"llama2 alone", llama, "", "testdata/small-llama2/tokenizer.json"},
+		{"llama2 with legacy false", llama, "testdata/small-llama2-nonlegacy/tokenizer_config.json", "testdata/small-llama2-nonlegacy/tokenizer.json"},
 		{"t5", "testdata/t5/spiece.model", "testdata/t5/tokenizer_config.json", "testdata/t5/tokenizer.json"},
 		{"t5 alone", "testdata/t5/spiece.model", "", "testdata/t5/tokenizer.json"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			model, err := os.ReadFile(tt.model)
 			if err != nil {
-				t.Skipf("the model is not here (%v); it is not part of the repository", err)
+				t.Fatal(err)
 			}
 			files := map[string]string{}
 			if tt.config != "" {
@@ -94,13 +93,13 @@ func TestSentencePieceConversionMatchesTransformers(t *testing.T) {
 // A directory with only the model gives the same ids and has an EOS token.
 func TestGoldensOfASentencePieceModelAlone(t *testing.T) {
 	for _, tt := range []struct{ name, path, as, eos string }{
-		{"llama2", "../../../shared/data/tokenizers/llama2/tokenizer.model", "tokenizer.model", "</s>"},
+		{"small-llama2", "testdata/small-llama2/tokenizer.model", "tokenizer.model", "</s>"},
 		{"t5", "testdata/t5/spiece.model", "spiece.model", "</s>"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			model, err := os.ReadFile(tt.path)
 			if err != nil {
-				t.Skipf("the model is not here (%v); it is not part of the repository", err)
+				t.Fatal(err)
 			}
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, tt.as), model, 0o644); err != nil {

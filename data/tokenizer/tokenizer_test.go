@@ -119,11 +119,21 @@ func TestEncodeAppendsAndDecodeSkips(t *testing.T) {
 	}
 }
 
-// Each text repeats one unit. A step that does not take linear time would take minutes.
+// A long line of one repeated unit loses nothing: it is decoded to the same kinds of characters as
+// a short one, and to as many for each unit. A step with quadratic time would take minutes.
 func TestLongLines(t *testing.T) {
 	eachFixture(t, func(t *testing.T, tok *Tokenizer, _ []golden) {
 		for _, unit := range []string{" ", "\n ", "a", "'", "1", "<", "▁", "é", "e\u0301", "\u0301", "字", "👍🏽"} {
-			tok.Decode(tok.Encode(strings.Repeat(unit, 1<<16/len(unit)), nil))
+			roundTrip := func(n int) string { // Go's NFC inserts U+034F after every 30 combining marks
+				return strings.ReplaceAll(tok.Decode(tok.Encode(strings.Repeat(unit, n), nil)), "\u034f", "")
+			}
+			// Decoded lengths grow evenly with n. WordPiece has one token for any word above 100 characters.
+			const short = 128
+			n := 1 << 16 / len(unit)
+			first, second, long := roundTrip(short), roundTrip(2*short), roundTrip(n)
+			if want := len(first) + (len(second)-len(first))*(n-short)/short; len(long) != want || strings.Trim(long, first) != "" || tok.Err() != nil {
+				t.Errorf("%d times %q: %d bytes, %.20q (%v); want %d bytes like %.20q", n, unit, len(long), long, tok.Err(), want, first)
+			}
 		}
 	})
 }

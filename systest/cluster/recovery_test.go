@@ -88,6 +88,10 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 // killInterval is the time between two random kills.
 const killInterval = 20 * time.Second
 
+// minShare is the share of its usual steps that a cluster must make under random kills. It is well
+// below the figure in docs/resilience.md, because machines differ.
+const minShare = 0.8
+
 // TestRandomKills measures how many of its steps a cluster of four machines makes although one of
 // them is killed again and again, and started at once, for docs/resilience.md.
 func TestRandomKills(t *testing.T) {
@@ -112,7 +116,15 @@ func TestRandomKills(t *testing.T) {
 			return time.Since(began) > time.Duration(n+1)*killInterval
 		})
 	}
-	t.Logf("%d kills, one every %v: %.1f %% of the steps that the machines make without them (%v)", *trials, killInterval, 100*made.Seconds()/time.Since(began).Seconds(), usual)
+	share := made.Seconds() / time.Since(began).Seconds()
+	t.Logf("%d kills, one every %v: %.1f %% of the steps that the machines make without them (%v)", *trials, killInterval, 100*share, usual)
+	if share < minShare {
+		t.Errorf("the machines made %.1f %% of their usual steps, want at least %.0f %%", 100*share, 100*minShare)
+	}
+	if g := c.last().Generation; g > 0 {
+		t.Errorf("the job went back to a checkpoint %d times", g)
+	}
+	c.steadySteps(4, 1) // every killed machine has joined again
 }
 
 func mean(all []time.Duration) (sum time.Duration) {
