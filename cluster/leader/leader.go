@@ -224,7 +224,7 @@ func (l *Leader) currentJob() *ledger.Job {
 // jobByID returns a job of the ledger, or nil.
 func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jobs[id] }
 
-// view returns what the leader's rules look at. l.mu is held.
+// view returns the inputs of the leader's rules. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 	state := l.cfg.Ledger.State()
 	v := &view{
@@ -249,7 +249,10 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 			s.waiting = d.reason
 		}
 	})
-	if d.entry == nil || !l.propose(ctx, s, *d.entry) {
+	if d.entry == nil {
+		return
+	}
+	if d.entry.Generation = j.Generation; !l.propose(ctx, s, *d.entry) {
 		return
 	}
 	log := l.log

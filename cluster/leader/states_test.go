@@ -141,7 +141,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	s.memory.fault, s.memory.unwritten = "", lasting{} // the digests are not of the steps
 	e := decide(l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)).entry
 	if e != nil {
-		e.Job, e.Submission = j.ID, j.Submission
+		e.Job, e.Submission, e.Generation = j.ID, j.Submission, j.Generation
 	}
 	return e
 }

@@ -30,6 +30,8 @@ type Entry struct {
 	// Submission is the job's submission when the leader decided; the entry is void for a later one.
 	// It is "" in a user's entries.
 	Submission string `json:"submission,omitempty"`
+	// Generation is the job's generation when the leader decided on an Eval or an End. They are void for a later one.
+	Generation uint64 `json:"generation,omitempty"`
 
 	Submit      *Submit          `json:"submit,omitempty"`
 	Claim       *Claim           `json:"claim,omitempty"`
@@ -70,7 +72,7 @@ type Submit struct {
 type Claim struct {
 	Incarnation uint32                `json:"incarnation"`
 	Generation  uint64                `json:"generation"`
-	Name        string                `json:"name,omitempty"` // of the checkpoint; "": nothing is saved
+	Name        string                `json:"name,omitempty"` // the checkpoint's name; "": nothing is saved
 	Step        uint64                `json:"step,omitempty"`
 	BestSoFar   *checkpoint.BestSoFar `json:"best_so_far,omitempty"` // this and the next three: from its manifest
 	EvalDue     bool                  `json:"evaluation_due,omitempty"`
@@ -96,7 +98,7 @@ type Checkpoint struct {
 	Name       string             `json:"name"` // in the store
 	Generation uint64             `json:"generation"`
 	Step       uint64             `json:"step"`
-	Digest     string             `json:"digest"` // of the state, hex
+	Digest     string             `json:"digest"` // the state's digest, in hex
 	Size       int64              `json:"size"`   // bytes of the state
 	Chunks     []checkpoint.Chunk `json:"chunks"` // in order
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`
@@ -129,7 +131,7 @@ type Suspend struct {
 
 // End says that a job is over. If it has neither Stopped nor Error, it is complete.
 type End struct {
-	Step    uint64 `json:"step,omitempty"`    // of the last checkpoint
+	Step    uint64 `json:"step,omitempty"`    // the last checkpoint's step
 	Stopped string `json:"stopped,omitempty"` // why it was stopped before it was complete
 	Error   string `json:"error,omitempty"`   // why it has failed
 }
@@ -152,7 +154,7 @@ func Decode(data []byte) (e Entry, err error) {
 }
 
 // ErrNewer is in the chain of the errors about data that another version of this program wrote.
-var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, and start this one again with the same --dir")
+var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, and start this one again with the same folder")
 
 // decodeKnown decodes JSON of at most this version, all of whose fields are known.
 func decodeKnown(data []byte, to any) error {

@@ -44,7 +44,7 @@ type Job struct {
 	Roster          roster.Roster  `json:"roster"`
 	Former          []job.NodeID   `json:"former,omitempty"`    // members of earlier rosters, the last maxFormer
 	History         []RosterChange `json:"history"`             // the last rosters of this submission, oldest first
-	LastCheckpoint  *Checkpoint    `json:"last_checkpoint"`     // the newest complete one; after a claim that of HEAD, without its chunks
+	LastCheckpoint  *Checkpoint    `json:"last_checkpoint"`     // the newest complete one; after a claim HEAD's checkpoint, without its chunks
 	WentBack        string         `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
 	Removed         []string       `json:"removed"`             // the last maxRemoved checkpoints that were pruned
 	Requeues        int            `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
@@ -120,7 +120,7 @@ func (s *State) Apply(e Entry) error {
 // isOld reports whether a program of version 1 wrote the entry. Its rules still apply to it.
 func (e Entry) isOld() bool { return e.Version == 1 }
 
-// jobAfter returns what an entry makes of a job, which may be nil.
+// jobAfter returns the job after an entry is applied to it; the job may be nil.
 func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	next := Job{ID: e.Job, Submitted: e.Time}
 	switch {
@@ -133,6 +133,8 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 		next.FirstSubmission = next.Submission
 	case e.Submission != "" && e.Submission != old.Submission:
 		return nil, fmt.Errorf("it was submitted again since: %w", ErrVoid)
+	case e.Submission != "" && (e.Eval != nil || e.End != nil) && e.Generation != old.Generation:
+		return nil, fmt.Errorf("it has gone back to an older checkpoint since: %w", ErrVoid)
 	default:
 		next = *old
 	}
