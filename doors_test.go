@@ -2,8 +2,10 @@ package carillon_test
 
 import (
 	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,10 +21,10 @@ var doors = []struct {
 	{"github.com/minio/", "objstore/s3", "checkpoints must save to memory and to disk too"},
 	{"github.com/aws/", "cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
 	{"cloud.google.com/", "cluster/spot", "only for a cloud's notices"},
-	{"github.com/parquet-go/", "data", "one place knows what users' files look like"},
-	{"github.com/klauspost/compress", "data", "one place knows what users' files look like"},
+	{"github.com/parquet-go/", "data/records", "one place knows what users' files look like"},
+	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
-	{"carillon/data/jinja", "data", "a template is somebody else's program; only one package runs it"},
+	{"carillon/data/jinja", "data data/chat data/records data/schema", "a template is somebody else's program; data/chat runs it, the others only make its values"},
 }
 
 // Another node must be able to repeat a step with the same bits, so no package may carry
@@ -52,6 +54,53 @@ func TestDoors(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The imports that would give a package a way of its own to plan, train or evaluate.
+var detours = []struct {
+	packages, imports, why string
+}{
+	{"cmd/cli cmd/demo", "plan launch eval feature feature/words shard model model/infer data", "commands plan, train and evaluate through the root package"},
+	{"compare", "launch feature shard model/infer", "it trains and opens models through the root package"},
+	{"report run eval plan", "cluster", "a result does not depend on where it was trained"},
+}
+
+func TestNoDetours(t *testing.T) {
+	imports := importsOf(t)
+	for _, d := range detours {
+		for _, pkg := range strings.Fields(d.packages) {
+			for _, other := range strings.Fields(d.imports) {
+				if slices.ContainsFunc(imports[pkg], func(i string) bool {
+					return i == "carillon/"+other || other == "cluster" && strings.HasPrefix(i, "carillon/cluster/")
+				}) {
+					t.Errorf("%s imports %s: %s", pkg, other, d.why)
+				}
+			}
+		}
+	}
+}
+
+var (
+	flagInText = regexp.MustCompile(`"[^"]*[ (]--[a-z][^"]*"`)
+	terminal   = regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\blog\.(Print|Fatal)`)
+	// Programs are no libraries. The other files name flags of zstd and llama.cpp, and a model card shows a command.
+	isProgram = regexp.MustCompile(`^(cmd|tools|systest|out)/|^child.go|/command.go$|_test.go$|test/|/decompress.go$|^internal/gguf/parse.go$|^report/card.go$`)
+)
+
+// A program that uses a library has neither its terminal nor its flags. cmd/cli/hints.go adds flags to errors.
+func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
+	must(0, filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) != ".go" || isProgram.MatchString(path) {
+			return err
+		}
+		for line := range strings.Lines(string(must(os.ReadFile(path)))) {
+			code, _, _ := strings.Cut(line, "// ")
+			if flagInText.MatchString(strings.ReplaceAll(code, `", "`, "")) || terminal.MatchString(code) {
+				t.Errorf("%s: %s", path, strings.TrimSpace(line))
+			}
+		}
+		return err
+	}))
 }
 
 // importsOf lists each package of this module, relative to its root, with what

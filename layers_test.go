@@ -1,6 +1,7 @@
 package carillon_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 )
@@ -11,8 +12,11 @@ var layers = []struct {
 	folders, why string
 }{
 	{"cmd systest deploy", "commands, and tests of the whole system: nothing imports them"},
-	{"compare predict report", "for users: which method, a trained model on new texts, what a run has left; they may use all that trains"},
-	{"cluster feature", "two ways to run a job: many nodes, or one process on top of a frozen model"},
+	{"compare", "several runs, and advice: it uses the API"},
+	{".", "the API: plan, train, open, evaluate, predict"},
+	{"launch", "trains a plan here or elsewhere, and ends with its scores and report"},
+	{"plan eval report", "before and after the training: they do not know where it runs"},
+	{"cluster feature run", "two ways to train, on many nodes or in one process, and the record that both leave"},
 	{"model", "needs weights, but not to know which machines train them"},
 	{"train data methods", "the step sees a model as an interface; text and methods do not depend on how a step runs"},
 	{"checkpoint shard nn", "what is saved, the tokenized examples and the layers are the same for every method"},
@@ -30,9 +34,7 @@ func TestLayers(t *testing.T) {
 	seen := map[string]bool{}
 	for pkg, imports := range importsOf(t) {
 		folder, _, _ := strings.Cut(pkg, "/")
-		if folder == "" { // the root holds only documentation and tests
-			continue
-		}
+		folder = cmp.Or(folder, ".")
 		from, ok := layerOf[folder]
 		if !ok {
 			t.Errorf("%s is in no layer: add the folder %s to layers, above what it imports and below what imports it", pkg, folder)
@@ -40,8 +42,8 @@ func TestLayers(t *testing.T) {
 		}
 		seen[folder] = true
 		for _, i := range imports {
-			imported, ours := strings.CutPrefix(i, "carillon/")
-			other, _, _ := strings.Cut(imported, "/")
+			imported, ours := strings.CutPrefix(i+"/", "carillon/")
+			other, _, _ := strings.Cut(cmp.Or(imported, "."), "/")
 			to, ok := layerOf[other]
 			switch {
 			case !ours || !ok || other == folder || to > from:

@@ -38,7 +38,7 @@ type place struct {
 	left  [8]uint32 // how far to shift the four bytes to the left, so that the value is at the top
 	right uint32    // and then to the right
 	half  uint64    // first byte of value 4
-	size  uint64    // of all eight, in bytes
+	size  uint64    // total size of all eight, in bytes
 }
 
 // places has the place for each width up to 25: with those, a value is in four bytes.

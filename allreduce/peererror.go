@@ -18,7 +18,7 @@ type PeerError struct {
 // Error names the rank and what happened.
 func (e *PeerError) Error() string { return fmt.Sprintf("rank %d (%s): %v", e.Rank, e.ID, e.Err) }
 
-// Unwrap returns what happened.
+// Unwrap returns the underlying error.
 func (e *PeerError) Unwrap() error { return e.Err }
 
 // Suspects returns the nodes that err suspects: the ID of each PeerError in its tree, in

@@ -17,12 +17,12 @@ var useAVX2 = cpu.X86.HasAVX2
 type constants struct {
 	first, k0, high, k1 uint32 // the random key and the index of the first value
 	shift               uint32 // added to the exponent field (addNoisy), or bits to shift right (shiftNoisy)
-	lowest              uint32 // of addNoisy
-	mask                uint32 // of shiftNoisy
+	lowest              uint32 // addNoisy's argument
+	mask                uint32 // shiftNoisy's argument
 }
 
 // constantsAt returns the constants for indices from first on that have the same high 32
-// bits, as those of one block have.
+// bits, as the indices of one block do.
 func constantsAt(noise job.RandomKey, first uint64) constants {
 	const golden = 0x9E3779B9 // as in job.RandomKey.Uint32
 	return constants{first: uint32(first), k0: noise[0], high: uint32(first>>32) * golden, k1: noise[1]}

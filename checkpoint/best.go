@@ -5,10 +5,10 @@ import "carillon/allreduce"
 // BestSoFar is the best evaluation of a job so far, for load_best_model_at_end. It depends
 // only on the evaluations and their order, because it compares integers.
 type BestSoFar struct {
-	Step  uint64 `json:"step"`           // of the newest evaluation that counts; 0: none yet
+	Step  uint64 `json:"step"`           // step of the newest evaluation that counts; 0: none yet
 	Best  Eval   `json:"best"`           // the lowest held-out loss; the earliest if several are equal
 	Since int    `json:"since"`          // number of evaluations after the best one
-	Name  string `json:"name,omitempty"` // of the checkpoint with the best state, once it is complete
+	Name  string `json:"name,omitempty"` // name of the checkpoint with the best state, once it is complete
 }
 
 // After returns the best so far after one more evaluation, of a later step.

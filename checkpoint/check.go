@@ -28,9 +28,9 @@ type Report struct {
 type Info struct {
 	Generation, Step uint64
 	Manifest         string // key of the manifest
-	Identity         string // of the job
+	Identity         string // the job's identity
 	Digest           string
-	Size             int64 // of the state, in bytes
+	Size             int64 // the state's size, in bytes
 }
 
 // Check verifies all checkpoints of a job: HEAD names a stored manifest, each manifest

@@ -25,8 +25,8 @@ func StateHash(w, m, v []float32) [32]byte {
 // it was changed.
 type StateHasher struct {
 	vectors [3][]float32
-	blocks  int        // of each vector
-	hashes  [][16]byte // [3 * blocks]: those of w, of m, of v
+	blocks  int        // number of blocks in each vector
+	hashes  [][16]byte // [3 * blocks]: the block hashes of w, then m, then v
 }
 
 // NewStateHasher returns a hasher of three vectors of one length.

@@ -28,9 +28,9 @@ type Head struct {
 	Version     int    `json:"version"`
 	Ledger      string `json:"ledger,omitempty"`         // random id of the ledger that has claimed the job
 	Incarnation uint64 `json:"incarnation"`              // rises when another ledger claims the job, and when HEAD goes back
-	Term        uint64 `json:"term"`                     // of the leader that wrote it
+	Term        uint64 `json:"term"`                     // raft term of the leader that wrote it
 	Generation  uint64 `json:"generation"`               // how often HEAD went back so far
-	Step        uint64 `json:"step"`                     // of the checkpoint that it names
+	Step        uint64 `json:"step"`                     // step of the checkpoint that it names
 	Manifest    string `json:"manifest"`                 // key of the manifest; "" if nothing is saved yet
 	EvalDue     bool   `json:"evaluation_due,omitempty"` // as in that manifest
 	Nonce       string `json:"nonce"`                    // random in each write, so that a writer knows its own
@@ -117,7 +117,7 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 }
 
 // Claim takes over a job's HEAD for the ledger that by names. The incarnation in HEAD rises
-// above the old one and that of by (the first is 1), and HEAD still names the same
+// above both the old one and by.Incarnation (the first is 1), and HEAD still names the same
 // checkpoint. Leaders of other ledgers get ErrDeposed from now on. If the ledger has HEAD
 // already, Claim changes nothing, and a leader whose successor has claimed it gets
 // ErrDeposed.

@@ -18,21 +18,21 @@ const Version = 1
 // entry.
 type Manifest struct {
 	Version      int             `json:"version"`       // Version; Commit fills it in
-	StateVersion int             `json:"state_version"` // of the encoded state; Commit fills it in
+	StateVersion int             `json:"state_version"` // version of the state's encoding; Commit fills it in
 	Job          job.ID          `json:"job"`
-	Identity     string          `json:"identity"`              // of the job, SHA-256 in hex
-	BaseHash     string          `json:"base_hash"`             // of the frozen base model, which is not part of the checkpoint
-	DataHash     string          `json:"data_hash"`             // of the tokenized data
-	Fingerprint  string          `json:"fingerprint,omitempty"` // of the backend that began the job, hex
+	Identity     string          `json:"identity"`              // the job's identity, SHA-256 in hex
+	BaseHash     string          `json:"base_hash"`             // hash of the frozen base model, which is not in the checkpoint
+	DataHash     string          `json:"data_hash"`             // hash of the tokenized data
+	Fingerprint  string          `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
 	Mixed        bool            `json:"mixed,omitempty"`       // a backend with another fingerprint has taken part: the state is not reproducible
 	Incarnation  uint64          `json:"incarnation"`
 	Generation   uint64          `json:"generation"` // number of restores before it was saved
 	Step         uint64          `json:"step"`       // steps done
-	Digest       string          `json:"digest"`     // of the training state, SHA-256 in hex
+	Digest       string          `json:"digest"`     // the training state's SHA-256, in hex
 	Updates      uint64          `json:"updates,omitempty"`
 	Spec         json.RawMessage `json:"spec,omitempty"`           // job.Spec
 	Params       []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
-	Eval         *Eval           `json:"eval,omitempty"`           // of this state, if it has one
+	Eval         *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
 	EvalDue      bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
 	BestSoFar    *BestSoFar      `json:"best_so_far,omitempty"`    // with load_best_model_at_end
 	Size         int64           `json:"size"`                     // bytes of the encoded state

@@ -14,7 +14,7 @@ import (
 // and all that are not below it.
 type KeepPolicy struct {
 	Last   int      // this many of the newest, with HEAD's; 0: all
-	Every  uint64   // those whose step is a multiple of it; 0: ignored
+	Every  uint64   // keep checkpoints whose step is a multiple of this; 0: ignored
 	Pinned []string // names; those with a pin in the store, and the best one, are added
 }
 

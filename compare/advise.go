@@ -8,16 +8,13 @@ import (
 	"strings"
 
 	"github.com/dustin/go-humanize"
-	"gonum.org/v1/gonum/floats"
-
-	"carillon/metrics"
 )
 
 // Advice recommends a method, or a baseline, and says why in two sentences.
 type Advice struct {
-	Technique string `json:"technique"`
-	Reason    string `json:"reason"`
-	Saved     string `json:"saved,omitempty"` // directory of what is recommended
+	Method string `json:"method"`
+	Reason string `json:"reason"`
+	Saved  string `json:"saved,omitempty"` // directory of what is recommended
 }
 
 // minDifference is the smallest difference in quality that counts: half a point of
@@ -36,16 +33,16 @@ func (t Table) Advise() Advice {
 	slices.SortStableFunc(unbeaten, func(a, b Row) int { return t.compare(b, a) })
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
-		return Advice{b.Technique, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
-			b.Technique, t.Metric, b.Quality, best.Technique, best.Quality) + t.unfinished(), b.Saved}
+		return Advice{b.Method, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
+			b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), b.Saved}
 	}
 	note := ""
 	if len(unbeaten) > 0 {
-		note = fmt.Sprintf(" But %s, which needs no fine-tuning, has %.4f.", unbeaten[0].Technique, unbeaten[0].Quality)
+		note = fmt.Sprintf(" But %s, which needs no fine-tuning, has %.4f.", unbeaten[0].Method, unbeaten[0].Quality)
 	}
 	choice, why := t.choose()
-	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Technique, t.Metric, why)
-	return Advice{choice.Technique, reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), choice.Saved}
+	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Method, t.Metric, why)
+	return Advice{choice.Method, reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), choice.Saved}
 }
 
 // choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.
@@ -57,8 +54,8 @@ func (t Table) choose() (choice Row, why string) {
 	careful := withoutForgetful(equals)
 	usable := prefer(careful, func(r Row) bool { return r.Merges || !t.Generates })
 	choice = slices.MinFunc(usable, cheaper)
-	isBest := func(r Row) bool { return r.Technique == best.Technique }
-	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Technique, best.Quality)
+	isBest := func(r Row) bool { return r.Method == best.Method }
+	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Method, best.Quality)
 	switch {
 	case len(trained) == 1:
 		return choice, fmt.Sprintf("is %.4f", choice.Quality)
@@ -106,7 +103,7 @@ func (t Table) drawbacks(choice Row) (text string) {
 	}
 	text += " It cannot be merged, so vLLM, llama.cpp and Ollama cannot run it."
 	if r := prefer(t.bestOfEachMethod(), func(r Row) bool { return r.Merges })[0]; r.Merges {
-		text += fmt.Sprintf(" For those take %s (%.4f).", r.Technique, r.Quality)
+		text += fmt.Sprintf(" For those take %s (%.4f).", r.Method, r.Quality)
 	}
 	return text
 }
@@ -129,7 +126,7 @@ func (t Table) unfinished() string {
 	var names []string
 	for _, r := range t.Rows {
 		if r.Unfinished && r.Failed == "" {
-			names = append(names, r.Technique)
+			names = append(names, r.Method)
 		}
 	}
 	if len(names) == 0 {
@@ -173,10 +170,10 @@ func (t Table) better(a, b Row) bool {
 // chance returns the difference of two qualities that chance alone exceeds in one of twenty cases.
 func (t Table) chance(a, b Row) float64 {
 	switch {
-	case !t.HigherIsBetter && len(a.deviations) == len(b.deviations): // of the same batches
-		return metrics.Margin(floats.SubTo(make([]float64, len(a.deviations)), a.deviations, b.deviations))
+	case !t.HigherIsBetter && a.result != nil && b.result != nil:
+		return a.result.Margin(b.result)
 	case !t.HigherIsBetter:
-		return math.Hypot(metrics.Margin(a.deviations), metrics.Margin(b.deviations))
+		return 0
 	case t.Examples == 0:
 		return 0
 	}
@@ -202,7 +199,7 @@ func (t Table) cost(choice Row) string {
 		text += fmt.Sprintf(" and saves %s", humanize.Bytes(uint64(choice.FileBytes)))
 	}
 	if slowest := slices.MaxFunc(t.Rows, cheaper); slowest.Seconds > 2*choice.Seconds {
-		text += fmt.Sprintf("; %s took %.0f s", slowest.Technique, slowest.Seconds)
+		text += fmt.Sprintf("; %s took %.0f s", slowest.Method, slowest.Seconds)
 	}
 	return text + "."
 }

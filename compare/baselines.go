@@ -1,21 +1,20 @@
 package compare
 
 import (
-	"cmp"
 	"context"
 	_ "embed"
-	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"carillon/data"
+	"carillon"
+	"carillon/data/schema"
+	"carillon/eval"
 	"carillon/feature/words"
 	"carillon/job"
-	"carillon/model/infer"
-	"carillon/shard"
+	"carillon/metrics"
+	"carillon/run"
 )
 
 // neutralText is an ordinary text that is unrelated to the user's data. If the loss on it
@@ -24,112 +23,108 @@ import (
 //go:embed neutral.txt
 var neutralText string
 
-// majority returns the row of a classifier that always answers the most common class of the held-out
-// examples, as train and eval print it.
-func majority(examples []data.Labelled) Row {
-	counts, all := map[int]int{}, 0
-	for _, x := range examples {
-		if x.HeldOut {
-			counts[x.Class]++
-			all++
-		}
-	}
-	most := slices.Max(slices.Collect(maps.Values(counts)))
-	return Row{Technique: "majority class", Baseline: true, Quality: float64(most) / float64(all), Use: "what guessing gives"}
-}
-
-// bagOfWords returns the row of a logistic regression on the words of the texts (TF-IDF),
-// without a language model, which it saves in dir.
-func bagOfWords(examples []data.Labelled, spec job.Spec, dir string) Row {
-	began := time.Now()
-	row := Row{Technique: "bag of words", Baseline: true, Use: "without a language model"}
-	err := func() error {
-		c, err := words.Fit(examples, spec.Labels, spec.Seed)
-		if err != nil {
-			return err
-		}
-		c.InputFormat = spec.Input
-		loss, err := c.HeldOutLoss(examples)
-		row.Quality, row.Trainable, row.Seconds, row.Saved = loss.Accuracy(), c.Size(), time.Since(began).Seconds(), dir
-		row.FileBytes = int64(8 * row.Trainable)
-		return cmp.Or(err, c.Save(dir))
-	}()
-	if err != nil {
-		row.Failed = err.Error()
-	}
-	return row
-}
-
-// addBaselines adds the rows that need no training.
+// addBaselines adds the rows that need no fine-tuning. A regression has none: an untrained head predicts nothing useful.
 func (c *comparison) addBaselines(ctx context.Context) error {
-	if c.Spec.TaskType == job.SeqCls {
-		examples := c.corpus.Labelled(c.Spec.Labels)
-		c.table.Rows = append(c.table.Rows, majority(examples), bagOfWords(examples, c.Spec, filepath.Join(c.Out, "words")))
-		return nil
-	}
-	if c.Spec.TaskType == job.Regression {
-		return nil // an untrained head predicts nothing useful
-	}
-	base := c.Spec.WithMethod(job.Spec{})
-	base.InitFrom, base.InitSHA256 = "", ""
-	loss, neutral, err := c.evaluate(ctx, "", "", base)
+	corpus, err := c.plan.Corpus(ctx, run.Env(c.env))
 	if err != nil {
 		return err
 	}
-	c.neutralLoss = neutral
-	c.table.Rows = append(c.table.Rows, Row{Technique: "untuned base", Baseline: true, Saved: c.Spec.BaseModel, Quality: loss.Mean(), deviations: loss.Deviations(), Use: "the starting point"})
-	return c.addFewShot(ctx, base)
+	heldOut, err := eval.HeldOut(corpus, c.plan.Spec)
+	switch task := c.plan.Spec.TaskType; {
+	case err != nil || task == job.Regression:
+		return err
+	case task == job.SeqCls:
+		c.addWords(ctx, corpus.Examples(), heldOut)
+		return nil
+	}
+	if c.plan.Spec.ReinitWeights { // the base model's weights play no part
+		return nil
+	}
+	return c.addBase(ctx, corpus.Examples(), heldOut)
 }
 
-// addFewShot adds the row of the base model with examples in its prompt, if the data has
-// prompts.
-func (c *comparison) addFewShot(ctx context.Context, base job.Spec) error {
-	if c.Shots == 0 || c.Spec.TaskType != job.CausalLM {
+// addWords adds the rows of the majority class, and of a logistic regression on the words of the texts (TF-IDF).
+func (c *comparison) addWords(ctx context.Context, examples []schema.Example, heldOut *eval.Data) {
+	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: filepath.Join(c.Out, "words")}
+	if err := c.fitWords(ctx, examples, heldOut, &row); err != nil {
+		row.Failed = err.Error()
+	} else {
+		_, share := row.result.Scores().Confusion.Majority()
+		c.table.Rows = append(c.table.Rows, Row{Method: "majority class", Baseline: true, Quality: share, Use: "what guessing gives"})
+	}
+	c.table.Rows = append(c.table.Rows, row)
+}
+
+func (c *comparison) fitWords(ctx context.Context, examples []schema.Example, heldOut *eval.Data, row *Row) error {
+	began, spec := time.Now(), c.plan.Spec
+	fitted, err := words.Fit(examples, spec.Labels, spec.Seed)
+	if err != nil {
+		return err
+	}
+	fitted.InputFormat = spec.Input
+	row.Trainable, row.FileBytes, row.Seconds = fitted.Size(), int64(8*fitted.Size()), time.Since(began).Seconds()
+	if err := fitted.Save(row.Saved); err != nil {
+		return err
+	}
+	m, err := c.env.Open(ctx, row.Saved)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	return c.evaluate(ctx, m, heldOut, eval.Options{}, row)
+}
+
+// evaluate fills in a baseline's quality.
+func (c *comparison) evaluate(ctx context.Context, m *carillon.Model, d *eval.Data, o eval.Options, row *Row) (err error) {
+	if row.result, err = m.EvaluateData(ctx, d, o); err == nil {
+		row.Quality = c.table.qualityOf(row.result.Scores())
+	}
+	return err
+}
+
+// addBase adds the row of the untuned language model.
+func (c *comparison) addBase(ctx context.Context, examples []schema.Example, heldOut *eval.Data) error {
+	m, err := c.env.Open(ctx, c.plan.Spec.BaseModel)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	row := Row{Method: "untuned base", Baseline: true, Saved: c.plan.Spec.BaseModel, Use: "the starting point"}
+	if err := c.evaluate(ctx, m, heldOut, eval.Options{}, &row); err != nil {
+		return err
+	}
+	if c.table.Rows = append(c.table.Rows, row); c.plan.Spec.TaskType != job.CausalLM {
 		return nil
 	}
-	a, err := infer.Open(ctx, c.backend, "", "", base)
-	if err != nil {
+	if c.neutralLoss, err = c.lossOnNeutralText(ctx, m); err != nil {
 		return err
 	}
-	defer a.Close()
-	set, err := shard.Open(c.data.Path)
-	if err != nil {
-		return err
-	}
-	defer set.Close()
-	began := time.Now()
-	with, plan, shown, err := fewShot(set, shard.PlanOf(c.Spec), c.Shots, a.Config().Context)
-	if errors.Is(err, errNoShots) {
+	return c.addFewShot(ctx, m, examples, heldOut)
+}
+
+// addFewShot adds the row of the base model with training examples in its prompt, if the data has prompts and one fits.
+func (c *comparison) addFewShot(ctx context.Context, m *carillon.Model, examples []schema.Example, heldOut *eval.Data) error {
+	shots := slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool {
+		_, _, _, hasPrompt := x.Question()
+		return x.HeldOut || !hasPrompt
+	})
+	if shots = shots[:min(len(shots), c.Shots)]; len(shots) == 0 {
 		return nil
 	}
-	if err != nil {
+	row, began := Row{Baseline: true, Use: "examples in the prompt"}, time.Now()
+	if err := c.evaluate(ctx, m, heldOut, eval.Options{Shots: shots}, &row); err != nil || row.result.Shots == 0 {
 		return err
 	}
-	defer with.Close()
-	loss, err := a.HeldOutLoss(ctx, with, plan, nil)
-	if err != nil {
-		return err
-	}
-	c.table.Rows = append(c.table.Rows, Row{Technique: fmt.Sprintf("base, %d shots", shown), Baseline: true, Quality: loss.Mean(),
-		Seconds: time.Since(began).Seconds(), deviations: loss.Deviations(), Use: "examples in the prompt"})
+	row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.result.Shots), time.Since(began).Seconds()
+	c.table.Rows = append(c.table.Rows, row)
 	return nil
 }
 
-// evaluate returns a model's loss on the held-out examples and on the neutral text.
-func (c *comparison) evaluate(ctx context.Context, base, adapter string, spec job.Spec) (loss infer.Loss, neutral float64, err error) {
-	a, err := infer.Open(ctx, c.backend, base, adapter, spec)
+// lossOnNeutralText gives all models pieces of the same length.
+func (c *comparison) lossOnNeutralText(ctx context.Context, m *carillon.Model) (float64, error) {
+	r, err := m.EvaluateData(ctx, eval.Text(neutralText, c.plan.Spec.SequenceLen), eval.Options{})
 	if err != nil {
-		return loss, 0, err
+		return 0, err
 	}
-	defer a.Close()
-	set, err := shard.Open(c.data.Path)
-	if err != nil {
-		return loss, 0, err
-	}
-	defer set.Close()
-	if loss, err = a.HeldOutLoss(ctx, set, shard.PlanOf(c.Spec), nil); err != nil || c.Spec.TaskType != job.CausalLM {
-		return loss, 0, err
-	}
-	neutral, err = textLoss(ctx, a, neutralText, c.Spec.SequenceLen)
-	return loss, neutral, err
+	return r.Scores().Values[metrics.Loss], nil
 }

@@ -21,138 +21,113 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
-	"carillon/cluster/launch"
-	"carillon/data"
+	"carillon"
+	"carillon/eval"
 	"carillon/internal/durable"
 	"carillon/job"
-	"carillon/model"
-	"carillon/model/backend"
-	"carillon/model/infer"
+	"carillon/run"
 )
 
-// Config says what to compare, and how.
+// Config says what to compare, and how. The zero value compares all methods once, on this machine.
 type Config struct {
-	Spec     job.Spec
 	Methods  []string            // as ParseMethods returns them
 	Settings map[string][]string // by method: its own settings, as ParseSettings returns them
 	Seeds    int                 // runs per method
 	Shots    int                 // examples in the base model's prompt; 0: no such row
 	Budget   time.Duration       // time limit for each run; 0 or less: none
-	Out      string              // output directory
-	Trial    bool                // only find the best settings of a method: no baselines and no advice
-	Force    bool                // also train methods that are predicted not to fit into memory
-	Program  string              // the executable that runs the nodes
-	Backend  backend.Options
-	View     View
-}
-
-// View shows the progress of one run after the other.
-type View interface {
-	launch.View
-	Reset() // another run begins
+	Out      string              // output directory; "": the recipe's, followed by -compare and a number
+	Runner   carillon.Runner     // where the methods with nodes are trained
 }
 
 // comparison is the state of a running comparison.
 type comparison struct {
-	Config      // its Spec is the resolved one
-	corpus      *data.Corpus
-	data        *launch.Data
-	facts       model.Facts
-	backend     *backend.Backend
-	neutralLoss float64                      // the base model's loss on the neutral text; 0: not measured
-	plans       map[string]launch.MemoryPlan // by method: its predicted memory use
-	refused     map[string]error             // by method: why it does not fit into memory
+	Config
+	env         carillon.Env
+	plan        *carillon.Plan
+	neutralLoss float64 // the base model's loss on the neutral text; 0: not measured
 	table       Table
 }
 
-// Run compares the methods.
-func Run(ctx context.Context, cfg Config) (Table, error) {
-	c := &comparison{Config: cfg}
-	if err := c.prepare(ctx); err != nil {
-		return c.table, err
+// Run compares methods on a plan's data. It is an error if none of them can be trained.
+func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (Table, error) {
+	cfg.Out = cmp.Or(cfg.Out, unused(p.Spec.OutputDir+"-compare"))
+	c, err := newComparison(env, p, cfg)
+	if err != nil {
+		return Table{}, err
 	}
-	defer c.backend.Close()
-	if err := c.planMemory(ctx); err != nil {
-		return c.table, err
-	}
-	if !c.Trial {
-		if err := c.addBaselines(ctx); err != nil {
+	for _, step := range []func(context.Context) error{c.addBaselines, c.addMethods} {
+		if err := step(ctx); err != nil {
 			return c.table, err
 		}
 	}
+	c.table.Advice = c.table.Advise()
+	return c.table, cmp.Or(c.saveRecipe(), c.save())
+}
+
+func newComparison(env carillon.Env, p *carillon.Plan, cfg Config) (*comparison, error) {
+	if old, _ := os.ReadDir(cfg.Out); len(old) > 0 {
+		return nil, job.BadInput(fmt.Errorf("%s is not empty: choose another output directory, or remove it", cfg.Out))
+	}
+	if p.Report().HeldOut == 0 {
+		return nil, job.BadInput(eval.ErrNothingHeldOut)
+	}
+	if cfg.Seeds = max(1, cfg.Seeds); cfg.Methods == nil {
+		cfg.Methods = job.MethodNames()
+	}
+	return &comparison{Config: cfg, env: env, plan: p, table: newTable(p.Spec.TaskType, p.Report().Warnings())}, os.MkdirAll(cfg.Out, 0o755)
+}
+
+// addMethods trains each method with each of its settings.
+func (c *comparison) addMethods(ctx context.Context) (first error) {
 	for _, method := range c.Methods {
 		for _, v := range variants(method, c.Settings[method]) {
 			row, err := c.train(ctx, v)
-			if ctx.Err() != nil && err != nil {
-				return c.table, err
+			if err != nil && ctx.Err() != nil {
+				return ctx.Err()
 			}
-			if err != nil {
+			if first = cmp.Or(first, err); err != nil {
 				row.Failed = err.Error()
 			}
 			c.table.Rows = append(c.table.Rows, row)
 		}
 	}
-	if !c.Trial {
-		c.table.Advice = c.table.Advise()
-		if err := c.saveRecipe(); err != nil {
-			return c.table, err
-		}
+	if _, ok := c.table.Best(); ok {
+		return nil
 	}
-	return c.table, c.save()
+	return cmp.Or(first, errors.New("no method is named"))
 }
 
 // saveRecipe writes the recipe of the trained row that is the best choice.
 func (c *comparison) saveRecipe() error {
-	if _, ok := c.table.Best(); !ok {
-		return nil
-	}
-	const name = "best"
 	choice, _ := c.table.choose()
-	spec := choice.spec
-	spec.OutputDir = filepath.Join(c.Out, name)
-	c.table.Recipe = filepath.Join(c.Out, launch.RecipeFile(name))
-	return launch.WriteRecipe(c.Out, name, spec)
+	spec := choice.plan.Spec
+	spec.OutputDir = filepath.Join(c.Out, "best")
+	name, err := run.WriteRecipe(c.Out, "best", spec)
+	c.table.Recipe = filepath.Join(c.Out, name)
+	return err
 }
 
 // save keeps the table in the output directory.
 func (c *comparison) save() error {
-	var text strings.Builder
-	c.table.Write(&text)
 	facts, err := json.MarshalIndent(c.table, "", "  ")
 	return cmp.Or(err,
-		durable.WriteFile(filepath.Join(c.Out, "table.txt"), []byte(text.String()), 0o644),
+		durable.WriteFile(filepath.Join(c.Out, "table.txt"), []byte(c.table.String()), 0o644),
 		durable.WriteFile(filepath.Join(c.Out, "table.json"), facts, 0o644))
 }
 
-// prepare reads the data, once for all methods, and opens the backend.
-func (c *comparison) prepare(ctx context.Context) (err error) {
-	if old, _ := os.ReadDir(c.Out); len(old) > 0 {
-		return fmt.Errorf("%s is not empty: choose another --out, or remove it", c.Out)
+// unused returns dir, or if it exists dir-2, dir-3 and so on.
+func unused(dir string) string {
+	free := dir
+	for n := 2; ; n++ {
+		if _, err := os.Stat(free); err != nil {
+			return free
+		}
+		free = fmt.Sprintf("%s-%d", dir, n)
 	}
-	if err := os.MkdirAll(c.Out, 0o755); err != nil {
-		return err
-	}
-	if c.corpus, c.Spec, err = infer.ReadData(ctx, c.Spec, data.Progress(c.View.Progress)); err != nil {
-		return err
-	}
-	c.Spec.Open = job.Open{} // it is chosen now, for all runs
-	if c.facts, err = model.Inspect(ctx, c.Spec); err != nil {
-		return err
-	}
-	if c.data, err = launch.Prepare(ctx, c.Spec, c.Out, data.Progress(c.View.Progress)); err != nil {
-		return err
-	}
-	if c.data.HeldOut == 0 {
-		return infer.ErrNothingHeldOut
-	}
-	c.table = newTable(c.Spec.TaskType, c.data.Report.Warnings())
-	c.table.Examples = c.data.HeldOut
-	c.backend, err = backend.Open(ctx, c.Backend)
-	return err
 }

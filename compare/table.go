@@ -2,12 +2,13 @@ package compare
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
 
+	"carillon"
 	"carillon/job"
+	"carillon/metrics"
 
 	"github.com/dustin/go-humanize"
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -15,9 +16,9 @@ import (
 
 // Row is one method, or a baseline to compare with.
 type Row struct {
-	Technique string `json:"technique"`
-	Baseline  bool   `json:"anchor,omitempty"` // the model is not trained
-	Saved     string `json:"saved,omitempty"`  // directory of the result, or of the base model; "": it cannot be used
+	Method   string `json:"method"`
+	Baseline bool   `json:"baseline,omitempty"` // the model is not trained
+	Saved    string `json:"saved,omitempty"`    // directory of the result, or of the base model; "": it cannot be used
 
 	Settings []string `json:"settings,omitempty"` // that only this row has: key=value
 	Use      string   `json:"use"`                // what it is commonly used for
@@ -43,13 +44,13 @@ type Row struct {
 	FileBytes       int64    `json:"file_bytes"`           // of what is saved
 	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on neutralText
 
-	spec       job.Spec  // of a trained row
-	deviations []float64 // of the last run's held-out loss
+	plan   *carillon.Plan   // of a trained row
+	result *carillon.Result // the last evaluation
 }
 
 // method returns the row's name without its settings.
 func (r Row) method() string {
-	name, _, _ := strings.Cut(r.Technique, " ")
+	name, _, _ := strings.Cut(r.Method, " ")
 	return name
 }
 
@@ -58,11 +59,7 @@ func (r Row) Spread() float64 {
 	if len(r.Runs) == 0 {
 		return 0
 	}
-	least, most := r.Runs[0], r.Runs[0]
-	for _, q := range r.Runs {
-		least, most = min(least, q), max(most, q)
-	}
-	return most - least
+	return slices.Max(r.Runs) - slices.Min(r.Runs)
 }
 
 // Table is the result of a comparison.
@@ -99,7 +96,7 @@ func newTable(task string, warnings []string) Table {
 	default:
 		t.Generates = task != job.MaskedLM
 	}
-	t.labelled = task == job.SeqCls || task == job.Regression
+	t.labelled = job.IsLabelled(task)
 	return t
 }
 
@@ -111,9 +108,17 @@ func (t Table) speedUnit() string {
 	return "tokens/s"
 }
 
-// Write prints the table for people, then the warnings and the advice.
-func (t Table) Write(w io.Writer) {
-	out := table.NewWriter()
+// qualityOf returns the table's measure of quality.
+func (t Table) qualityOf(s metrics.Scores) float64 {
+	if t.HigherIsBetter {
+		return s.Values[metrics.Accuracy]
+	}
+	return s.Values[metrics.Loss]
+}
+
+// String returns the table for people, then the warnings and the advice.
+func (t Table) String() string {
+	w, out := &strings.Builder{}, table.NewWriter()
 	out.SetOutputMirror(w)
 	out.SetStyle(table.StyleLight)
 	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", t.speedUnit(), "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"})
@@ -135,14 +140,15 @@ func (t Table) Write(w io.Writer) {
 	if t.Recipe != "" {
 		fmt.Fprintln(w, "The recipe with the best settings is", t.Recipe)
 	}
+	return w.String()
 }
 
 // cells returns a row as text. Cells that do not apply are empty.
 func (t Table) cells(r Row) table.Row {
 	if r.Failed != "" {
-		return table.Row{r.Technique, "", "", r.Failed}
+		return table.Row{r.Method, "", "", r.Failed}
 	}
-	cells := table.Row{r.Technique, "", "", fmt.Sprintf("%.4f", r.Quality), "", "", "", "", "", "", "", "", "", "", "", r.Use}
+	cells := table.Row{r.Method, "", "", fmt.Sprintf("%.4f", r.Quality), "", "", "", "", "", "", "", "", "", "", "", r.Use}
 	set := func(i int, applies bool, format string, args ...any) {
 		if applies {
 			cells[i] = fmt.Sprintf(format, args...)

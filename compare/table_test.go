@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/eval"
 	"carillon/job"
 )
 
@@ -22,11 +23,11 @@ func TestBudget(t *testing.T) {
 }
 
 func TestAdvise(t *testing.T) {
-	baseline := Row{Technique: "base", Baseline: true, Saved: "base", Quality: 0.55}
-	full := Row{Technique: "full", Quality: 0.863, Runs: []float64{0.86, 0.866}, Seconds: 240, FileBytes: 9e7}
-	lora := Row{Technique: "lora", Quality: 0.850, Runs: []float64{0.843, 0.857}, Seconds: 150, FileBytes: 3e5}
-	adapter := Row{Technique: "adapter", Quality: 0.851, Runs: []float64{0.846, 0.856}, Seconds: 145, FileBytes: 4e5}
-	feature := Row{Technique: "feature", Quality: 0.824, Runs: []float64{0.824, 0.824}, Seconds: 3, FileBytes: 2e3}
+	baseline := Row{Method: "base", Baseline: true, Saved: "base", Quality: 0.55}
+	full := Row{Method: "full", Quality: 0.863, Runs: []float64{0.86, 0.866}, Seconds: 240, FileBytes: 9e7}
+	lora := Row{Method: "lora", Quality: 0.850, Runs: []float64{0.843, 0.857}, Seconds: 150, FileBytes: 3e5}
+	adapter := Row{Method: "adapter", Quality: 0.851, Runs: []float64{0.846, 0.856}, Seconds: 145, FileBytes: 4e5}
+	feature := Row{Method: "feature", Quality: 0.824, Runs: []float64{0.824, 0.824}, Seconds: 3, FileBytes: 2e3}
 	with := func(r Row, f func(*Row)) Row { f(&r); return r }
 	for _, tt := range []struct {
 		name string
@@ -39,16 +40,16 @@ func TestAdvise(t *testing.T) {
 		{"the fastest of equals", []Row{baseline, with(full, func(r *Row) { r.Quality, r.Runs = 0.853, []float64{0.848, 0.858} }), lora, feature}, false, "lora", "about as good as the best (full"},
 		{"the smaller file of equals in time", []Row{baseline, adapter, lora}, false, "lora", "saves 300 kB"},
 		{"the baseline, if nothing beats it", []Row{with(baseline, func(r *Row) { r.Quality = 0.9 }), full, lora}, false, "base", "no trained method beats"},
-		{"a baseline that is saved nowhere is no advice", []Row{{Technique: "bag of words", Baseline: true, Quality: 0.9}, full}, false, "full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no fine-tuning, has 0.9000."},
-		{"a saved baseline behind one that is not", []Row{{Technique: "base, 4 shots", Baseline: true, Quality: 0.95}, with(baseline, func(r *Row) { r.Quality = 0.9 }), full}, false, "base", "no trained method beats"},
+		{"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false, "full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no fine-tuning, has 0.9000."},
+		{"a saved baseline behind one that is not", []Row{{Method: "base, 4 shots", Baseline: true, Quality: 0.95}, with(baseline, func(r *Row) { r.Quality = 0.9 }), full}, false, "base", "no trained method beats"},
 		{"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false, "full", "change the order: lora."},
 		{"the one that forgets less", []Row{baseline, with(lora, func(r *Row) { r.Seconds, r.Forgetting = 10, new(0.5) }), with(adapter, func(r *Row) { r.Forgetting = new(0.0) })}, false, "adapter", ""},
-		{"the best rate, not the fastest", []Row{{Technique: "lora learning_rate=1", Quality: 0.9, Loss: 0.5, Seconds: 5}, {Technique: "lora learning_rate=2", Quality: 0.9, Loss: 0.2, Seconds: 9}}, false, "lora learning_rate=2", "others are about as good"},
+		{"the best rate, not the fastest", []Row{{Method: "lora learning_rate=1", Quality: 0.9, Loss: 0.5, Seconds: 5}, {Method: "lora learning_rate=2", Quality: 0.9, Loss: 0.2, Seconds: 9}}, false, "lora learning_rate=2", "others are about as good"},
 		{"failed methods are ignored", []Row{baseline, with(full, func(r *Row) { r.Failed = "out of memory" }), feature}, false, "feature", "its accuracy is 0.8240."},
 		{"nothing ran", []Row{baseline, with(full, func(r *Row) { r.Failed = "x" })}, false, "", "No method"},
 		{"NaN is ignored", []Row{baseline, with(full, func(r *Row) { r.Quality = math.NaN() }), feature}, false, "feature", ""},
-		{"a lower loss is better", []Row{{Technique: "base", Baseline: true, Quality: 4.5}, {Technique: "full", Quality: 3.6, Seconds: 90}, {Technique: "lora", Quality: 3.8, Seconds: 50}}, true, "full", "held-out"},
-		{"losses within half a percent are equal", []Row{{Technique: "full", Quality: 3.800, Seconds: 90}, {Technique: "lora", Quality: 3.805, Seconds: 50}}, true, "lora", ""},
+		{"a lower loss is better", []Row{{Method: "base", Baseline: true, Quality: 4.5}, {Method: "full", Quality: 3.6, Seconds: 90}, {Method: "lora", Quality: 3.8, Seconds: 50}}, true, "full", "held-out"},
+		{"losses within half a percent are equal", []Row{{Method: "full", Quality: 3.800, Seconds: 90}, {Method: "lora", Quality: 3.805, Seconds: 50}}, true, "lora", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			table := Table{Metric: "accuracy", HigherIsBetter: true, Rows: tt.rows}
@@ -56,7 +57,7 @@ func TestAdvise(t *testing.T) {
 				table.Metric, table.HigherIsBetter = "held-out loss", false
 			}
 			got := table.Advise()
-			if got.Technique != tt.want || !strings.Contains(got.Reason, tt.says) {
+			if got.Method != tt.want || !strings.Contains(got.Reason, tt.says) {
 				t.Errorf("got %+v, want %s and %q", got, tt.want, tt.says)
 			}
 		})
@@ -65,12 +66,21 @@ func TestAdvise(t *testing.T) {
 
 // With few examples, a difference may be chance.
 func TestAdviseCountsExamples(t *testing.T) {
-	rows := []Row{{Technique: "full", Quality: 0.95, Seconds: 90}, {Technique: "lora", Quality: 0.92, Seconds: 50}}
+	rows := []Row{{Method: "full", Quality: 0.95, Seconds: 90}, {Method: "lora", Quality: 0.92, Seconds: 50}}
 	for examples, want := range map[int]string{60: "lora", 6000: "full"} {
-		if got := (Table{Metric: "accuracy", HigherIsBetter: true, Examples: examples, Rows: rows}).Advise(); got.Technique != want {
+		if got := (Table{Metric: "accuracy", HigherIsBetter: true, Examples: examples, Rows: rows}).Advise(); got.Method != want {
 			t.Errorf("%d examples: %+v, want %s", examples, got, want)
 		}
 	}
+}
+
+// withDeviations returns an evaluation whose examples' losses differ so from their mean.
+func withDeviations(all ...float64) *eval.Result {
+	r := &eval.Result{}
+	for _, d := range all {
+		r.Outcomes = append(r.Outcomes, eval.Outcome{Loss: 2 + d, Tokens: 1})
+	}
+	return r
 }
 
 func TestAdviseLanguageModels(t *testing.T) {
@@ -86,8 +96,8 @@ func TestAdviseLanguageModels(t *testing.T) {
 	} {
 		table := newTable(job.CausalLM, nil)
 		table.Rows = []Row{
-			{Technique: "lora", Quality: 2.6, Seconds: 90, Merges: true, deviations: []float64{-1, 1, -1, 1}},
-			{Technique: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, deviations: tt.deviations},
+			{Method: "lora", Quality: 2.6, Seconds: 90, Merges: true, result: withDeviations(-1, 1, -1, 1)},
+			{Method: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, result: withDeviations(tt.deviations...)},
 		}
 		if got := table.Advise().Reason; !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", tt.name, got, tt.want)
@@ -112,13 +122,12 @@ lora learning_rate=1e-3 num_epochs=3: learning_rate=1e-3 lora.target_modules=a,b
 func TestTableHasEveryColumn(t *testing.T) {
 	forgetting := 0.03
 	table := Table{Metric: "accuracy", HigherIsBetter: true, Warnings: []string{"few examples"}, Advice: Advice{"lora", "Take lora: because. It is so.", "out/lora"}, Rows: []Row{
-		{Technique: "base", Baseline: true, Quality: 0.5},
-		{Technique: "lora", Trainable: 1024, Share: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34, TokensPerSecond: 5000,
+		{Method: "base", Baseline: true, Quality: 0.5},
+		{Method: "lora", Trainable: 1024, Share: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34, TokensPerSecond: 5000,
 			PeakBytes: 3e8, BytesPerStep: 1500, FileBytes: 4096, Forgetting: &forgetting, Use: "multi-task"},
-		{Technique: "full", Failed: "needs 40 GB"},
+		{Method: "full", Failed: "needs 40 GB"},
 	}}
-	var b strings.Builder
-	table.Write(&b)
+	b := table
 	for _, want := range []string{"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task", "needs 40 GB", "warning: few examples", "Take lora"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())

@@ -16,23 +16,44 @@ type Model struct {
 	Tokenizer     *tokenizer.Tokenizer
 	VocabSize     int // rows of the embedding
 	ContextLength int // maximum number of tokens; 0: unknown
+	Width         int // size of the hidden states; 0: unknown
 }
 
-// Build tokenizes the data for a resolved spec and writes it to path as a shard.
-func (c *Corpus) Build(ctx context.Context, path string, spec job.Spec, m Model, progress Progress) (shard.Hash, Report, error) {
-	info, err := shardInfo(spec, m)
-	if err != nil {
-		return shard.Hash{}, Report{}, err
+// Tokenized is the data of a job, ready to be written as a shard.
+type Tokenized struct {
+	Report Report
+	spec   job.Spec
+	tok    *tokenizer.Tokenizer
+	info   shard.Info
+	rows   []shardRow
+}
+
+// Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
+// come last.
+func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) (t *Tokenized, err error) {
+	t = &Tokenized{spec: spec, tok: m.Tokenizer}
+	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
+		return nil, err
 	}
-	examples, report, err := c.Tokenize(ctx, spec, m.Tokenizer, m.ContextLength, progress)
+	t.info, err = shardInfo(spec, m)
+	return t, err
+}
+
+// Write writes the rows to path as a shard, and returns its hash.
+func (t *Tokenized) Write(path string) (shard.Hash, error) {
+	hash, err := shard.Build(path, t.info, examplesOf(t.rows))
 	if err != nil {
-		return shard.Hash{}, report, err
+		return hash, fmt.Errorf("tokenized data: %w", err)
 	}
-	hash, err := shard.Build(path, info, examples)
-	if err != nil {
-		return shard.Hash{}, report, fmt.Errorf("tokenized data: %w", err)
+	return hash, nil
+}
+
+func examplesOf(rows []shardRow) []shard.Example {
+	all := make([]shard.Example, len(rows))
+	for i, row := range rows {
+		all[i] = row.Example
 	}
-	return hash, report, nil
+	return all
 }
 
 // shardInfo returns what all examples of the shard have in common.

@@ -4,32 +4,25 @@ import (
 	"context"
 	"slices"
 
-	"carillon/data/tokenizer"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
-// Base is what the settings that a recipe leaves open need to know of its base model.
-type Base struct {
-	Tokenizer *tokenizer.Tokenizer
-	Context   int // longest sequence, in tokens; 0: no limit
-	Width     int // of the hidden states; 0: not known
-}
-
-// Choose sets what a resolved recipe leaves open: learning rate, batch, steps and lengths. The same data and
+// Choose fills in a resolved recipe's unset keys: learning rate, batch, steps and lengths. The same data and
 // base model give the same settings.
-func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Base, progress Progress) (job.Spec, error) {
+func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env) (job.Spec, error) {
 	heldOut := countHeldOut(c.examples)
 	facts := job.Facts{Width: base.Width, Examples: c.Len() - heldOut}
-	if isCut := func(x Example) bool { return x.Type == TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
+	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
 		facts.HeldOut = heldOut
 	}
-	if spec.Open.Lengths {
-		if base.Context > 0 {
-			spec.SequenceLen = min(spec.SequenceLen, base.Context-spec.VirtualTokens())
+	if spec.Auto.Lengths {
+		if base.ContextLength > 0 {
+			spec.SequenceLen = min(spec.SequenceLen, base.ContextLength-spec.VirtualTokens())
 			spec.LengthBuckets = []int{spec.SequenceLen}
 		}
 		if !spec.SamplePacking {
-			rows, _, err := c.Tokenize(ctx, spec, base.Tokenizer, base.Context, progress)
+			rows, _, err := c.tokenizeRows(ctx, spec, base.Tokenizer, base.ContextLength, env)
 			if err != nil {
 				return spec, err
 			}

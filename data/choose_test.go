@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -39,7 +40,7 @@ func TestChosenSplit(t *testing.T) {
 		if spec, err = c.Resolve(spec, false); err != nil {
 			t.Fatal(err)
 		}
-		spec.Open = job.Open{} // as in the recipe beside the result
+		spec.Auto = job.Auto{} // as in the recipe beside the result
 		if again, err := Load(t.Context(), spec, nil); err != nil || !reflect.DeepEqual(again.examples, c.examples) {
 			t.Errorf("%d examples: val_set_size %v gives another split (%v)", tt.examples, spec.ValSetSize, err)
 		}
@@ -50,7 +51,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 	for _, groups := range []int{1, 2} {
 		c := &Corpus{}
 		for i := range 100 {
-			c.examples = append(c.examples, Example{Group: fmt.Sprint(i % groups)})
+			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
 		if c.chooseSplit(42); countHeldOut(c.examples) > 0 || c.valSetSize != 0 {
 			t.Errorf("%d groups: %d of 100 examples are held out", groups, countHeldOut(c.examples))

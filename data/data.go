@@ -4,42 +4,43 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
-	"path/filepath"
-	"strings"
+	"io"
 
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/hub"
 	"carillon/job"
 )
 
-// The paths of data sets that every Go installation has.
-const (
-	GoStd = "go:std" // exported declarations and the first sentences of their comments, as pairs
-	GoSrc = "go:src" // source files, as text
-)
+// Env is what reading and tokenizing need from the program around them. A nil Env is the usual hub, without progress.
+type Env interface {
+	Hub() hub.Client
+	// Progress is told how far a long task is; total is 0 if it is unknown. One goroutine calls it at a time.
+	Progress(what string, done, total int)
+}
 
-// Progress is told how far a long task is. total is 0 if it is unknown. It is called from
-// one goroutine at a time.
-type Progress func(what string, done, total int)
+type quiet struct{}
 
-// Read reads the data sets in order. Each record is an example and a group of its own.
-// The first bad record is an error. progress may be nil.
-func Read(ctx context.Context, datasets []job.Dataset, progress Progress) ([]Example, Report, error) {
-	return readAll(ctx, job.Spec{Datasets: datasets}, progress)
+func (quiet) Hub() hub.Client           { return hub.New(io.Discard) }
+func (quiet) Progress(string, int, int) {}
+
+func orQuiet(env Env) Env {
+	if env == nil {
+		return quiet{}
+	}
+	return env
 }
 
 // readAll reads the data sets of a recipe in order, first datasets, then test_datasets.
 // It follows on_bad_row and group_by.
-func readAll(ctx context.Context, spec job.Spec, progress Progress) ([]Example, Report, error) {
-	if progress == nil {
-		progress = func(string, int, int) {}
-	}
+func readAll(ctx context.Context, spec job.Spec, env Env) ([]schema.Example, Report, error) {
 	var report Report
 	if len(spec.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; want at least one")
 	}
-	var all []Example
+	var all []schema.Example
 	for _, set := range recipeDatasets(spec) {
-		examples, source, err := readDataset(ctx, set.Dataset, spec, set.heldOut, progress)
+		examples, source, err := readDataset(ctx, set.Dataset, spec, set.heldOut, env)
 		if err != nil {
 			return nil, report, set.wrap(err)
 		}
@@ -69,20 +70,13 @@ func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 
 // wrap adds the data set to an error. An error in a single file already starts with its
 // name.
-func (s recipeDataset) wrap(err error) error { return fmt.Errorf("%s %w", s.key, inFile(s.Path, err)) }
-
-// inFile names the file in an error, unless the error does so itself.
-func inFile(path string, err error) error {
-	folder, name := filepath.Split(path)
-	if text := err.Error(); strings.HasPrefix(text, name+":") || strings.HasPrefix(text, name+", ") {
-		return fmt.Errorf("%s%w", folder, err)
-	}
-	return fmt.Errorf("%s: %w", path, err)
+func (s recipeDataset) wrap(err error) error {
+	return fmt.Errorf("%s %w", s.key, records.InFile(s.Path, err))
 }
 
 // readDataset reads one data set. It is an error if it has no examples.
-func readDataset(ctx context.Context, d job.Dataset, spec job.Spec, heldOut bool, progress Progress) ([]Example, Source, error) {
-	examples, source, err := readByPath(ctx, d, spec, heldOut, progress)
+func readDataset(ctx context.Context, d job.Dataset, spec job.Spec, heldOut bool, env Env) ([]schema.Example, Source, error) {
+	examples, source, err := readFiles(ctx, d, spec, orQuiet(env))
 	switch {
 	case err != nil:
 		return nil, source, err
@@ -99,47 +93,7 @@ func readDataset(ctx context.Context, d job.Dataset, spec job.Spec, heldOut bool
 	return examples, source, nil
 }
 
-// readByPath reads files, go:std or go:src.
-func readByPath(ctx context.Context, d job.Dataset, spec job.Spec, heldOut bool, progress Progress) ([]Example, Source, error) {
-	isGo := strings.HasPrefix(d.Path, "go:")
-	switch {
-	case isGo && spec.GroupBy != "" && spec.GroupBy != "package":
-		return nil, Source{}, fmt.Errorf("group_by %q: want %[2]q, the only groups of Go's source", spec.GroupBy, "package")
-	case heldOut && len(d.HeldOut) > 0:
-		return nil, Source{}, errors.New("held_out: test_datasets are always held out as a whole; leave it out")
-	case d.Path == GoStd:
-		return readGo(ctx, d, TypePromptCompletion, progress)
-	case d.Path == GoSrc:
-		return readGo(ctx, d, TypeText, progress)
-	case isGo:
-		return nil, Source{}, fmt.Errorf("unknown; want %s or %s", GoStd, GoSrc)
-	case len(d.HeldOut) > 0:
-		return nil, Source{}, fmt.Errorf("held_out: only %s and %s have packages to list; want val_set_size", GoStd, GoSrc)
-	}
-	return readFiles(ctx, d, spec, progress)
-}
-
-// TrainingTexts returns the texts of all training examples, to train a tokenizer on.
-func TrainingTexts(examples []Example) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for _, x := range examples {
-			if !x.HeldOut && !yield(x.allText()) {
-				return
-			}
-		}
-	}
-}
-
-// allText returns all texts of an example, concatenated.
-func (x Example) allText() string {
-	text := x.Text + x.Text2 + x.Prompt + x.Completion
-	for _, m := range x.Messages {
-		text += m.Content
-	}
-	return text
-}
-
-func countHeldOut(examples []Example) (n int) {
+func countHeldOut(examples []schema.Example) (n int) {
 	for _, x := range examples {
 		if x.HeldOut {
 			n++

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -26,30 +27,41 @@ func file(t *testing.T, name, text string) string {
 	return path
 }
 
-func equal(a, b []Example) bool { return reflect.DeepEqual(a, b) }
+// read returns the examples of some data sets.
+func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
+	return readAll(ctx, job.Spec{Datasets: sets}, nil)
+}
+
+// equal compares examples without their records.
+func equal(a, b []schema.Example) bool {
+	return slices.EqualFunc(a, b, func(x, y schema.Example) bool {
+		x.Record = y.Record
+		return reflect.DeepEqual(x, y)
+	})
+}
 
 func TestReadJSONLines(t *testing.T) {
 	for _, tt := range []struct {
 		name, kind, text string
-		want             []Example
+		want             []schema.Example
 	}{
-		{"pairs", TypePromptCompletion, `{"prompt":"a","completion":"b","more":1}` + "\n\n" + `{"prompt":"","completion":"c"}`,
-			[]Example{{Prompt: "a", Completion: "b", From: "x.jsonl:1"}, {Completion: "c", From: "x.jsonl:3"}}},
+		{"pairs", schema.TypePromptCompletion, `{"prompt":"a","completion":"b","more":1}` + "\n\n" + `{"prompt":"","completion":"c"}`,
+			[]schema.Example{{Prompt: "a", Completion: "b", From: "x.jsonl:1"}, {Completion: "c", From: "x.jsonl:3"}}},
 		{"pairs, guessed", "", `{"completion":"b","prompt":"a","more":3}` + "\r\n",
-			[]Example{{Prompt: "a", Completion: "b", From: "x.jsonl:1"}}},
-		{"text", TypeText, `{"text":"a\nb"}`, []Example{{Text: "a\nb", From: "x.jsonl:1"}}},
-		{"text, by its alias", "completion", `{"text":"a"}`, []Example{{Text: "a", From: "x.jsonl:1"}}},
-		{"text, guessed", "", `{"text":"é"}`, []Example{{Text: "é", From: "x.jsonl:1"}}},
+			[]schema.Example{{Prompt: "a", Completion: "b", From: "x.jsonl:1"}}},
+		{"text", schema.TypeText, `{"text":"a\nb"}`, []schema.Example{{Text: "a\nb", From: "x.jsonl:1"}}},
+		{"text, by its alias", "completion", `{"text":"a"}`, []schema.Example{{Text: "a", From: "x.jsonl:1"}}},
+		{"text, guessed", "", `{"text":"é"}`, []schema.Example{{Text: "é", From: "x.jsonl:1"}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, report, err := Read(t.Context(), []job.Dataset{{Path: file(t, "x.jsonl", tt.text), Type: tt.kind}}, nil)
+			got, report, err := read(t.Context(), job.Dataset{Path: file(t, "x.jsonl", tt.text), Type: tt.kind})
 			if err != nil {
 				t.Fatal(err)
 			}
 			for i := range tt.want {
-				tt.want[i].Type = TypeText
+				tt.want[i].Type = schema.TypeText
 				if tt.want[i].Completion != "" {
-					tt.want[i].Type = TypePromptCompletion
+					tt.want[i].Type = schema.TypePromptCompletion
 				}
 			}
 			if !equal(got, tt.want) {
@@ -75,10 +87,10 @@ func TestReadErrors(t *testing.T) {
 		{"x.csv", "", "prompt,completion\na,b\nc,\n", `:3: field "completion" is empty`},
 		{"x.csv", "", "", ": empty"},
 		{"x.csv", "", "a,b", ": no examples"},
-		{"x.txt", TypePromptCompletion, "a", `: plain text cannot be of type "prompt_completion"`},
+		{"x.txt", schema.TypePromptCompletion, "a", `: plain text cannot be of type "prompt_completion"`},
 	} {
 		path := file(t, tt.name, tt.text)
-		_, _, err := Read(t.Context(), []job.Dataset{{Path: path, Type: tt.kind}}, nil)
+		_, _, err := read(t.Context(), job.Dataset{Path: path, Type: tt.kind})
 		if err == nil || !strings.Contains(err.Error(), "datasets[0] "+path+tt.want) {
 			t.Errorf("%q: err = %v; want the path and %q", tt.text, err, tt.want)
 		}
@@ -91,32 +103,28 @@ func TestReadPathErrors(t *testing.T) {
 		want string
 	}{
 		{nil, "datasets: missing"},
-		{[]job.Dataset{{Path: "go:cmd"}}, "datasets[0] go:cmd: unknown; want go:std or go:src"},
-		{[]job.Dataset{{Path: GoSrc, Type: TypePromptCompletion}}, `type "prompt_completion"; want text`},
-		{[]job.Dataset{{Path: GoStd, Type: TypeText}}, `type "text"; want prompt_completion`},
-		{[]job.Dataset{{Path: "s3://bucket/x.jsonl"}}, "datasets[0] s3://bucket/x.jsonl: s3:// is not supported for data sets"},
-		{[]job.Dataset{{Path: "x.jsonl", HeldOut: []string{"io"}}}, "want val_set_size"},
+		{[]job.Dataset{{Path: "s3://bucket/x.jsonl"}}, "datasets[0] s3://bucket/x.jsonl: s3:// is not supported"},
 	} {
-		if _, _, err := Read(t.Context(), tt.sets, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, _, err := read(t.Context(), tt.sets...); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.sets, err, tt.want)
 		}
 	}
 	for _, name := range []string{"none.jsonl", "none.txt"} {
-		if _, _, err := Read(t.Context(), []job.Dataset{{Path: name}}, nil); !errors.Is(err, os.ErrNotExist) {
+		if _, _, err := read(t.Context(), job.Dataset{Path: name}); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: err = %v; want one that says the file does not exist", name, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := Read(ctx, []job.Dataset{{Path: GoStd}}, nil); err == nil {
-		t.Error("Read continues after the context was canceled")
+	if _, _, err := read(ctx, job.Dataset{Path: file(t, "x.jsonl", `{"text":"a"}`)}); err == nil {
+		t.Error("reading continues after the context was canceled")
 	}
 }
 
 func TestLongTextIsCutAtEmptyLines(t *testing.T) {
 	paragraph := strings.Repeat("word ", 1000) + "\n\n"
 	text := strings.Repeat(paragraph, 10)
-	got, _, err := Read(t.Context(), []job.Dataset{{Path: file(t, "x.txt", text)}}, nil)
+	got, _, err := read(t.Context(), job.Dataset{Path: file(t, "x.txt", text)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,11 +141,11 @@ func TestLongTextIsCutAtEmptyLines(t *testing.T) {
 }
 
 // groups returns examples in groups of the given sizes.
-func groups(sizes ...int) []Example {
-	var out []Example
+func groups(sizes ...int) []schema.Example {
+	var out []schema.Example
 	for g, n := range sizes {
 		for range n {
-			out = append(out, Example{Text: "x", Group: string(rune('a' + g))})
+			out = append(out, schema.Example{Text: "x", Group: string(rune('a' + g))})
 		}
 	}
 	return out
@@ -146,9 +154,9 @@ func groups(sizes ...int) []Example {
 // Renaming a file, sorting it, or repeating a record moves no example to the other split.
 func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 	split := func(from string, step int) map[string]bool {
-		var examples []Example
+		var examples []schema.Example
 		for i := range 100 {
-			examples = append(examples, Example{Type: TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1)})
+			examples = append(examples, schema.Example{Type: schema.TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1)})
 		}
 		if err := Split(examples, 0.2, 42); err != nil {
 			t.Fatal(err)
@@ -207,7 +215,7 @@ func TestSplitRefuses(t *testing.T) {
 	held := groups(2, 2)
 	held[0].HeldOut = true
 	for _, tt := range []struct {
-		examples []Example
+		examples []schema.Example
 		size     float64
 		want     string
 	}{
@@ -215,17 +223,10 @@ func TestSplitRefuses(t *testing.T) {
 		{groups(2, 2), -1, "val_set_size -1"},
 		{groups(2, 2), 4, "with some left to train on"},
 		{groups(2, 2), 0.9999, "with some left to train on"},
-		{held, 0.1, "held_out or test_datasets already hold out 1 example;"},
+		{held, 0.1, "test_datasets already hold out 1 example;"},
 	} {
 		if err := Split(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.size, err, tt.want)
 		}
-	}
-}
-
-func TestTrainingTextsExcludesHeldOut(t *testing.T) {
-	got := slices.Collect(TrainingTexts([]Example{{Text: "a"}, {Text: "b", HeldOut: true}, {Prompt: "c", Completion: "d"}}))
-	if want := []string{"a", "cd"}; !slices.Equal(got, want) {
-		t.Errorf("texts %q, want %q", got, want)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"math"
 	"strings"
 
+	"carillon/data/schema"
+
 	"golang.org/x/text/unicode/norm"
 )
 
@@ -26,7 +28,7 @@ func (c *Corpus) dropDuplicates(drop bool) {
 	}
 	seen := map[content]bool{}
 	inText := false // the previous example continues in this one
-	c.countAndDrop(drop, &c.report.Duplicates, func(x Example) bool {
+	c.countAndDrop(drop, &c.report.Duplicates, func(x schema.Example) bool {
 		isChunk := inText || x.Continued
 		inText = x.Continued
 		if isChunk {
@@ -40,7 +42,7 @@ func (c *Corpus) dropDuplicates(drop bool) {
 	c.report.DuplicatesDropped = drop
 }
 
-// dropOverlap counts the training examples whose normalized input is also that of a
+// dropOverlap counts the training examples whose normalized input also occurs in a
 // held-out example, and removes them if drop is set.
 func (c *Corpus) dropOverlap(drop bool) {
 	heldOut := map[contentHash]bool{}
@@ -51,13 +53,13 @@ func (c *Corpus) dropOverlap(drop bool) {
 	}
 	c.report.OverlapDropped = drop
 	if len(heldOut) > 0 {
-		c.countAndDrop(drop, &c.report.Overlap, func(x Example) bool { return !x.HeldOut && heldOut[inputOf(x)] })
+		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.HeldOut && heldOut[inputOf(x)] })
 	}
 }
 
 // countAndDrop counts the matching examples, and removes them if drop is set.
-func (c *Corpus) countAndDrop(drop bool, count *int, matches func(Example) bool) {
-	var kept []Example
+func (c *Corpus) countAndDrop(drop bool, count *int, matches func(schema.Example) bool) {
+	var kept []schema.Example
 	for _, x := range c.examples {
 		match := matches(x)
 		if match {
@@ -73,20 +75,20 @@ func (c *Corpus) countAndDrop(drop bool, count *int, matches func(Example) bool)
 }
 
 // contentOf returns the hash of everything that an example trains on.
-func contentOf(x Example) contentHash {
+func contentOf(x schema.Example) contentHash {
 	h := sha256.New()
 	hashTexts(h, x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label)
 	for _, m := range x.Messages {
 		hashTexts(h, m.Role, m.Content)
 	}
 	binary.Write(h, binary.LittleEndian, math.Float64bits(x.Value))
-	h.Write(x.chatDetails())
+	h.Write(chatDetails(&x))
 	return contentHash(h.Sum(nil))
 }
 
 // inputOf returns the hash of an example's input, normalized: NFKC, lower case, single
-// spaces. If the input is empty, the hash is that of the completion.
-func inputOf(x Example) contentHash {
+// spaces. If the input is empty, it hashes the completion.
+func inputOf(x schema.Example) contentHash {
 	texts := []string{x.Text, x.Text2, x.Prompt}
 	if n := len(x.Messages); n > 0 {
 		for _, m := range x.Messages[:n-1] {

@@ -4,17 +4,19 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
 func TestDropDuplicates(t *testing.T) {
-	chat := func(answer string) Example {
-		return Example{Type: TypeMessages, Messages: []Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: answer}}}
+	chat := func(answer string) schema.Example {
+		return schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: answer}}}
 	}
-	examples := []Example{
+	examples := []schema.Example{
 		completion("a", "b"), completion("a", "b"), completion("ab", ""), completion("", "ab"), asHeldOut(completion("a", "b")),
 		chat("x"), chat("y"), chat("x"),
-		{Type: TypeRegression, Text: "a", Value: 1}, {Type: TypeRegression, Text: "a", Value: 2},
+		{Type: schema.TypeRegression, Text: "a", Value: 1}, {Type: schema.TypeRegression, Text: "a", Value: 2},
 		text("t"), continued(text("t")), text("t"), text("t"), // the second and third are chunks of one text
 	}
 	for _, drop := range []bool{false, true} {
@@ -32,20 +34,20 @@ func TestDropDuplicates(t *testing.T) {
 
 func TestDropOverlap(t *testing.T) {
 	for _, tt := range []struct {
-		train, heldOut Example
+		train, heldOut schema.Example
 		want           int
 	}{
 		{completion("A  ﬁne\nday", "x"), completion("a fine DAY ", "y"), 1},
 		{completion("a", "x"), completion("b", "x"), 0},
 		{completion("", "x y"), completion("", "X Y"), 1},
 		{completion("", "x"), completion("", "y"), 0},
-		{Example{Text: "a", Text2: "b"}, Example{Text: "a", Text2: "B"}, 1},
-		{Example{Text: "ab"}, Example{Text: "a", Text2: "b"}, 0},
-		{Example{Messages: []Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, Example{Messages: []Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: "y"}}}, 1},
-		{Example{Messages: []Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, Example{Messages: []Message{{Role: "user", Content: "ho"}, {Role: "assistant", Content: "x"}}}, 0},
+		{schema.Example{Text: "a", Text2: "b"}, schema.Example{Text: "a", Text2: "B"}, 1},
+		{schema.Example{Text: "ab"}, schema.Example{Text: "a", Text2: "b"}, 0},
+		{schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, schema.Example{Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: "y"}}}, 1},
+		{schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, schema.Example{Messages: []chat.Message{{Role: "user", Content: "ho"}, {Role: "assistant", Content: "x"}}}, 0},
 	} {
 		for _, drop := range []bool{false, true} {
-			r := &Corpus{examples: []Example{completion("other", "z"), tt.train, asHeldOut(tt.heldOut)}}
+			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asHeldOut(tt.heldOut)}}
 			r.dropOverlap(drop)
 			left := 3
 			if drop {

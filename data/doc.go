@@ -2,11 +2,10 @@
 //
 // # How
 //
-// Load reads the data sets of a recipe: files in many formats, or the source of the Go
-// installation (go:std, go:src). It counts duplicates and splits off the validation
-// examples, group by group. Resolve finds the task, the classes and their weights. Tokenize
-// makes rows of token ids and completes the report. Build writes them as a shard, and
-// Preview shows them as the model will see them.
+// Package data/records reads the files, and data/schema makes an example of each record. Load does that for the data
+// sets of a recipe, counts duplicates and splits off the validation examples, group by group. Resolve finds the task,
+// the classes and their weights, and Choose the automatic settings. Tokenize makes rows of token ids, with data/chat for
+// conversations. They are written as a shard, or shown as the model will see them.
 //
 // # Which tokens have a loss
 //

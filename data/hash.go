@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"math"
 
+	"carillon/data/chat"
 	"carillon/data/jinja"
+	"carillon/data/schema"
 )
 
 // Hash returns the hash of all examples in their order, including which are held out. The
@@ -15,14 +17,14 @@ func (c *Corpus) Hash() (sum [sha256.Size]byte) {
 	h := sha256.New()
 	var b []byte
 	for i := range c.examples {
-		b = c.examples[i].appendTo(b[:0])
+		b = appendExample(b[:0], &c.examples[i])
 		h.Write(b)
 	}
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// appendTo appends everything except From. Different examples give different bytes.
-func (x *Example) appendTo(b []byte) []byte {
+// appendExample appends everything except From and Record. Different examples give different bytes.
+func appendExample(b []byte, x *schema.Example) []byte {
 	for _, s := range []string{x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label, x.Group} {
 		b = appendText(b, s)
 	}
@@ -31,20 +33,20 @@ func (x *Example) appendTo(b []byte) []byte {
 		b = appendText(appendText(b, m.Role), m.Content)
 	}
 	b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x.Value))
-	return append(append(b, boolByte(x.Continued), boolByte(x.HeldOut)), x.chatDetails()...)
+	return append(append(b, boolByte(x.Continued), boolByte(x.HeldOut)), chatDetails(x)...)
 }
 
 // chatDetails returns what a conversation has besides roles and texts, as JSON; nothing if it has no more.
-func (x *Example) chatDetails() []byte {
+func chatDetails(x *schema.Example) []byte {
 	type details struct {
 		Fields jinja.Dict
-		Loss   Loss
-		NoLoss []TextRange
+		Loss   chat.Loss
+		NoLoss []chat.TextRange
 	}
 	all, some := make([]details, len(x.Messages)), len(x.Tools) > 0
 	for i, m := range x.Messages {
 		all[i] = details{m.Fields, m.Loss, m.NoLoss}
-		some = some || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != LossByRole
+		some = some || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
 	}
 	if !some {
 		return nil

@@ -3,21 +3,28 @@ package data
 import (
 	"reflect"
 	"testing"
+
+	"carillon/data/chat"
+	"carillon/data/records"
+	"carillon/data/schema"
 )
 
-// Changing any field but From changes the hash. The test covers fields that are added
+// Changing any field but From and Record changes the hash. The test covers fields that are added
 // later, too.
 func TestHashIncludesEveryField(t *testing.T) {
-	hash := func(x Example) [32]byte { return (&Corpus{examples: []Example{x, {}}}).Hash() }
-	seen := map[[32]byte]string{hash(Example{}): "nothing"}
-	for i := range reflect.TypeFor[Example]().NumField() {
-		var x Example
-		name := reflect.TypeFor[Example]().Field(i).Name
+	hash := func(x schema.Example) [32]byte { return (&Corpus{examples: []schema.Example{x, {}}}).Hash() }
+	seen := map[[32]byte]string{hash(schema.Example{}): "nothing"}
+	for i := range reflect.TypeFor[schema.Example]().NumField() {
+		var x schema.Example
+		name := reflect.TypeFor[schema.Example]().Field(i).Name
+		if name == "given" { // a part of Prompt
+			continue
+		}
 		change(t, reflect.ValueOf(&x).Elem().Field(i))
 		before, known := seen[hash(x)]
-		if name == "From" {
+		if name == "From" || name == "Record" {
 			if before != "nothing" {
-				t.Errorf("From changes the hash")
+				t.Errorf("%s changes the hash", name)
 			}
 			continue
 		}
@@ -26,18 +33,18 @@ func TestHashIncludesEveryField(t *testing.T) {
 		}
 		seen[hash(x)] = name
 	}
-	for i := range reflect.TypeFor[Message]().NumField() {
-		m := make([]Message, 1)
+	for i := range reflect.TypeFor[chat.Message]().NumField() {
+		m := make([]chat.Message, 1)
 		field := reflect.ValueOf(&m[0]).Elem().Field(i)
-		name := reflect.TypeFor[Message]().Field(i).Name
+		name := reflect.TypeFor[chat.Message]().Field(i).Name
 		change(t, field)
-		x := Example{Messages: m}
+		x := schema.Example{Messages: m}
 		if known, ok := seen[hash(x)]; ok {
 			t.Errorf("changing %s of a message gives the same hash as changing %s", name, known)
 		}
 		seen[hash(x)] = name
 	}
-	if a, b := (Example{Text: "ab"}), (Example{Text: "a", Text2: "b"}); hash(a) == hash(b) {
+	if a, b := (schema.Example{Text: "ab"}), (schema.Example{Text: "a", Text2: "b"}); hash(a) == hash(b) {
 		t.Error("the same bytes in other fields give the same hash")
 	}
 }
@@ -55,6 +62,8 @@ func change(t *testing.T, v reflect.Value) {
 		v.SetFloat(1)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	case reflect.Struct:
+		v.Set(reflect.ValueOf(records.Record{Fields: map[string]any{"x": "x"}}))
 	default:
 		t.Fatalf("%v", v.Type())
 	}

@@ -1,9 +1,13 @@
 package data
 
 import (
+	"io"
 	"reflect"
 	"testing"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/hub"
 	"carillon/job"
 )
 
@@ -21,10 +25,10 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 		{name: "Alpaca with an input", trained: `{"instruction":"a","input":"c","output":"b"}`},
 		{name: "Alpaca with a system message", trained: `{"instruction":"a","context":"c","system":"d","output":"b"}`},
 		{name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
-		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: TypeInstruction}},
-		{name: "instructions with system messages", trained: `{"instruction":"a","system":"c","output":"b"}` + "\n" + `{"instruction":"a","output":"b"}`, dataset: job.Dataset{Type: TypeInstruction}},
+		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: schema.TypeInstruction}},
+		{name: "instructions with system messages", trained: `{"instruction":"a","system":"c","output":"b"}` + "\n" + `{"instruction":"a","output":"b"}`, dataset: job.Dataset{Type: schema.TypeInstruction}},
 		{name: "Alpaca with an empty input", trained: `{"q":"a","more":"","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
-		{name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`, dataset: job.Dataset{Type: TypeAlpaca}},
+		{name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`, dataset: job.Dataset{Type: schema.TypeAlpaca}},
 		{name: "prompts", trained: `{"q":"a","completion":"b"}`, dataset: job.Dataset{FieldPrompt: "q"}},
 		{name: "a prefix", trained: `{"contract":"a","target":"b"}`, dataset: job.Dataset{FieldSource: "contract"}, prefix: "sum: "},
 		{name: "a prefix that is typed", trained: `{"source":"a","target":"b"}`, asked: `{"source":"sum: a"}`, prefix: "sum: "},
@@ -36,15 +40,15 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			if tt.asked != "" {
 				asked.Path = file(t, "asked.jsonl", tt.asked)
 			}
-			inputs, err := ReadInputs(t.Context(), asked)
+			inputs, err := schema.ReadInputs(t.Context(), hub.New(io.Discard), asked)
 			if err != nil {
 				t.Fatal(err)
 			}
 			text, conversation := inputs[0].Prompt(format)
-			if got, want := WithSourcePrefix(format.SourcePrefix, text), tt.prefix+x.Prompt; got != want {
+			if got, want := schema.WithSourcePrefix(format.SourcePrefix, text), tt.prefix+x.Prompt; got != want {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
-			if got, want := said(WithSystem(format.System, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
+			if got, want := said(chat.WithSystem(format.System, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
 				t.Errorf("conversation %q, want %q", got, want)
 			}
 		})
@@ -52,7 +56,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 }
 
 // firstExample returns the first example of a recipe, and the format of all.
-func firstExample(t *testing.T, spec job.Spec) (Example, job.InputFormat) {
+func firstExample(t *testing.T, spec job.Spec) (schema.Example, job.InputFormat) {
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -61,13 +65,10 @@ func firstExample(t *testing.T, spec job.Spec) (Example, job.InputFormat) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if guessed, err := Guess(t.Context(), spec, false); err != nil || guessed.Input != resolved.Input {
-		t.Errorf("the first records give %+v (%v), all give %+v", guessed.Input, err, resolved.Input)
-	}
 	return c.examples[0], resolved.Input
 }
 
-func said(conversation []Message) (all []string) {
+func said(conversation []chat.Message) (all []string) {
 	for _, m := range conversation {
 		all = append(all, m.Role+": "+m.Content)
 	}

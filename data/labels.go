@@ -1,25 +1,14 @@
 package data
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
+
+	"carillon/data/schema"
 )
 
 // unlabelled is the number with which many data sets, such as SNLI, mark examples without a label.
 const unlabelled = "-1"
-
-// wholeFloat is a whole number as pandas writes a column with gaps.
-var wholeFloat = regexp.MustCompile(`^(-?\d+)\.0+$`)
-
-// plainLabel writes labels alike that differ only by the program that has written them: 1.0 and 1, True and true.
-func plainLabel(text string) string {
-	switch text {
-	case "True", "TRUE", "False", "FALSE":
-		return strconv.FormatBool(text[0] == 'T')
-	}
-	return wholeFloat.ReplaceAllString(text, "$1")
-}
 
 // dropUnlabelled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
 // are the numbers 0, 1, 2 and so on. With 0 and 1 alone, -1 may as well be a class, such as a negative opinion.
@@ -40,13 +29,13 @@ func (c *Corpus) dropUnlabelled(labels []string) {
 		return
 	}
 	n := len(c.examples)
-	c.examples = slices.DeleteFunc(c.examples, func(x Example) bool { return x.Label == unlabelled })
+	c.examples = slices.DeleteFunc(c.examples, func(x schema.Example) bool { return x.Label == unlabelled })
 	c.report.Unlabelled = n - len(c.examples)
 }
 
-// nameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
+// NameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
 // has only numbers, from 0.
-func (c *Corpus) nameClasses(labels []string) {
+func (c *Corpus) NameClasses(labels []string) {
 	found := map[string]bool{}
 	for _, x := range c.examples {
 		found[x.Label] = true

@@ -4,29 +4,36 @@ import (
 	"context"
 	"slices"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
 // Corpus holds the examples of a recipe's data sets, after the validation split and the
 // removal of duplicates.
 type Corpus struct {
-	examples   []Example
+	examples   []schema.Example
 	report     Report
-	valSetSize float64 // that Load has chosen, if the recipe leaves it open
+	valSetSize float64 // the val_set_size that Load chose, if the recipe does not set it
 }
 
 // Len returns the number of examples.
 func (c *Corpus) Len() int { return len(c.examples) }
 
+// Examples returns all examples, in the order of the data. Do not change them.
+func (c *Corpus) Examples() []schema.Example { return c.examples }
+
+// Sources describes the data sets.
+func (c *Corpus) Sources() []Source { return c.report.Sources }
+
 // Load reads the data of a recipe. It does not need the model.
-func Load(ctx context.Context, spec job.Spec, progress Progress) (*Corpus, error) {
-	examples, report, err := readAll(ctx, spec, progress)
+func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
+	examples, report, err := readAll(ctx, spec, env)
 	if err != nil {
 		return nil, err
 	}
 	c := &Corpus{examples: examples, report: report}
 	c.dropDuplicates(spec.DatasetExactDeduplication)
-	if spec.Open.HeldOut && spec.ValSetSize == 0 {
+	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
 		c.chooseSplit(spec.Seed)
 	} else if err := Split(c.examples, spec.ValSetSize, spec.Seed); err != nil {
 		return nil, err

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/jinja"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -41,7 +41,7 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 
 		{"loss_scale", "qwen2", "x.jsonl", talk(ask, five+`,"loss_scale":0.0}`), job.Dataset{}, `field "loss_scale": it may say what to train on`},
 		{"the text of a user", "qwen2", "x.jsonl", talk(`{"role":"user","content":"u"}`, answer), job.Dataset{RolesToTrain: []string{"user"}}, "<|im_start|>user\n⟦u<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n"},
-		{"an instruction as a conversation", "qwen2", "x.jsonl", `{"instruction":"Add.","input":"2+2","output":"Four.","history":[["2+3?","Five."]]}`, job.Dataset{Type: TypeInstruction},
+		{"an instruction as a conversation", "qwen2", "x.jsonl", `{"instruction":"Add.","input":"2+2","output":"Four.","history":[["2+3?","Five."]]}`, job.Dataset{Type: schema.TypeInstruction},
 			"<|im_start|>user\n2+3?<|im_end|>\n<|im_start|>assistant\n⟦Five.<|im_end|>⟧\n<|im_start|>user\nAdd.\n2+2<|im_end|>\n<|im_start|>assistant\n⟦Four.<|im_end|>⟧\n"},
 
 		{"NaN in another field", "qwen2", "x.jsonl", `{"prompt":"a","completion":" NaN b","score":NaN}`, job.Dataset{}, "a⟦ NaN b<|im_end|>⟧"},
@@ -54,7 +54,7 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.d.Path = file(t, tt.file, tt.text)
 			spec := job.Spec{Datasets: []job.Dataset{tt.d}, SequenceLen: 96, Method: "lora"}
-			if strings.Contains(tt.text, "role") || strings.Contains(tt.text, "from") || tt.d.Type == TypeInstruction {
+			if strings.Contains(tt.text, "role") || strings.Contains(tt.text, "from") || tt.d.Type == schema.TypeInstruction {
 				spec.ChatTemplate = "chatml"
 			}
 			if got := previewed(t, spec, tt.tokenizer); got != tt.want && (!strings.HasPrefix(got, "error: ") || !strings.Contains(got, tt.want)) {
@@ -79,7 +79,7 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 		{"too few names for numbers", `[0, 1, 2]`, "bad,good", `labels: ["bad" "good"]; want "0" too`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			spec := job.Spec{SequenceLen: 8, Method: "lora", Datasets: []job.Dataset{{Type: TypeClassification}}}
+			spec := job.Spec{SequenceLen: 8, Method: "lora", Datasets: []job.Dataset{{Type: schema.TypeClassification}}}
 			if tt.file == "x.csv" {
 				spec.Datasets[0].Columns = []string{"text", "label"}
 				spec.Datasets[0].Path = file(t, tt.file, tt.labels)
@@ -102,11 +102,11 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 			if err != nil {
 				got = err.Error()
 			} else {
-				_, report, err := c.Tokenize(t.Context(), spec, openTokenizer(t, "qwen2"), 0, nil)
+				_, report, err := rowsOf(t, c, spec, fixture(t, "qwen2"), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
-				got = report.String()
+				got = withWarnings(report)
 				var counts []string
 				for _, l := range report.Labels {
 					counts = append(counts, fmt.Sprintf("%s %d", l.Name, l.Train))
@@ -154,23 +154,6 @@ func TestToolCalls(t *testing.T) {
 	}
 }
 
-// In a Parquet file all objects of a column have the same fields, null if they lack them.
-func TestToolsInParquet(t *testing.T) {
-	object := func(city any) jinja.Dict {
-		return jinja.Dict{{Key: "name", Value: "now"}, {Key: "arguments", Value: jinja.Dict{{Key: "city", Value: city}, {Key: "zone", Value: nil}}}}
-	}
-	for _, allFields := range []bool{true, false} {
-		p := rowParser{row: row{allFields: allFields}}
-		m := Message{Fields: jinja.Dict{{Key: fieldCalls, Value: []any{jinja.Dict{{Key: "function", Value: object("Rome")}}}}}}
-		if err := p.convertCalls(&m); err != nil {
-			t.Fatal(err)
-		}
-		if got := strings.Contains(fmt.Sprint(m.Fields), "zone"); got == allFields {
-			t.Errorf("all fields %t: %v", allFields, m.Fields)
-		}
-	}
-}
-
 // With train_on_inputs everything has a loss but what the data excludes.
 func TestTrainOnInputsKeepsMarks(t *testing.T) {
 	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"b","weight":0},{"role":"user","content":"c"},{"role":"assistant","content":"d"}]}`)}},
@@ -200,7 +183,7 @@ func TestReasoningIsNotLost(t *testing.T) {
 // previewed returns all rows of a recipe's data as carillon preview shows them, or its error.
 func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	t.Helper()
-	tok := openTokenizer(t, tokenizer)
+	tok := fixture(t, tokenizer)
 	c, err := Load(t.Context(), spec, nil)
 	if err == nil {
 		spec, err = c.Resolve(spec, false)
@@ -208,12 +191,12 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	rows, _, err := c.Preview(t.Context(), spec, tok, 0, 10)
+	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok}, nil)
 	if err != nil {
 		return "error: " + err.Error()
 	}
 	var texts []string
-	for _, r := range rows {
+	for _, r := range tokenized.Preview(10) {
 		var b strings.Builder
 		for _, s := range r.Segments {
 			for _, span := range s {

@@ -1,9 +1,7 @@
 package data
 
 import (
-	"context"
 	"math"
-	"slices"
 	"strings"
 
 	"carillon/data/tokenizer"
@@ -28,18 +26,14 @@ type Segment []Span
 // Span is a run of tokens, as text.
 type Span struct {
 	Text    string `json:"text"`
-	Trained bool   `json:"learnt"`  // the tokens have a loss
+	Trained bool   `json:"trained"` // the tokens have a loss
 	Special bool   `json:"special"` // special tokens
 }
 
 // Preview returns the first n rows as the model will see them. If anything is held out,
-// the last row is. For masked_lm, a row shows the masks of its first use. The report is
-// about all data. spec and limit are as for Tokenize.
-func (c *Corpus) Preview(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit, n int) ([]PreviewRow, Report, error) {
-	rows, report, err := c.tokenizeRows(ctx, spec, tok, limit, nil)
-	if err != nil {
-		return nil, report, err
-	}
+// the last row is. For masked_lm, a row shows the masks of its first use.
+func (t *Tokenized) Preview(n int) []PreviewRow {
+	rows, report, spec, tok := t.rows, t.Report, t.spec, t.tok
 	trainRows := n
 	if n > 1 && report.HeldOut > 0 {
 		trainRows--
@@ -54,7 +48,7 @@ func (c *Corpus) Preview(ctx context.Context, spec job.Spec, tok *tokenizer.Toke
 			}
 		}
 	}
-	return out, report, nil
+	return out
 }
 
 // maskKey returns the key for the masks of a row. For the i-th of n training examples it
@@ -97,11 +91,9 @@ func newPreviewRow(row shardRow, spec job.Spec, tok *tokenizer.Tokenizer, key jo
 // hideTokens masks tokens as a training batch does.
 func (r PreviewRow) hideTokens(spec job.Spec, tok *tokenizer.Tokenizer, key job.RandomKey) PreviewRow {
 	original := r.Tokens
-	r.Tokens, r.Labels = slices.Clone(r.Tokens), slices.Clone(r.Labels)
-	id, _ := tok.MASK() // newExampleTokenizer has checked that there is one
-	shard.Masking{Probability: spec.MLMProbability, Token: id, Vocab: tok.VocabSize()}.Apply(key, r.Tokens, r.Labels)
-	masked := func(i int) bool { return r.Labels[i] != shard.Ignore }
-	r.Segments, r.Target = []Segment{spansOf(tok, r.Tokens, masked)}, spansOf(tok, original, masked)
+	r.Example = masked(r.Example, spec.MLMProbability, tok, key)
+	isMasked := func(i int) bool { return r.Labels[i] != shard.Ignore }
+	r.Segments, r.Target = []Segment{spansOf(tok, r.Tokens, isMasked)}, spansOf(tok, original, isMasked)
 	return r
 }
 

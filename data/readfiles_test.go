@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
+	"carillon/hub"
 	"carillon/job"
 )
 
@@ -18,7 +20,7 @@ var badLines = strings.Join([]string{
 }, "\n")
 
 func TestOnBadRow(t *testing.T) {
-	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", badLines), Type: TypePromptCompletion}}, OnBadRow: "skip"}
+	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", badLines), Type: schema.TypePromptCompletion}}, OnBadRow: "skip"}
 	examples, report, err := readAll(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +53,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		{"x.jsonl", "{\"text\":\"a\"}", "x.jsonl: columns: want a csv or tsv file, but this is jsonl"},
 		{"x.jsonl", "[]\n{\n", `no examples: 2 records, all bad; the first: x.jsonl:1`},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, tt.name, tt.text), Type: TypeText}}, OnBadRow: "skip"}
+		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, tt.name, tt.text), Type: schema.TypeText}}, OnBadRow: "skip"}
 		if strings.Contains(tt.want, "columns: want") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
@@ -76,17 +78,10 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].HeldOut != 1 || !report.Sources[0].Guessed {
 		t.Errorf("%d examples, sources %+v", len(examples), report.Sources)
 	}
-	for _, tt := range []struct {
-		test job.Dataset
-		want string
-	}{
-		{job.Dataset{Path: "none.csv"}, "test_datasets[0] none.csv: no such file or directory"},
-		{job.Dataset{Path: GoStd, HeldOut: []string{"io"}}, "test_datasets[0] go:std: held_out"},
-	} {
-		spec.TestDatasets = []job.Dataset{tt.test}
-		if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("err = %v; want %q", err, tt.want)
-		}
+	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
+	const want = "test_datasets[0] none.csv: no such file or directory"
+	if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("err = %v; want %q", err, want)
 	}
 }
 
@@ -111,11 +106,13 @@ func TestGroupBy(t *testing.T) {
 			t.Errorf("%s: groups %s, err = %v; want %s", tt.text, got, err, tt.want)
 		}
 	}
-	spec := job.Spec{Datasets: []job.Dataset{{Path: GoStd}}, GroupBy: "who"}
-	if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), `want "package"`) {
-		t.Errorf("err = %v; want one that names package", err)
-	}
 }
+
+// progress is an Env that calls a function.
+type progress func(what string, done, total int)
+
+func (progress) Hub() hub.Client                         { return quiet{}.Hub() }
+func (p progress) Progress(what string, done, total int) { p(what, done, total) }
 
 func TestReadProgress(t *testing.T) {
 	var lines strings.Builder
@@ -124,12 +121,12 @@ func TestReadProgress(t *testing.T) {
 	}
 	path := file(t, "x.jsonl", lines.String())
 	var reported []int
-	_, _, err := Read(t.Context(), []job.Dataset{{Path: path}}, func(what string, done, total int) {
+	_, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{{Path: path}}}, progress(func(what string, done, total int) {
 		if what != "reading "+path || total != 0 {
 			t.Errorf("progress %q of %d", what, total)
 		}
 		reported = append(reported, done)
-	})
+	}))
 	if want := []int{4096, 8192}; err != nil || !slices.Equal(reported, want) {
 		t.Errorf("progress %v, err = %v; want %v", reported, err, want)
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/dustin/go-humanize/english"
+
 	"carillon/job"
 )
 
@@ -23,12 +25,13 @@ type Report struct {
 	Train, HeldOut   int // rows in the shard: examples, or packs of them
 	Examples         int // training examples; more than Train if they are packed
 	HeldOutExamples  int
-	Tokens           int // of the training examples
+	Tokens           int // tokens in the training examples
 	HeldOutTokens    int
-	TrainedTokens    int    // training tokens with loss; all that may be masked (masked_lm), or those of the targets (seq2seq_lm)
+	TrainedTokens    int    // training tokens with loss; all that may be masked (masked_lm), or the target tokens (seq2seq_lm)
 	P50, P95         int    // percentiles of the training examples' lengths, in tokens
 	Longest          int    // length of the longest training example
 	LongestTarget    int    // length of the longest target, for seq2seq_lm
+	LongestAnswer    int    // tokens with loss of the longest answer, held-out ones included; 0 for plain texts
 	Dropped          int    // examples longer than sequence_len or max_target_length, and removed
 	Truncated        int    // the same, but cut to that length
 	LongestLeftOut   int    // length of the longest example that was dropped or truncated
@@ -58,17 +61,12 @@ type LabelCount struct {
 
 // Source is one data set of the recipe.
 type Source struct {
-	Path, Type   string
-	Version      string   // of Go, for go:std and go:src
+	job.Dataset           // with its type, and the fields that are used
 	Guessed      bool     // the type is guessed, not set in the recipe
 	Examples     int      // all examples read
-	HeldOut      int      // those held out by held_out or test_datasets
-	Groups       int      // packages, for go:std and go:src
+	HeldOut      int      // examples of test_datasets
 	BadRows      int      // skipped
-	BadRowErrors []string // errors of the first few of them
-	Duplicates   int      // exact duplicates, dropped
-	Deprecated   int      // dropped
-	Undocumented int      // exported but without a comment, dropped
+	BadRowErrors []string // the first few errors
 }
 
 // Fill returns the share of the training rows' tokens that are not padding, if each row
@@ -80,8 +78,7 @@ func (r Report) Fill() float64 {
 	return float64(r.Tokens) / float64(r.PaddedTokens)
 }
 
-// String returns a line for each source, then one for each non-empty fact, then the
-// warnings.
+// String returns a line for each source, then one for each non-empty fact. It leaves out the Warnings.
 func (r Report) String() string {
 	var b strings.Builder
 	for _, s := range r.Sources {
@@ -99,7 +96,7 @@ func (r Report) String() string {
 
 // lines returns pairs of a name and a text. Lines with an empty text are not printed.
 func (r Report) lines() [][2]string {
-	lines := [][2]string{
+	return [][2]string{
 		{"training", r.trainingLine()},
 		{"held out", r.heldOutLine()},
 		{"labels", r.labelsLine()},
@@ -112,10 +109,6 @@ func (r Report) lines() [][2]string {
 		{"overlap", countedIfAny(r.Overlap, "training example", "with an input that is held out too, "+keptOrDropped(r.OverlapDropped))},
 		{"rows", r.rowsLine()},
 	}
-	for _, text := range r.Warnings() {
-		lines = append(lines, [2]string{"warning", text})
-	}
-	return lines
 }
 
 func (r Report) trainingLine() string {
@@ -205,31 +198,20 @@ func (r Report) rowsLine() string {
 
 // String returns one line, and one more for each bad record that is shown.
 func (s Source) String() string {
-	var b strings.Builder
-	b.WriteString(s.Path)
-	if s.Version != "" {
-		fmt.Fprintf(&b, " (%s)", s.Version)
-	}
-	fmt.Fprintf(&b, ": %s of type %s", plural(s.Examples, "example"), s.Type)
+	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
 	if s.Guessed {
-		b.WriteString(" (guessed)")
+		text += " (guessed)"
 	}
-	for _, count := range []struct {
-		n    int
-		what string
-	}{
-		{s.Groups, "packages"}, {s.HeldOut, "held out"}, {s.Duplicates, "duplicates dropped"},
-		{s.Deprecated, "deprecated dropped"}, {s.Undocumented, "without a comment dropped"}, {s.BadRows, "bad, skipped"},
-	} {
-		if count.n > 0 {
-			fmt.Fprintf(&b, ", %d %s", count.n, count.what)
-		}
+	if s.HeldOut > 0 {
+		text += fmt.Sprintf(", %d held out", s.HeldOut)
 	}
-	for _, bad := range s.BadRowErrors {
-		fmt.Fprintf(&b, "\n  skipped %s", bad)
+	if s.BadRows > 0 {
+		text += fmt.Sprintf(", %d bad, skipped", s.BadRows)
 	}
-	return b.String()
+	return strings.Join(append([]string{text}, s.BadRowErrors...), "\n  skipped ")
 }
+
+func plural(n int, what string) string { return english.Plural(n, what, what+"s") }
 
 // setLengths fills in the percentiles from the lengths of the training examples, which it
 // sorts.
@@ -266,4 +248,19 @@ func keptOrDropped(dropped bool) string {
 
 func percent(n, of int) string {
 	return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(cmp.Or(of, 1)))
+}
+
+// Removed returns the number of records and examples that are neither trained on nor held out, for whatever reason.
+func (r Report) Removed() int {
+	n := r.Dropped + r.Unusable + r.Unlabelled
+	for _, s := range r.Sources {
+		n += s.BadRows
+	}
+	if r.DuplicatesDropped {
+		n += r.Duplicates
+	}
+	if r.OverlapDropped {
+		n += r.Overlap
+	}
+	return n
 }

@@ -4,14 +4,19 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
+
+func withWarnings(r Report) string {
+	return strings.Join(append([]string{r.String()}, r.Warnings()...), "\nwarning: ")
+}
 
 func TestReport(t *testing.T) {
 	r := Report{
 		Sources: []Source{
-			{Path: "train.csv", Type: TypeClassification, Guessed: true, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
-			{Path: "go:std", Version: "go1.26.8", Type: TypePromptCompletion, Examples: 1, Groups: 3},
+			{Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Guessed: true, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
+			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, HeldOut: 1},
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, HeldOut: 10, HeldOutExamples: 10, Tokens: 400, HeldOutTokens: 90, P50: 7, P95: 20, Longest: 32,
@@ -20,7 +25,7 @@ func TestReport(t *testing.T) {
 	}
 	want := `train.csv: 61 examples of type classification (guessed), 2 bad, skipped
   skipped train.csv:9: no field "label"
-go:std (go1.26.8): 1 example of type prompt_completion, 3 packages
+test.jsonl: 1 example of type prompt_completion, 1 held out
 training    50 examples, 400 tokens; lengths: median 7, 95 % up to 20, longest 32
 held out    10 examples, 90 tokens
 labels      bad 46 (92.0 %), good 4 (8.0 %)
@@ -28,11 +33,11 @@ too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had
 duplicates  4 examples equal to an earlier one, kept
 overlap     1 training example with an input that is held out too, kept
 rows        25.0 % of the computed tokens are text, the rest is padding
-warning     only 50 examples; method lora should have 100 or more: watch the held-out loss
-warning     class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
-warning     20.0 % of the examples are longer than sequence_len 32: raise it, or set excess_length_strategy
-warning     more than half of the computed tokens are padding: consider length_buckets`
-	if got := r.String(); got != want {
+warning: only 50 examples; method lora should have 100 or more: watch the held-out loss
+warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
+warning: 20.0 % of the examples are longer than sequence_len 32: raise it, or set excess_length_strategy
+warning: more than half of the computed tokens are padding: consider length_buckets`
+	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -43,19 +48,19 @@ func TestReportOfTexts(t *testing.T) {
 held out  none
 unusable  2 examples dropped; the first: x:1: why
 rows      2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
-warning   only 5 examples; method full should have 1000 or more: watch the held-out loss
-warning   1 completion without text: the model learns to answer nothing
-warning   nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets`
-	if got := r.String(); got != want {
+warning: only 5 examples; method full should have 1000 or more: watch the held-out loss
+warning: 1 completion without text: the model learns to answer nothing
+warning: nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets`
+	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated = job.Seq2SeqLM, 7, 3, 3, 5
-	if got := r.String(); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") || !strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
+	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") || !strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3: raise it") {
 		t.Errorf("got\n%s", got)
 	}
 	r.Task, r.MinValue, r.MaxValue, r.ValueSum = job.Regression, -1, 4, 10
-	if got := r.String(); !strings.Contains(got, "from -1 to 4, on average 2\n") {
+	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {
 		t.Errorf("got\n%s", got)
 	}
 }

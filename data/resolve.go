@@ -9,11 +9,13 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
 // Resolve fills in val_set_size, task_type, labels, class_weights and excess_length_strategy if the
-// spec leaves them open, and checks that the data fits the spec. Resolving the result
+// spec does not set them, and checks that the data fits the spec. Resolving the result
 // again changes nothing.
 func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.valSetSize)
@@ -51,7 +53,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 		return spec, err
 	}
 	if strings.HasSuffix(spec.ChatTemplate, ".jinja") { // another machine may export the result
-		if spec.ChatTemplate, err = TemplateText(spec.ChatTemplate); err != nil {
+		if spec.ChatTemplate, err = chat.TemplateText(spec.ChatTemplate); err != nil {
 			return spec, err
 		}
 	}
@@ -63,13 +65,13 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 // checkUnusedKeys returns an error for a key that would have no effect on this data.
 func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 	has := func(types ...string) bool {
-		return slices.ContainsFunc(c.examples, func(x Example) bool { return slices.Contains(types, x.Type) })
+		return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return slices.Contains(types, x.Type) })
 	}
-	hasChats, hasSources := has(TypeMessages, TypeShareGPT), task == job.Seq2SeqLM || has(TypeSeq2Seq)
+	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), task == job.Seq2SeqLM || has(schema.TypeSeq2Seq)
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none", spec.ChatTemplate)
-	case spec.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, func(x Example) bool { return x.Type != TypeText }):
+	case spec.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be joined and cut anywhere", job.Wrapped)
 	case spec.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
@@ -85,36 +87,22 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 
 // checkUnusedSplitKeys is checkUnusedKeys for keys about the validation split.
 func checkUnusedSplitKeys(spec job.Spec) error {
-	listed := slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return len(d.HeldOut) > 0 })
 	switch {
 	case spec.ValSetSize > 0:
 		return nil
 	case spec.GroupBy != "":
 		return fmt.Errorf("group_by: %s; it only matters for val_set_size, which is 0: set that, or leave group_by out", spec.GroupBy)
-	case spec.RemoveOverlap && len(spec.TestDatasets) == 0 && !listed:
+	case spec.RemoveOverlap && len(spec.TestDatasets) == 0:
 		return errors.New("remove_overlap: true; nothing is held out: set val_set_size or test_datasets, or leave it out")
 	}
 	return nil
 }
 
-// taskOf returns the task of examples of a type. Without an encoder, source and target
-// are a prompt and its completion; an encoder-decoder takes a prompt as source.
-func taskOf(typ string, encoderDecoder bool) string {
-	switch {
-	case typ == TypeSeq2Seq && !encoderDecoder:
-		return job.CausalLM
-	case (typ == TypePromptCompletion || typ == TypeAlpaca) && encoderDecoder:
-		return job.Seq2SeqLM
-	}
-	t, _ := findType(typ) // an example's type exists
-	return t.task
-}
-
 // detectTask returns the task of the data. It is an error if there are several.
 func (c *Corpus) detectTask(encoderDecoder bool) (string, error) {
-	task, first := "", Example{}
+	task, first := "", schema.Example{}
 	for _, x := range c.examples {
-		t := taskOf(x.Type, encoderDecoder)
+		t := schema.TaskOf(x.Type, encoderDecoder)
 		if task == "" {
 			task, first = t, x
 		}
@@ -132,7 +120,7 @@ func (c *Corpus) detectTask(encoderDecoder bool) (string, error) {
 // task, because the default task of texts is causal_lm.
 func (c *Corpus) checkMaskedLM() (string, error) {
 	for _, x := range c.examples {
-		if x.Type != TypeText {
+		if x.Type != schema.TypeText {
 			return "", fmt.Errorf("task_type: %s; it needs texts (type completion), but %s is of type %s", job.MaskedLM, x.From, x.Type)
 		}
 	}
@@ -142,7 +130,7 @@ func (c *Corpus) checkMaskedLM() (string, error) {
 // resolveClasses fills in labels and class_weights.
 func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 	c.dropUnlabelled(spec.Labels)
-	c.nameClasses(spec.Labels)
+	c.NameClasses(spec.Labels)
 	counts, heldOut := map[string]int{}, map[string]string{}
 	for _, x := range c.examples {
 		if !x.HeldOut {

@@ -7,47 +7,46 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
 // labelled returns one example for each label. Those after "|" are held out.
-func labelled(labels ...string) []Example {
-	var out []Example
+func labelled(labels ...string) []schema.Example {
+	var out []schema.Example
 	held := false
 	for _, l := range labels {
 		if l == "|" {
 			held = true
 			continue
 		}
-		out = append(out, Example{Type: TypeClassification, Text: "x", Label: l, From: "x.csv:" + l, HeldOut: held})
+		out = append(out, schema.Example{Type: schema.TypeClassification, Text: "x", Label: l, From: "x.csv:" + l, HeldOut: held})
 	}
 	return out
 }
 
 func TestResolve(t *testing.T) {
-	seq2seq := []Example{{Type: TypeSeq2Seq, Prompt: "a", Completion: "b"}}
+	seq2seq := []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}}
 	for _, tt := range []struct {
 		name           string
-		examples       []Example
+		examples       []schema.Example
 		spec           job.Spec
 		encoderDecoder bool
 		want           job.Spec
 	}{
-		{"pairs and text together", []Example{completion("a", "b"), text("c"), {Type: TypeMessages}}, job.Spec{}, false,
+		{"pairs and text together", []schema.Example{completion("a", "b"), text("c"), {Type: schema.TypeMessages}}, job.Spec{}, false,
 			job.Spec{TaskType: job.CausalLM, ExcessLengthStrategy: "drop"}},
 		{"sources and targets for a decoder", append(seq2seq, text("c")), job.Spec{ExcessLengthStrategy: "error"}, false,
 			job.Spec{TaskType: job.CausalLM, ExcessLengthStrategy: "error"}},
 		{"sources and targets", seq2seq, job.Spec{MaxTargetLength: 3}, true,
-			job.Spec{TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop"}},
-		{"a prompt is a source", []Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
+			job.Spec{TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3}}},
+		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
 			job.Spec{TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "}}},
-		{"masked_lm", []Example{text("a"), text("b")}, job.Spec{TaskType: job.MaskedLM}, false,
-			job.Spec{TaskType: job.MaskedLM, MLMProbability: 0.15}},
-		{"overlap with a test set", []Example{text("a")}, job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
+		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{TaskType: job.MaskedLM}, false,
+			job.Spec{TaskType: job.MaskedLM, MLMProbability: 0.15, Input: job.InputFormat{MLMProbability: 0.15}}},
+		{"overlap with a test set", []schema.Example{text("a")}, job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
 			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: job.CausalLM, ExcessLengthStrategy: "drop"}},
-		{"overlap with a list", []Example{text("a")}, job.Spec{RemoveOverlap: true, Datasets: []job.Dataset{{HeldOut: []string{"sync"}}}}, false,
-			job.Spec{RemoveOverlap: true, Datasets: []job.Dataset{{HeldOut: []string{"sync"}}}, TaskType: job.CausalLM, ExcessLengthStrategy: "drop"}},
-		{"numbers", []Example{{Type: TypeRegression, Value: 2}}, job.Spec{}, false,
+		{"numbers", []schema.Example{{Type: schema.TypeRegression, Value: 2}}, job.Spec{}, false,
 			job.Spec{TaskType: job.Regression, ExcessLengthStrategy: "truncate"}},
 		{"names are sorted", labelled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"10", "9", "neg", "pos"}, ExcessLengthStrategy: "drop"}},
@@ -66,6 +65,7 @@ func TestResolve(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			tt.want.Input.Dataset = &job.Dataset{} // the examples come from none
 			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
@@ -78,27 +78,27 @@ func TestResolve(t *testing.T) {
 
 func TestResolveRefuses(t *testing.T) {
 	for _, tt := range []struct {
-		examples       []Example
+		examples       []schema.Example
 		spec           job.Spec
 		encoderDecoder bool
 		want           string
 	}{
 		{append(labelled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
 		{labelled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
-		{[]Example{completion("a", "b")}, job.Spec{TaskType: job.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
-		{[]Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false, "balance: weights; the data is for causal_lm"},
-		{[]Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false, "labels and class_weights are for classification"},
-		{[]Example{completion("a", "b")}, job.Spec{MaxTargetLength: 4}, false, "max_target_length: 4"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: job.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false, "balance: weights; the data is for causal_lm"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false, "labels and class_weights are for classification"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{MaxTargetLength: 4}, false, "max_target_length: 4"},
 		{labelled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
-		{[]Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false, "chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none"},
-		{[]Example{completion("a", "b")}, job.Spec{MaskHistory: true}, false, "mask_history: true; only conversations"},
-		{[]Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false, `source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`},
+		{[]schema.Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false, "chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{MaskHistory: true}, false, "mask_history: true; only conversations"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false, `source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`},
 		{labelled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true; the data is for seq_cls, where inputs never have a loss"},
-		{[]Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false, "task_type: masked_lm; it needs texts (type completion), but x.jsonl:7 is of type prompt_completion"},
-		{[]Example{text("a")}, job.Spec{MLMProbability: 0.2}, false, "mlm_probability: 0.2; only task_type masked_lm masks tokens, and the data is for causal_lm"},
-		{[]Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false, "sample_packing: true; only examples of task_type causal_lm are packed, and the data is for masked_lm"},
-		{[]Example{text("a")}, job.Spec{GroupBy: "author"}, false, "group_by: author; it only matters for val_set_size, which is 0"},
-		{[]Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
+		{[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false, "task_type: masked_lm; it needs texts (type completion), but x.jsonl:7 is of type prompt_completion"},
+		{[]schema.Example{text("a")}, job.Spec{MLMProbability: 0.2}, false, "mlm_probability: 0.2; only task_type masked_lm masks tokens, and the data is for causal_lm"},
+		{[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false, "sample_packing: true; only examples of task_type causal_lm are packed, and the data is for masked_lm"},
+		{[]schema.Example{text("a")}, job.Spec{GroupBy: "author"}, false, "group_by: author; it only matters for val_set_size, which is 0"},
+		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
 		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: want two`},
 		{labelled("a", "b", "|", "c"), job.Spec{}, false, `x.csv:c: label "c" is only in the held-out data; the training examples have ["a" "b"]`},
 		{labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false, `labels: ["a" "c"]; want "b" too, the label of 2 training examples`},
@@ -124,8 +124,8 @@ func TestResolveOfAFile(t *testing.T) {
 
 func TestClassesAndNumbers(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	pair := func(a, b, label string) Example {
-		return Example{Type: TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
+	pair := func(a, b, label string) schema.Example {
+		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
 	out, report, err := tokenize(t, tok, job.Spec{SequenceLen: 6},
 		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"), asHeldOut(pair("x", "", "a")))
@@ -143,8 +143,8 @@ func TestClassesAndNumbers(t *testing.T) {
 	if l := report.Labels; report.Truncated != 3 || l[0] != (LabelCount{"a", 1, 1}) || l[1] != (LabelCount{"b", 4, 0}) {
 		t.Errorf("%d cut, labels %v", report.Truncated, l)
 	}
-	number := Example{Type: TypeRegression, Text: "abcdefgh", Value: -0.1, From: "x.csv:7"}
-	out, report, err = tokenize(t, tok, job.Spec{SequenceLen: 6}, number, Example{Type: TypeRegression, Text: "a", Value: 3})
+	number := schema.Example{Type: schema.TypeRegression, Text: "abcdefgh", Value: -0.1, From: "x.csv:7"}
+	out, report, err = tokenize(t, tok, job.Spec{SequenceLen: 6}, number, schema.Example{Type: schema.TypeRegression, Text: "a", Value: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestClassesAndNumbers(t *testing.T) {
 	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}, number); err == nil || !strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, Example{Type: TypeRegression, From: "x.csv:8"}); err == nil || !strings.Contains(err.Error(), "x.csv:8: no token to train on") {
+	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil || !strings.Contains(err.Error(), "x.csv:8: no token to train on") {
 		t.Errorf("err = %v; want one about no token to train on", err)
 	}
 }
@@ -162,8 +162,8 @@ func TestClassesAndNumbers(t *testing.T) {
 // Source and target have separate maximum lengths, and both end with an end of text.
 func TestSourcesAndTargets(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	pair := func(a, b string) Example {
-		return Example{Type: TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
+	pair := func(a, b string) schema.Example {
+		return schema.Example{Type: schema.TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
 	}
 	spec := job.Spec{TaskType: job.Seq2SeqLM, SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"}
 	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asHeldOut(pair("x", "yz")))

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -21,7 +23,7 @@ type rowBuilder struct {
 	report  Report
 	rows    []shardRow
 	streams [2][]int32 // concatenated training texts, and held-out texts
-	lengths []int      // of the training examples
+	lengths []int      // the training examples' lengths
 }
 
 func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
@@ -38,7 +40,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 }
 
 // add adds a tokenized example, or counts why it is not used.
-func (b *rowBuilder) add(x Example, tokenized tokenizedExample) {
+func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	r := &b.report
 	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.chunksDropped+tokenized.chunksTruncated > 0 {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
@@ -65,7 +67,7 @@ func (b *rowBuilder) add(x Example, tokenized tokenizedExample) {
 		}
 		b.addChunks(x, tokenized.chunks)
 		return
-	case x.Type == TypeText:
+	case x.Type == schema.TypeText:
 		b.addText(x, tokenized.Tokens)
 		return
 	}
@@ -74,29 +76,29 @@ func (b *rowBuilder) add(x Example, tokenized tokenizedExample) {
 }
 
 // countLabels counts classes, values and empty completions.
-func (b *rowBuilder) countLabels(x Example, labels []int32) {
+func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 	r := &b.report
 	switch {
-	case x.Type == TypeClassification && x.HeldOut:
+	case x.Type == schema.TypeClassification && x.HeldOut:
 		r.Labels[labels[0]].HeldOut++
-	case x.Type == TypeClassification:
+	case x.Type == schema.TypeClassification:
 		r.Labels[labels[0]].Train++
 	case x.HeldOut:
-	case x.Type == TypeRegression:
+	case x.Type == schema.TypeRegression:
 		if r.Examples == 0 {
 			r.MinValue, r.MaxValue = x.Value, x.Value
 		}
 		r.MinValue = min(r.MinValue, x.Value)
 		r.MaxValue = max(r.MaxValue, x.Value)
 		r.ValueSum += x.Value
-	case len(x.Messages) == 0 && strings.TrimSpace(x.Completion) == "", slices.ContainsFunc(x.Messages, func(m Message) bool { return m.hasLoss() && m.isEmpty() }):
+	case len(x.Messages) == 0 && strings.TrimSpace(x.Completion) == "", slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && m.IsEmpty() }):
 		r.EmptyCompletions++
 	}
 }
 
 // addText appends a text to the stream of its split. A complete text becomes an example at
-// once, unless packing_strategy joins all texts. So does what comes before a piece of it that is held out, or after one.
-func (b *rowBuilder) addText(x Example, tokens []int32) {
+// once, unless packing_strategy joins all texts. So does the text before or after a held-out piece.
+func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	split := 0
 	if x.HeldOut {
 		split = 1
@@ -114,7 +116,7 @@ func (b *rowBuilder) addText(x Example, tokens []int32) {
 }
 
 // addChunks adds the examples of one text for masked_lm, or of one conversation.
-func (b *rowBuilder) addChunks(x Example, chunks []shard.Example) {
+func (b *rowBuilder) addChunks(x schema.Example, chunks []shard.Example) {
 	for _, chunk := range chunks {
 		b.addRow(chunk, x.From)
 	}
@@ -136,6 +138,9 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 	r := &b.report
 	if r.Task == job.Seq2SeqLM {
 		r.LongestTarget = max(r.LongestTarget, len(x.Labels))
+	}
+	if r.Task == job.Seq2SeqLM || r.Task == job.CausalLM {
+		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(x.Labels))
 	}
 	if x.HeldOut {
 		r.HeldOutExamples++
@@ -189,4 +194,16 @@ func countTrained(x shard.Example) int {
 		}
 	}
 	return n
+}
+
+// longestAnswer returns the length of the longest run of labels with loss.
+func longestAnswer(labels []int32) (longest int) {
+	n := 0
+	for _, l := range labels {
+		if n++; l == shard.Ignore {
+			n = 0
+		}
+		longest = max(longest, n)
+	}
+	return longest
 }

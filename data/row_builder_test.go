@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -12,7 +14,7 @@ import (
 // The pieces of a long text may belong to both splits. What does not follow in the text is never joined.
 func TestTextsThatAreHeldOutInPart(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
-	for i, x := range []Example{{Continued: true}, {Continued: true}, {Continued: true, HeldOut: true}, {}, {Continued: true}, {HeldOut: true}, {}} {
+	for i, x := range []schema.Example{{Continued: true}, {Continued: true}, {Continued: true, HeldOut: true}, {}, {Continued: true}, {HeldOut: true}, {}} {
 		b.addText(x, []int32{int32(i), int32(i)})
 	}
 	rows, _ := b.finish()
@@ -28,7 +30,7 @@ func TestTextsThatAreHeldOutInPart(t *testing.T) {
 // A conversation that becomes several rows may lose some of them, which is counted.
 func TestLostRowsOfAConversation(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
-	x := Example{Type: TypeMessages, Messages: []Message{{Role: "assistant", Content: "a"}}}
+	x := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "assistant", Content: "a"}}}
 	b.add(x, tokenizedExample{chunks: []shard.Example{{Tokens: []int32{1, 2}}}, chunksDropped: 2, chunksTruncated: 1, fullLen: 20})
 	if _, r := b.finish(); r.Dropped != 2 || r.Truncated != 1 || r.LongestLeftOut != 20 || r.Examples != 1 {
 		t.Errorf("%+v", r)

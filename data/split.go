@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -15,13 +16,13 @@ import (
 // It holds out whole groups until there are enough. Their order is drawn by a hash of
 // seed and group name, so adding a record moves few others. A group is skipped if it has
 // the last training examples of a class. It is an error if examples are held out already,
-// by held_out or test_datasets.
-func Split(examples []Example, size float64, seed uint64) error {
+// by test_datasets.
+func Split(examples []schema.Example, size float64, seed uint64) error {
 	if size == 0 {
 		return nil
 	}
 	if n := countHeldOut(examples); n > 0 {
-		return fmt.Errorf("val_set_size %v: held_out or test_datasets already hold out %s; want only one of these keys", size, plural(n, "example"))
+		return fmt.Errorf("val_set_size %v: test_datasets already hold out %s; want only one of these keys", size, plural(n, "example"))
 	}
 	target := int(size)
 	if size < 1 {
@@ -62,7 +63,7 @@ func Split(examples []Example, size float64, seed uint64) error {
 
 // takesLastOfClass reports whether holding out these members would leave some class
 // without a training example. Data without classes counts as one class.
-func takesLastOfClass(examples []Example, members []int, remaining map[string]int) bool {
+func takesLastOfClass(examples []schema.Example, members []int, remaining map[string]int) bool {
 	taken := map[string]int{}
 	for _, i := range members {
 		label := examples[i].Label
@@ -75,7 +76,7 @@ func takesLastOfClass(examples []Example, members []int, remaining map[string]in
 
 // groupName returns the example's group. Without one, all equal examples are a group,
 // wherever they come from.
-func groupName(x Example) string {
+func groupName(x schema.Example) string {
 	if x.Group != "" {
 		return x.Group
 	}

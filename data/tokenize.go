@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/shard"
@@ -17,29 +19,14 @@ import (
 // ErrEmpty means that no training example is left.
 var ErrEmpty = errors.New("no training example is left")
 
-// Tokenize returns the rows of the shard and the completed report. spec must be resolved.
-// limit is the base model's maximum number of tokens, or 0 if unknown. Rows keep the
-// order of the data, except that texts come last: they are concatenated and cut into
-// pieces of sequence_len. With sample_packing all examples are packed, texts too.
-func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, progress Progress) ([]shard.Example, Report, error) {
-	rows, report, err := c.tokenizeRows(ctx, spec, tok, limit, progress)
-	if err != nil {
-		return nil, report, err
-	}
-	out := make([]shard.Example, len(rows))
-	for i := range rows {
-		out[i] = rows[i].Example
-	}
-	return out, report, nil
-}
-
-// tokenizeRows is Tokenize, and keeps the file and line of each row.
-func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, progress Progress) ([]shardRow, Report, error) {
+// tokenizeRows returns the rows of the shard and the completed report. limit is the base model's maximum number of
+// tokens, or 0 if unknown.
+func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, env Env) ([]shardRow, Report, error) {
 	m, err := newExampleTokenizer(spec, tok, limit, c.examples)
 	if err != nil {
 		return nil, c.report, err
 	}
-	all, err := m.tokenizeAll(ctx, c.examples, progress)
+	all, err := m.tokenizeAll(ctx, c.examples, env)
 	if err != nil {
 		return nil, c.report, err
 	}
@@ -58,10 +45,10 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 type exampleTokenizer struct {
 	spec    job.Spec
 	tok     *tokenizer.Tokenizer
-	single  specialTokens // around one text
-	double  specialTokens // around two texts
-	eos     int32         // -1: none
-	chat    *chatTemplate // nil without conversations
+	single  specialTokens  // around one text
+	double  specialTokens  // around two texts
+	eos     int32          // -1: none
+	chat    *chat.Template // nil without conversations
 	classes map[string]int32
 }
 
@@ -73,7 +60,7 @@ type tokenizedExample struct {
 	outcome outcome
 	err     error // for unusable
 
-	chunksDropped, chunksTruncated int // of a conversation
+	chunksDropped, chunksTruncated int // conversations only
 }
 
 // outcome says what happened to an example.
@@ -88,7 +75,7 @@ const (
 
 // newExampleTokenizer checks that model and settings fit the examples, so that errors
 // come before hours of tokenizing.
-func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, examples []Example) (*exampleTokenizer, error) {
+func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, examples []schema.Example) (*exampleTokenizer, error) {
 	t := &exampleTokenizer{
 		spec: spec, tok: tok, eos: -1, classes: map[string]int32{},
 		single: specialTokensOf(tok, false), double: specialTokensOf(tok, true),
@@ -106,12 +93,12 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 	if err := t.check(types, limit); err != nil {
 		return nil, err
 	}
-	if types[TypeShareGPT] || types[TypeMessages] {
+	if types[schema.TypeShareGPT] || types[schema.TypeMessages] {
 		var err error
-		if t.chat, err = newChatTemplate(spec.ChatTemplate, tok); err != nil {
+		if t.chat, err = chat.Open(spec.ChatTemplate, tok); err != nil {
 			return nil, err
 		}
-		t.chat.trainOnInputs = spec.TrainOnInputs
+		t.chat.TrainOnInputs = spec.TrainOnInputs
 	}
 	return t, nil
 }
@@ -119,7 +106,7 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	n := t.spec.SequenceLen
 	masked := t.spec.TaskType == job.MaskedLM
-	needsEOS := types[TypeText] && !masked || types[TypePromptCompletion] || types[TypeAlpaca] || types[TypeSeq2Seq]
+	needsEOS := types[schema.TypeText] && !masked || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq]
 	minLen := max(2, t.single.len()+1, t.double.len()+2)
 	switch {
 	case needsEOS && t.eos < 0:
@@ -136,16 +123,14 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 
 // tokenizeAll tokenizes the examples in parallel. If several fail, it returns the error
 // of the first in the order of the data.
-func (t *exampleTokenizer) tokenizeAll(ctx context.Context, examples []Example, progress Progress) ([]tokenizedExample, error) {
+func (t *exampleTokenizer) tokenizeAll(ctx context.Context, examples []schema.Example, env Env) ([]tokenizedExample, error) {
 	const chunk = 512
 	out, errs := make([]tokenizedExample, len(examples)), make([]error, len(examples))
 	for from := 0; from < len(examples); from += chunk {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if progress != nil {
-			progress("tokenizing", from, len(examples))
-		}
+		orQuiet(env).Progress("tokenizing", from, len(examples))
 		to := min(from+chunk, len(examples))
 		var g errgroup.Group
 		g.SetLimit(runtime.GOMAXPROCS(0))
@@ -175,22 +160,22 @@ func firstError(errs []error) error {
 
 // tokenize tokenizes one example. continues means that it is a text that continues the
 // previous example.
-func (t *exampleTokenizer) tokenize(x Example, continues bool) (tokenizedExample, error) {
+func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
 	switch x.Type {
-	case TypeText:
+	case schema.TypeText:
 		if t.spec.TaskType == job.MaskedLM {
 			return t.tokenizeMasked(x, continues)
 		}
 		return t.tokenizeText(x, continues), nil
-	case TypeClassification, TypeRegression:
+	case schema.TypeClassification, schema.TypeRegression:
 		return t.tokenizeLabelled(x)
-	case TypeShareGPT, TypeMessages:
+	case schema.TypeShareGPT, schema.TypeMessages:
 		return t.tokenizeChat(x)
 	}
 	switch {
 	case t.spec.TaskType == job.Seq2SeqLM:
 		return t.tokenizeSeq2Seq(x)
-	case x.Type == TypeSeq2Seq:
+	case x.Type == schema.TypeSeq2Seq:
 		return t.tokenizePair(x, t.spec.SourcePrefix+x.Prompt)
 	}
 	return t.tokenizePair(x, x.Prompt)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/shard"
 )
 
 // tokenizeText tokenizes a text, or a chunk of one. All tokens have a loss. rowBuilder
 // cuts it, so it is never too long.
-func (t *exampleTokenizer) tokenizeText(x Example, continues bool) tokenizedExample {
+func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokenizedExample {
 	var out tokenizedExample
 	if continues {
 		out.Tokens = t.tok.EncodeAfter(x.Text, nil)
@@ -25,7 +27,7 @@ func (t *exampleTokenizer) tokenizeText(x Example, continues bool) tokenizedExam
 
 // tokenizePair tokenizes prompt and completion. The loss is on the completion and the end
 // of text. The two are tokenized separately, so that no token belongs to both.
-func (t *exampleTokenizer) tokenizePair(x Example, prompt string) (tokenizedExample, error) {
+func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokenizedExample, error) {
 	tokens := t.encodeStart(prompt)
 	from := len(tokens)
 	if prompt == "" {
@@ -51,18 +53,18 @@ func (t *exampleTokenizer) encodeStart(text string) []int32 {
 
 // tokenizeChat tokenizes a conversation. The loss is on the assistant's answers. The
 // template writes all special tokens. Some conversations become several examples (see
-// chatTemplate.encode), of which those that are too long may be left out.
-func (t *exampleTokenizer) tokenizeChat(x Example) (tokenizedExample, error) {
-	rows, err := t.chat.encode(t.tok, x, t.spec.MaskHistory)
+// chat.Template.Encode), of which those that are too long may be left out.
+func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, error) {
+	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, t.spec.MaskHistory)
 	if err != nil {
 		return t.skipOrFail(x, err)
 	}
 	if len(rows) == 0 {
-		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s writes no answer of the assistant", t.chat.name))
+		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s writes no answer of the assistant", t.chat.Name()))
 	}
 	all := tokenizedExample{outcome: dropped}
 	for _, row := range rows {
-		one, err := t.truncate(x, row.tokens, t.chatLabels(row))
+		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
 		if err != nil || len(rows) == 1 {
 			return one, err
 		}
@@ -85,10 +87,10 @@ func (t *exampleTokenizer) tokenizeChat(x Example) (tokenizedExample, error) {
 	return all, nil
 }
 
-func (t *exampleTokenizer) chatLabels(row chatRow) []int32 {
-	labels := slices.Clone(row.tokens)
+func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
+	labels := slices.Clone(row.Tokens)
 	for i := range labels {
-		if !row.trained[i] && (!t.spec.TrainOnInputs || row.excluded[i]) {
+		if !row.Trained[i] && (!t.spec.TrainOnInputs || row.Excluded[i]) {
 			labels[i] = shard.Ignore
 		}
 	}
@@ -107,7 +109,7 @@ func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
 
 // truncate cuts or drops an example that is too long, as the recipe says. It also drops
 // an example that has no token with a loss after the cut.
-func (t *exampleTokenizer) truncate(x Example, tokens, labels []int32) (tokenizedExample, error) {
+func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (tokenizedExample, error) {
 	maxLen := t.spec.SequenceLen
 	out := tokenizedExample{Example: shard.Example{Tokens: tokens, Labels: labels, HeldOut: x.HeldOut}, fullLen: len(tokens)}
 	var err error
@@ -138,7 +140,7 @@ func hasTrainedToken(labels []int32) bool {
 
 // checkLength returns kept for an example of n tokens if key allows as many. Otherwise
 // excess_length_strategy decides between truncated and dropped.
-func (t *exampleTokenizer) checkLength(x Example, n, maxLen int, key string) (outcome, error) {
+func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key string) (outcome, error) {
 	if n <= maxLen {
 		return kept, nil
 	}
@@ -154,7 +156,7 @@ func (t *exampleTokenizer) checkLength(x Example, n, maxLen int, key string) (ou
 }
 
 // skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.
-func (t *exampleTokenizer) skipOrFail(x Example, why error) (tokenizedExample, error) {
+func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
 	err := fmt.Errorf("%s: %w", x.From, why)
 	if t.spec.OnBadRow != "skip" {
 		return tokenizedExample{}, err

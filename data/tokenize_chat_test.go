@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/shard"
@@ -23,14 +25,14 @@ func trainedText(tok *tokenizer.Tokenizer, x shard.Example) string {
 func TestConversations(t *testing.T) {
 	tok := byteTokenizer(t, end, "<|im_start|>", "<|im_end|>")
 	strict := file(t, "strict.jinja", `{% for m in messages %}{% if m.role == "user" and not loop.first and loop.previtem.role == "user" %}{{ raise_exception("two users") }}{% endif %}{{ m.role }}:{{ m.content }}<|im_end|>{% endfor %}{% if add_generation_prompt %}assistant:{% endif %}`)
-	talk := func(turns ...string) Example {
-		x := Example{Type: TypeMessages, From: "x.jsonl:7"}
+	talk := func(turns ...string) schema.Example {
+		x := schema.Example{Type: schema.TypeMessages, From: "x.jsonl:7"}
 		for i, text := range turns {
-			x.Messages = append(x.Messages, Message{Role: []string{"user", "assistant"}[i%2], Content: text})
+			x.Messages = append(x.Messages, chat.Message{Role: []string{"user", "assistant"}[i%2], Content: text})
 		}
 		return x
 	}
-	whole := func(x Example) int {
+	whole := func(x schema.Example) int {
 		n := 0
 		for _, m := range x.Messages {
 			n += 1 + len(m.Role+"\n"+m.Content) + 1 + len("\n")
@@ -41,7 +43,7 @@ func TestConversations(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		spec   job.Spec
-		x      Example
+		x      schema.Example
 		want   string
 		report Report
 	}{
@@ -52,7 +54,7 @@ func TestConversations(t *testing.T) {
 		{"too long", job.Spec{SequenceLen: whole(long) - 1}, long, "", Report{Dropped: 1}},
 		{"nobody answers", job.Spec{SequenceLen: 200, OnBadRow: "skip"}, talk("a"), "", Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml writes no answer of the assistant"}},
 		{"refused", job.Spec{SequenceLen: 200, OnBadRow: "skip", ChatTemplate: strict},
-			Example{Type: TypeMessages, From: "x.jsonl:7", Messages: []Message{{Role: "user", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}}, "", Report{Unusable: 1, FirstUnusable: "two users"}},
+			schema.Example{Type: schema.TypeMessages, From: "x.jsonl:7", Messages: []chat.Message{{Role: "user", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}}, "", Report{Unusable: 1, FirstUnusable: "two users"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.spec.ChatTemplate == "" {

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math"
 
+	"carillon/data/schema"
 	"carillon/data/tokenizer"
+	"carillon/shard"
 )
 
 // tokenizeLabelled tokenizes one or two texts with a class or a number.
-func (t *exampleTokenizer) tokenizeLabelled(x Example) (tokenizedExample, error) {
+func (t *exampleTokenizer) tokenizeLabelled(x schema.Example) (tokenizedExample, error) {
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
 	out.HeldOut = x.HeldOut
@@ -68,8 +70,8 @@ func (e encodedTexts) wrap(limit int) (tokens, starts []int32) {
 }
 
 // labels returns one label: the id of the class, or the bits of the number as float32.
-func (t *exampleTokenizer) labels(x Example) ([]int32, error) {
-	if x.Type == TypeRegression {
+func (t *exampleTokenizer) labels(x schema.Example) ([]int32, error) {
+	if x.Type == schema.TypeRegression {
 		return []int32{int32(math.Float32bits(float32(x.Value)))}, nil
 	}
 	class, ok := t.classes[x.Label]
@@ -91,4 +93,16 @@ func longestFirst(a, b, sum int) (int, int) {
 		return longer, shorter
 	}
 	return shorter, longer
+}
+
+// TokenizeInputs tokenizes texts as a classifier's examples are tokenized in training. It cuts them to limit tokens.
+func TokenizeInputs(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (examples []shard.Example, cut []bool, err error) {
+	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
+	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
+	for i, in := range inputs {
+		texts := t.encodeTexts(in.Text, in.Text2)
+		examples[i].Tokens, examples[i].Starts = texts.wrap(limit)
+		cut[i] = texts.len() > limit
+	}
+	return examples, cut, tok.Err()
 }

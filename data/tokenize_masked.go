@@ -4,13 +4,16 @@ import (
 	"errors"
 	"slices"
 
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
 	"carillon/shard"
 )
 
 // tokenizeMasked tokenizes a text for masked_lm. A text that is too long is split into
 // several examples, unless excess_length_strategy says otherwise. continues means that x
 // is not the first chunk of its text.
-func (t *exampleTokenizer) tokenizeMasked(x Example, continues bool) (tokenizedExample, error) {
+func (t *exampleTokenizer) tokenizeMasked(x schema.Example, continues bool) (tokenizedExample, error) {
 	tokens, room := t.tok.Encode(x.Text, nil), t.spec.SequenceLen-t.single.len()
 	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
 	if t.spec.ExcessLengthStrategy != "" {
@@ -47,4 +50,12 @@ func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bo
 		}
 	}
 	return x, ok
+}
+
+// masked returns a copy of an example with some tokens masked, as in a batch.
+func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key job.RandomKey) shard.Example {
+	x.Tokens, x.Labels = slices.Clone(x.Tokens), slices.Clone(x.Labels)
+	id, _ := tok.MASK() // newExampleTokenizer has checked that there is one
+	shard.Masking{Probability: probability, Token: id, Vocab: tok.VocabSize()}.Apply(key, x.Tokens, x.Labels)
+	return x
 }

@@ -6,12 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/shard"
 )
 
 // maskedRows returns the rows of texts for masked_lm, with BERT's tokenizer.
-func maskedRows(t *testing.T, spec job.Spec, examples ...Example) ([]string, Report, error) {
+func maskedRows(t *testing.T, spec job.Spec, examples ...schema.Example) ([]string, Report, error) {
 	t.Helper()
 	tok := fixture(t, "bert-uncased")
 	spec.TaskType = job.MaskedLM
@@ -31,24 +32,24 @@ func TestMaskedLM(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		spec     job.Spec
-		examples []Example
+		examples []schema.Example
 		want     []string
 		dropped  int
 		cut      int
 	}{
-		{"special tokens around each text", job.Spec{SequenceLen: 8}, []Example{text("the of"), asHeldOut(text("a"))},
+		{"special tokens around each text", job.Spec{SequenceLen: 8}, []schema.Example{text("the of"), asHeldOut(text("a"))},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP]) held out"}, 0, 0},
-		{"special tokens have no label", job.Spec{SequenceLen: 8}, []Example{text("the [MASK] of \u4e2d")},
+		{"special tokens have no label", job.Spec{SequenceLen: 8}, []schema.Example{text("the [MASK] of \u4e2d")},
 			[]string{"([CLS]) the ([MASK]) of ([UNK]) ([SEP])"}, 0, 0},
-		{"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5}, []Example{text("the of a the of a the of"), text("of a the the")},
+		{"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5}, []schema.Example{text("the of a the of a the of"), text("of a the the")},
 			[]string{"([CLS]) the of a ([SEP])", "([CLS]) the of a ([SEP])", "([CLS]) the of ([SEP])", "([CLS]) of a the ([SEP])"}, 0, 0},
-		{"truncate", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "truncate"}, []Example{text("the of a the of")},
+		{"truncate", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "truncate"}, []schema.Example{text("the of a the of")},
 			[]string{"([CLS]) the of a ([SEP])"}, 0, 1},
-		{"drop", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "drop"}, []Example{text("the of a the of"), text("a")},
+		{"drop", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "drop"}, []schema.Example{text("the of a the of"), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 1, 0},
-		{"chunks of a text, one of them empty", job.Spec{SequenceLen: 8}, []Example{continued(text("the of")), continued(text(" \n")), text("a")},
+		{"chunks of a text, one of them empty", job.Spec{SequenceLen: 8}, []schema.Example{continued(text("the of")), continued(text(" \n")), text("a")},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP])"}, 0, 0},
-		{"a bad row", job.Spec{SequenceLen: 8, OnBadRow: "skip"}, []Example{text(""), text("a")},
+		{"a bad row", job.Spec{SequenceLen: 8, OnBadRow: "skip"}, []schema.Example{text(""), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 0, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -80,14 +81,14 @@ func TestReportOfMaskedLM(t *testing.T) {
 
 func TestMaskedLMErrors(t *testing.T) {
 	for _, tt := range []struct {
-		x    Example
+		x    schema.Example
 		spec job.Spec
 		want string
 	}{
-		{Example{Type: TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on: none can be masked"},
-		{Example{Type: TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on"},
+		{schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on: none can be masked"},
+		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on"},
 		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: want at least 5"},
-		{Example{Type: TypeText, From: "x.txt:3", Text: "a the of a"}, job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5"},
+		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"}, job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5"},
 	} {
 		if _, _, err := maskedRows(t, tt.spec, tt.x); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
@@ -113,7 +114,11 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "x.shard")
-	if _, _, err := r.Build(t.Context(), path, spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize() + 100}, nil); err != nil {
+	tokenized, err := r.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize() + 100}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tokenized.Write(path); err != nil {
 		t.Fatal(err)
 	}
 	s, err := shard.Open(path)
@@ -124,9 +129,9 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	if mask, _ := tok.MASK(); s.Info().Blank != mask || s.Vocab() != tok.VocabSize() {
 		t.Errorf("the mask token is %d, random ones are below %d; want %d and %d", s.Info().Blank, s.Vocab(), mask, tok.VocabSize())
 	}
-	rows, _, err := r.Preview(t.Context(), spec, tok, 0, 5)
-	if err != nil || len(rows) != 5 {
-		t.Fatalf("%d rows, %v", len(rows), err)
+	rows := tokenized.Preview(5)
+	if len(rows) != 5 {
+		t.Fatalf("%d rows", len(rows))
 	}
 	var b, held shard.Batch
 	s.Batch(&b, shard.PlanOf(spec), 0, 0)

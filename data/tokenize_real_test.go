@@ -9,28 +9,20 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )
 
-// fixture opens a tokenizer of package tokenizer's test data, or of the shared fixtures
-// for large ones.
+// fixture opens a tokenizer of package tokenizer's test data.
 func fixture(t *testing.T, name string) *tokenizer.Tokenizer {
 	t.Helper()
-	for _, dir := range []string{"tokenizer/testdata", "../../shared/fixtures/tokenizers"} {
-		path := filepath.Join(dir, name)
-		if _, err := os.Stat(path); err != nil {
-			continue
-		}
-		tok, err := tokenizer.Open(path, "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return tok
+	tok, err := tokenizer.Open(filepath.Join("tokenizer/testdata", name), "")
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Skipf("no tokenizer %s among the fixtures at hand", name)
-	return nil
+	return tok
 }
 
 // showTokens writes a row's tokens as in the tokenizer's file, with those without a loss
@@ -52,21 +44,21 @@ func showTokens(tok *tokenizer.Tokenizer, x shard.Example) string {
 
 // Special tokens and the boundary between prompt and completion, for real tokenizers.
 func TestRowsOfRealTokenizers(t *testing.T) {
-	class := func(a, b string) Example {
-		return Example{Type: TypeClassification, Text: a, Text2: b, Label: "x"}
+	class := func(a, b string) schema.Example {
+		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: "x"}
 	}
 	for _, tt := range []struct {
 		tokenizer string
-		examples  []Example
+		examples  []schema.Example
 		want      string
 	}{
-		{"llama3", []Example{completion("The", " day")}, "(<|begin_of_text|>)"},
-		{"llama3", []Example{text("The"), text("day")}, "<|begin_of_text|>"},
-		{"llama2", []Example{completion("The day", "is long")}, "(<s>) (▁The) (▁day) is ▁long </s>"},
-		{"llama2", []Example{completion("", "It is")}, "(<s>) ▁It ▁is </s>"},
-		{"llama2", []Example{continued(text("The day")), text(" is")}, "<s> ▁The ▁day ▁is </s>"},
-		{"gpt2", []Example{completion("The day", " is long")}, "(The) (Ġday) Ġis Ġlong <|endoftext|>"},
-		{"bert-uncased", []Example{class("the", "of"), class("the", ""), asHeldOut(class("a", "b"))}, "[CLS] the [SEP] | of [SEP]"},
+		{"llama3", []schema.Example{completion("The", " day")}, "(<|begin_of_text|>)"},
+		{"llama3", []schema.Example{text("The"), text("day")}, "<|begin_of_text|>"},
+		{"small-llama2", []schema.Example{completion("The node", "is a job")}, "(<s>) (▁The) (▁node) is ▁a ▁job </s>"},
+		{"small-llama2", []schema.Example{completion("", "It is")}, "(<s>) ▁It ▁is </s>"},
+		{"small-llama2", []schema.Example{continued(text("The node")), text(" is")}, "<s> ▁The ▁node ▁is </s>"},
+		{"small-gpt2", []schema.Example{completion("The node", " is a job")}, "(The) (Ġnode) Ġis Ġa Ġjob <|endoftext|>"},
+		{"bert-uncased", []schema.Example{class("the", "of"), class("the", ""), asHeldOut(class("a", "b"))}, "[CLS] the [SEP] | of [SEP]"},
 	} {
 		tok := fixture(t, tt.tokenizer)
 		r := &Corpus{examples: append(tt.examples, otherClass(tt.examples)...)}
@@ -74,7 +66,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, _, err := r.Tokenize(t.Context(), spec, tok, 0, nil)
+		out, _, err := rowsOf(t, r, spec, tok, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,11 +77,11 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 }
 
 // otherClass returns an example of a second class, if the examples have classes.
-func otherClass(examples []Example) []Example {
+func otherClass(examples []schema.Example) []schema.Example {
 	if examples[0].Label == "" {
 		return nil
 	}
-	return []Example{{Type: TypeClassification, Text: "other", Label: "y"}}
+	return []schema.Example{{Type: schema.TypeClassification, Text: "other", Label: "y"}}
 }
 
 // Pairs are truncated as by Hugging Face's tokenizers with longest_first.
@@ -113,7 +105,7 @@ func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 			if g.Strategy != "longest_first" || g.A == "" || g.B == "" {
 				continue
 			}
-			out, _, err := tokenize(t, tok, job.Spec{SequenceLen: g.MaxLength}, Example{Type: TypeRegression, Text: g.A, Text2: g.B})
+			out, _, err := tokenize(t, tok, job.Spec{SequenceLen: g.MaxLength}, schema.Example{Type: schema.TypeRegression, Text: g.A, Text2: g.B})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -137,7 +129,7 @@ func TestLongestFirst(t *testing.T) {
 func TestSourcesAndTargetsOfT5(t *testing.T) {
 	tok := fixture(t, "t5")
 	spec := job.Spec{TaskType: job.Seq2SeqLM, SequenceLen: 4, ExcessLengthStrategy: "truncate"}
-	out, _, err := tokenize(t, tok, spec, Example{Type: TypeSeq2Seq, Prompt: "the house is old and wide", Completion: "the"})
+	out, _, err := tokenize(t, tok, spec, schema.Example{Type: schema.TypeSeq2Seq, Prompt: "the house is old and wide", Completion: "the"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,10 +1,14 @@
 package data
 
-import "cmp"
+import (
+	"cmp"
+
+	"carillon/data/schema"
+)
 
 // tokenizeSeq2Seq tokenizes a source for the encoder and a target for the decoder. The
 // loss is on the target. Both keep their closing special tokens when they are truncated.
-func (t *exampleTokenizer) tokenizeSeq2Seq(x Example) (tokenizedExample, error) {
+func (t *exampleTokenizer) tokenizeSeq2Seq(x schema.Example) (tokenizedExample, error) {
 	source := t.tok.Encode(t.spec.SourcePrefix+x.Prompt, nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
@@ -27,7 +31,7 @@ func (t *exampleTokenizer) targetTokens() specialTokens {
 
 // truncateText adds special tokens to ids, and truncates or drops them if there are more
 // than maxLen.
-func (t *exampleTokenizer) truncateText(x Example, ids []int32, special specialTokens, maxLen int, key string) ([]int32, outcome, error) {
+func (t *exampleTokenizer) truncateText(x schema.Example, ids []int32, special specialTokens, maxLen int, key string) ([]int32, outcome, error) {
 	result, err := t.checkLength(x, len(ids)+special.len(), maxLen, key)
 	switch result {
 	case dropped:

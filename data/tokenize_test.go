@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/data/tokenizer"
+	"carillon/data/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -17,7 +19,11 @@ import (
 // special text, from 256.
 func byteTokenizer(t *testing.T, special ...string) *tokenizer.Tokenizer {
 	t.Helper()
-	tok, err := tokenizer.TrainBPE(slices.Values([]string{""}), 256+len(special), special)
+	tokenizerDir := t.TempDir()
+	if err := tokenizertest.Write(tokenizerDir, "", 256+len(special), special...); err != nil {
+		t.Fatal(err)
+	}
+	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,6 +51,12 @@ func show(tok *tokenizer.Tokenizer, x shard.Example) string {
 	return b.String()
 }
 
+// rowsOf returns the rows and the report of a corpus, for a model of limit tokens.
+func rowsOf(t *testing.T, c *Corpus, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]shard.Example, Report, error) {
+	rows, report, err := c.tokenizeRows(t.Context(), spec, tok, limit, nil)
+	return examplesOf(rows), report, err
+}
+
 // prepare returns the rows and the report of a recipe.
 func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Example, Report, error) {
 	t.Helper()
@@ -55,75 +67,75 @@ func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Exa
 	if spec, err = r.Resolve(spec, false); err != nil {
 		t.Fatal(err)
 	}
-	return r.Tokenize(t.Context(), spec, tok, spec.SequenceLen, nil)
+	return rowsOf(t, r, spec, tok, spec.SequenceLen)
 }
 
 // tokenize returns the rows and the report of some examples. It fills in what the spec
 // leaves open.
-func tokenize(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec, examples ...Example) ([]shard.Example, Report, error) {
+func tokenize(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec, examples ...schema.Example) ([]shard.Example, Report, error) {
 	t.Helper()
 	r := &Corpus{examples: examples}
 	spec, err := r.Resolve(spec, spec.TaskType == job.Seq2SeqLM)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r.Tokenize(t.Context(), spec, tok, 0, nil)
+	return rowsOf(t, r, spec, tok, 0)
 }
 
-func completion(prompt, completion string) Example {
-	return Example{Type: TypePromptCompletion, Prompt: prompt, Completion: completion, From: "x.jsonl:7"}
+func completion(prompt, completion string) schema.Example {
+	return schema.Example{Type: schema.TypePromptCompletion, Prompt: prompt, Completion: completion, From: "x.jsonl:7"}
 }
 
-func text(s string) Example { return Example{Type: TypeText, Text: s} }
+func text(s string) schema.Example { return schema.Example{Type: schema.TypeText, Text: s} }
 
-func asHeldOut(x Example) Example {
+func asHeldOut(x schema.Example) schema.Example {
 	x.HeldOut = true
 	return x
 }
 
-func continued(x Example) Example {
+func continued(x schema.Example) schema.Example {
 	x.Continued = true
 	return x
 }
 
 func TestTokenize(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	long := []Example{completion("abc", "defg"), completion("a", "b"), completion("abcdef", "g")}
+	long := []schema.Example{completion("abc", "defg"), completion("a", "b"), completion("abcdef", "g")}
 	for _, tt := range []struct {
 		name     string
-		examples []Example
+		examples []schema.Example
 		spec     job.Spec
 		want     []string
 		report   Report
 	}{
-		{"a pair learns its completion", []Example{completion("ab", "cd"), asHeldOut(completion("", "e"))}, job.Spec{SequenceLen: 8},
+		{"a pair learns its completion", []schema.Example{completion("ab", "cd"), asHeldOut(completion("", "e"))}, job.Spec{SequenceLen: 8},
 			[]string{"[a][b]cd<end>", "e<end> held out"},
-			Report{Train: 1, HeldOut: 1, Examples: 1, HeldOutExamples: 1, Tokens: 5, TrainedTokens: 3, HeldOutTokens: 2, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
-		{"train_on_inputs", []Example{completion("ab", "cd")}, job.Spec{SequenceLen: 8, TrainOnInputs: true},
-			[]string{"abcd<end>"}, Report{Train: 1, Examples: 1, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
-		{"an end of text is not put twice", []Example{completion("a", "b"+end)}, job.Spec{SequenceLen: 8},
-			[]string{"[a]b<end>"}, Report{Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, PaddedTokens: 8}},
-		{"a completion of nothing", []Example{completion("a", "")}, job.Spec{SequenceLen: 8},
-			[]string{"[a]<end>"}, Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, PaddedTokens: 8, EmptyCompletions: 1}},
+			Report{Train: 1, HeldOut: 1, Examples: 1, HeldOutExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3, HeldOutTokens: 2, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
+		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{SequenceLen: 8, TrainOnInputs: true},
+			[]string{"abcd<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
+		{"an end of text is not put twice", []schema.Example{completion("a", "b"+end)}, job.Spec{SequenceLen: 8},
+			[]string{"[a]b<end>"}, Report{Train: 1, Examples: 1, Tokens: 3, LongestAnswer: 2, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, PaddedTokens: 8}},
+		{"a completion of nothing", []schema.Example{completion("a", "")}, job.Spec{SequenceLen: 8},
+			[]string{"[a]<end>"}, Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, PaddedTokens: 8, LongestAnswer: 1, EmptyCompletions: 1}},
 		{"drop", long, job.Spec{SequenceLen: 6}, []string{"[a]b<end>"},
-			Report{Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, PaddedTokens: 6, Dropped: 2, LongestLeftOut: 8}},
+			Report{Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, PaddedTokens: 6, LongestAnswer: 2, Dropped: 2, LongestLeftOut: 8}},
 		{"truncate", long, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "truncate"}, []string{"[a][b][c]def", "[a]b<end>"},
-			Report{Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, PaddedTokens: 12, Dropped: 1, Truncated: 1, LongestLeftOut: 8}},
-		{"each text has its own rows", []Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
+			Report{Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, PaddedTokens: 12, Dropped: 1, LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8}},
+		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5, PaddedTokens: 20, TextBytes: 13}},
-		{"texts are joined and cut", []Example{text("abcd"), asHeldOut(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
+		{"texts are joined and cut", []schema.Example{text("abcd"), asHeldOut(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
 			Report{Train: 3, HeldOut: 1, Examples: 3, HeldOutExamples: 1, Tokens: 12, TrainedTokens: 12, HeldOutTokens: 3, Longest: 5, P50: 5, P95: 5, PaddedTokens: 15, TextBytes: 9, HeldOutTextBytes: 2}},
-		{"a text that goes on has no end", []Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
+		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4, PaddedTokens: 4, TextBytes: 4}},
-		{"sources without an encoder are prompts", []Example{{Type: TypeSeq2Seq, Prompt: "a", Completion: "b"}}, job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
-			[]string{"[x][:][a]b<end>"}, Report{Train: 1, Examples: 1, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
-		{"packs", []Example{completion("a", "bcd"), text("efg"), completion("", "h"), asHeldOut(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
+		{"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}}, job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
+			[]string{"[x][:][a]b<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5, PaddedTokens: 8}},
+		{"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asHeldOut(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
 			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
-			Report{Train: 2, HeldOut: 1, Examples: 3, HeldOutExamples: 1, Tokens: 11, TrainedTokens: 10, HeldOutTokens: 3, Longest: 5, P50: 4, P95: 5, PaddedTokens: 16, TextBytes: 3}},
-		{"buckets", []Example{completion("a", "b"), completion("a", "bcdef")}, job.Spec{SequenceLen: 8, LengthBuckets: []int{4, 8}},
-			[]string{"[a]b<end>", "[a]bcdef<end>"}, Report{Train: 2, Examples: 2, Tokens: 10, TrainedTokens: 8, Longest: 7, P50: 3, P95: 7, PaddedTokens: 12}},
+			Report{Train: 2, HeldOut: 1, Examples: 3, HeldOutExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, HeldOutTokens: 3, Longest: 5, P50: 4, P95: 5, PaddedTokens: 16, TextBytes: 3}},
+		{"buckets", []schema.Example{completion("a", "b"), completion("a", "bcdef")}, job.Spec{SequenceLen: 8, LengthBuckets: []int{4, 8}},
+			[]string{"[a]b<end>", "[a]bcdef<end>"}, Report{Train: 2, Examples: 2, Tokens: 10, LongestAnswer: 6, TrainedTokens: 8, Longest: 7, P50: 3, P95: 7, PaddedTokens: 12}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			out, report, err := tokenize(t, tok, tt.spec, tt.examples...)
@@ -139,7 +151,7 @@ func TestTokenize(t *testing.T) {
 			}
 			tt.report.Task, tt.report.SequenceLen = job.CausalLM, tt.spec.SequenceLen
 			if !reflect.DeepEqual(report, tt.report) {
-				t.Errorf("report\n%+v, want\n%+v", report, tt.report)
+				t.Errorf("report\n%#v, want\n%#v", report, tt.report)
 			}
 		})
 	}
@@ -149,7 +161,7 @@ func TestTokenizeRefuses(t *testing.T) {
 	one := completion("abc", "defg")
 	for _, tt := range []struct {
 		tok   *tokenizer.Tokenizer
-		x     Example
+		x     schema.Example
 		spec  job.Spec
 		limit int
 		want  string
@@ -164,17 +176,17 @@ func TestTokenizeRefuses(t *testing.T) {
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4}, 0, "x.jsonl:7: no token to train on"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4, OnBadRow: "skip"}, 0, "1 unusable"},
 	} {
-		r := &Corpus{examples: []Example{tt.x}}
+		r := &Corpus{examples: []schema.Example{tt.x}}
 		spec, err := r.Resolve(tt.spec, false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := r.Tokenize(t.Context(), spec, tt.tok, tt.limit, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, _, err := rowsOf(t, r, spec, tt.tok, tt.limit); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
-	r := &Corpus{examples: []Example{asHeldOut(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := r.Tokenize(t.Context(), job.Spec{SequenceLen: 16}, byteTokenizer(t, end), 0, nil); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
+	r := &Corpus{examples: []schema.Example{asHeldOut(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
+	if _, _, err := rowsOf(t, r, job.Spec{SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
 	if _, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{SequenceLen: 4}); !errors.Is(err, ErrEmpty) {

@@ -3,22 +3,24 @@ package feature
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 
-	"gonum.org/v1/gonum/floats"
-
 	"carillon/feature/linear"
+	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/internal/safetensors"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/metrics"
+	"carillon/model"
 )
 
 // Classifier predicts a text's class, or a number, from its vector.
@@ -28,197 +30,160 @@ type Classifier struct {
 	Base     string   `json:"base_model"`
 	BaseHash string   `json:"base_sha256"`
 	Pooling  string   `json:"pooling"`
-	Kind     string   `json:"classifier"`
+	Kind     string   `json:"classifier"` // logistic or ridge
 	Labels   []string `json:"labels"`
-	C        float64  `json:"c"`
-	Vectors  string   `json:"vectors"` // the key of the vectors that it was fitted to
+	C        float64  `json:"c"` // the larger, the weaker the weight penalty
 	job.InputFormat
-	layers []layer
+
+	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes have one output, the score of the
+	// second; the first has 0.
+	weights, bias []float32
 }
 
-// layer is y = W·x + b with W [out, in]; there is a tanh between two layers. For two
-// classes there is one output, the score of the second: the first has 0.
-type layer struct {
-	in   int
-	w, b []float64 // rounded to float32
-}
-
-func (c *Classifier) size() (n int) {
-	for _, l := range c.layers {
-		n += len(l.w) + len(l.b)
-	}
-	return n
-}
-
-// apply fills y with the outputs of x.
-func (l layer) apply(x, y []float64) {
-	for o := range l.b {
-		sum := l.b[o]
-		for i, w := range l.w[o*l.in:][:l.in] {
-			sum += w * x[i]
-		}
-		y[o] = sum
-	}
-}
-
-// outputs returns the last layer's outputs for a vector, which it changes.
-func (c *Classifier) outputs(x []float64) []float64 {
-	for i, l := range c.layers {
-		if i > 0 {
-			for k := range x {
-				x[k] = math.Tanh(x[k])
-			}
-		}
-		y := make([]float64, len(l.b))
-		l.apply(x, y)
-		x = y
-	}
-	return x
-}
-
-// scores returns a score for each class, or a regression's number, for a vector, which it changes.
-func (c *Classifier) scores(x []float64) []float64 {
-	y := c.outputs(x)
-	if len(y) == 1 && c.Task != job.Regression { // of two classes, the first has the score 0
-		return []float64{0, y[0]}
-	}
-	return y
-}
-
-// evaluate returns the loss on rows with labels as in a shard.
-func (c *Classifier) evaluate(rows Rows, labels []int) infer.Loss {
-	l := infer.Loss{Task: c.Task, Labels: c.Labels, Tokens: int64(rows.Len()), Examples: int64(rows.Len())}
-	x := make([]float64, rows.Width())
-	for i, label := range labels {
-		rows.Row(i, x)
-		y := c.scores(slices.Clone(x))
-		if c.Task == job.Regression {
-			squared := (y[0] - labelValue(label)) * (y[0] - labelValue(label))
-			l.Sum, l.Batches = l.Sum+squared, append(l.Batches, infer.BatchLoss{Sum: squared, Tokens: 1})
-			l.Add(labelValue(label), y[0])
-			continue
-		}
-		l.Add(float64(label), float64(slices.Index(y, slices.Max(y))))
-		l.Sum += floats.LogSumExp(y) - y[label]
-		if len(y) == 2 {
-			l.Scores = append(l.Scores, y[1]-y[0])
-		}
-	}
-	return l
-}
-
-// labelValue returns the number that a regression's label encodes.
-func labelValue(label int) float64 { return float64(math.Float32frombits(uint32(int32(label)))) }
-
-// chooseLogistic fits a logistic regression. Cross-validation chooses its C, and gives the
-// accuracy.
-func chooseLogistic(rows Rows, labels []int, weights linear.Weights, classes int, seed uint64) ([]layer, float64, float64, error) {
-	m, c, accuracy, err := linear.Choose(rows, labels, classes, weights, seed)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	l := layer{in: rows.Width()}
-	for _, w := range m.W {
-		l.w, l.b = append(l.w, w[:l.in]...), append(l.b, w[l.in])
-	}
-	return rounded(l), c, accuracy, nil
-}
-
-// chooseRidge fits a ridge regression. Cross-validation chooses its C, and gives the mean
-// squared error.
-func chooseRidge(rows Rows, labels []int, seed uint64) ([]layer, float64, float64, error) {
-	targets := make([]float64, len(labels))
-	for i, label := range labels {
-		targets[i] = labelValue(label)
-	}
-	w, c, squared, err := linear.ChooseRidge(rows, targets, seed)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	n := rows.Width()
-	return rounded(layer{n, w[:n], w[n:]}), c, squared, nil
-}
-
-// rounded rounds layers to float32, as the file has them, so that they predict the same
-// after loading.
-func rounded(layers ...layer) []layer {
-	for _, l := range layers {
-		for _, x := range [][]float64{l.w, l.b} {
-			for i, v := range x {
-				x[i] = float64(float32(v))
-			}
-		}
-	}
-	return layers
-}
-
-// The files of a classifier's directory.
+// The files of a classifier's directory, and their version.
 const (
-	infoFile    = "feature.json"
+	InfoFile    = "feature.json"
 	weightsFile = "feature.safetensors"
+	format      = 1
 )
 
-// IsClassifier reports whether dir holds a classifier of this package.
-func IsClassifier(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, infoFile))
-	return dir != "" && err == nil
-}
-
-// names returns the names of the layers' tensors, without .weight and .bias.
-func (c *Classifier) names() []string {
-	if c.Kind == "mlp" {
-		return []string{"hidden", "output"}
-	}
-	return []string{"output"}
-}
-
-// save writes the classifier to dir, infoFile last: that makes it a classifier's
-// directory.
-func (c *Classifier) save(dir string) error {
-	c.Format = version
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	var tensors []safetensors.Tensor
-	for i, name := range c.names() {
-		l := c.layers[i]
-		tensors = append(tensors, safetensors.Tensor{Name: name + ".weight", Shape: []int{len(l.b), l.in}, Data: toFloat32(l.w)},
-			safetensors.Tensor{Name: name + ".bias", Shape: []int{len(l.b)}, Data: toFloat32(l.b)})
-	}
-	facts, err := json.MarshalIndent(c, "", "  ")
+// trainClassifier fits a classifier or a regression, and writes it.
+func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
+	encoder, err := t.model.Encoder(t.Spec.Feature.Pooling)
 	if err != nil {
-		return err
+		return r, err
 	}
+	defer encoder.Close()
+	vectors, err := t.vectors(t.Spec.Feature.Pooling, t.Data.Len(), func(from, to int) ([]float32, error) { return t.encode(ctx, encoder, from, to) })
+	if err != nil {
+		return r, err
+	}
+	defer vectors.Close()
+	s, targets := t.Spec, t.targets()
+	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), Pooling: s.Feature.Pooling, Labels: s.Labels, InputFormat: s.Input}
+	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
+		return r, fmt.Errorf("fit a classifier: %w", err)
+	}
+	r.Trainable, r.Loss, r.Speed = len(c.weights)+len(c.bias), c.meanLoss(vectors, targets), t.speed
+	r.SHA256, err = c.save(t.Out)
+	return r, err
+}
+
+// encode computes the vectors of the examples [from, to).
+func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
+	width, done := t.Base.Width, from
+	out := make([]float32, (to-from)*width)
+	for batch, in := range model.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
+		t.Progress("encoding", done, t.Data.Len())
+		vectors, err := encoder.Features(in)
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return nil, err
+		}
+		for r, i := range batch {
+			copy(out[i*width:][:width], vectors[r*width:])
+		}
+		done += len(batch)
+	}
+	return out, nil
+}
+
+// targets returns the class or the number of each training example.
+func (t *training) targets() []float64 {
+	all := make([]float64, t.Data.Len())
+	for i := range all {
+		label := t.Data.Example(i).Labels[0]
+		if all[i] = float64(label); t.Spec.TaskType == job.Regression {
+			all[i] = float64(math.Float32frombits(uint32(label)))
+		}
+	}
+	return all
+}
+
+// fit fits the weights, and says what cross-validation has found.
+func (c *Classifier) fit(vectors *Vectors, targets []float64, spec job.Spec) (string, error) {
+	if c.Task == job.Regression {
+		w, strength, squared, err := linear.ChooseRidge(vectors, targets, spec.Seed)
+		if err != nil {
+			return "", err
+		}
+		c.set("ridge", strength, [][]float64{w})
+		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
+	}
+	classes := make([]int, len(targets))
+	for i, target := range targets {
+		classes[i] = int(target)
+	}
+	m, strength, accuracy, err := linear.Choose(vectors, classes, len(c.Labels), spec.ClassWeights, spec.Seed)
+	if err != nil {
+		return "", err
+	}
+	c.set("logistic", strength, m.W)
+	return fmt.Sprintf("logistic regression with C %g, accuracy %.4f in cross-validation", strength, accuracy), nil
+}
+
+// set takes rows of weights, each followed by its bias.
+func (c *Classifier) set(kind string, strength float64, rows [][]float64) {
+	c.Kind, c.C = kind, strength
+	for _, row := range rows {
+		for _, w := range row[:len(row)-1] {
+			c.weights = append(c.weights, float32(w))
+		}
+		c.bias = append(c.bias, float32(row[len(row)-1]))
+	}
+}
+
+// Width returns the length of the vectors that the classifier takes.
+func (c *Classifier) Width() int { return len(c.weights) / len(c.bias) }
+
+// Outputs returns a score for each class, or a regression's number, for a vector of Width numbers.
+func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
+	if len(c.Labels) == 2 {
+		outputs = []float64{0}
+	}
+	for o, bias := range c.bias {
+		sum := float64(bias)
+		for i, w := range c.weights[o*len(vector):][:len(vector)] {
+			sum += float64(float64(w) * float64(vector[i]))
+		}
+		outputs = append(outputs, sum)
+	}
+	return outputs
+}
+
+func (c *Classifier) meanLoss(vectors *Vectors, targets []float64) (sum float64) {
+	vector := make([]float32, vectors.Width())
+	for i, target := range targets {
+		vectors.copy(i, vector)
+		sum += metrics.ExampleLoss(c.Outputs(vector), target)
+	}
+	return sum / float64(len(targets))
+}
+
+// save writes the classifier to dir, and returns the SHA-256 of its weights.
+func (c *Classifier) save(dir string) (string, error) {
 	var weights bytes.Buffer
-	if err := safetensors.Write(&weights, safetensors.F32, tensors); err != nil {
-		return err
+	tensors := []safetensors.Tensor{{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights}, {Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias}}
+	info, err := json.MarshalIndent(c, "", "  ")
+	if err = cmp.Or(err, safetensors.Write(&weights, safetensors.F32, tensors)); err != nil {
+		return "", err
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, infoFile)),
-		durable.WriteFile(filepath.Join(dir, weightsFile), weights.Bytes(), 0o644),
-		durable.WriteFile(filepath.Join(dir, infoFile), append(facts, '\n'), 0o644))
+	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
+		return cmp.Or(durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644), durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644))
+	})
 }
 
-func toFloat32(x []float64) []float32 {
-	y := make([]float32, len(x))
-	for i, v := range x {
-		y[i] = float32(v)
-	}
-	return y
-}
-
-// load reads a classifier's directory.
-func load(dir string) (*Classifier, error) {
-	data, err := bounded.ReadFile(filepath.Join(dir, infoFile), bounded.Config)
+// Load reads a classifier's directory.
+func Load(dir string) (*Classifier, error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, InfoFile), bounded.Config)
 	if err != nil {
 		return nil, err
 	}
-	c := &Classifier{}
-	if err := json.Unmarshal(data, c); err != nil {
-		return nil, fmt.Errorf("%s: %w", infoFile, err)
-	}
-	c.Task = cmp.Or(c.Task, job.SeqCls) // the only task when the file had no task_type
-	if c.Format != version {
-		return nil, fmt.Errorf("%s: format %d is not known; want %d", infoFile, c.Format, version)
+	c := &Classifier{Task: job.SeqCls}
+	switch err := json.Unmarshal(text, c); {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", InfoFile, err)
+	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
+		return nil, fmt.Errorf("%s: format %d with classifier %q; want format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {
@@ -227,50 +192,19 @@ func load(dir string) (*Classifier, error) {
 	return c, errors.Join(c.read(files), files.Close())
 }
 
-// read reads the layers.
+// read reads the weights.
 func (c *Classifier) read(files *safetensors.Dir) error {
-	shapes := map[string][]int{}
+	shapes, outputs := map[string][]int{}, 1
 	for _, t := range files.Tensors() {
 		shapes[t.Name] = t.Shape
 	}
-	for i, name := range c.names() {
-		shape := shapes[name+".weight"]
-		if len(shape) != 2 || !slices.Equal(shapes[name+".bias"], shape[:1]) || i > 0 && shape[1] != len(c.layers[i-1].b) {
-			return fmt.Errorf("%s: %s.weight is %v and its bias %v; want [out, in] and [out]", weightsFile, name, shape, shapes[name+".bias"])
-		}
-		w, b := make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
-		if err := errors.Join(files.Float32(name+".weight", w), files.Float32(name+".bias", b)); err != nil {
-			return err
-		}
-		c.layers = append(c.layers, layer{shape[1], toFloat64(w), toFloat64(b)})
-	}
-	want := 1
 	if c.Task != job.Regression {
-		want = linear.Outputs(len(c.Labels))
+		outputs = linear.Outputs(len(c.Labels))
 	}
-	if n := len(c.layers[len(c.layers)-1].b); n != want {
-		return fmt.Errorf("%s: %d outputs for %d labels", weightsFile, n, len(c.Labels))
+	shape := shapes["output.weight"]
+	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
+		return fmt.Errorf("%s: output.weight is %v and its bias %v; want [%d, width] and [%[4]d] for %d labels", weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
 	}
-	return nil
-}
-
-func toFloat64(x []float32) []float64 {
-	y := make([]float64, len(x))
-	for i, v := range x {
-		y[i] = float64(v)
-	}
-	return y
-}
-
-// recipe returns s changed so that its data is read for this classifier.
-func (c *Classifier) recipe(s job.Spec) job.Spec {
-	s.Method, s.TaskType, s.Labels = "feature", c.Task, c.Labels
-	s.Feature = &job.Feature{Pooling: c.Pooling, Classifier: c.Kind}
-	if c.Kind == ridge {
-		s.Feature.Classifier = "logistic"
-	}
-	if s.BaseModel == "" {
-		s.BaseModel = c.Base
-	}
-	return s
+	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
+	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
 }

@@ -7,110 +7,178 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data"
+	"carillon/data/tokenizer"
 	"carillon/job"
+	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
-	"carillon/model/infer"
 	"carillon/model/infer/infertest"
 	"carillon/shard"
 )
 
-// recipe is a job on texts of three kinds, 60 to train on and 12 held out, of a
-// tiny model in dir/base.
-func recipe(t *testing.T, be *backend.Backend, dir, section string) job.Spec {
-	t.Helper()
-	return recipeOf(t, be, dir, 72, section)
+// must returns a value, and is for steps of a test's setup that do not fail.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
-// recipeOf is recipe with another number of examples.
-func recipeOf(t *testing.T, be *backend.Backend, dir string, examples int, section string) job.Spec {
+// tinyBase makes a GPT-2, and returns its directory.
+func tinyBase(t *testing.T, be *backend.Backend) string {
 	t.Helper()
-	base, data := filepath.Join(dir, "base"), filepath.Join(dir, "data.jsonl")
+	dir := t.TempDir()
+	if err := infertest.Base(be, dir); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// newJob returns a job on n records, of which 12 are held out. keys are more keys of its recipe.
+func newJob(t *testing.T, base string, n int, record func(i int) string, keys string) Job {
+	t.Helper()
 	var lines strings.Builder
-	for i := range examples {
-		word := []string{"ring", "bell", "morning"}[i%3]
-		fmt.Fprintf(&lines, `{"text": "%s", "label": "%s"}`+"\n", strings.Repeat(word+" ", 1+i%7), word)
+	for i := range n {
+		fmt.Fprintln(&lines, record(i))
 	}
-	if err := errors.Join(infertest.Base(be, base), os.WriteFile(data, []byte(lines.String()), 0o644)); err != nil {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "data.jsonl")
+	if err := os.WriteFile(path, []byte(lines.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	spec, err := job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\noutput_dir: %s\n%s\n", base, data, filepath.Join(dir, "out"), section))
-	if err != nil {
-		t.Fatal(err)
+	spec := must(job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n", base, path, keys)))
+	corpus := must(data.Load(t.Context(), spec, nil))
+	spec = must(corpus.Resolve(spec, must(model.EncoderDecoder(base))))
+	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}, nil))
+	must(tokenized.Write(path + ".shard"))
+	return Job{
+		Spec: spec, Base: must(model.Inspect(t.Context(), spec)), Data: openSet(t, path+".shard"),
+		Cache: filepath.Join(dir, "cache"), Out: filepath.Join(dir, "out"), Progress: func(string, int, int) {},
 	}
-	return spec
 }
 
-// counter is an encoder that counts its batches.
-type counter struct {
-	Encoder
-	calls int
+func openSet(t *testing.T, path string) *shard.Set {
+	set := must(shard.Open(path))
+	t.Cleanup(func() { set.Close() })
+	return set
 }
 
-func (c *counter) Features(in model.Input) ([]float32, error) {
-	c.calls++
-	return c.Encoder.Features(in)
+// class is a record with a text of one of three kinds.
+func class(i int) string {
+	word := []string{"ring", "bell", "morning"}[i%3]
+	return fmt.Sprintf(`{"text": "%s", "label": "%s"}`, strings.Repeat(word+" ", 1+i%7), word)
 }
 
-// train trains, and also returns the number of the encoder's batches.
-func train(t *testing.T, be *backend.Backend, spec job.Spec) (Result, int) {
+// train trains, and also returns the number of batches that the base model has read.
+func train(t *testing.T, be *backend.Backend, j Job) (r Result, batches int) {
 	t.Helper()
-	s, err := Open(t.Context(), be, spec, nil)
+	j.Progress = func(what string, _, _ int) {
+		if what == "encoding" {
+			batches++
+		}
+	}
+	r, err := Train(t.Context(), be, j)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
-	c, load := &counter{}, s.encoder
-	s.encoder = func() (_ Encoder, err error) { c.Encoder, err = load(); return c, err }
-	r, err := s.Train(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	return r, batches
+}
+
+// examplesOf returns the training examples and the held-out ones.
+func examplesOf(set *shard.Set) (training, heldOut []shard.Example) {
+	for i := range set.Len() {
+		training = append(training, set.Example(i))
 	}
-	return r, c.calls
+	for i := range set.HeldOutLen() {
+		heldOut = append(heldOut, set.HeldOut(i))
+	}
+	return training, heldOut
+}
+
+// score returns the mean loss and the accuracy of a job's saved classifier on some examples.
+func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy float64) {
+	c, m := must(Load(j.Out)), must(model.Load(be, j.Spec.BaseModel, model.Options{}))
+	defer m.Close()
+	encoder := must(m.Encoder(c.Pooling))
+	defer encoder.Close()
+	for batch, in := range model.Batches(examples, j.Base.Context, math.MaxInt) {
+		vectors := must(encoder.Features(in))
+		for r, i := range batch {
+			outputs, target := c.Outputs(vectors[r*c.Width():][:c.Width()]), float64(examples[i].Labels[0])
+			if c.Task == job.Regression {
+				target = float64(math.Float32frombits(uint32(examples[i].Labels[0])))
+			} else if floats.MaxIdx(outputs) == int(target) {
+				accuracy++
+			}
+			loss += metrics.ExampleLoss(outputs, target)
+		}
+	}
+	return loss / float64(len(examples)), accuracy / float64(len(examples))
+}
+
+func heldOutAccuracy(be *backend.Backend, j Job) float64 {
+	_, heldOut := examplesOf(j.Data)
+	_, accuracy := score(be, j, heldOut)
+	return accuracy
 }
 
 func TestASecondRunReadsNothing(t *testing.T) {
 	be := backendtest.Go(t)
-	spec := recipe(t, be, t.TempDir(), "")
-	first, calls := train(t, be, spec)
-	if calls == 0 || first.Encoded != 72 || first.Accuracy < 0.9 {
-		t.Fatalf("%d batches, %+v; want 72 examples read, and most told right", calls, first)
+	j := newJob(t, tinyBase(t, be), 72, class, "")
+	first, batches := train(t, be, j)
+	if accuracy := heldOutAccuracy(be, j); batches == 0 || first.Speed == 0 || accuracy < 0.9 {
+		t.Fatalf("%d batches, accuracy %v, %+v; want the examples read, and most told right", batches, accuracy, first)
 	}
-	weights := read(t, filepath.Join(first.Export, weightsFile))
-	again, calls := train(t, be, spec)
-	if calls != 0 || again.Encoded != 0 || !slices.Equal(weights, read(t, filepath.Join(again.Export, weightsFile))) {
-		t.Errorf("again: %d batches, %+v; want none, and the same weights", calls, again)
+	if again, batches := train(t, be, j); batches != 0 || again.Speed != 0 || again.SHA256 != first.SHA256 {
+		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)
 	}
-	if err := errors.Join(spec.Set("feature.classifier", "mlp"), spec.Set("feature.hidden_size", "8")); err != nil {
-		t.Fatal(err)
+	j.Spec.Seed++
+	if _, batches := train(t, be, j); batches != 0 {
+		t.Errorf("with another seed: %d batches; want none", batches)
 	}
-	if r, calls := train(t, be, spec); calls != 0 || r.Accuracy < 0.9 {
-		t.Errorf("with an mlp: %d batches, %+v; want none, and most told right", calls, r)
-	}
-	if err := spec.Set("feature.pooling", "last"); err != nil {
-		t.Fatal(err)
-	}
-	if _, calls := train(t, be, spec); calls == 0 {
+	j.Spec.Feature.Pooling = "last"
+	if _, batches := train(t, be, j); batches == 0 {
 		t.Error("another pooling took the vectors of the first")
 	}
 }
 
-func TestTheSameBits(t *testing.T) {
+func TestDamagedVectorsAreComputedAgain(t *testing.T) {
 	be := backendtest.Go(t)
-	for _, section := range []string{"", "feature: {classifier: mlp, hidden_size: 5}"} {
-		var files [][]byte
-		for range 2 {
-			r, _ := train(t, be, recipe(t, be, t.TempDir(), section))
-			files = append(files, read(t, filepath.Join(r.Export, weightsFile)))
+	j := newJob(t, tinyBase(t, be), 72, class, "")
+	first, _ := train(t, be, j)
+	path := must(filepath.Glob(filepath.Join(j.Cache, "*.features")))[0]
+	flipped := must(os.ReadFile(path))
+	flipped[5] ^= 1
+	for _, damaged := range [][]byte{flipped, flipped[:100], nil} {
+		if err := os.WriteFile(path, damaged, 0o644); err != nil {
+			t.Fatal(err)
 		}
-		if !slices.Equal(files[0], files[1]) {
-			t.Errorf("%q: another directory gives other weights", section)
+		if again, batches := train(t, be, j); batches == 0 || again.SHA256 != first.SHA256 {
+			t.Errorf("a file of %d bytes: %d batches, %+v; want the texts read, and the same weights", len(damaged), batches, again)
+		}
+	}
+}
+
+// The weights are the same in another directory, and without the held-out examples.
+func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
+	be := backendtest.Go(t)
+	base := tinyBase(t, be)
+	for _, j := range []Job{newJob(t, base, 72, class, ""), newJob(t, base, 72, number, "task_type: regression"), newJob(t, base, 24, pair, "")} {
+		first, _ := train(t, be, j)
+		training, heldOut := examplesOf(j.Data)
+		dir := t.TempDir()
+		must(shard.Build(filepath.Join(dir, "shard"), j.Data.Info(), training))
+		j.Data, j.Cache, j.Out = openSet(t, filepath.Join(dir, "shard")), filepath.Join(dir, "cache"), filepath.Join(dir, "out")
+		if r, _ := train(t, be, j); len(heldOut) == 0 || r.SHA256 != first.SHA256 || r.Summary != first.Summary {
+			t.Errorf("%s: %+v with %d held-out examples, %+v without", j.Spec.TaskType, first, len(heldOut), r)
 		}
 	}
 }
@@ -118,110 +186,47 @@ func TestTheSameBits(t *testing.T) {
 // A saved classifier has the loss that was reported.
 func TestAClassifierIsReadBack(t *testing.T) {
 	be := backendtest.Go(t)
-	for _, section := range []string{"feature: {pooling: cls}", "feature: {classifier: mlp, hidden_size: 8}"} {
-		spec := recipe(t, be, t.TempDir(), section)
-		r, _ := train(t, be, spec)
-		got, err := HeldOutLoss(t.Context(), be, r.Export, nil, spec, nil)
-		if err != nil {
+	j := newJob(t, tinyBase(t, be), 72, class, "feature: {pooling: cls}")
+	r, _ := train(t, be, j)
+	training, _ := examplesOf(j.Data)
+	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-9) {
+		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
+	}
+	c := must(Load(j.Out))
+	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", j.Base.Hash) || !slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
+		t.Errorf("%+v with %d trained numbers", c, r.Trainable)
+	}
+}
+
+func TestLoadRefuses(t *testing.T) {
+	for info, want := range map[string]string{`{"format": 9}`: "format 9", `{"format": 1, "classifier": "mlp"}`: `classifier "mlp"`} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, InfoFile), []byte(info), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		want := infer.Loss{Task: job.SeqCls, Sum: got.Sum, Tokens: int64(r.HeldOut), Examples: int64(r.HeldOut), Correct: int64(math.Round(float64(r.HeldOut) * r.Accuracy)),
-			Truth: got.Truth, Predicted: got.Predicted, Labels: got.Labels}
-		if !reflect.DeepEqual(got, want) || got.Mean() != r.Loss || len(got.Truth) != r.HeldOut {
-			t.Errorf("%s: %+v with mean %v, want %+v with %v", section, got, got.Mean(), want, r.Loss)
-		}
-		c, err := load(r.Export)
-		if err != nil || !IsClassifier(r.Export) || c.size() != r.Trainable || !slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
-			t.Errorf("%s: %+v (%v)", section, c, err)
+		if _, err := Load(dir); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: err = %v; want %q", info, err, want)
 		}
 	}
 }
 
-// Evaluation with an empty store computes the vectors that it needs.
-func TestEvaluationWithAnEmptyStore(t *testing.T) {
+func TestTrainingEndsWithItsContext(t *testing.T) {
 	be := backendtest.Go(t)
-	spec := recipe(t, be, t.TempDir(), "")
-	r, _ := train(t, be, spec)
-	spec.Store = filepath.Join(t.TempDir(), "elsewhere")
-	if got, err := HeldOutLoss(t.Context(), be, r.Export, nil, spec, nil); err != nil || got.Mean() != r.Loss {
-		t.Errorf("%+v (%v), want a mean of %v", got, err, r.Loss)
-	}
-}
-
-func TestItIsRefused(t *testing.T) {
-	be := backendtest.Go(t)
-	dir := t.TempDir()
-	spec := recipe(t, be, dir, "")
-	if err := checkTask(job.Spec{TaskType: job.MaskedLM, Feature: &job.Feature{}}); err == nil || !strings.Contains(err.Error(), "task_type masked_lm; want seq_cls, regression, causal_lm or seq2seq_lm, or method lora") {
-		t.Errorf("hidden words: %v", err)
-	}
-	if err := checkTask(job.Spec{TaskType: job.CausalLM, Feature: &job.Feature{Classifier: "mlp"}}); err == nil || !strings.Contains(err.Error(), "the output layer for text") {
-		t.Errorf("mlp: %v", err)
-	}
-	r, _ := train(t, be, spec)
-	other := spec
-	other.BaseModel = filepath.Join(t.TempDir(), "other")
-	if err := infertest.Make(be, other.BaseModel, strings.Replace(`{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"], "vocab_size": 260, "n_embd": 8, "n_head": 2,
-"n_layer": 1, "n_positions": 64, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
-"initializer_range": 0.02, "tie_word_embeddings": true, "bos_token_id": 259, "eos_token_id": 259}`, "\n", " ", -1), 260, 1); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := HeldOutLoss(t.Context(), be, r.Export, nil, other, nil); err == nil || !strings.Contains(err.Error(), "is for the base model") {
-		t.Errorf("another base: %v", err)
-	}
-	if err := os.WriteFile(filepath.Join(r.Export, infoFile), []byte(`{"format": 9}`), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := HeldOutLoss(t.Context(), be, r.Export, nil, spec, nil); err == nil || !strings.Contains(err.Error(), "format 9") {
-		t.Errorf("another format: %v", err)
-	}
-}
-
-// The mask numbers the texts of a pair, and rows are padded to few lengths.
-func TestBatches(t *testing.T) {
-	be := backendtest.Go(t)
-	s, err := Open(t.Context(), be, recipe(t, be, t.TempDir(), ""), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	for n, want := range map[int]int{1: 8, 8: 8, 9: 16, 17: 24, 25: 32, 33: 48, 49: 64, 100: 128, 400: 512} {
-		if got := padded(n); got != want {
-			t.Errorf("%d tokens are padded to %d, want %d", n, got, want)
-		}
-	}
-	x := s.example(0)
-	x.Starts = []int32{1}
-	in := inputOf([]shard.Example{x}, []int{0}, 2, len(x.Tokens)+1)
-	want := append([]int32{1}, slices.Repeat([]int32{2}, len(x.Tokens)-1)...)
-	if !reflect.DeepEqual(in.Mask[:len(x.Tokens)], want) || in.Mask[len(x.Tokens)] != 0 || slices.Max(in.Mask[in.Len:]) != 0 {
-		t.Errorf("mask %v of %v", in.Mask, x)
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := s.encode(ctx, 0, 3); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v", err)
+	for _, record := range []func(int) string{class, pair} {
+		if _, err := Train(ctx, be, newJob(t, tinyBase(t, be), 36, record, "")); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", record(0), err)
+		}
 	}
-}
-
-func read(t *testing.T, path string) []byte {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
 }
 
 // A class that weighs next to nothing is not worth predicting.
 func TestClassWeightsCount(t *testing.T) {
 	be := backendtest.Go(t)
-	for _, classifier := range []string{"logistic", "mlp"} {
-		spec := recipe(t, be, t.TempDir(), "feature: {classifier: "+classifier+"}")
-		plain, _ := train(t, be, spec)
-		spec.ClassWeights = []float64{1, 1e-9, 1e-9}
-		if weighted, _ := train(t, be, spec); weighted.Accuracy > 0.6 || plain.Accuracy < 0.9 {
-			t.Errorf("%s: accuracy %.2f, and with weights %.2f; want only one of three classes right then", classifier, plain.Accuracy, weighted.Accuracy)
-		}
+	j := newJob(t, tinyBase(t, be), 72, class, "class_weights: [1, 1e-9, 1e-9]")
+	train(t, be, j)
+	if accuracy := heldOutAccuracy(be, j); accuracy > 0.6 {
+		t.Errorf("accuracy %.2f; want only one of three classes right", accuracy)
 	}
 }

@@ -1,7 +1,9 @@
 package feature
 
 import (
+	"cmp"
 	"context"
+	"encoding/hex"
 	"fmt"
 	"slices"
 
@@ -15,7 +17,7 @@ import (
 
 // An output layer is trained with Adam, from the base's own, in batches of headBatch
 // tokens. The seed draws the order of each pass over the data. After a pass that lowers the
-// held-out loss the learning rate grows; any other pass is undone, and the rate divided by
+// validation loss the learning rate grows; any other pass is undone, and the rate divided by
 // three, until it is below minRate.
 const (
 	headBatch = 256
@@ -26,103 +28,71 @@ const (
 	maxPasses = 40
 )
 
-// layerKind is the kind of classifier for text generation.
-const layerKind = "output layer"
-
 // headTrainer is an output layer being trained.
 type headTrainer struct {
-	session           *model.Session
-	rows              Rows
-	labels            []int32
-	train, validation []int // rows to train on, and rows to validate on
+	session *model.Session
+	rows    *Vectors
+	lossTokens
 
 	w, m, v, grad, best []float32
 	updates             uint64
 	states              []float32 // a batch of rows
 }
 
-// trainHead trains an output layer, and writes it.
-func (s *Source) trainHead(ctx context.Context, cache *Cache, r *Result) error {
-	session, err := s.session()
-	if err != nil {
-		return err
-	}
-	h := &headTrainer{session: session, rows: cache.Rows(0, s.lossTokens.rows()), labels: s.lossTokens.labels}
-	h.train, h.validation = s.lossTokens.split()
+// trainOutputLayer trains an output layer, and writes it as an adapter.
+func (t *training) trainOutputLayer(ctx context.Context) (r Result, err error) {
+	h := &headTrainer{lossTokens: t.lossTokens(), states: make([]float32, headBatch*t.Base.Width)}
 	if len(h.train) == 0 || len(h.validation) == 0 {
-		return fmt.Errorf("there are %d tokens to train on and %d to validate on; want some of both", len(h.train), len(h.validation))
+		return r, fmt.Errorf("there are %d tokens to train on and %d to validate on; want two training examples or more", len(h.train), len(h.validation))
 	}
-	h.w = session.Initial()
-	n := len(h.w)
-	h.m, h.v, h.grad = make([]float32, n), make([]float32, n), make([]float32, n)
-	h.states = make([]float32, headBatch*s.facts.Width)
-	loss, err := h.fit(ctx, s.spec.Seed, func(pass int, loss float64) {
-		if s.progress != nil {
-			s.progress("fit", pass, maxPasses)
-		}
-	})
-	if err != nil {
-		return fmt.Errorf("train an output layer: %w", err)
+	if err := t.checkMemory(len(h.labels)); err != nil {
+		return r, err
 	}
-	r.BaseLoss, r.Trainable = loss.first, n
-	r.Loss = loss.best
-	if s.lossTokens.heldOutFrom == s.lossTokens.rows() {
-		r.Loss = 0
+	if h.session, err = t.model.NewSession(t.Spec); err != nil {
+		return r, err
 	}
-	if r.TrainLoss, err = h.loss(h.train); err != nil {
-		return err
+	defer h.session.Close()
+	kind := fmt.Sprint("states, packed ", t.Spec.SamplePacking)
+	if h.rows, err = t.vectors(kind, len(h.labels), func(from, to int) ([]float32, error) { return t.states(ctx, h.session, from, to) }); err != nil {
+		return r, err
 	}
-	info := export.AdapterInfo{Base: hub.Portable(s.spec.BaseModel), BaseSHA256: hexOf(s.facts.Hash), Spec: s.spec}
-	p := session.Params()[0]
-	_, err = export.Adapter(r.Export, info, []safetensors.Tensor{{Name: p.Name, Shape: p.Shape, Data: h.w}})
-	return err
+	defer h.rows.Close()
+	if r.Summary, err = h.fit(ctx, t.Spec.Seed, t.Progress); err != nil {
+		return r, fmt.Errorf("train an output layer: %w", err)
+	}
+	return t.saveOutputLayer(h, r)
 }
 
-// split returns the rows to train on and those to validate on: the held-out ones or, if
-// there are none, those of every tenth example.
-func (t *lossTokens) split() (train, validation []int) {
-	for i := range len(t.firstRow) - 1 {
-		for row := t.firstRow[i]; row < t.firstRow[i+1]; row++ {
-			if row >= t.heldOutFrom || t.heldOutFrom == t.rows() && i%10 == 9 {
-				validation = append(validation, row)
-			} else {
-				train = append(train, row)
-			}
-		}
+func (t *training) saveOutputLayer(h *headTrainer, r Result) (_ Result, err error) {
+	r.Trainable, r.Speed = len(h.w), t.speed
+	if r.Loss, err = h.loss(h.train); err != nil {
+		return r, err
 	}
-	return train, validation
+	info, p := export.AdapterInfo{Base: hub.Portable(t.Spec.BaseModel), BaseSHA256: hex.EncodeToString(t.Base.Hash[:]), Spec: t.Spec}, h.session.Params()[0]
+	r.SHA256, err = export.Adapter(t.Out, info, []safetensors.Tensor{{Name: p.Name, Shape: p.Shape, Data: h.w}})
+	return r, err
 }
 
-// losses are held-out losses: the base's own and the best.
-type losses struct{ first, best float64 }
-
-// fit trains until the held-out loss stops improving, and leaves the best weights in w.
-func (h *headTrainer) fit(ctx context.Context, seed uint64, onPass func(pass int, loss float64)) (l losses, err error) {
-	if l.first, err = h.loss(h.validation); err != nil {
-		return l, err
-	}
-	l.best, h.best = l.first, slices.Clone(h.w)
-	for pass, rate := 0, firstRate; pass < maxPasses && rate >= minRate; pass++ {
-		if err := h.pass(ctx, h.order(seed, pass), rate); err != nil {
-			return l, err
+// fit trains until the validation loss stops improving, leaves the best weights in w, and says what it has gained.
+func (h *headTrainer) fit(ctx context.Context, seed uint64, progress func(string, int, int)) (string, error) {
+	h.w, h.best = h.session.Initial(), h.session.Initial()
+	h.m, h.v, h.grad = make([]float32, len(h.w)), make([]float32, len(h.w)), make([]float32, len(h.w))
+	first, err := h.loss(h.validation)
+	best := first
+	for pass, rate := 0, firstRate; err == nil && pass < maxPasses && rate >= minRate; pass++ {
+		progress("fitting", pass, maxPasses)
+		var loss float64
+		if err = h.pass(ctx, h.order(seed, pass), rate); err == nil {
+			loss, err = h.loss(h.validation)
 		}
-		loss, err := h.loss(h.validation)
-		if err != nil {
-			return l, err
-		}
-		onPass(pass, loss)
-		if loss < l.best {
-			l.best = loss
+		if err == nil && loss < best {
+			best, rate = loss, min(rate*growth, maxRate)
 			copy(h.best, h.w)
-			rate = min(rate*growth, maxRate)
-			continue
-		}
-		rate /= 3
-		if err := h.restoreBest(); err != nil {
-			return l, err
+		} else if err == nil {
+			rate, err = rate/3, h.restoreBest()
 		}
 	}
-	return l, h.restoreBest()
+	return fmt.Sprintf("a new output layer: loss %.4f -> %.4f on every tenth training example", first, best), cmp.Or(err, h.restoreBest())
 }
 
 // restoreBest restores the best weights, and resets Adam's moments.

@@ -1,7 +1,6 @@
 package feature
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -12,194 +11,114 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
-	"carillon/model/export"
 	"carillon/model/infer"
 	"carillon/model/infer/infertest"
 	"carillon/shard"
 )
 
-const layerFile = "adapter_model.safetensors"
-
-// texts is recipe with pairs of a prompt and a completion as data.
-func texts(t *testing.T, be *backend.Backend, pairs int) job.Spec {
-	t.Helper()
-	dir := t.TempDir()
-	spec := recipe(t, be, dir, "")
-	var lines strings.Builder
-	for i := range pairs {
-		fmt.Fprintf(&lines, `{"prompt": "ring %d", "completion": "%s"}`+"\n", i, strings.Repeat("bell ", 1+i%3))
-	}
-	path := filepath.Join(dir, "pairs.jsonl")
-	if err := os.WriteFile(path, []byte(lines.String()), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	spec.Datasets = []job.Dataset{{Path: path}}
-	return spec
+// pair is a record with a prompt and a completion.
+func pair(i int) string {
+	return fmt.Sprintf(`{"prompt": "ring %d", "completion": "%s"}`, i, strings.Repeat("bell ", 1+i%3))
 }
 
-// answers is texts for a model with an encoder and a decoder.
-func answers(t *testing.T, be *backend.Backend, pairs int) job.Spec {
-	spec := texts(t, be, pairs)
-	spec.BaseModel += "-t5"
-	if err := infertest.Make(be, spec.BaseModel, infertest.T5, infertest.Vocab, 1); err != nil {
+// tinyT5 makes a model with an encoder and a decoder, and returns its directory.
+func tinyT5(t *testing.T, be *backend.Backend) string {
+	t.Helper()
+	dir := t.TempDir()
+	const config = `{"eos_token": "<|endoftext|>", "pad_token": "<|endoftext|>"}`
+	if err := errors.Join(infertest.Make(be, dir, infertest.T5, infertest.Vocab, 1), os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(config), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	return spec
+	return dir
 }
 
 // An output layer is trained on states that are computed once. Evaluated like any
 // adapter, it has the loss that was reported.
 func TestAnOutputLayerIsTrainedAndEvaluated(t *testing.T) {
 	be := backendtest.Go(t)
-	t.Run("one stack", func(t *testing.T) { trainAndEvaluate(t, be, texts(t, be, 60), job.CausalLM) })
-	t.Run("encoder and decoder", func(t *testing.T) { trainAndEvaluate(t, be, answers(t, be, 60), job.Seq2SeqLM) })
+	t.Run("one stack", func(t *testing.T) { trainAndEvaluate(t, be, newJob(t, tinyBase(t, be), 36, pair, ""), job.CausalLM) })
+	t.Run("encoder and decoder", func(t *testing.T) { trainAndEvaluate(t, be, newJob(t, tinyT5(t, be), 36, pair, ""), job.Seq2SeqLM) })
 }
 
-func trainAndEvaluate(t *testing.T, be *backend.Backend, spec job.Spec, task string) {
-	r, err := trainRecipe(t.Context(), be, spec)
-	if err != nil {
-		t.Fatal(err)
+func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task string) {
+	r, _ := train(t, be, j)
+	if again, batches := train(t, be, j); batches != 0 || again.SHA256 != r.SHA256 {
+		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)
 	}
-	if r.Task != task || r.Encoded != r.Rows || r.HeldOut == 0 || !(r.Loss < 0.7*r.BaseLoss) || !(r.TrainLoss < r.BaseLoss) {
-		t.Fatalf("%+v; want a loss well below the base's", r)
+	base := must(infer.OpenBase(be, j.Spec.BaseModel))
+	defer base.Close()
+	alone, tuned := must(base.Alone("", nil)), must(base.WithAdapter("tuned", j.Out))
+	if tuned.Task() != task {
+		t.Errorf("its directory says task %q, want %q", tuned.Task(), task)
 	}
-	weights := read(t, filepath.Join(r.Export, layerFile))
-	again, err := trainRecipe(t.Context(), be, spec)
-	if err != nil || again.Encoded != 0 || !slices.Equal(weights, read(t, filepath.Join(again.Export, layerFile))) {
-		t.Errorf("again: %+v (%v); want nothing read, and the same weights", again, err)
-	}
-	if got := adapterLoss(t, be, spec, r.Export); math.Abs(got-r.Loss) > 1e-5 {
+	training, heldOut := examplesOf(j.Data)
+	training = slices.Concat(training[:9], training[10:19], training[20:]) // without those for validation
+	if got := tokenLoss(tuned, j, training); !(math.Abs(got-r.Loss) < 1e-5) {
 		t.Errorf("evaluation gives a loss of %v, reported was %v", got, r.Loss)
 	}
-	if a, _, err := export.Open(r.Export); err != nil || a.Spec.TaskType != task {
-		t.Errorf("its directory says task %q (%v), want %q", a.Spec.TaskType, err, task)
-	}
-	if got := adapterLoss(t, be, spec, ""); math.Abs(got-r.BaseLoss) > 1e-5 {
-		t.Errorf("the base has a loss of %v, reported was %v", got, r.BaseLoss)
+	if before, after := tokenLoss(alone, j, heldOut), tokenLoss(tuned, j, heldOut); !(after < 0.7*before) {
+		t.Errorf("the held-out loss is %v; want it well below the base's, %v", after, before)
 	}
 }
 
-// adapterLoss returns the held-out loss of a recipe's base with an adapter.
-func adapterLoss(t *testing.T, be *backend.Backend, spec job.Spec, adapter string) float64 {
-	t.Helper()
-	data, spec, err := infer.ReadData(t.Context(), spec, nil)
-	if err != nil {
-		t.Fatal(err)
+// tokenLoss returns a model's mean loss on the tokens of some examples.
+func tokenLoss(m *infer.Model, j Job, examples []shard.Example) float64 {
+	sum, tokens := 0.0, 0
+	for batch, in := range model.Batches(examples, j.Base.Context, len(examples)) {
+		if m.Task() == job.Seq2SeqLM {
+			in.SetTargets(examples, batch, j.Data.MaxTarget(), j.Data.Info().DecoderStart)
+		} else {
+			in.SetLabels(examples, batch)
+		}
+		sum += float64(must(must(m.Session()).Loss(in)))
+		tokens += len(slices.DeleteFunc(slices.Concat(in.Labels, in.Targets), func(label int32) bool { return label == shard.Ignore }))
 	}
-	if adapter == "" {
-		spec = spec.WithMethod(job.Spec{})
-	}
-	a, err := infer.Open(t.Context(), be, "", adapter, spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Close()
-	set, err := a.BuildSet(t.Context(), data, spec, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer set.Close()
-	l, err := a.HeldOutLoss(t.Context(), set, shard.PlanOf(spec), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l.Mean()
+	return sum / float64(tokens)
 }
 
-func TestNodesReadTextsTogether(t *testing.T) {
+// Each token with loss has one state, wherever the examples are divided into blocks.
+func TestStatesDoNotDependOnTheBlocks(t *testing.T) {
 	be := backendtest.Go(t)
-	read := func(run func(ctx context.Context, p Share) error) []byte {
-		s, err := Open(t.Context(), be, texts(t, be, 60), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close()
-		s.spec.Nodes = 2
-		s.Distribute(run, func(error) {})
-		c, _, err := s.vectors(t.Context(), 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		return slices.Clone(c.data)
-	}
-	alone := read(func(context.Context, Share) error { return errors.New("died") })
-	if !slices.Equal(alone, read(func(ctx context.Context, p Share) error { return p.run(ctx, backend.Options{Name: backend.Go}) })) {
-		t.Error("two nodes give other bits than one")
-	}
-}
-
-// A text in two blocks is read for both, and gives the same rows.
-func TestRowsAreTheTokensWithLoss(t *testing.T) {
-	be := backendtest.Go(t)
-	for _, spec := range []job.Spec{texts(t, be, 20), answers(t, be, 20)} {
-		checkRows(t, be, spec)
-	}
-}
-
-func checkRows(t *testing.T, be *backend.Backend, spec job.Spec) {
-	s, err := Open(t.Context(), be, spec, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	all, err := s.states(t.Context(), 0, s.lossTokens.rows())
-	if err != nil {
-		t.Fatal(err)
-	}
-	cut := s.lossTokens.firstRow[3] + 1
-	for _, span := range [][2]int{{0, cut}, {cut, s.lossTokens.rows()}} {
-		got, err := s.states(t.Context(), span[0], span[1])
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, x := range got {
-			if want := all[span[0]*s.facts.Width+i]; math.Abs(float64(x-want)) > 1e-5 {
-				t.Fatalf("number %d of rows %v is %v, want %v", i, span, x, want)
-			}
+	for _, base := range []string{tinyBase(t, be), tinyT5(t, be)} {
+		tr := &training{Job: newJob(t, base, 20, pair, "")}
+		m := must(model.Load(be, base, model.Options{}))
+		defer m.Close()
+		session := must(m.NewSession(tr.Spec))
+		defer session.Close()
+		states := func(from, to int) []float32 { return must(tr.states(t.Context(), session, from, to)) }
+		all, joined := states(0, tr.Data.Len()), append(states(0, 3), states(3, tr.Data.Len())...)
+		near := func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-5 }
+		if want := len(tr.lossTokens().labels) * tr.Base.Width; len(all) != want || !slices.EqualFunc(all, joined, near) {
+			t.Errorf("%s: %d numbers in one block, %d in two; want the same %d", tr.Spec.TaskType, len(all), len(joined), want)
 		}
 	}
 }
 
 func TestWhatDoesNotFitIsRefused(t *testing.T) {
 	be := backendtest.Go(t)
-	s, err := Open(t.Context(), be, texts(t, be, 20), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	if err := s.checkMemory(1 << 10); err == nil || !strings.Contains(err.Error(), "output layer of 260 x 16 numbers") {
+	j := newJob(t, tinyBase(t, be), 20, pair, "")
+	j.Memory = 1 << 10
+	if _, err := Train(t.Context(), be, j); err == nil || !strings.Contains(err.Error(), "output layer of 260 x 16 numbers") {
 		t.Errorf("1 KiB: %v", err)
 	}
-	if err := errors.Join(s.checkMemory(1<<40), s.checkMemory(0)); err != nil {
+	j.Memory = 1 << 40
+	if err := (&training{Job: j}).checkMemory(100); err != nil {
 		t.Error(err)
 	}
 }
 
-// If nothing is held out, every tenth example is for validation.
+// Every tenth training example is for validation, or the last of fewer.
 func TestSplit(t *testing.T) {
-	tokens := &lossTokens{firstRow: []int{0}, labels: make([]int32, 40)}
-	for i := range 20 {
-		tokens.firstRow = append(tokens.firstRow, 2*(i+1))
+	for n, want := range map[int][]int{20: {18, 19, 38, 39}, 3: {4, 5}} {
+		examples := slices.Repeat([]shard.Example{{Tokens: []int32{1, 2, 3}}}, n)
+		path := filepath.Join(t.TempDir(), "shard")
+		must(shard.Build(path, shard.Info{Vocab: 4, Blank: -1}, append(examples, shard.Example{Tokens: []int32{3, 2, 1}, HeldOut: true})))
+		got := (&training{Job: Job{Data: openSet(t, path)}}).lossTokens()
+		if !slices.Equal(got.validation, want) || len(got.train) != 2*n-len(want) {
+			t.Errorf("%d examples: %d tokens to train on, and %v decide; want %v", n, len(got.train), got.validation, want)
+		}
 	}
-	tokens.heldOutFrom = 40
-	if train, validation := tokens.split(); !slices.Equal(validation, []int{18, 19, 38, 39}) || len(train) != 36 {
-		t.Errorf("%v decide", validation)
-	}
-	tokens.heldOutFrom = 30
-	if train, validation := tokens.split(); len(train) != 30 || validation[0] != 30 || len(validation) != 10 {
-		t.Errorf("%v decide", validation)
-	}
-}
-
-// trainRecipe runs a recipe.
-func trainRecipe(ctx context.Context, be *backend.Backend, spec job.Spec) (Result, error) {
-	s, err := Open(ctx, be, spec, nil)
-	if err != nil {
-		return Result{}, err
-	}
-	defer s.Close()
-	return s.Train(ctx)
 }

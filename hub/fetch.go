@@ -72,9 +72,8 @@ func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) 
 		return nil
 	}
 	fmt.Fprintf(c.Progress, "fetching %s, once: %d files, %s\n", r.ID, len(all), humanize.Bytes(uint64(size)))
-	bar := download.NewBar(c.Progress, size)
-	err = download.Files(ctx, all, download.Silence, bar.Add)
-	bar.End(err)
+	bar := download.Bar(c.Progress, size)
+	err = download.Files(ctx, all, download.Silence, bar)
 	return err
 }
 

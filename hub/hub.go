@@ -6,7 +6,7 @@
 // their hash, snapshots/COMMIT/ links to them by name, and refs/ says which commit a branch was. Each file
 // is checked by its hash. If the hub cannot be reached, what the cache has is used.
 //
-// The environment variables are those of Python's huggingface_hub: HF_ENDPOINT, HF_TOKEN, HF_HOME, HF_HUB_CACHE
+// The environment variables are the same as in Python's huggingface_hub: HF_ENDPOINT, HF_TOKEN, HF_HOME, HF_HUB_CACHE
 // and HF_HUB_OFFLINE. The token goes only to the scheme, host and port of the endpoint.
 package hub
 
@@ -30,7 +30,7 @@ const defaultEndpoint = "https://huggingface.co"
 // Client is a hub and a cache.
 type Client struct {
 	Endpoint string // address of the hub
-	Token    string // of an account; "": none
+	Token    string // an account's access token; "": none
 	Cache    string // folder
 	Offline  bool   // use only the cache
 	Progress io.Writer

@@ -122,6 +122,9 @@ func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error)
 	return info, err
 }
 
+// ErrPublic is in the chain of Push's error if files that should be private might become public.
+var ErrPublic = errors.New("so nothing is sent")
+
 // checkVisibility returns an error if an existing repository should be private, and is not known to be.
 // infoErr is why there is no info.
 func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
@@ -130,9 +133,9 @@ func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
 		return nil
 	case infoErr != nil || info.Private == nil:
 		why := cmp.Or(infoErr, errors.New(`the hub's answer has no field "private"`))
-		return fmt.Errorf("cannot find out who can see %s, so nothing is sent (%w); try again, or add --public if everybody may see the files", r.ID, why)
+		return fmt.Errorf("cannot find out who can see %s, %w (%w); try again", r.ID, ErrPublic, why)
 	case !*info.Private:
-		return fmt.Errorf("%s is public, so nothing is sent; add --public if everybody may see the files, or name another repository", r.ID)
+		return fmt.Errorf("%s is public, %w; name another repository", r.ID, ErrPublic)
 	}
 	return nil
 }

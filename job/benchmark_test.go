@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -34,7 +35,7 @@ func TestBenchmarkHasTodaysDefaults(t *testing.T) {
 			continue
 		}
 		r.Facts.Lengths = []int{r.Chosen.SequenceLen}
-		s := New("r.yaml", "base", r.Method).Choose(r.Facts)
+		s := parsed(t, strings.Replace(small, "lora", r.Method, 1)).Choose(r.Facts)
 		if math.Abs(s.LearningRate/r.Chosen.LearningRate-1) < 0.01 { // rounded otherwise
 			s.LearningRate = r.Chosen.LearningRate
 		}

@@ -3,6 +3,7 @@ package job
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -56,7 +57,7 @@ func TestChosen(t *testing.T) {
 			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
 	} {
 		want += "length_buckets [20] (the lengths of the data, in tokens)"
-		if got := New("r.yaml", "b", method).Choose(Facts{384, 240, []int{20}, 60}).Chosen(); got != want {
+		if got := parsed(t, strings.Replace(small, "lora", method, 1)).Choose(Facts{384, 240, []int{20}, 60}).Chosen(); got != want {
 			t.Errorf("%s\nwant %s", got, want)
 		}
 	}

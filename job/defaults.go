@@ -23,7 +23,7 @@ func defaults(file string) Spec {
 		SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/" + name,
 		Nodes:     1, MinNodes: 1, CPUThreads: 4,
-		Open: Open{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
+		Auto: Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
 	}
 }
 
@@ -67,8 +67,8 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	if m.otherRate != nil && m.otherRate.applies(s) {
 		return m.otherRate.rate
 	}
-	if m.MostRate > 0 && width > 0 {
-		return twoDigits(min(m.MostRate, m.LearningRate*usualWidth/float64(width)))
+	if m.MaxRate > 0 && width > 0 {
+		return twoDigits(min(m.MaxRate, m.LearningRate*usualWidth/float64(width)))
 	}
 	return m.LearningRate
 }

@@ -3,8 +3,8 @@
 //
 // # How
 //
-// A recipe is a YAML file with the keys of Axolotl and PEFT. Parse turns it into a Spec
-// with all defaults filled in, which is sent and stored as JSON. Identity hashes the
+// A recipe is a YAML file with the keys of Axolotl and PEFT. A Recipe holds what it says, and its Spec
+// has all defaults filled in. The Spec is sent and stored as JSON. Identity hashes the
 // settings that can change the trained weights; paths count as hashes of their contents.
 // RandomKey makes all random numbers of a job.
 //

@@ -17,10 +17,13 @@ type plain Spec
 type encoded struct {
 	Version int `json:"version"`
 	plain
+	Resume string `json:"resume_from_checkpoint,omitempty"` // older specs have this key, always empty
 }
 
 // MarshalJSON writes the spec's keys and their version.
-func (s Spec) MarshalJSON() ([]byte, error) { return json.Marshal(encoded{specVersion, plain(s)}) }
+func (s Spec) MarshalJSON() ([]byte, error) {
+	return json.Marshal(encoded{Version: specVersion, plain: plain(s)})
+}
 
 // UnmarshalJSON reads what MarshalJSON wrote. Unknown keys and versions are errors: this
 // program might train something else than the one that wrote them.

@@ -19,7 +19,7 @@ const identityFormat = 3
 // when a job is resumed. save_dtype only rounds what method full exports.
 var keysOutsideIdentity = []string{
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
-	"save_dtype", "logging_steps", "resume_from_checkpoint", "output_dir",
+	"save_dtype", "logging_steps", "output_dir",
 }
 
 // Identity returns the hash that names a job: two jobs with the same identity train the same
@@ -41,7 +41,7 @@ func (s Spec) Identity(base, data [32]byte) [32]byte {
 // steps that it has made would be the same: their learning rates do not follow from max_steps, as
 // with a constant lr_scheduler, and no state is chosen at the end.
 func (s Spec) CanContinue() bool {
-	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && s.Method != "feature"
+	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && !MethodNamed(s.Method).Fitted
 }
 
 // IdentityDiff returns why s and other are different jobs: a sentence for each key that

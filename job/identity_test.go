@@ -25,7 +25,7 @@ func whole(t *testing.T) Spec {
 // its meaning, raise identityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	id := whole(t).Identity([32]byte{1}, [32]byte{2})
-	const want = "0405bcec05925916cbf244ca2c5cb4201e24f48b6dbb02f6322e891d8174218e"
+	const want = "8668311c99fdf76420718a346cbc72e4d1574968e827de9e92fb08cf7066d662"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
@@ -36,7 +36,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 	free := map[string]string{
 		"nodes": "4", "min_nodes": "1", "max_nodes": "0", "algorithm": "twoshot", "store": "x", "save_steps": "1",
 		"save_minutes": "0", "mixed": "false", "save_total_limit": "9", "save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
-		"datasets":      "[{path: moved, type: prompt_completion, held_out: [net/http, sync]}, {path: less, type: classification, ds_type: tsv, columns: [words, kind], field_text: words, field_label: kind}]",
+		"datasets":      "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: [words, kind], field_text: words, field_label: kind}]",
 		"test_datasets": "[{path: moved}]",
 	}
 	counts := map[string]string{
@@ -45,7 +45,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "false",
 		"val_set_size": "0", "excess_length_strategy": "drop", "cpu_threads": "4", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
-		"datasets": "[{path: go:std}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",
+		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",
 		"mask_history": "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false", "gradient_checkpointing": "false", "source_prefix": "", "chat_template": "zephyr",
 	}
 	for _, tt := range []struct {

@@ -1,15 +1,31 @@
 package job
 
+import "cmp"
+
 // InputFormat says how the training data became a model's input. It is saved with the result, so that new texts
 // reach the model in the same form.
 type InputFormat struct {
+	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil: unknown
+
 	Text         string `json:"field_text,omitempty"`    // the field with the text; "": it has a usual name
 	Text2        string `json:"field_text2,omitempty"`   // the field with the second text of a pair
 	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "": it has a usual name
 	Template     string `json:"template,omitempty"`      // one of the constants below; "": the text is the prompt
 	System       string `json:"system,omitempty"`        // the system message that all conversations have
 	SourcePrefix string `json:"source_prefix,omitempty"` // as in the recipe
+
+	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it; 0: only the model limits a text
+	AnswerLength int `json:"answer_length,omitempty"` // tokens of the longest answer in the data; 0: unknown
+
+	// These are the recipe's keys. They say which tokens have a loss.
+	MaxTargetLength int     `json:"max_target_length,omitempty"`
+	MaskHistory     bool    `json:"mask_history,omitempty"`
+	TrainOnInputs   bool    `json:"train_on_inputs,omitempty"`
+	MLMProbability  float64 `json:"mlm_probability,omitempty"`
 }
+
+// Limit returns the length at which texts are cut, for a model that takes context tokens.
+func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
 // The values of InputFormat.Template.
 const (
@@ -22,3 +38,6 @@ const (
 func (f InputFormat) IsChat() bool {
 	return f.Template == ChatPrompt || f.Template == InstructionPrompt
 }
+
+// IsLabelled reports whether a task is to predict a class or a number.
+func IsLabelled(task string) bool { return task == SeqCls || task == Regression }

@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// mostLengths is how many lengths are chosen at most. Each costs a compilation, so each must save a
+// maxLengths is how many lengths are chosen at most. Each costs a compilation, so each must save a
 // tenth of the computation.
-const mostLengths = 4
+const maxLengths = 4
 
 // chooseLengths returns the length of the longest example, after shorter ones if they save enough. None
-// is above most.
-func chooseLengths(lengths []int, most int) []int {
-	count := map[int]int{} // of examples, by rounded length
+// is above maxLen.
+func chooseLengths(lengths []int, maxLen int) []int {
+	count := map[int]int{} // number of examples, by rounded length
 	for _, n := range lengths {
-		count[min(roundLength(n), most)]++
+		count[min(roundLength(n), maxLen)]++
 	}
 	sorted := slices.Sorted(maps.Keys(count))
 	chosen := sorted[len(sorted)-1:]
-	for len(chosen) < mostLengths {
+	for len(chosen) < maxLengths {
 		better, limit := chosen, computed(count, chosen)*9/10
 		for _, n := range sorted {
 			if with := append([]int{n}, chosen...); !slices.Contains(chosen, n) && computed(count, with) <= limit {

@@ -16,16 +16,17 @@ type Method struct {
 	// Examples is the number of training examples that it should have; 0: any. With fewer,
 	// full training overfits, and prompts do not converge.
 	Examples int
-	// LearningRate is the default. Those of adapter, prompt and prefix were the best or
+	// LearningRate is the default. The defaults for adapter, prompt and prefix were the best or
 	// second best of five on a small encoder and 1,600 short texts. The libraries' own
 	// defaults (1e-4, 1e-3, 5e-3) learned little or nothing there in a few hundred steps.
 	LearningRate float64
-	// With a MostRate, LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
+	// With a MaxRate, LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
 	// as for Adam in the maximal update parametrization (Yang et al., 2022, table 8): then one value
-	// suits models of any size. MostRate is the limit for very narrow ones.
-	MostRate  float64
+	// suits models of any size. MaxRate is the limit for very narrow ones.
+	MaxRate   float64
 	otherRate *otherRate // nil: LearningRate is always the default
 
+	Fitted        bool // it is fitted to convergence in one process: it has no steps, nodes or checkpoints
 	WholeModel    bool // its export is a whole model, not an adapter
 	Merges        bool // its adapter can be merged into the base model
 	InitFrom      bool // it can continue from an adapter
@@ -53,16 +54,16 @@ type otherRate struct {
 var Methods = []Method{
 	{
 		Name: "full", Summary: "all weights", Use: "large changes of domain",
-		Examples: 1000, LearningRate: 5e-5, MostRate: 1e-4, WholeModel: true,
+		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, WholeModel: true,
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 7.5e-4, MostRate: 3e-3, Merges: true, InitFrom: true,
+		Examples: 100, LearningRate: 7.5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
 		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base", aliases: []string{"seq_bn", "houlsby", "pfeiffer"},
-		Examples: 100, LearningRate: 1.5e-3, MostRate: 3e-3, InitFrom: true, ChangesOutput: true,
+		Examples: 100, LearningRate: 1.5e-3, MaxRate: 3e-3, InitFrom: true, ChangesOutput: true,
 		otherRate: &otherRate{3e-4, "for par_bn", func(s Spec) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" }}, // its outputs are scaled by 4
 		section:   "bottleneck", settings: &Bottleneck{Architecture: "seq_bn"},
 	},
@@ -88,8 +89,8 @@ var Methods = []Method{
 	},
 	{
 		Name: "feature", Summary: "the model stays frozen; a small classifier is trained on its embeddings", Use: "quick tasks, few resources",
-		LearningRate: 1, // not used: the classifier is fitted to convergence
-		section:      "feature", settings: &Feature{Pooling: "mean", Classifier: "logistic"},
+		Fitted: true, LearningRate: 1, // the rate is not used
+		section: "feature", settings: &Feature{Pooling: "mean"},
 	},
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -13,39 +12,16 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Load reads a recipe from a file.
-func Load(path string) (Spec, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return Spec{}, fmt.Errorf("recipe: %w", err)
-	}
-	return Parse(path, text)
-}
-
-// Parse reads a recipe, fills in the defaults, and validates it. file is the recipe's name,
-// for errors and for the default of output_dir.
+// Parse returns the spec of a recipe's text: see ParseRecipe.
 func Parse(file string, text []byte) (Spec, error) {
-	root, err := parseYAML(text)
-	if err != nil {
-		return Spec{}, fmt.Errorf("%s: %w", file, err)
-	}
-	s := defaults(file)
-	p := parser{spec: reflect.ValueOf(&s).Elem(), lines: map[string]int{}, wrong: map[string]bool{}}
-	p.setSection(p.spec, "", root)
-	s.derive()
-	for _, err := range s.problems() {
-		p.addProblem(err)
-	}
-	return s, p.error(file)
+	r, err := ParseRecipe(file, text)
+	return r.spec, err
 }
 
-// New returns the spec of a recipe with only these keys. file is the recipe's name, for the default of
-// output_dir.
-func New(file, base, method string, data ...Dataset) Spec {
-	s := defaults(file)
-	s.BaseModel, s.Method, s.Datasets = base, method, data
-	s.derive()
-	return s
+// Load returns the spec of a recipe's file.
+func Load(path string) (Spec, error) {
+	r, err := LoadRecipe(path)
+	return r.spec, err
 }
 
 // parseYAML returns the one YAML document in text.
@@ -67,10 +43,11 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 // parser fills a Spec from YAML nodes and remembers the line of each key. It goes on after an
 // error, so that a user sees all of them at once.
 type parser struct {
-	spec  reflect.Value
-	lines map[string]int  // full key -> line
-	wrong map[string]bool // full keys with an error
-	errs  []*lineError
+	spec    reflect.Value
+	lines   map[string]int  // full key -> line
+	wrong   map[string]bool // full keys with an error
+	written map[string]bool // full keys with a value, but no sections and no keys of data sets
+	errs    []*lineError
 }
 
 func (p *parser) fail(line int, key string, err error) {
@@ -125,7 +102,10 @@ func (p *parser) setSection(into reflect.Value, key string, n *yaml.Node) {
 		if p.isDuplicate(indexed, name) || isNull(value) {
 			continue
 		}
-		p.spec.Addr().Interface().(*Spec).Open.close(full)
+		p.spec.Addr().Interface().(*Spec).Auto.close(full)
+		if section != "datasets" && (sections[full] == nil || full == "datasets") {
+			p.written[full] = true
+		}
 		p.set(field(into, strings.TrimPrefix(full, section+".")), indexed, value)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // small is a complete recipe; tests append keys to it.
-const small = "base_model: demo/base\ndatasets: [{path: go:std}]\nmethod: lora\n"
+const small = "base_model: demo/base\ndatasets: [{path: d.jsonl}]\nmethod: lora\n"
 
 func TestParseFillsInDefaults(t *testing.T) {
 	s, err := Parse("recipes/mine.yaml", []byte(small))
@@ -18,8 +18,8 @@ func TestParseFillsInDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Spec{
-		Open:      Open{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
-		BaseModel: "demo/base", Datasets: []Dataset{{Path: "go:std"}},
+		Auto:      Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
+		BaseModel: "demo/base", Datasets: []Dataset{{Path: "d.jsonl"}},
 		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
 		Method: "lora", LoRA: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 		Lanes: 8, MicroBatchSize: 1, NumEpochs: 1, Seed: 42,
@@ -44,7 +44,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 	}
 	want := Spec{
 		BaseModel: "models/gpt2", Datasets: []Dataset{
-			{Path: "go:std", Type: "prompt_completion", HeldOut: []string{"net/http", "sync"}},
+			{Path: "d.jsonl", Type: "prompt_completion"},
 			{Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words", FieldLabel: "kind"},
 		},
 		TestDatasets: []Dataset{{Path: "test.jsonl"}}, GroupBy: "author", OnBadRow: "skip", DatasetExactDeduplication: true, RemoveOverlap: true,
@@ -84,8 +84,8 @@ func TestParseMethodSections(t *testing.T) {
 		{"method: prefix\nprefix: {prefix_projection: true}", Spec{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}, LearningRate: 5e-5}},
 		{"method: ia3", Spec{IA3: &IA3{}, LearningRate: 1e-3}},
 		{"method: bitfit", Spec{LearningRate: 5e-4}},
-		{"method: feature", Spec{Feature: &Feature{Pooling: "mean", Classifier: "logistic"}, LearningRate: 1}},
-		{"method: feature\nfeature: {pooling: cls, classifier: mlp, hidden_size: 32}", Spec{Feature: &Feature{Pooling: "cls", Classifier: "mlp", HiddenSize: 32}, LearningRate: 1}},
+		{"method: feature", Spec{Feature: &Feature{Pooling: "mean"}, LearningRate: 1}},
+		{"method: feature\nfeature: {pooling: cls}", Spec{Feature: &Feature{Pooling: "cls"}, LearningRate: 1}},
 	} {
 		s, err := Parse("r.yaml", []byte("base_model: b\ndatasets: {path: x}\n"+tt.text+"\n"))
 		if err != nil {
@@ -150,36 +150,34 @@ func TestParseRefuses(t *testing.T) {
 		{small + "masked_lm_prob: 0.2\n", "masked_lm_prob is spelled mlm_probability here: write mlm_probability: 0.2"},
 		{small + "mlm_probability: 0.2\ntask_type: causal_lm\n", "r.yaml:4: mlm_probability: 0.2 with task_type causal_lm; only masked_lm masks tokens"},
 		{small + "mlm: true\n", "mlm is not a key here: write task_type: masked_lm"},
-		{small + "whole_word_mask: true\n", "whole_word_mask is not built yet; leave it out"},
+		{small + "whole_word_mask: true\n", "whole_word_mask is not supported: Carillon lacks this feature; leave it out"},
 		{small + "mlm_probability: 1.5\n", "mlm_probability: 1.5; want a number from 0 to 1"},
 		{small + "token_dropout: 0.2\ntask_type: masked_lm\n", "r.yaml:4: token_dropout: 0.2 with task_type masked_lm, which masks tokens itself"},
 		{small + "sample_packing: true\ntask_type: masked_lm\n", "sample_packing: true with task_type masked_lm; only causal_lm examples are packed"},
-		{small + "task_type: token_cls\n", "task_type: token_cls is not built yet"},
+		{small + "task_type: token_cls\n", "task_type: token_cls is not supported yet"},
 		{small + "on_bad_row: ignore\n", `on_bad_row: "ignore" is unknown; want error or skip`},
 		{small + "test_datasets: [{type: alpaca}]\n", "test_datasets[0]: path missing"},
 		{small + "test_datasets: [{path: x, pth: y}]\n", `r.yaml:4: unknown key "datasets.pth"`},
-		{small + "delayed_scaling: true\n", "delayed_scaling is not built yet"},
-		{small + "learning_rat: 1\nlanes: 0\nflash_attention: true\n", "r.yaml:5: lanes: 0; want a number from 1 to 4096\nr.yaml:6: flash_attention is not a key here"},
+		{small + "learning_rat: 1\nlanes: 0\nflash_attention: true\n", "r.yaml:5: lanes: 0; want a number from 1 to 4096\nr.yaml:6: flash_attention has no effect here"},
 		{small + "strict: true\nqqq: 1\n", "r.yaml:5: unknown key \"qqq\"; leave it out"},
-		{small + "priority: high\n", "priority is not built yet; leave it out"},
 		{small + "lora: {rank: 4}\n", "r.yaml:4: lora.rank is spelled lora.r here: write lora.r: 4"},
-		{small + "hub: true\n", "r.yaml:4: hub is not built yet; leave it out"},
-		{small + "lora: {lora_bias: true}\n", "r.yaml:4: lora.lora_bias is not built yet"},
-		{small + "compression: topk\n", "r.yaml:4: compression: topk is not built yet; want q8, q16 or q32"},
-		{small + "compression: q4\n", "q4 is not built yet"},
+		{small + "hub: true\n", "r.yaml:4: hub has no effect here: publishing is a step of its own"},
+		{small + "lora: {lora_bias: true}\n", "r.yaml:4: lora.lora_bias is not supported"},
+		{small + "compression: topk\n", "r.yaml:4: compression: topk is not supported yet; want q8, q16 or q32"},
+		{small + "compression: q4\n", "q4 is not supported yet"},
 		{small + "compression: q9\n", `compression: "q9" is unknown; want q8, q16 or q32`},
-		{strings.Replace(small, "lora", "qlora", 1), "r.yaml:3: method: qlora is not built yet; want full, lora,"},
+		{strings.Replace(small, "lora", "qlora", 1), "r.yaml:3: method: qlora is not supported yet; want full, lora,"},
 		{"base_model: b\ndatasets: {path: x}\n", "r.yaml: method: missing; want full, lora, adapter"},
 		{"datasets: {path: x}\nmethod: full\n", "r.yaml: base_model: missing"},
 		{"base_model: b\nmethod: full\n", "r.yaml: datasets: missing"},
 		{"base_model: b\nmethod: full\ndatasets:\n- type: text\n", "datasets[0]: path missing"},
-		{"base_model: b\nmethod: full\ndatasets: go:std\n", "r.yaml:3: datasets[0]: found \"go:std\"; want keys with values"},
+		{"base_model: b\nmethod: full\ndatasets: d.jsonl\n", "r.yaml:3: datasets[0]: found \"d.jsonl\"; want keys with values"},
 		{small + "optimizer: adamw_torch\n", "r.yaml:4: optimizer: adamw_torch is spelled adamw here"},
 		{small + "excess_length_strategy: raise\n", "raise is spelled error here"},
 		{small + "early_stopping_patience: 3\n", "r.yaml:4: early_stopping_patience: needs load_best_model_at_end"},
 		{small + "load_best_model_at_end: true\neval_steps: 0\n", "load_best_model_at_end: needs eval_steps"},
 		{small + "load_best_model_at_end: true\neval_steps: 5\nval_set_size: 0\n", "load_best_model_at_end: needs validation data"},
-		{small + "resume_from_checkpoint: out\n", "start train with --resume"},
+		{small + "resume_from_checkpoint: out\n", "resume_from_checkpoint has no effect here: a job is resumed on request"},
 		{small + "max_steps: many\n", `r.yaml:4: max_steps: found "many"; want a whole number`},
 		{small + "max_steps: 1.5\n", `max_steps: found "1.5"; want a whole number`},
 		{small + "max_steps: '15'\n", `max_steps: found "15"; want a whole number`},
@@ -201,10 +199,8 @@ func TestParseRefuses(t *testing.T) {
 		{small + "prompt: {num_virtual_tokens: 3}\n", "r.yaml:4: prompt: configures method prompt, but method is lora"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: prompt\nprompt: {prompt_tuning_init: text}\n", "prompt.prompt_tuning_init_text: missing"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: prefix\nprefix: {encoder_hidden_size: 3}\n", "prefix.encoder_hidden_size: set without prefix_projection"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {hidden_size: 3}\n", "r.yaml:4: feature.hidden_size: 3 with classifier: logistic"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {pooling: max}\n", "feature.pooling: \"max\" is unknown; want mean, cls or last"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: feature\ntask_type: masked_lm\n", "want task_type seq_cls, regression, causal_lm or seq2seq_lm, or method lora or prefix"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: feature\ntask_type: regression\nfeature: {classifier: mlp}\n", "r.yaml:5: feature.classifier: mlp with task_type regression"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {architecture: bn}\n", `bottleneck.architecture: "bn" is unknown; want seq_bn, double_seq_bn or par_bn`},
 		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {bottleneck_size: 8, reduction_factor: 2}\n", "bottleneck.bottleneck_size: 8 together with reduction_factor 2"},
 		{small + "lora: {target_modules: []}\n", "lora.target_modules: a name is missing"},
@@ -223,7 +219,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "nodes: 2\nmin_nodes: 3\n", "r.yaml:5: min_nodes: 3 is above nodes 2"},
 		{small + "nodes: 3\nmax_nodes: 2\n", "r.yaml:5: max_nodes: 2 is below nodes 3"},
 		{"a: &a [*a]\n", "r.yaml"},
-		{"base_model: b\nmethod: full\ndatasets: &d\n- path: x\n  held_out: *d\n", "r.yaml"},
+		{"base_model: b\nmethod: full\ndatasets: &d\n- path: x\n  columns: *d\n", "r.yaml"},
 	} {
 		_, err := Parse("r.yaml", []byte(tt.text))
 		if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.HasPrefix(err.Error(), "r.yaml:") {
@@ -243,16 +239,14 @@ func TestHintsNameKnownKeys(t *testing.T) {
 			}
 		}
 	}
-	for name := range keyHints {
-		if _, ok := sections[""][name]; ok || slices.Contains(unsupportedKeys[""], name) || suggestedKeys[""][name] != "" {
-			t.Errorf("%s has two hints", name)
-		}
-	}
-	for section, names := range unsupportedKeys {
-		for _, name := range names {
-			if _, ok := sections[section][name]; ok || suggestedKeys[section][name] != "" || section == "" && aliases[name] != "" {
-				t.Errorf("%s in %q is unsupported, and known or suggested too", name, section)
+	seen := map[string]bool{}
+	for _, f := range foreignKeys {
+		for key := range strings.FieldsSeq(f.keys) {
+			section, name, _ := cutKey(key)
+			if _, ok := sections[section][name]; ok || seen[key] || suggestedKeys[section][name] != "" || aliases[key] != "" {
+				t.Errorf("%s is another trainer's key, and known, suggested or listed twice", key)
 			}
+			seen[key] = true
 		}
 	}
 }
@@ -273,23 +267,14 @@ func TestLoadMissingFile(t *testing.T) {
 	}
 }
 
-func TestParseRepositoryRecipes(t *testing.T) {
-	demo, err := Load("../recipes/demo.yaml")
+func TestParseRecipeOfTheDemoBase(t *testing.T) {
+	base, err := Load("../tools/demodata/base.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	base, err := Load("../recipes/base.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	held := []string{"container/list", "encoding/json", "image/png", "net/http", "os/exec", "strconv", "sync", "text/template"}
-	if !slices.Equal(demo.Datasets[0].HeldOut, held) || !slices.Equal(base.Datasets[0].HeldOut, held) {
-		t.Errorf("held out: demo %q, base %q; want %q for both, so that the base model was not trained on the demo's validation text",
-			demo.Datasets[0].HeldOut, base.Datasets[0].HeldOut, held)
-	}
-	// The weights in demo/base were trained with these.
+	// The weights in demo/base were trained with these settings.
 	want := Spec{
-		BaseModel: "demo/base", ReinitWeights: true, Datasets: []Dataset{{Path: "go:src", Type: "text", HeldOut: held}},
+		BaseModel: "demo/base", ReinitWeights: true, Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
 		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1, Method: "full",
 		Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42, Optimizer: "adamw", LearningRate: 1.5e-3,
 		LRScheduler: "cosine", WarmupSteps: 100, WeightDecay: 0.1, AdamBeta1: 0.9, AdamBeta2: 0.95, AdamEpsilon: 1e-8,
@@ -303,7 +288,7 @@ func TestParseRepositoryRecipes(t *testing.T) {
 
 func TestOurRecipesAreValid(t *testing.T) {
 	files, err := filepath.Glob("../recipes/*.yaml")
-	if err != nil || len(files) < 6 {
+	if err != nil || len(files) < 5 {
 		t.Fatalf("%d recipes, %v", len(files), err)
 	}
 	for _, file := range files {
@@ -334,14 +319,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// normal returns s with nil in place of empty lists.
+// normal returns s without what Encode leaves out.
 func normal(s Spec) Spec {
-	s.Open = Open{} // only for the program that has read the recipe
-	s.Datasets = slices.Clone(s.Datasets)
-	for i, d := range s.Datasets {
-		if len(d.HeldOut) == 0 {
-			s.Datasets[i].HeldOut = nil
-		}
-	}
+	s.Auto = Auto{} // only for the program that has read the recipe
 	return s
 }

@@ -19,38 +19,40 @@ var exclusiveKeys = map[string]string{
 // commas alone: a,b. Defaults that depend on the key follow it, and a new method removes the
 // section of the old one. After an error the spec is unchanged. Set does not call Validate.
 func (s *Spec) Set(key, value string) error {
-	section, name, ok := strings.Cut(key, ".")
-	if !ok {
-		section, name = "", key
-	}
-	if _, known := sections[section]; !known || section == "datasets" {
-		section, name = "", key
-	}
-	full, skip, err := resolveKey(section, name, value)
+	full, skip, err := resolveDotted(key, value)
 	if err != nil || skip {
 		return err
 	}
 	next := s.clone()
 	next.clearDerived()
-	p := parser{spec: reflect.ValueOf(&next).Elem(), lines: map[string]int{}, wrong: map[string]bool{}}
+	p := parser{spec: reflect.ValueOf(&next).Elem(), lines: map[string]int{}, wrong: map[string]bool{}, written: map[string]bool{}}
 	v := field(p.spec, full)
 	n, err := valueNode(v, value)
 	if err != nil {
 		return fmt.Errorf("%s: %w", full, err)
 	}
 	if p.set(v, full, n); len(p.errs) > 0 {
-		return p.errs[0].err // without the line, which --set has not
+		return p.errs[0].err // a single key has no line number
 	}
 	if other, ok := exclusiveKeys[full]; ok && !v.IsZero() {
 		field(p.spec, other).SetZero()
 	}
-	next.Open.close(full)
+	next.Auto.close(full)
 	if full == "method" {
 		next.clearOtherSections()
 	}
 	next.derive()
 	*s = next
 	return nil
+}
+
+// resolveDotted is resolveKey for a key such as lora.r.
+func resolveDotted(key, value string) (full string, skip bool, err error) {
+	section, name, dotted := strings.Cut(key, ".")
+	if _, known := sections[section]; !dotted || !known || section == "datasets" {
+		section, name = "", key
+	}
+	return resolveKey(section, name, value)
 }
 
 // clearOtherSections removes the sections of other methods.

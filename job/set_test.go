@@ -75,7 +75,7 @@ func TestSetRefuses(t *testing.T) {
 		{"max_steps", "", `max_steps: found ""; want a whole number`},
 		{"datasets", "[{pth: x}]", `unknown key "datasets.pth"`},
 		{"datasets", "[", "datasets: not YAML"},
-		{"hub", "true", "hub is not built yet"},
+		{"hub", "true", "hub has no effect here"},
 	} {
 		s := parsed(t, small)
 		err := s.Set(tt.key, tt.value)

@@ -69,7 +69,7 @@ type LoRA struct {
 	// ModulesToSave are modules to train fully and to save with the adapter. Default: none;
 	// a classification head is always included.
 	ModulesToSave []string `json:"modules_to_save,omitempty" yaml:"modules_to_save"`
-	// Bias says which biases to train: none, all or lora_only (those of the modules with
+	// Bias says which biases to train: none, all or lora_only (the biases of the modules with
 	// LoRA). Default: none.
 	Bias string `json:"bias" yaml:"bias"`
 	// UseRSLoRA turns on rank-stabilized LoRA: the update is multiplied by LoraAlpha /
@@ -165,7 +165,7 @@ func (b *Bottleneck) check(Spec) *keyError {
 	case b.LearnScaling != "" && b.Scaling > 0:
 		return &keyError{"bottleneck.scaling", fmt.Sprintf("%v together with learn_scaling: %s; want one of the two", b.Scaling, b.LearnScaling)}
 	case b.OriginalLNAfter != nil && !*b.OriginalLNAfter:
-		return &keyError{"bottleneck.original_ln_after", "false; only true is built"}
+		return &keyError{"bottleneck.original_ln_after", "false; only true is supported"}
 	}
 	for layer, factor := range b.ReductionFactors {
 		if _, err := strconv.Atoi(layer); err != nil || !(factor > 0) {
@@ -224,7 +224,7 @@ type Prefix struct {
 	// model's keys.
 	EncoderHiddenSize int `json:"encoder_hidden_size,omitempty" yaml:"encoder_hidden_size"`
 	// PrefixInit says how to initialize the prefix, without PrefixProjection: text (keys
-	// and values of PrefixInitText), sample_vocab (those of random tokens of the
+	// and values of PrefixInitText), sample_vocab (keys and values of random tokens of the
 	// vocabulary), zero or random (normal, as in PEFT, which hardly learns). Default: text
 	// if PrefixInitText is set, else sample_vocab; zero for T5.
 	PrefixInit string `json:"prefix_init,omitempty" yaml:"prefix_init"`
@@ -250,7 +250,7 @@ func (p *Prefix) check(Spec) *keyError {
 
 // IA3 configures method ia3, in the words of PEFT.
 type IA3 struct {
-	// TargetModules are the modules whose outputs are scaled, written as those of `lora`.
+	// TargetModules are the modules whose outputs are scaled, written as in `lora`.
 	// Default: the keys, the values and the second linear layer of the feed-forward block.
 	TargetModules []string `json:"target_modules,omitempty" yaml:"target_modules"`
 	// FeedforwardModules are the modules among TargetModules whose inputs are scaled
@@ -265,24 +265,14 @@ type Feature struct {
 	// Pooling says how to make one embedding of a text: mean (of all its tokens), cls (its
 	// first token) or last (its last token). Default: mean.
 	Pooling string `json:"pooling" yaml:"pooling"`
-	// Classifier is what is trained on the embeddings: logistic (logistic regression for
-	// classes, ridge regression for numbers, a new output layer for text generation) or mlp
-	// (a network with one hidden layer, only for classes). Cross-validation chooses the
-	// regularization. Default: logistic.
-	Classifier string `json:"classifier" yaml:"classifier"`
-	// HiddenSize is the hidden size of the mlp. Default: 64.
-	HiddenSize int `json:"hidden_size,omitempty" yaml:"hidden_size"`
 }
 
 func (f *Feature) check(s Spec) *keyError {
 	switch {
 	case s.TaskType == MaskedLM:
 		return &keyError{"method", fmt.Sprintf("feature with task_type %s; want task_type %s, %s, %s or %s, or method lora or prefix", s.TaskType, SeqCls, Regression, CausalLM, Seq2SeqLM)}
-	case s.TaskType != "" && s.TaskType != SeqCls && f.Classifier == "mlp":
-		return &keyError{"feature.classifier", fmt.Sprintf("mlp with task_type %s; an mlp is only for classes: want logistic", s.TaskType)}
-	case f.Classifier == "logistic" && f.HiddenSize > 0:
-		return &keyError{"feature.hidden_size", fmt.Sprintf("%d with classifier: logistic, which has no hidden layer; want classifier: mlp", f.HiddenSize)}
+	case s.Balance == "sampling":
+		return &keyError{"balance", "sampling; method feature uses all examples in each step: want balance: weights"}
 	}
-	return cmp.Or(oneOf("feature.pooling", f.Pooling, "mean", "cls", "last"), oneOf("feature.classifier", f.Classifier, "logistic", "mlp"),
-		inBounds(bound{"feature.hidden_size", float64(f.HiddenSize), 0, 1 << 16, false, false}))
+	return oneOf("feature.pooling", f.Pooling, "mean", "cls", "last")
 }

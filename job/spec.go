@@ -1,14 +1,13 @@
 package job
 
-// Spec is what a user submits: a recipe with its defaults filled in. The tags are the
+// Spec is a Recipe with its defaults filled in. The tags are the
 // recipe's keys. You must set each key without a default, unless it configures another
 // method. Numbers must be positive unless the comment allows zero. docs/recipe.md is made
 // from the comments below.
 type Spec struct {
-	// Open is no key: it says which keys the recipe leaves out whose values follow from the data and the
-	// base model.
-	Open Open `json:"-" yaml:"-"`
-	// Input is no key either: it follows from the data.
+	// Auto is not a recipe key: it marks the unset keys that are chosen from the data and the base model.
+	Auto Auto `json:"-" yaml:"-"`
+	// Input is not a recipe key either: it is derived from the data.
 	Input InputFormat `json:"input,omitzero" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
@@ -25,7 +24,7 @@ type Spec struct {
 	TestDatasets []Dataset `json:"test_datasets,omitempty" yaml:"test_datasets"`
 	// ValSetSize is the size of the validation split: a share of the examples if below 1,
 	// else a number of examples. 0 trains on all. Default: [chosen](settings.md) from the
-	// number of examples, or 0 if you set `held_out` or TestDatasets.
+	// number of examples, or 0 if you set TestDatasets.
 	ValSetSize float64 `json:"val_set_size" yaml:"val_set_size"`
 	// GroupBy is a field of the records, such as the author. Records with the same value
 	// are never divided between training and validation. Default: none, each record is
@@ -48,7 +47,7 @@ type Spec struct {
 	// found from the data, except masked_lm, which you must set.
 	TaskType string `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the
-	// training data, sorted (as numbers if all are numbers); those of InitFrom or BaseModel if that is a
+	// training data, sorted (as numbers if all are numbers); the labels of InitFrom or BaseModel if that is a
 	// classifier that knows all of them, unless classes are balanced or weighted.
 	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to balance classes of different size: none, weights (in the loss:
@@ -68,8 +67,8 @@ type Spec struct {
 	// SourcePrefix is a text to put before each source of seq2seq data, such as T5's
 	// "summarize: ". Default: none.
 	SourcePrefix string `json:"source_prefix,omitempty" yaml:"source_prefix"`
-	// SequenceLen is the maximum length of an example, in tokens. Default: that of the
-	// longest example, at most 512.
+	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also cuts
+	// the texts that the result gets later. Default: the longest example's length, at most 512.
 	SequenceLen int `json:"sequence_len" yaml:"sequence_len"`
 	// LengthBuckets are the lengths that batches are padded to, in tokens: at most four,
 	// ascending, and the last one is SequenceLen. Each batch takes the shortest that fits.
@@ -120,7 +119,7 @@ type Spec struct {
 	// names match one of them are trained. Default: none, all are trained.
 	UnfrozenParameters []string `json:"unfrozen_parameters,omitempty" yaml:"unfrozen_parameters"`
 	// LayerLRDecay is the layer-wise learning rate decay of method full, in (0, 1]: each
-	// layer's learning rate is this factor times that of the layer above. Default: 1, the
+	// layer's learning rate is this factor times the rate of the layer above. Default: 1, the
 	// same rate for all.
 	LayerLRDecay float64 `json:"layer_lr_decay" yaml:"layer_lr_decay"`
 
@@ -163,7 +162,7 @@ type Spec struct {
 	// Optimizer is the optimizer: adamw. No other is supported. Default: adamw.
 	Optimizer string `json:"optimizer" yaml:"optimizer"`
 	// LearningRate is the peak learning rate. The defaults of full, lora and adapter are for a
-	// hidden size of 768, and [scaled](settings.md) for others. Default: that of Methods.
+	// hidden size of 768, and [scaled](settings.md) for others. Default: the rate in Methods.
 	LearningRate float64 `json:"learning_rate" yaml:"learning_rate"`
 	// LRScheduler is the learning rate schedule after the warm-up: linear, cosine or
 	// constant, as in transformers. Default: cosine.
@@ -217,8 +216,6 @@ type Spec struct {
 	// SaveDtype is the data type of the weights that method full exports: float32, float16
 	// or bfloat16. Adapters are always float32. Default: float32.
 	SaveDtype string `json:"save_dtype" yaml:"save_dtype"`
-	// ResumeFromCheckpoint is not supported. Leave it empty and start train with --resume.
-	ResumeFromCheckpoint string `json:"resume_from_checkpoint" yaml:"resume_from_checkpoint"`
 	// LoggingSteps is the number of steps between two lines of progress when the output is
 	// not a terminal. Default: 0, a twentieth of all.
 	LoggingSteps int `json:"logging_steps" yaml:"logging_steps"`
@@ -248,9 +245,8 @@ type Spec struct {
 
 // Dataset is one source of examples.
 type Dataset struct {
-	// Path is a file, a pattern with * and ?, a folder, the name of a data set on the Hugging
-	// Face Hub (USER/NAME or USER/NAME@REVISION), go:std (the standard library's declarations
-	// and the first sentences of their comments) or go:src (its source code).
+	// Path is a file, a pattern with * and ?, a folder, or the name of a data set on the Hugging
+	// Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
 	// instruction, sharegpt, messages, classification, regression or seq2seq. Default: guessed from the first
@@ -305,7 +301,4 @@ type Dataset struct {
 	FieldSource string `json:"field_source,omitempty" yaml:"field_source"`
 	// FieldTarget is the field with the target text of seq2seq. Default: target.
 	FieldTarget string `json:"field_target,omitempty" yaml:"field_target"`
-	// HeldOut lists packages of go:std and go:src that are used only for evaluation,
-	// including their subfolders. Default: none.
-	HeldOut []string `json:"held_out,omitempty" yaml:"held_out"`
 }

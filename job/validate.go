@@ -40,7 +40,7 @@ func (s Spec) problems() (all []*keyError) {
 	for _, b := range s.bounds() {
 		add(b.check())
 	}
-	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkBest, Spec.checkUnsupported} {
+	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkBest} {
 		add(check(s))
 	}
 	return all
@@ -73,10 +73,7 @@ func (s Spec) checkData() *keyError {
 func checkDatasets(key string, list []Dataset) *keyError {
 	for i, d := range list {
 		if d.Path == "" {
-			return &keyError{fmt.Sprintf("%s[%d]", key, i), "path missing; want a file, go:std or go:src"}
-		}
-		if slices.Contains(d.HeldOut, "") {
-			return &keyError{fmt.Sprintf("%s[%d].held_out", key, i), `a name is empty; want packages such as net/http`}
+			return &keyError{fmt.Sprintf("%s[%d]", key, i), "path missing; want a file, a folder or the name of a data set"}
 		}
 		if d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType) {
 			return &keyError{fmt.Sprintf("%s[%d].ds_type", key, i), fmt.Sprintf("%q is unknown; want %s", d.DsType, joinOr(FileTypes))}
@@ -106,8 +103,8 @@ type choice struct {
 	key         string
 	value       func(Spec) string
 	supported   []string
-	unsupported []string          // known, but not built
-	suggestions map[string]string // from other trainers' values to those here
+	unsupported []string          // known, but not supported
+	suggestions map[string]string // from other trainers' values to Carillon's
 }
 
 var choices = []choice{
@@ -153,7 +150,7 @@ func (c choice) problem(value string) string {
 	case value == "":
 		return "missing; " + want
 	case slices.Contains(c.unsupported, value):
-		return value + " is not built yet; " + want
+		return value + " is not supported yet; " + want
 	case isOther && slices.Contains(c.supported, here):
 		return fmt.Sprintf("%s is spelled %s here", value, here)
 	}
@@ -250,30 +247,22 @@ func (s Spec) checkBuckets() *keyError {
 // maxBuckets limits the number of compilations.
 const maxBuckets = 4
 
-// checkUnsupported refuses keys whose feature is not built.
-func (s Spec) checkUnsupported() *keyError {
-	if s.ResumeFromCheckpoint != "" {
-		return &keyError{"resume_from_checkpoint", "not built yet; start train with --resume to continue the job in output_dir"}
-	}
-	return nil
-}
-
 // checkBest checks the keys that choose the best state.
 func (s Spec) checkBest() *keyError {
 	switch {
 	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
 		return &keyError{"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best"}
-	case s.LoadBestModelAtEnd && !s.hasHeldOut() && !s.Open.HeldOut:
+	case s.LoadBestModelAtEnd && !s.hasHeldOut() && !s.Auto.HeldOut:
 		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
-	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Open.EvalSteps:
+	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Auto.EvalSteps:
 		return &keyError{"load_best_model_at_end", "needs eval_steps, the number of steps between two evaluations"}
 	}
 	return nil
 }
 
-// CheckChosen returns an error if a key needs another one that was left open, and the data allowed no value for it.
+// CheckChosen returns an error if a key depends on an unset key, and the data allowed no value for it.
 func (s Spec) CheckChosen() error {
-	s.Open = Open{}
+	s.Auto = Auto{}
 	if err := s.checkBest(); err != nil {
 		return err
 	}
@@ -282,7 +271,7 @@ func (s Spec) CheckChosen() error {
 
 // hasHeldOut reports whether the recipe asks for validation data.
 func (s Spec) hasHeldOut() bool {
-	return s.ValSetSize > 0 || len(s.TestDatasets) > 0 || slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return len(d.HeldOut) > 0 })
+	return s.ValSetSize > 0 || len(s.TestDatasets) > 0
 }
 
 // StopsEarly reports whether the job ends after since evaluations without a better one.

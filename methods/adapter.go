@@ -35,7 +35,7 @@ type Adapter struct {
 	Name              string // in the keys; "": AdapterName
 	Architecture      string
 	ReductionFactor   float64
-	ReductionFactors  map[string]float64 // of single layers, by layer number
+	ReductionFactors  map[string]float64 // overrides for single layers, by layer number
 	Size              int                // width m, instead of ReductionFactor; 0: unset
 	LeaveOut          []int              // layers without bottlenecks
 	NonLinearity      string

@@ -16,39 +16,38 @@ import (
 // testFeature is the part of row.run that applies to method feature: it trains nothing in
 // the model, and a classifier is fitted to the model's outputs.
 func testFeature(t *testing.T, f family, be *backend.Backend) {
-	spec := job.Spec{Method: "feature", Feature: &job.Feature{Pooling: "mean", Classifier: "logistic"}, BaseModel: f.dir(), TaskType: job.SeqCls, Labels: classes, Seed: 42}
+	spec := job.Spec{Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: job.SeqCls, Labels: classes, Seed: 42}
 	m := load(t, be, f.dir())
 	if _, err := m.NewSession(job.Spec{Method: "feature", Feature: spec.Feature}); err == nil || !strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
 	f.task, f.labels = job.SeqCls, classes
 	data, dir := f.examples(t, m.Config().Vocab), t.TempDir()
-	fit := func(out string) (feature.Result, string) {
-		spec.OutputDir, spec.Store = filepath.Join(dir, out), filepath.Join(dir, out, "store")
-		source, err := feature.OpenSet(be, spec, data, nil)
+	base, err := model.Inspect(t.Context(), spec.WithMethod(job.Spec{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fit := func(name string) (feature.Result, string) {
+		cache, out := filepath.Join(dir, name, "cache"), filepath.Join(dir, name, "out")
+		r, err := feature.Train(t.Context(), be, feature.Job{Spec: spec, Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer source.Close()
-		r, err := source.Train(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		weights, err := os.ReadFile(filepath.Join(r.Export, "feature.safetensors"))
+		weights, err := os.ReadFile(filepath.Join(out, "feature.safetensors"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r, string(weights)
 	}
 	first, weights := fit("one")
-	if first.Encoded != data.Len() || !(first.TrainLoss < math.Log(3)) || first.Trainable%len(classes) != 0 {
-		t.Errorf("%d examples encoded, loss %v, %d trained numbers", first.Encoded, first.TrainLoss, first.Trainable)
+	if first.Speed == 0 || !(first.Loss < math.Log(3)) || first.Trainable%len(classes) != 0 {
+		t.Errorf("%v vectors a second, loss %v, %d trained numbers", first.Speed, first.Loss, first.Trainable)
 	}
-	if r, cached := fit("one"); r.Encoded != 0 || cached != weights {
-		t.Errorf("from the cache: %d examples encoded, equal classifier: %v", r.Encoded, cached == weights)
+	if r, cached := fit("one"); r.Speed != 0 || cached != weights {
+		t.Errorf("from the cache: %v vectors a second, equal classifier: %v", r.Speed, cached == weights)
 	}
-	if r, other := fit("two"); r.Encoded != data.Len() || other != weights {
-		t.Errorf("in another directory: %d examples encoded, equal classifier: %v", r.Encoded, other == weights)
+	if r, other := fit("two"); r.Speed == 0 || other != weights {
+		t.Errorf("in another directory: %v vectors a second, equal classifier: %v", r.Speed, other == weights)
 	}
 	if now, err := model.HashDir(f.dir(), model.Options{}); err != nil || now != hash(t, m) {
 		t.Errorf("the base's hash was %x and is %x (%v)", hash(t, m), now, err)

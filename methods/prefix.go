@@ -11,7 +11,7 @@ import (
 	"carillon/nn"
 )
 
-// Prefix trains N keys and values for each layer, which go before those of the tokens:
+// Prefix trains N keys and values for each layer, which go before the tokens' keys and values:
 //
 //	attention(q, [P_k; k], [P_v; v]),  P_k, P_v [H, N, hd] for each layer
 //
@@ -55,7 +55,7 @@ func (m Prefix) Input(_ nn.Params, s nn.Sequence) nn.Sequence {
 
 // KeysValues returns the prefixes of all blocks [2·layers, N·H·hd].
 func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
-	d, decoder := s.KVHeads*s.HeadDim, s.First > 0 // of a model with an encoder
+	d, decoder := s.KVHeads*s.HeadDim, s.First > 0 // decoder: the second stack of an encoder-decoder model
 	n := 2 * cmp.Or(s.First, s.Count)
 	slots := Reshape(m.tensor(p, n, d, decoder), m.N, n, d)
 	all := Reshape(TransposeAllAxes(slots, 1, 0, 2), n, m.N*d)

@@ -1,24 +1,28 @@
 package metrics
 
 import (
+	"cmp"
 	"math"
 	"regexp"
+	"slices"
 	"strings"
 )
 
-// BLEU returns the BLEU of answers with one reference each, 0 to 100 (Papineni et al., 2002,
+// corpusBLEU returns the BLEU of all answers together, 0 to 100 (Papineni et al., 2002,
 // https://aclanthology.org/P02-1040), as sacreBLEU computes it by default: with the tokenizer of
-// mteval-v13a, and for sequences of words that never occur in a reference half of the one before.
-func BLEU(answers, references []string) float64 {
+// mteval-v13a, and exponential smoothing.
+func corpusBLEU(answers []string, references [][]string) float64 {
 	const longest = 4
 	var same, all [longest]int
 	length, wanted := 0, 0
 	for i, answer := range answers {
-		a, b := tokens13a(answer), tokens13a(references[i])
-		length, wanted = length+len(a), wanted+len(b)
+		a, refs := tokens13a(answer), make([][]string, len(references[i]))
+		for k, reference := range references[i] {
+			refs[k] = tokens13a(reference)
+		}
+		length, wanted = length+len(a), wanted+closestLength(len(a), refs)
 		for n := range longest {
-			s, ofA, _ := common(a, b, n+1)
-			same[n], all[n] = same[n]+s, all[n]+ofA
+			same[n], all[n] = same[n]+clippedCount(a, refs, n+1), all[n]+max(0, len(a)-n)
 		}
 	}
 	logs, smooth := 0.0, 1.0
@@ -35,6 +39,28 @@ func BLEU(answers, references []string) float64 {
 	}
 	brevity := min(0, 1-float64(wanted)/float64(length))
 	return 100 * math.Exp(brevity+logs/longest)
+}
+
+// closestLength returns the length of the reference that is closest to n; the shorter of two.
+func closestLength(n int, references [][]string) int {
+	distance := func(r []string) int { return max(len(r)-n, n-len(r)) }
+	return len(slices.MinFunc(references, func(a, b []string) int { return cmp.Or(distance(a)-distance(b), len(a)-len(b)) }))
+}
+
+// clippedCount counts an answer's n-grams, each at most as often as one reference has it.
+func clippedCount(answer []string, references [][]string, n int) (sum int) {
+	limits := map[string]int{}
+	for _, r := range references {
+		counts, _ := ngrams(r, n)
+		for words, count := range counts {
+			limits[words] = max(limits[words], count)
+		}
+	}
+	counts, _ := ngrams(answer, n)
+	for words, count := range counts {
+		sum += min(count, limits[words])
+	}
+	return sum
 }
 
 var (

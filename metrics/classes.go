@@ -1,11 +1,12 @@
 // Package metrics computes how good predictions are, with the numbers of the libraries that people
 // know: scikit-learn for classes and numbers, sacreBLEU and rouge-score for texts.
 //
-// Everything here is a pure function of true and predicted values. Where a metric is not defined,
-// such as the precision of a class that was never predicted, it is 0, as in those libraries.
+// Everything here is a pure function of true and predicted values. A metric that is not defined,
+// such as the precision of a class that was never predicted, is NaN. Scores leaves it out.
 package metrics
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -27,10 +28,10 @@ func NewConfusion[T int | float64](n int, truth, predicted []T) Confusion {
 
 // Score is how well a class is predicted.
 type Score struct {
-	Precision float64 `json:"precision"` // share of the answers with this class that are right
-	Recall    float64 `json:"recall"`    // share of the examples of this class that were found
-	F1        float64 `json:"f1"`        // harmonic mean of the two
-	Support   int     `json:"support"`   // examples of this class
+	Precision float64 // share of the answers with this class that are right
+	Recall    float64 // share of the examples of this class that were found
+	F1        float64 // harmonic mean of the two
+	Support   int     // examples of this class
 }
 
 // Class returns the score of class i.
@@ -43,13 +44,8 @@ func (c Confusion) Class(i int) Score {
 	return Score{share(right, answers), share(right, examples), share(2*right, answers+examples), examples}
 }
 
-// share returns a/b, or 0 if b is 0.
-func share(a, b int) float64 {
-	if b == 0 {
-		return 0
-	}
-	return float64(a) / float64(b)
-}
+// share returns a/b, or NaN if both are 0.
+func share(a, b int) float64 { return float64(a) / float64(b) }
 
 // Examples returns the number of examples.
 func (c Confusion) Examples() (n int) {
@@ -59,8 +55,8 @@ func (c Confusion) Examples() (n int) {
 	return n
 }
 
-// Right returns the number of right answers.
-func (c Confusion) Right() (n int) {
+// Correct returns the number of right answers.
+func (c Confusion) Correct() (n int) {
 	for i := range c {
 		n += c[i][i]
 	}
@@ -68,11 +64,11 @@ func (c Confusion) Right() (n int) {
 }
 
 // Accuracy returns the share of right answers.
-func (c Confusion) Accuracy() float64 { return share(c.Right(), c.Examples()) }
+func (c Confusion) Accuracy() float64 { return share(c.Correct(), c.Examples()) }
 
-// Commonest returns the class with the most examples, and their share: the accuracy of always answering
+// Majority returns the class with the most examples, and their share: the accuracy of always answering
 // that class.
-func (c Confusion) Commonest() (class int, accuracy float64) {
+func (c Confusion) Majority() (class int, accuracy float64) {
 	for i := range c {
 		if c.Class(i).Support > c.Class(class).Support {
 			class = i
@@ -81,12 +77,15 @@ func (c Confusion) Commonest() (class int, accuracy float64) {
 	return class, share(c.Class(class).Support, c.Examples())
 }
 
-// MacroF1 returns the mean F1 of all classes: rare ones count as much as common ones.
-func (c Confusion) MacroF1() (f1 float64) {
+// MacroF1 returns the mean F1 of the classes that occur or are predicted: rare ones count as much as common ones.
+func (c Confusion) MacroF1() float64 {
+	sum, n := 0.0, 0.0
 	for i := range c {
-		f1 += c.Class(i).F1 / float64(len(c))
+		if f1 := c.Class(i).F1; !math.IsNaN(f1) {
+			sum, n = sum+f1, n+1
+		}
 	}
-	return f1
+	return sum / n
 }
 
 // Matthews returns Matthews' correlation coefficient (Gorodkin, 2004,
@@ -101,10 +100,7 @@ func (c Confusion) Matthews() float64 {
 		t, p := float64(c.Class(i).Support), float64(answered)
 		agreed, truths, answers = agreed+t*p, truths+t*t, answers+p*p
 	}
-	if d := math.Sqrt((n*n - answers) * (n*n - truths)); d > 0 {
-		return (float64(c.Right())*n - agreed) / d
-	}
-	return 0
+	return (float64(c.Correct())*n - agreed) / math.Sqrt((n*n-answers)*(n*n-truths))
 }
 
 // Interval returns the 95 % confidence interval of a share, such as an accuracy, that was measured on n
@@ -120,7 +116,7 @@ func Interval(share float64, n int) (low, high float64) {
 }
 
 // AUC returns the area under the ROC curve of scores for a class: the probability that an example of the
-// class has a higher score than another one. It is 0.5 if all or none are of the class.
+// class has a higher score than another one. It is NaN if all or none are of the class.
 func AUC(scores []float64, of []bool) float64 {
 	ranks, sum, n := ranksOf(scores), 0.0, 0
 	for i, yes := range of {
@@ -128,9 +124,6 @@ func AUC(scores []float64, of []bool) float64 {
 			sum += ranks[i]
 			n++
 		}
-	}
-	if n == 0 || n == len(of) {
-		return 0.5
 	}
 	return (sum - float64(n*(n+1))/2) / float64(n*(len(of)-n))
 }
@@ -141,15 +134,7 @@ func ranksOf(x []float64) []float64 {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortFunc(order, func(a, b int) int {
-		switch {
-		case x[a] < x[b]:
-			return -1
-		case x[a] > x[b]:
-			return 1
-		}
-		return 0
-	})
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(x[a], x[b]) })
 	ranks := make([]float64, len(x))
 	for from := 0; from < len(order); {
 		to := from

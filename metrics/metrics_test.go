@@ -2,9 +2,11 @@ package metrics
 
 import (
 	"encoding/json"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -28,6 +30,14 @@ func near(t *testing.T, what string, got, want float64) {
 	}
 }
 
+// orZero returns 0 for an undefined metric, as scikit-learn does.
+func orZero(x float64) float64 {
+	if math.IsNaN(x) {
+		return 0
+	}
+	return x
+}
+
 func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 	var file struct {
 		Cases []struct {
@@ -45,10 +55,11 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 	for i, c := range file.Cases {
 		got := NewConfusion(len(c.Labels), c.Truth, c.Predicted)
 		near(t, "accuracy", got.Accuracy(), c.Accuracy)
-		near(t, "Matthews' coefficient", got.Matthews(), c.Matthews)
-		near(t, "macro F1", got.MacroF1(), c.Macro.F1)
+		near(t, "Matthews' coefficient", orZero(got.Matthews()), c.Matthews)
+		used := slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.Truth, c.Predicted))))
+		near(t, "macro F1", got.MacroF1(), c.Macro.F1*float64(len(c.Labels))/float64(len(used))) // the file counts an unused label as 0
 		for k, want := range c.Classes {
-			if score := got.Class(k); score.Support != want.Support || math.Abs(score.Precision-want.Precision)+math.Abs(score.Recall-want.Recall)+math.Abs(score.F1-want.F1) > 1e-12 {
+			if score := got.Class(k); score.Support != want.Support || math.Abs(orZero(score.Precision)-want.Precision)+math.Abs(orZero(score.Recall)-want.Recall)+math.Abs(orZero(score.F1)-want.F1) > 1e-12 {
 				t.Errorf("case %d, class %d: %+v, want %+v", i, k, score, want)
 			}
 			for answer, n := range got[k] {
@@ -74,11 +85,11 @@ func TestNumbersAreThoseOfScikitLearn(t *testing.T) {
 	read(t, "correlation.json", &file)
 	for _, c := range file.Cases {
 		got := OfNumbers(c.X, c.Y)
-		near(t, "mean squared error", got.MSE, c.MSE)
-		near(t, "mean absolute error", got.MAE, c.MAE)
-		near(t, "R2", got.R2, c.R2)
-		near(t, "Pearson", got.Pearson, c.Pearson)
-		near(t, "Spearman", got.Spearman, c.Spearman)
+		near(t, "mean squared error", got[MSE], c.MSE)
+		near(t, "mean absolute error", got[MAE], c.MAE)
+		near(t, "R2", got[R2], c.R2)
+		near(t, "Pearson", got[Pearson], c.Pearson)
+		near(t, "Spearman", got[Spearman], c.Spearman)
 	}
 }
 
@@ -97,13 +108,14 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 		}
 	}
 	read(t, "text.json", &file)
-	var answers, references []string
+	var answers []string
+	var references [][]string
 	for _, p := range file.Pairs {
-		answers, references = append(answers, p.Candidate), append(references, p.Reference)
-		got := OfTexts([]string{p.Candidate}, []string{p.Reference})
+		answers, references = append(answers, p.Candidate), append(references, []string{p.Reference})
+		got := OfTexts([]string{p.Candidate}, [][]string{{p.Reference}})
 		for what, x := range map[string][2]float64{
-			"ROUGE-1": {got.Rouge1, p.Rouge.Rouge1.F1}, "ROUGE-2": {got.Rouge2, p.Rouge.Rouge2.F1}, "ROUGE-L": {got.RougeL, p.Rouge.RougeL.F1},
-			"exact match": {got.Exact, p.Exact}, "token F1": {got.TokenF1, p.F1},
+			"ROUGE-1": {got[Rouge1], p.Rouge.Rouge1.F1}, "ROUGE-2": {got[Rouge2], p.Rouge.Rouge2.F1}, "ROUGE-L": {got[RougeL], p.Rouge.RougeL.F1},
+			"exact match": {got[ExactMatch], p.Exact}, "token F1": {got[TokenF1], p.F1},
 		} {
 			near(t, what+" of "+p.Candidate, x[0], x[1])
 		}
@@ -111,7 +123,52 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 			t.Errorf("tokens %q, want %q", tokens, p.Tokens.Candidate)
 		}
 	}
-	near(t, "BLEU", OfTexts(answers, references).BLEU, file.Corpus.BLEU.Score)
+	near(t, "BLEU", OfTexts(answers, references)[BLEU], file.Corpus.BLEU.Score)
+}
+
+func TestAnAnswerCountsWithItsBestReference(t *testing.T) {
+	got := OfTexts([]string{"red bell", "big old tower"}, [][]string{{"green", "red bell"}, {"big", "old tower"}})
+	near(t, "exact match", got[ExactMatch], 0.5)
+	near(t, "token F1", got[TokenF1], (1+0.8)/2)
+	near(t, "ROUGE-2", got[Rouge2], (1+2.0/3)/2)
+}
+
+// Of the 1- to 4-grams, 5 of 5, 4 of 4, 3 of 3 and 1 of 2 are in some reference. The closest one has 6 words.
+func TestBLEUWithSeveralReferences(t *testing.T) {
+	got := OfTexts([]string{"a b c d e"}, [][]string{{"a b c d x x x x", "y y y c d e"}})
+	near(t, "BLEU", got[BLEU], 100*math.Exp(1-6.0/5)*math.Pow(0.5, 0.25))
+}
+
+func TestUndefinedMetricsAreNaN(t *testing.T) {
+	c := NewConfusion(3, []int{0, 1}, []int{0, 0})
+	for what, x := range map[string]float64{
+		"the precision of a class that is never predicted": c.Class(1).Precision,
+		"the recall of a class without examples":           c.Class(2).Recall,
+		"Matthews' coefficient of equal answers":           c.Matthews(),
+		"the accuracy of no examples":                      NewConfusion[int](2, nil, nil).Accuracy(),
+		"the AUC of one class":                             AUC([]float64{1, 2}, []bool{true, true}),
+	} {
+		if !math.IsNaN(x) {
+			t.Errorf("%s is %v", what, x)
+		}
+	}
+}
+
+func TestValuesLeaveOutUndefinedMetrics(t *testing.T) {
+	for _, tt := range []struct {
+		truth, predicted []float64
+		want             []string
+	}{
+		{[]float64{1, 2}, []float64{3, 3}, []string{MAE, MSE, R2}},
+		{[]float64{3, 3}, []float64{1, 2}, []string{MAE, MSE}},
+		{nil, nil, nil},
+	} {
+		got := OfNumbers(tt.truth, tt.predicted)
+		got.Set(Perplexity, math.Inf(1))
+		if !slices.Equal(slices.Sorted(maps.Keys(got)), tt.want) {
+			t.Errorf("%v for %v: %v; want only %q", tt.predicted, tt.truth, got, tt.want)
+		}
+	}
 }
 
 // The interval for 58 right of 60 is that of statsmodels' proportion_confint(58, 60, method="wilson").
@@ -129,9 +186,9 @@ func TestAUC(t *testing.T) {
 	}{
 		1:    {[]float64{0.1, 0.4, 0.8}, []bool{false, false, true}},
 		0.75: {[]float64{0.1, 0.4, 0.35, 0.8}, []bool{false, false, true, true}}, // scikit-learn's example
-		0.5:  {[]float64{1, 2}, []bool{true, true}},
+		0.5:  {[]float64{1, 1}, []bool{true, false}},
 	} {
-		if got := AUC(x.scores, x.of); math.Abs(got-want) > 1e-12 {
+		if got := AUC(x.scores, x.of); !(math.Abs(got-want) <= 1e-12) {
 			t.Errorf("%v: %v, want %v", x, got, want)
 		}
 	}

@@ -2,42 +2,32 @@ package metrics
 
 import (
 	"math"
+	"slices"
 
+	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 	"gonum.org/v1/gonum/stat/distuv"
 )
 
-// Numbers is how near predicted numbers are to the true ones.
-type Numbers struct {
-	MSE      float64 `json:"mean_squared_error"`
-	MAE      float64 `json:"mean_absolute_error"`
-	R2       float64 `json:"r2"`       // share of the variance that is explained: 0 is no better than the mean
-	Pearson  float64 `json:"pearson"`  // linear correlation
-	Spearman float64 `json:"spearman"` // correlation of the ranks
+// OfNumbers compares predictions with the true numbers. R2 is the share of the variance that is explained: 0 is no
+// better than the mean.
+func OfNumbers(truth, predicted []float64) Values {
+	n := float64(len(truth))
+	mse, v := math.Pow(floats.Distance(truth, predicted, 2), 2)/n, Values{}
+	v.Set(MSE, mse)
+	v.Set(MAE, floats.Distance(truth, predicted, 1)/n)
+	if isConstant(truth) {
+		return v
+	}
+	v.Set(R2, 1-mse/stat.PopVariance(truth, nil))
+	if !isConstant(predicted) {
+		v.Set(Pearson, stat.Correlation(truth, predicted, nil))
+		v.Set(Spearman, stat.Correlation(ranksOf(truth), ranksOf(predicted), nil))
+	}
+	return v
 }
 
-// OfNumbers compares predictions with the true numbers.
-func OfNumbers(truth, predicted []float64) (n Numbers) {
-	for i, want := range truth {
-		d := predicted[i] - want
-		n.MSE += d * d / float64(len(truth))
-		n.MAE += math.Abs(d) / float64(len(truth))
-	}
-	if variance := stat.PopVariance(truth, nil); variance > 0 {
-		n.R2 = 1 - n.MSE/variance
-	}
-	n.Pearson = correlation(truth, predicted)
-	n.Spearman = correlation(ranksOf(truth), ranksOf(predicted))
-	return n
-}
-
-// correlation returns 0 if one side is constant.
-func correlation(x, y []float64) float64 {
-	if c := stat.Correlation(x, y, nil); !math.IsNaN(c) {
-		return c
-	}
-	return 0
-}
+func isConstant(x []float64) bool { return len(x) == 0 || slices.Min(x) == slices.Max(x) }
 
 // Margin returns half the width of the 95 % confidence interval of the mean of x (Student's t). It is 0 for
 // fewer than two numbers.

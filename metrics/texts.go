@@ -7,36 +7,44 @@ import (
 	"unicode"
 )
 
-// Texts is how similar answers are to references. All are means over the pairs but BLEU.
-type Texts struct {
-	Exact   float64 `json:"exact_match"` // share of equal texts, but for case, punctuation and articles
-	TokenF1 float64 `json:"token_f1"`    // F1 of the common words (SQuAD: Rajpurkar et al., 2016, https://arxiv.org/abs/1606.05250)
-	Rouge1  float64 `json:"rouge1"`      // F1 of common words, pairs of words, and of the longest common
-	Rouge2  float64 `json:"rouge2"`      // subsequence (Lin, 2004, https://aclanthology.org/W04-1013), 0 to 1
-	RougeL  float64 `json:"rougeL"`
-	BLEU    float64 `json:"bleu"` // of all texts together, 0 to 100 (see BLEU)
+// OfTexts compares answers with their references, of which each has one or more. All but BLEU are means over the
+// answers, from 0 to 1, and take an answer's best reference.
+//
+// ExactMatch and TokenF1 ignore case, punctuation and articles (SQuAD: Rajpurkar et al., 2016,
+// https://arxiv.org/abs/1606.05250). ROUGE is the F1 of common words, of pairs of words, and of the longest common
+// subsequence (Lin, 2004, https://aclanthology.org/W04-1013).
+func OfTexts(answers []string, references [][]string) Values {
+	sums, v := Values{}, Values{BLEU: corpusBLEU(answers, references)}
+	for i, answer := range answers {
+		best := Values{}
+		for _, reference := range references[i] {
+			for name, x := range ofPair(answer, reference) {
+				best[name] = max(best[name], x)
+			}
+		}
+		for name, x := range best {
+			sums[name] += x
+		}
+	}
+	for name, sum := range sums {
+		v[name] = sum / float64(len(answers))
+	}
+	return v
 }
 
-// OfTexts compares answers with references.
-func OfTexts(answers, references []string) (t Texts) {
-	n := float64(len(answers))
-	for i, answer := range answers {
-		a, b := plainWords(answer), plainWords(references[i])
-		if slices.Equal(a, b) {
-			t.Exact += 1 / n
-		}
-		t.TokenF1 += f1(common(a, b, 1)) / n
-		a, b = rougeWords(answer), rougeWords(references[i])
-		t.Rouge1 += f1(common(a, b, 1)) / n
-		t.Rouge2 += f1(common(a, b, 2)) / n
-		t.RougeL += f1(longestCommon(a, b), len(a), len(b)) / n
+func ofPair(answer, reference string) Values {
+	a, b := plainWords(answer), plainWords(reference)
+	v := Values{ExactMatch: 0, TokenF1: f1(common(a, b, 1))}
+	if slices.Equal(a, b) {
+		v[ExactMatch] = 1
 	}
-	t.BLEU = BLEU(answers, references)
-	return t
+	a, b = rougeWords(answer), rougeWords(reference)
+	v[Rouge1], v[Rouge2], v[RougeL] = f1(common(a, b, 1)), f1(common(a, b, 2)), f1(longestCommon(a, b), len(a), len(b))
+	return v
 }
 
 // f1 returns the F1 for the number of common items among a and b; 0 if there are none.
-func f1(same, a, b int) float64 { return share(2*same, a+b) }
+func f1(same, a, b int) float64 { return share(2*same, max(1, a+b)) }
 
 // plainWords returns the words of an answer without case, punctuation and articles.
 func plainWords(text string) []string {

@@ -34,7 +34,7 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 				want, in := openFixture(t, tt.model+"/"+tt.fixture), openFixture(t, tt.model+"/base").batch()
 				m := openModel(t, be, tt.model)
 				again := ownTask(m.arch)
-				again.again = true
+				again.recompute = true
 				s := startTask(t, m, tt.method, again)
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)
@@ -52,7 +52,7 @@ func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	lora := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{methods.AllLinear}})
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {
-		s := startTask(t, m, lora, task{name: job.CausalLM, again: again})
+		s := startTask(t, m, lora, task{name: job.CausalLM, recompute: again})
 		if err := s.Upload(s.fingerprintWeights(key)); err != nil {
 			t.Fatal(err)
 		}

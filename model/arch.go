@@ -22,7 +22,7 @@ type architecture interface {
 	// Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]), without
 	// position and type embeddings.
 	Embed(p nn.Params, ids *Node) *Node
-	// Hidden returns the last hidden states [B, T, d] of a sequence; those of the encoder
+	// Hidden returns the last hidden states [B, T, d] of a sequence; the encoder's states
 	// where there is a decoder.
 	Hidden(p nn.Params, s nn.Sequence) *Node
 	// Logits returns the language model head's output [..., V] for hidden states [...,
@@ -75,7 +75,7 @@ func batchSlice(x *Node, i int) *Node {
 	return Reshape(Slice(x, AxisElem(i)), dims[1], dims[2])
 }
 
-// outline is what a model's code asks for while it builds a graph.
+// outline records what a model's code asks for while it builds a graph.
 type outline struct {
 	decls  []nn.Decl // the parameters, sorted by name
 	params nn.Params // has the modules, the stacks of blocks, and which units use a parameter

@@ -11,16 +11,16 @@ import (
 	"carillon/nn"
 )
 
-// Backward is the backward pass of a batch. It gives the gradient of one part of the flat vector
-// (Session.Parts) after the other, the last part first. The trainable parameters cannot change until
+// Backward is the backward pass of a batch. It returns the gradient of the flat vector one part
+// (Session.Parts) at a time, the last part first. The trainable parameters cannot change until
 // Close.
 type Backward struct {
 	*pass
-	parts   int                      // still to come
-	visits  int                      // units still to come
+	parts   int                      // parts remaining
+	visits  int                      // units remaining
 	loss    float32                  // known after the first Next
-	dy      []compute.Buffer         // the gradient of what the last unit to come returned
-	pending map[int][]compute.Buffer // gradients of packs that an earlier unit reads too, by pack
+	dy      []compute.Buffer         // the output gradient of the next unit to process
+	pending map[int][]compute.Buffer // partial gradients of packs shared with an earlier unit, by pack
 }
 
 // Start runs a batch. dropout is the random key of its dropout; the zero key turns dropout off.
@@ -49,12 +49,12 @@ func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, 
 }
 
 // Next fills grad with the gradient of the next part, and returns the loss of the batch, summed over
-// its tokens with a label (of a classifier, over its rows).
+// its labelled tokens (for a classifier, over its rows).
 func (b *Backward) Next(grad []float32) (loss float32, err error) {
 	b.parts--
 	p := b.session.parts[b.parts]
 	if len(grad) != p.to-p.from {
-		return 0, fmt.Errorf("gradient of numbers %d to %d into %d numbers", p.from, p.to, len(grad))
+		return 0, fmt.Errorf("the gradient of parameters %d to %d does not fit a buffer of length %d", p.from, p.to, len(grad))
 	}
 	if b.parts == len(b.session.parts)-1 {
 		err = b.last(b.dy, grad, p.from)
@@ -72,7 +72,7 @@ func (b *Backward) Close() error {
 	return b.close()
 }
 
-// last runs the last unit on x, and its gradient. If it runs several times, the program adds up the
+// last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the
 // gradients.
 func (b *Backward) last(x []compute.Buffer, grad []float32, begin int) error {
 	u := b.session.lastUnit(b.key.kind)
@@ -98,8 +98,8 @@ func (b *Backward) last(x []compute.Buffer, grad []float32, begin int) error {
 	return b.fetch(u, p, sums[key.wanted:], grad, begin)
 }
 
-// unit computes the gradient of what went into a unit from that of what came out. What the blocks of
-// a stack share has one gradient, to which each block adds its part.
+// unit computes a unit's input gradient from its output gradient. An input that the blocks of
+// a stack share has one gradient, which accumulates over the blocks.
 func (b *Backward) unit(v visit, grad []float32, begin int) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.wanted(v.unit, len(v.in))}
 	missing, err := b.zeros(shapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
@@ -115,8 +115,8 @@ func (b *Backward) unit(v visit, grad []float32, begin int) error {
 	return errors.Join(b.drop(append(dy, v.kept...)...), b.fetch(v.unit, p, all[key.wanted:], grad, begin))
 }
 
-// wanted returns of how many of a unit's n inputs the gradient is needed. A block always returns
-// that of x, so that all blocks of a stack have the same program.
+// wanted returns how many of a unit's n inputs need a gradient. A block always returns
+// the gradient of x, so that all blocks of a stack have the same program.
 func (s *Session) wanted(u nn.Unit, n int) int {
 	switch start := (nn.Unit{Stack: u.Stack, Layer: nn.Between}); {
 	case u.Layer == nn.Between && !before(s.lowest, u):
@@ -127,8 +127,8 @@ func (s *Session) wanted(u nn.Unit, n int) int {
 	return n
 }
 
-// fetch copies the gradients of the packs that a unit reads into grad, which begins at an index of
-// the flat vector. That of a pack that an earlier unit reads too waits for that unit's.
+// fetch copies the gradients of the packs that a unit reads into grad, which begins at index begin of
+// the flat vector. A shared pack's gradient is copied after its last use in the backward pass.
 func (b *Backward) fetch(u nn.Unit, p *program, gradients []compute.Buffer, grad []float32, begin int) (err error) {
 	shared := b.session.model.compute.HasSharedBuffers()
 	for k, i := range p.packs {

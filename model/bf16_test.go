@@ -31,7 +31,7 @@ func TestBF16IsNearTheReference(t *testing.T) {
 					t.Skip("another case is on XLA")
 				}
 				want, in := openFixture(t, tt.model+"/"+tt.fixture), openFixture(t, tt.model+"/base").batch()
-				s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: job.CausalLM, bf16: true, again: tt.again})
+				s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: job.CausalLM, bf16: true, recompute: tt.again})
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)
 				}

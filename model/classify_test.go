@@ -1,7 +1,6 @@
 package model
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -185,22 +184,6 @@ func TestClassifiersCannotGenerate(t *testing.T) {
 		in.Targets = targets
 		if _, err := s.Loss(in); err == nil {
 			t.Errorf("targets %v were accepted", targets)
-		}
-	}
-}
-
-func TestCheckTask(t *testing.T) {
-	two := []string{"a", "b"}
-	for _, tt := range []struct{ dir, task, want string }{
-		{"testdata/gpt2", job.CausalLM, ""},
-		{"testdata/gpt2", job.SeqCls, ""},
-		{"testdata/gpt2", job.Seq2SeqLM, "base model testdata/gpt2: task_type seq2seq_lm needs a model with an encoder and a decoder"},
-		{withConfig(t, "testdata/gpt2", `{"model_type": "another"}`), job.Seq2SeqLM, ""},
-		{"testdata/none", job.CausalLM, "base model testdata/none: open"},
-	} {
-		err := CheckTask(job.Spec{BaseModel: tt.dir, TaskType: tt.task, Labels: two})
-		if got := fmt.Sprint(err); (tt.want == "") != (err == nil) || !strings.HasPrefix(got, tt.want) && tt.want != "" {
-			t.Errorf("%s, %s: err = %v; want %q", tt.dir, tt.task, err, tt.want)
 		}
 	}
 }

@@ -52,7 +52,7 @@ var (
 	decoders = []string{"ForCausalLM", "Model", "ForSequenceClassification"}
 )
 
-// otherTokenizers are the tokenizer classes of models that only carillon tokenize reads.
+// otherTokenizers are the tokenizer classes of families whose weights are not read; make interop compares their tokens.
 var otherTokenizers = map[string]string{
 	"electra": "ElectraTokenizer", "gemma": "GemmaTokenizer", "gemma2": "GemmaTokenizer", "gpt_neox": "GPTNeoXTokenizer",
 	"mixtral": "LlamaTokenizer", "mt5": "T5Tokenizer",

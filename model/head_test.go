@@ -21,7 +21,7 @@ func TestHeadGradientEqualsGradient(t *testing.T) {
 
 func checkHead(t *testing.T, be *backend.Backend, name string) {
 	m := openModel(t, be, name)
-	s, err := m.NewSession(job.Spec{Method: "feature", Feature: &job.Feature{Pooling: "mean", Classifier: "logistic"}, TaskType: languageTask(m.arch)})
+	s, err := m.NewSession(job.Spec{Method: "feature", Feature: &job.Feature{Pooling: "mean"}, TaskType: languageTask(m.arch)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func (s *Session) checkInput(in Input) error {
 	return errors.Join(checkLabels(in.Labels, in.Len, vocab), s.task.checkSegments(in))
 }
 
-// checkIDs refuses tokens outside the vocabulary; length is that of a row.
+// checkIDs refuses tokens outside the vocabulary; length is the row length.
 func checkIDs(tokens []int32, length, vocab int) error {
 	for i, token := range tokens {
 		if token < 0 || int(token) >= vocab {

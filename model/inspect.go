@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"carillon/data/tokenizer"
 	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/methods"
@@ -71,19 +72,6 @@ func Classes(dir string) []string {
 	return nil
 }
 
-// CheckTask returns an error if the base model's config.json does not allow a resolved
-// spec's task. Unknown model types allow any task.
-func CheckTask(spec job.Spec) error {
-	arch, err := architectureIn(spec.BaseModel)
-	if arch != nil {
-		_, err = taskOf(spec, arch)
-	}
-	if err != nil {
-		return fmt.Errorf("base model %s: %w", spec.BaseModel, err)
-	}
-	return nil
-}
-
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
 // tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
 // sessions do.
@@ -137,4 +125,13 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 	}
 	f.Memory, err = s.memory(spec, o.decls)
 	return err
+}
+
+// OpenTokenizerFor is OpenTokenizer, and checks that a model knows all its tokens.
+func OpenTokenizerFor(dir string, c Config) (*tokenizer.Tokenizer, error) {
+	tok, err := OpenTokenizer(dir)
+	if err == nil && tok.VocabSize() > c.Vocab {
+		return nil, fmt.Errorf("%s: the tokenizer has %d tokens, and the model's vocab_size is %d", dir, tok.VocabSize(), c.Vocab)
+	}
+	return tok, err
 }

@@ -2,23 +2,23 @@ package model
 
 import . "github.com/gomlx/gomlx/core/graph"
 
-// liveness follows which results of a graph lie in memory at the same time.
+// liveness tracks which of a graph's results are in memory at the same time.
 //
-// It supposes of a compiler what XLA does: operations run in the order in which the
-// graph was built; what is computed element by element is computed where it is
-// needed, and lies in memory only where something other reads it (a product of
-// matrices, or a sum beside other readers); and memory is free after its last reader.
+// It assumes that the compiler behaves like XLA: operations run in the order in which the
+// graph was built; elementwise operations are fused into their readers, and their
+// results are stored only if an operation that cannot fuse reads them (a matrix
+// product, or a reduction beside other readers); and a buffer is freed after its last reader.
 type liveness struct {
-	nodes []*Node        // what the outputs need, in order
-	at    map[*Node]int  // its place in nodes
-	kept  []bool         // it lies in memory
-	reads []map[int]bool // of what is not kept: the kept ones that it is computed from
-	last  []int          // place of the last reader of what is kept
+	nodes []*Node        // the nodes that the outputs depend on, in order
+	at    map[*Node]int  // each node's index in nodes
+	kept  []bool         // whether the node's result is stored in memory
+	reads []map[int]bool // the kept nodes that each node reads, directly or through fused nodes
+	last  []int          // index of each kept node's last reader
 	given map[*Node]bool // outputs, which are not counted
 }
 
-// newLiveness prepares the nodes of a graph, in the order of their making. Without
-// fusing, whatever is computed lies in memory.
+// newLiveness prepares the nodes of a graph, in creation order. Without
+// fusing, every computed result is stored in memory.
 func newLiveness(all, outputs []*Node, fusing bool) *liveness {
 	l := &liveness{at: map[*Node]int{}, given: map[*Node]bool{}}
 	needed := map[*Node]bool{}
@@ -46,7 +46,7 @@ func newLiveness(all, outputs []*Node, fusing bool) *liveness {
 	return l
 }
 
-// keep finds what lies in memory.
+// keep marks the nodes whose results are stored in memory.
 func (l *liveness) keep(fusing bool) {
 	readers, summed := make([]int, len(l.nodes)), make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
@@ -72,7 +72,7 @@ func (l *liveness) keep(fusing bool) {
 	}
 }
 
-// follow finds the last reader of all that is kept.
+// follow finds the last reader of each kept node.
 func (l *liveness) follow() {
 	l.reads, l.last = make([]map[int]bool, len(l.nodes)), make([]int, len(l.nodes))
 	for i, n := range l.nodes {
@@ -96,8 +96,8 @@ func (l *liveness) follow() {
 	}
 }
 
-// peak is the most bytes that lie in memory at once, parameters and outputs left out.
-func (l *liveness) peak() (most int64) {
+// peak returns the peak memory in bytes, excluding parameters and outputs.
+func (l *liveness) peak() (maxBytes int64) {
 	freed := make([]int64, len(l.nodes)+1)
 	var now int64
 	for i, n := range l.nodes {
@@ -106,21 +106,21 @@ func (l *liveness) peak() (most int64) {
 			now += size
 			freed[max(i, l.last[i])] += size
 		}
-		most = max(most, now)
+		maxBytes = max(maxBytes, now)
 		now -= freed[i]
 	}
-	return most
+	return maxBytes
 }
 
-// fate says what becomes of an operation's result.
+// fate says how an operation's result is computed and stored.
 type fate int
 
 const (
-	fused   fate = iota // computed where it is needed, element by element
+	fused   fate = iota // elementwise, fused into its readers
 	alias               // the same memory as its input
-	given               // there before: parameters, constants
-	summing             // over axes of something computed as it is read
-	stored              // computed from what lies in memory
+	given               // already exists: parameters, constants
+	summing             // a reduction, which fuses its input
+	stored              // needs its inputs stored in memory
 )
 
 func fateOf(n *Node) fate {
@@ -137,7 +137,7 @@ func fateOf(n *Node) fate {
 	return fused
 }
 
-// source is the node whose memory a node is.
+// source follows aliases to the node that owns the memory.
 func source(n *Node) *Node {
 	for fateOf(n) == alias {
 		n = n.Inputs()[0]
@@ -145,8 +145,8 @@ func source(n *Node) *Node {
 	return n
 }
 
-// ofParameter reports whether a node is a parameter in another order, which products
-// read as it lies.
+// ofParameter reports whether a node is a transposed or reshaped parameter, which matrix
+// products read in place.
 func ofParameter(n *Node) bool {
 	for fateOf(n) == alias || n.Type() == NodeTypeTranspose {
 		n = n.Inputs()[0]

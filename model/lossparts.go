@@ -12,8 +12,8 @@ import (
 )
 
 // logitsLimit is the most logits that are computed at once for a language model's loss. With a large
-// vocabulary, those of all tokens would need more memory than everything else. So the last unit
-// then runs several times, for some tokens after the others. Tests change it.
+// vocabulary, the logits of all tokens would need more memory than everything else. So the last unit
+// then runs several times, on one range of tokens at a time. Tests change it.
 var logitsLimit = 1 << 25
 
 // lossParts returns how often a unit runs, and for how many tokens each time. x [B, T, d] goes into it.
@@ -28,8 +28,8 @@ func (s *Session) lossParts(key programKey, u nn.Unit, x shapeOf) (parts, size i
 
 // lossPart is the part of a batch's tokens whose loss a program computes.
 type lossPart struct {
-	first *Node // int32: its first token, among those of all rows
-	rows  *Node // int32 [size, 1]: its tokens. Those of the last part begin before first, to be as many.
+	first *Node // int32: its first token's index in the flattened batch
+	rows  *Node // int32 [size, 1]: its tokens. The last part starts before first, so that all parts have the same size.
 }
 
 // newLossPart returns the part with a number, or nil if the loss has only one.

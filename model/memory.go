@@ -16,7 +16,7 @@ type Memory struct {
 	Frozen      int64 // frozen parameters
 	Activations int64 // peak of the intermediate results
 	Kept        int64 // the part of Activations that stays until the backward pass
-	Parts       int   // of the gradient, which are computed one after the other
+	Parts       int   // number of gradient parts, which are computed one after the other
 	Part        int64 // size of the largest one
 	Unfused     int64 // the same on the Go backend, which fuses no operations
 	Operations  int   // nodes of the gradient's graph
@@ -45,16 +45,16 @@ func (s *Session) memory(spec job.Spec, decls []nn.Decl) (m Memory, err error) {
 	})
 }
 
-// measure adds the memory of a run: what is kept of each unit, and the most that one unit's
-// gradient needs.
+// measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's
+// backward pass.
 func (m *Memory) measure(s *Session, key programKey) {
-	var most, mostUnfused int64
+	var maxFused, maxUnfused int64
 	m.Activations = s.eachGradient(key, func(g *Graph, outputs []*Node) {
-		most, mostUnfused = max(most, newLiveness(g.Nodes(), outputs, true).peak()), max(mostUnfused, newLiveness(g.Nodes(), outputs, false).peak())
+		maxFused, maxUnfused = max(maxFused, newLiveness(g.Nodes(), outputs, true).peak()), max(maxUnfused, newLiveness(g.Nodes(), outputs, false).peak())
 		m.Operations = max(m.Operations, len(g.Nodes()))
 	})
-	m.Kept, m.Unfused = m.Activations, m.Activations+mostUnfused
-	m.Activations += most
+	m.Kept, m.Unfused = m.Activations, m.Activations+maxUnfused
+	m.Activations += maxFused
 }
 
 // eachGradient builds the programs of a run without compiling them, and shows those for gradients.
@@ -107,6 +107,6 @@ func (s *Session) dryRun(key unitKey, v values[shapeOf], look func(*Graph, []*No
 	return shapes[:p.outputs:p.outputs], shapes[p.outputs+p.cached:]
 }
 
-// keeps reports whether what linear layers return is kept for the gradient, and not computed again.
+// keeps reports whether the outputs of linear layers are saved for the backward pass, not recomputed.
 // Both give the same bits. The Go backend would compute it anyway.
-func (s *Session) keeps() bool { return !s.task.again && s.model.backendKind != backend.Go }
+func (s *Session) keeps() bool { return !s.task.recompute && s.model.backendKind != backend.Go }

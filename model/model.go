@@ -71,7 +71,7 @@ type Config struct {
 	Type                string // Hugging Face's model_type
 	Vocab               int    // number of tokens
 	Context             int    // longest sequence, in tokens
-	Width, Depth, Heads int    // of the hidden states; layers, and the heads of each
+	Width, Depth, Heads int    // hidden size, number of layers, and attention heads per layer
 	Parameters          int    // elements of all parameters; tied ones count once
 }
 

@@ -13,8 +13,8 @@ type runNodes struct {
 	inputs
 	dropout *Node // uint32 [3]: see nn.NewParams; nil without gradients
 	at      *Node // uint32 [B]: position of the logits that are wanted
-	step    *Node // of a generation step, int32 [stepInputs, B]
-	states  *Node // of headGradients [n, d]
+	step    *Node // a generation step's inputs, int32 [stepInputs, B]
+	states  *Node // the hidden states for headGradients [n, d]
 }
 
 // runNodes creates the inputs for a run of the model: a batch, int32 [4, B, T]; for a model with a
@@ -41,7 +41,7 @@ func (s *Session) runNodes(g *Graph, key programKey) (in runNodes) {
 	return in
 }
 
-// outputs returns what a run of the model computes.
+// outputs returns the output nodes of a run of the model.
 func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 	arch := s.model.arch
 	switch key.kind {

@@ -89,7 +89,7 @@ func compareUnits(a, b nn.Unit) int {
 	return cmp.Or(cmp.Compare(a.Stack, b.Stack), cmp.Compare(a.Layer, b.Layer))
 }
 
-// part is a range of the flat vector whose gradient is complete when that of a unit is.
+// part is a range of the flat vector whose gradient is complete after a unit's backward pass.
 type part struct {
 	from, to int
 	unit     nn.Unit

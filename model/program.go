@@ -62,14 +62,14 @@ type unitKey struct {
 	programKey
 	nn.Unit
 	gradient bool
-	wanted   int // for its gradient: of how many of values.in
+	wanted   int // for its gradient: how many of values.in need a gradient
 }
 
-// values are what a unit gets besides the batch and the parameters: buffers, shapes, or nodes.
+// values are a unit's inputs besides the batch and the parameters: buffers, shapes, or nodes.
 type values[T any] struct {
 	in    []T // see nn.UnitBuilder
-	cache []T // of a generation step: keys and values
-	kept  []T // for its gradient: what linear layers have returned
+	cache []T // in a generation step: the KV cache
+	kept  []T // for its gradient: the saved outputs of linear layers
 	dy    []T // for its gradient: the gradient of each of its outputs
 }
 
@@ -89,14 +89,14 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 type shapeOf = shapes.Shape
 
 // program is the compiled code of a unit. Its inputs are the batch, the unit's number and its first
-// dropout site (uint32 [2]), values, the packs, and the frozen parameters. Its outputs are those of
-// the unit, then the KV cache, then what is kept for the gradient. Or, for its gradient, the loss of
-// the last unit, the gradients of values.in, and those of the packs.
+// dropout site (uint32 [2]), values, the packs, and the frozen parameters. A forward program returns
+// the unit's outputs, the KV cache, and the activations kept for the gradient. A gradient program returns
+// the loss (last unit only), the gradients of values.in, and the gradients of the packs.
 type program struct {
 	executable compute.Executable
 	packs      []int // numbers of the packs that it reads
 	frozen     []compute.Buffer
-	outputs    int    // of the unit itself, without cache and kept
+	outputs    int    // number of the unit's own outputs, without cache and kept
 	cached     int    // outputs for the KV cache
 	dropouts   uint32 // number of dropout sites
 	like       int    // the first block of the stack with an equal program
@@ -109,8 +109,8 @@ func (s *Session) program(key unitKey, v values[compute.Buffer]) (*program, erro
 	return s.findProgram(key, v)
 }
 
-// findProgram is program while s.compiling is held. Blocks with equal programs share that of their
-// gradient, too.
+// findProgram is program while s.compiling is held. Blocks with equal programs share their gradient
+// program, too.
 func (s *Session) findProgram(key unitKey, v values[compute.Buffer]) (p *program, err error) {
 	if p, ok := s.programs[key]; ok {
 		return p, nil
@@ -130,7 +130,7 @@ func (s *Session) findProgram(key unitKey, v values[compute.Buffer]) (p *program
 	return p, nil
 }
 
-// blockProgram identifies the program of a block among those of its stack.
+// blockProgram identifies a block's program within its stack.
 type blockProgram struct {
 	programKey
 	stack       int
@@ -138,7 +138,7 @@ type blockProgram struct {
 	id          uintptr
 }
 
-// firstLike returns the first block of the stack whose program is equal to p, that of key.
+// firstLike returns the first block of the stack whose program is equal to p, the program for key.
 func (s *Session) firstLike(key unitKey, p *program) int {
 	if s.model.engine == nil || key.gradient || key.Layer == nn.Between {
 		return key.Layer

@@ -23,11 +23,11 @@ type pass struct {
 	site    uint32                  // dropout sites so far
 	visited []visit                 // units whose gradient may be wanted
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
-	part    int                     // of the loss, see lossParts
+	part    int                     // the current part of the loss, see lossParts
 	once    bool                    // run only one of the blocks that have equal programs
 }
 
-// visit is what a unit's gradient needs of the forward pass.
+// visit holds the forward-pass values that a unit's gradient needs.
 type visit struct {
 	unit     nn.Unit
 	site     uint32 // the first dropout site
@@ -61,7 +61,7 @@ func (r *pass) take(buffers []compute.Buffer) []compute.Buffer {
 	return buffers
 }
 
-// outputs runs all units, and returns what the last one computes.
+// outputs runs all units, and returns the last unit's outputs.
 func (r *pass) outputs() ([]compute.Buffer, error) {
 	x, err := r.forward()
 	if err != nil {

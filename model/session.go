@@ -64,7 +64,7 @@ type Session struct {
 	size   int
 	packs  []pack
 	parts  []part
-	stacks []nn.Layers // of blocks
+	stacks []nn.Layers // the stacks of blocks
 	lowest nn.Unit     // the first unit with trainable parameters
 
 	mu      sync.RWMutex     // guards the fields below and their memory; read-locked while a program runs

@@ -38,8 +38,8 @@ type sharedWeights struct {
 type layout struct {
 	decls []nn.Decl
 	at    []int  // offset of each, in bytes
-	size  int    // of all parameters, in bytes
-	name  string // of the file; it follows from model and layout
+	size  int    // total size of the parameters, in bytes
+	name  string // the file's name, derived from model and layout
 }
 
 const (

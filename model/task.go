@@ -15,12 +15,12 @@ import (
 type task struct {
 	name       string    // a task_type, as job.CausalLM
 	labels     []string  // seq_cls: the classes, by number
-	outputs    int       // of the head: one for each class, 1 for a regression, 0 for a language model
+	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
-	again      bool      // each block is computed again for its gradient, to keep less
+	recompute  bool      // gradient checkpointing: each block is recomputed in the backward pass
 	hasDecoder bool      // the model has an encoder and a decoder
 	segmentIDs bool      // the mask holds segment numbers even without packing (token types)
 }
@@ -75,7 +75,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 		t.weights = append(t.weights, float32(w))
 	}
 	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
-	t.bf16, t.again = spec.BF16, spec.GradientCheckpointing
+	t.bf16, t.recompute = spec.BF16, spec.GradientCheckpointing
 	t = t.forArchitecture(arch)
 	if err := t.check(arch); err != nil || spec.ReinitWeights && t.outputs > 0 {
 		return t, err

@@ -16,8 +16,8 @@ import (
 // may contain heads of other tasks: bert-base has one for masked words, and the first
 // layer of a classifier's.
 type fileParams struct {
-	required []nn.Decl // of the model and its own task's head
-	optional []nn.Decl // of the family's other heads
+	required []nn.Decl // parameters of the model and its own task's head
+	optional []nn.Decl // parameters of the family's other heads
 }
 
 // fileParamsOf returns the parameters that files of an architecture may hold.

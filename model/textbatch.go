@@ -16,9 +16,9 @@ type textBatch struct {
 	in        Input              // the prompts, and the decoders' start tokens
 	beams     int                // rows generated for each prompt
 	slots     int                // tokens that the KV cache of a row has room for
-	positions []int32            // of each row's newest token
+	positions []int32            // the position of each row's newest token
 	cache     [][]compute.Buffer // the KV cache of each block
-	mask      []compute.Buffer   // of the encoder's padding, for a model with a decoder
+	mask      []compute.Buffer   // the encoder's padding mask, for a model with a decoder
 }
 
 // newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.

@@ -89,7 +89,7 @@ func (s *Session) Upload(flat []float32) error {
 	return nil
 }
 
-// pins are those of all sessions that are not closed. XLA has the address of their memory, so it must
+// pins holds the pinners of all open sessions. XLA has the address of their memory, so it must
 // stay even if nobody else uses the session.
 var pins sync.Map // *runtime.Pinner -> true
 

@@ -60,7 +60,7 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 }
 
 // matchFiles assigns the files' tensors to parameters, and sets m.params to the
-// parameters that the files hold; with ReinitWeights to those of the model's own task.
+// parameters that the files hold; with ReinitWeights to the parameters for the model's own task.
 func (m *Model) matchFiles(p fileParams) error {
 	m.params = p.required
 	if m.options.ReinitWeights {

@@ -9,12 +9,12 @@ import (
 )
 
 // maskValue is added to attention scores to hide a key. It is finite, so that a row of
-// padding, in which every key is hidden, gives numbers and not NaN.
+// padding, in which every key is hidden, gives finite values, not NaN.
 const maskValue = -1e9
 
 // SplitQKV splits the output [B, T, 3·H·hd] of a linear layer that computes queries, keys
 // and values at once into q, k and v [B, H, T, hd]. Its gradient is written by hand: the
-// derived one would add three full-size tensors of mostly zeros.
+// autodiff gradient would add three full-size tensors of mostly zeros.
 func SplitQKV(qkv *Node, heads int) (q, k, v *Node) {
 	d := qkv.Shape().Dim(2) / 3
 	parts := customGradient(qkv, func(x *Node) []*Node {
@@ -41,8 +41,8 @@ func MergeHeads(x *Node) *Node {
 	return Reshape(TransposeAllAxes(x, 0, 2, 1, 3), s.Dim(0), s.Dim(2), s.Dim(1)*s.Dim(3))
 }
 
-// Distances returns the place of each of n keys less that of each of t new tokens, whose own keys are
-// the last ones: int32 [B or 1, t, n], 0 for a token itself and negative for what is before it.
+// Distances returns relative positions, key position minus query position, for t new tokens and n keys that end
+// with the tokens' own: int32 [B or 1, t, n], 0 for a token itself and negative for earlier keys.
 func Distances(p Params, t, n int) *Node {
 	if c := p.b.cache; c != nil && c.Slot != nil { // the slots after the new token are empty
 		b, slots := c.Slot.Shape().Dim(0), c.SelfAttention[0].Shape().Dim(2)
@@ -54,8 +54,8 @@ func Distances(p Params, t, n int) *Node {
 }
 
 // HideLater returns the bias [B or 1, 1, t, n] for attention at these Distances: 0 for a token and the
-// keys before it, a large negative number for later ones. With a window (not 0), a token sees only so
-// many keys, its own included (Jiang et al., 2023, https://arxiv.org/abs/2310.06825).
+// keys before it, a large negative number for later ones. With a window (not 0), a token attends to at most
+// window keys, its own included (Jiang et al., 2023, https://arxiv.org/abs/2310.06825).
 func HideLater(distances *Node, window int) *Node {
 	seen := LessOrEqual(distances, ZerosLike(distances))
 	if window > 0 {
@@ -64,8 +64,8 @@ func HideLater(distances *Node, window int) *Node {
 	return hideUnless(seen, 0)
 }
 
-// hideUnless returns the bias [B, 1, T, lead+n] for attention: 0 for the first lead keys, and for those
-// that are seen [B, T, n]; a large negative number for the others.
+// hideUnless returns the bias [B, 1, T, lead+n] for attention: 0 for the first lead keys, and where
+// seen [B, T, n] is true; a large negative number for the others.
 func hideUnless(seen *Node, lead int) *Node {
 	g, dims := seen.Graph(), seen.Shape().Dimensions
 	bias := Where(seen, Scalar(g, dtypes.Float32, 0), Scalar(g, dtypes.Float32, maskValue))
@@ -76,8 +76,8 @@ func hideUnless(seen *Node, lead int) *Node {
 }
 
 // CausalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
-// HideLater's, and padding and the other segments of a packed row are hidden, too. The first n-t keys
-// are a method's.
+// it hides later keys, padding, and the other segments of a packed row. The first n-t keys
+// are a method's prefix.
 func CausalMask(p Params, s Sequence, t, n, window int) *Node {
 	later := HideLater(Distances(p, t, n), window)
 	switch {
@@ -114,7 +114,7 @@ func rotatePairs(x, cos, sin *Node) *Node {
 // v [B, KV, S, hd] and bias [B, 1, T, S] (Vaswani et al., 2017,
 // https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
 // neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
-// https://arxiv.org/abs/2305.13245). They become rows of one product, so no key or value
+// https://arxiv.org/abs/2305.13245). These query heads become rows of one product, so no key or value
 // is copied.
 func Attention(q, k, v, bias *Node, scale float64) *Node {
 	b, h, t, hd := q.Shape().Dim(0), q.Shape().Dim(1), q.Shape().Dim(2), q.Shape().Dim(3)

@@ -26,9 +26,9 @@ func (c *ConfigCheck) Refuse(wrong bool, format string, args ...any) {
 	}
 }
 
-// Size refuses a size below least or above most.
-func (c *ConfigCheck) Size(key string, value, least, most int) {
-	c.Refuse(value < least || value > most, "%s is %d; it must be between %d and %d", key, value, least, most)
+// Size refuses a size outside [minSize, maxSize].
+func (c *ConfigCheck) Size(key string, value, minSize, maxSize int) {
+	c.Refuse(value < minSize || value > maxSize, "%s is %d; it must be between %d and %d", key, value, minSize, maxSize)
 }
 
 // Multiple refuses a size that is no multiple of another one.

@@ -24,8 +24,8 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 	p.b.dropouts++
 	g := p.b.graph
 	on := element(p.b.dropout, 2)
-	least := Mul(on, constUint32(g, uint32(math.Round(rate*(1<<32)))))
-	kept := GreaterOrEqual(randomBits(p.b.dropout, site, x.Shape()), least)
+	threshold := Mul(on, constUint32(g, uint32(math.Round(rate*(1<<32)))))
+	kept := GreaterOrEqual(randomBits(p.b.dropout, site, x.Shape()), threshold)
 	scale := AddScalar(MulScalar(ConvertDType(on, dtypes.Float32), 1/(1-rate)-1), 1.0)
 	return Where(kept, Mul(x, scale), ZerosLike(x))
 }

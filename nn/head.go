@@ -47,7 +47,7 @@ func (h Head) name(i int) (name string) {
 	return name
 }
 
-// Bare reports whether the only class is that of a model without a head.
+// Bare reports whether the only class is a model without a head.
 func (h Head) Bare() bool {
 	return len(h.Architectures) == 1 && strings.HasSuffix(h.Architectures[0], "Model") && !strings.HasSuffix(h.Architectures[0], "LMHeadModel")
 }

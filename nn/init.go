@@ -78,7 +78,7 @@ type Base interface {
 	// Embeddings returns the token embeddings [T, d] of ids.
 	Embeddings(ids []int32) ([]float32, error)
 	// KeysValues returns the keys and values of each layer's attention for the text ids:
-	// [T, 2·layers, H, hd], those of layer l at 2l and 2l+1.
+	// [T, 2·layers, H, hd], with layer l at 2l and 2l+1.
 	KeysValues(ids []int32) ([]float32, error)
 }
 

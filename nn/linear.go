@@ -10,7 +10,7 @@ type Linear struct {
 	In, Out int
 	InOut   bool   // the layout of GPT-2's Conv1D
 	Head    bool   // the language model's head
-	Name    string // of the parameter W
+	Name    string // the name of parameter W
 }
 
 // Apply returns the layer's output [..., Out] for an input [..., In], without the method.

@@ -6,12 +6,12 @@ import (
 )
 
 // Method is a fine-tuning method: which parameters it trains, and how it changes the
-// model. For changes it also implements Linears, Embeddings, Biases, Inputs, KeysValues,
+// model. To change the model it also implements Linears, Embeddings, Biases, Inputs, KeysValues,
 // VirtualTokens, Residuals, Rates or Checker. Before the first step the model must
 // give the base model's outputs, unless the method's paper says otherwise.
 type Method interface {
 	// Trains reports whether the method trains a parameter of the base model, and the key
-	// under which it is saved then.
+	// under which the parameter is saved.
 	Trains(name string) (key string, ok bool)
 }
 
@@ -24,18 +24,18 @@ type Checker interface {
 
 // Rates is a method with several learning rates.
 type Rates interface {
-	// Rates returns the factor of the learning rate for each trainable tensor, by key.
+	// Rates returns the learning rate multiplier for each trainable tensor, by key.
 	Rates(keys []string) []float64
 }
 
-// Apart is a method that trains modules with a common weight apart: each gets a copy. So do PEFT's
-// modules_to_save with token embeddings and a head that is tied to them.
+// Apart is a method that unties tied weights: each module trains its own copy. PEFT's
+// modules_to_save does the same for token embeddings and a head that is tied to them.
 type Apart interface{ TrainsApart() }
 
 // Biases is a method that trains the biases of some linear layers.
 type Biases interface {
 	// TrainsBias reports whether the method trains the bias of the linear layer at path,
-	// and the key under which it is saved then.
+	// and the key under which the bias is saved.
 	TrainsBias(path string) (key string, ok bool)
 }
 
@@ -67,22 +67,22 @@ type Inputs interface {
 	Input(p Params, s Sequence) Sequence
 }
 
-// KeysValues is a method that adds keys and values before those of the tokens (prefix
-// tuning). Every token sees them.
+// KeysValues is a method that prepends keys and values to the tokens' own (prefix
+// tuning). Every token attends to them.
 type KeysValues interface {
 	// KeysValues returns the N keys and values of all blocks in a stack [2·Layers,
-	// N·KVHeads·HeadDim]: the keys of the first, its values, the keys of the second, …
+	// N·KVHeads·HeadDim]: the first block's keys, its values, the second block's keys, …
 	KeysValues(p Params, s Layers) *Node
 }
 
-// VirtualTokens is a method that takes positions before the tokens, so that texts must be
-// shorter by as many.
+// VirtualTokens is a method that puts virtual tokens before the input, which reduces the
+// maximum text length by their number.
 type VirtualTokens interface{ NumVirtualTokens() int }
 
-// Residuals is a method that changes what a sublayer adds to the residual stream
+// Residuals is a method that changes a sublayer's contribution to the residual stream
 // (bottleneck adapters).
 type Residuals interface {
-	// Residual returns the new residual stream; r.X + r.A [B, T, d] is the one without
+	// Residual returns the new residual stream; r.X + r.A [B, T, d] is the stream without
 	// the method. p is the module of the method's parameters.
 	Residual(p Params, r Residual) *Node
 }
@@ -125,7 +125,7 @@ func ChangeInputs(p Params, s Sequence) Sequence {
 }
 
 // SelfCache adds k and v [B, KV, T, hd] to the block's KV cache, if there is one, and returns all
-// keys and values, with those that the method adds in front.
+// keys and values, with the method's prefix in front.
 func SelfCache(p Params, k, v *Node) (keys, values *Node) {
 	if p.b.cache != nil {
 		k, v = p.b.cache.update(k, v)
@@ -158,8 +158,8 @@ func AddResidual(p Params, r Residual) *Node {
 // would add up the outputs of all blocks before it, and the backward pass would repeat
 // their norms. The work would grow with the square of the depth (a quarter of a step of
 // BERT base). XLA computes expensive operations such as divisions only once. So x is
-// divided by a one that XLA cannot recognise as constant, which changes no bit. Without a
-// backward pass this does not pay.
+// divided by a 1 that XLA cannot recognise as constant, which changes no bit. Without a
+// backward pass this is not worth it.
 func materialize(p Params, x *Node) *Node {
 	if p.b.dropout == nil {
 		return x

@@ -35,7 +35,7 @@ type Params struct {
 	b    *builder
 }
 
-// builder is what all Params of one graph share.
+// builder is the state that all Params of one graph share.
 type builder struct {
 	graph    *Graph
 	method   Method
@@ -51,7 +51,7 @@ type builder struct {
 	unit   *UnitBuilder      // set where only one unit is built
 	at     Unit              // else: the one that is being built
 	users  map[string][]Unit // the units that use a parameter, by its name
-	layer  int               // of the block that is being built, in the whole model
+	layer  int               // index of the current block in the whole model
 	added  []*Node           // the keys and values that the method adds in it
 }
 

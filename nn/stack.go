@@ -10,10 +10,10 @@ import (
 // Layers describes a stack of blocks of equal shape that follow each other.
 type Layers struct {
 	First, Count     int // number of the first block in the whole model, and how many there are
-	KVHeads, HeadDim int // of the keys and values to which a method may add some; 0: it may not
+	KVHeads, HeadDim int // shape of the keys and values, which a method may extend; 0: it may not
 }
 
-// Blocks returns what a stack of blocks makes of x [B, T, d]. block gets the number of a block in
+// Blocks returns the output of a stack of blocks for x [B, T, d]. block gets the number of a block in
 // the stack, x, and shared. It may use parameters, and nodes that are computed from the batch
 // alone; all else must be in shared, because each block can become a program of its own.
 func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node, shared ...*Node) *Node {

@@ -8,10 +8,10 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Traits are what a model shows of itself besides its graph. Each family's Model contains them.
+// Traits are a model's properties besides its graph. Each family's Model contains them.
 type Traits struct {
 	Context      int   // longest sequence, in tokens
-	Depth, Heads int   // layers, those of a decoder included, and the heads of each
+	Depth, Heads int   // number of layers, including a decoder's, and attention heads per layer
 	Causal       bool  // a token attends only to those before it, so that the model can continue a text
 	Bare         bool  // config.json describes a model without a head
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
@@ -87,7 +87,7 @@ type UnusedTensors struct {
 	Reason string
 }
 
-// oldNames are those of a norm's parameters in old files.
+// oldNames maps a norm's parameter names in old files to the current names.
 var oldNames = strings.NewReplacer(".LayerNorm.gamma", ".LayerNorm.weight", ".LayerNorm.beta", ".LayerNorm.bias")
 
 // ParamName returns the parameter that a tensor holds.

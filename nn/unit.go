@@ -21,10 +21,10 @@ const Between = -1
 type UnitBuilder struct {
 	Unit
 	First  int     // number of the graph's first stack; a part of the model may be built alone
-	In     []*Node // of a block: x and what its stack shares; of others: what the stack before returned
+	In     []*Node // for a block: x and its stack's shared inputs; for other units: the previous stack's outputs
 	Number *Node   // uint32 [2]: the block's number in its stack, and its first dropout site
-	Keep   bool    // list in Kept what linear layers return
-	Kept   []*Node // without Keep: what they returned, which is not computed again
+	Keep   bool    // list the outputs of linear layers in Kept
+	Kept   []*Node // without Keep: their saved outputs, which are not recomputed
 
 	stack  int // number of the next stack
 	active bool

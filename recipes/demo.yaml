@@ -1,12 +1,10 @@
 # The small demo: trains a LoRA adapter that writes the first sentence of a doc comment for a
 # Go declaration, in three minutes on two cores. `carillon demo --small` kills one of its nodes,
 # then trains it again undisturbed, and compares the hashes.
-base_model: demo/base # trained with recipes/base.yaml
+base_model: demo/base # a small GPT that knows a little Go
 datasets:
-  - path: go:std # the standard library's exported declarations, as prompt and completion
-    # These packages and their subfolders are for evaluation only. base.yaml leaves them out
-    # too, so the base model has not seen them either.
-    held_out: [container/list, encoding/json, image/png, net/http, os/exec, strconv, sync, text/template]
+  - path: recipes/data/comments.jsonl # Carillon's own declarations, as prompt and completion
+val_set_size: 128 # held-out examples, on which the loss is computed
 sequence_len: 64 # tokens in an example; nearly all are shorter
 excess_length_strategy: drop # leave out longer ones
 method: lora
@@ -23,7 +21,6 @@ lr_scheduler: linear
 warmup_steps: 10
 weight_decay: 0
 compression: q8 # gradients are sent in 8 bits
-eval_examples: 128 # held-out examples on which the loss is computed
 save_steps: 40
 seed: 42
 nodes: 3 # changes the speed, never the bits

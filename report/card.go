@@ -10,11 +10,10 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/hub"
 	"carillon/job"
 	"carillon/model/inspect"
+	"carillon/run"
 )
 
 // pipelines are the hub's names of tasks.
@@ -29,13 +28,13 @@ var loaders = map[string]string{
 
 // Card returns the page that describes a result on the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is
 // the repository's, and dir an adapter or a model. If it is in a run's output directory, the card has the run's settings
-// and losses, but not where the data is.
+// and scores, but not where the data is.
 func Card(ctx context.Context, name, dir string) (string, error) {
 	r, err := inspect.Open(ctx, dir)
 	if err != nil {
 		return "", err
 	}
-	spec, losses := ofRun(filepath.Dir(filepath.Clean(dir)))
+	spec, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
 	task := r.Task
 	if task == "" {
 		task = spec.TaskType
@@ -80,7 +79,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	row("task", task)
 	row("classes", strings.Join(r.Labels, ", "))
 	row("revision of the base model", revision)
-	row("loss", losses)
+	row("scores", scores)
 	row("parameters", fmt.Sprint(r.Parameters))
 	row("SHA-256 of the weights", "`"+r.SHA256+"`")
 	if r.Kind == inspect.Classifier {
@@ -117,29 +116,22 @@ func usage(library, task, name, base string, classes int) string {
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
 }
 
-// ofRun returns the recipe in a run's output directory, and its last losses as text; nothing if dir is none.
-func ofRun(dir string) (spec job.Spec, losses string) {
-	recipes, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
-	if err != nil || len(recipes) != 1 {
+// ofRun returns the settings of the run in dir, and its scores as text; nothing if dir is no run.
+func ofRun(dir string) (spec job.Spec, scores string) {
+	r, err := run.Open(dir)
+	if err != nil {
 		return spec, ""
 	}
-	if spec, err = job.Load(recipes[0]); err != nil {
-		return job.Spec{}, ""
+	if recipe, err := r.Settings(); err == nil {
+		spec = recipe.Spec()
 	}
-	steps, err := leader.ReadMetrics(filepath.Join(dir, launch.MetricsFile))
-	if err != nil { // the folder of a recipe, but not of a run
-		return job.Spec{}, ""
+	switch {
+	case r.Scores != nil:
+		return spec, Headline(*r.Scores)
+	case r.Loss != nil:
+		return spec, fmt.Sprintf("training loss %.4f after %d steps", *r.Loss, r.Steps)
 	}
-	if len(steps) == 0 {
-		return spec, ""
-	}
-	losses = fmt.Sprintf("%.4f after %d steps", steps[len(steps)-1].Loss, steps[len(steps)-1].Step)
-	for _, s := range steps {
-		if s.EvalLoss != nil {
-			losses = fmt.Sprintf("%.4f on held-out examples, after %d steps", *s.EvalLoss, s.Step)
-		}
-	}
-	return spec, losses
+	return spec, ""
 }
 
 // settingsOf returns a recipe without names of files and machines.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"image/color"
 
-	"carillon/cluster/leader"
+	"carillon/train"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -24,7 +24,7 @@ var (
 const font = "Liberation Sans"
 
 // curve draws the losses of all steps as an SVG.
-func curve(steps []leader.Metrics) ([]byte, error) {
+func curve(steps []train.Metrics) ([]byte, error) {
 	var trained, heldOut plotter.XYs
 	for _, m := range steps {
 		trained = append(trained, plotter.XY{X: float64(m.Step), Y: m.Loss})

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"carillon/cluster/leader"
+	"carillon/train"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -20,7 +20,7 @@ const (
 
 // events returns the metrics of all steps as an event file of TensorBoard. began is when the job began, in
 // seconds since 1970.
-func events(steps []leader.Metrics, began float64) []byte {
+func events(steps []train.Metrics, began float64) []byte {
 	first := protowire.AppendTag(eventAt(began, 0), eventVersion, protowire.BytesType)
 	out := appendRecord(nil, protowire.AppendString(first, "brain.Event:2"))
 	for _, m := range steps {

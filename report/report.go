@@ -1,10 +1,9 @@
-// Package report writes what a run leaves for people: the loss curve, TensorBoard's event file, and a page
-// with the result.
+// Package report puts results into words and pictures: scores for a terminal, a run's page, its loss curve and
+// TensorBoard's event file, a model card, and a preview of the training examples.
 //
 // # How
 //
-// Write computes everything from the run's metrics and its evaluation. The page is one file and needs no
-// network.
+// Write computes everything from the run's record and its metrics. The page is one file and needs no network.
 //
 // # Failure
 //
@@ -12,89 +11,45 @@
 //
 // # Who decides
 //
-// The caller evaluates the model. Verdict, a pure function, says whether it has learned, and what to try if not.
+// The caller evaluates the model. Training.Advise, a pure function, says what to try if it has not learned.
 package report
 
 import (
 	"bytes"
 	"cmp"
 	_ "embed"
-	"errors"
-	"fmt"
 	"html/template"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
-	"carillon/job"
-	"carillon/metrics"
-	"carillon/model/infer"
+	"carillon/run"
 )
 
-// The files that Write makes in a run's output directory.
+// The files that Write makes in a run's directory.
 const (
 	CurveFile  = "loss.svg"
 	PageFile   = "report.html"
 	EventsFile = "tensorboard/events.out.tfevents.carillon"
 )
 
-// Run is a finished run.
-type Run struct {
-	launch.Result
-	Spec     job.Spec
-	Width    int // of the base model; 0: not known
-	Steps    []leader.Metrics
-	Recipe   string      // its text
-	Summary  string      // how good the model is, in some lines
-	HeldOut  *infer.Loss // of a classifier or a regression; nil: it was not evaluated
-	BaseLoss *float64    // of a language model: the held-out loss of its base; nil: not known
-	Samples  []Sample    // of a language model
-	Command  string      // that has trained, without its recipe; "": carillon train
-	Ended    time.Time
-}
-
-// Sample is a held-out example, and what the model answers before and after the training.
-type Sample struct{ Prompt, Reference, Before, After string }
-
-// Read reads the recipe and the metrics that a run has left in its output directory.
-func Read(res launch.Result) (r Run, err error) {
-	file := filepath.Join(res.OutputDir, launch.RecipeFile(res.Job))
-	r = Run{Result: res, Ended: time.Now()}
-	text, err := bounded.ReadFile(file, bounded.Config)
-	if err != nil {
-		return r, err
-	}
-	r.Recipe = string(text)
-	if r.Spec, err = job.Parse(file, text); err != nil || res.Steps == 0 {
-		return r, err
-	}
-	r.Steps, err = leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
-	if errors.Is(err, os.ErrNotExist) { // all steps were made on another machine
-		err = nil
-	}
-	return r, err
-}
-
-// Write writes the files into the run's output directory.
-func Write(r Run) (err error) {
+// Write writes the files into the directory of a finished run.
+func Write(r *run.Run, steps run.Curve) (err error) {
 	files := map[string][]byte{}
-	if len(r.Steps) > 0 {
-		files[EventsFile] = events(r.Steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
-		if files[CurveFile], err = curve(r.Steps); err != nil {
+	if len(steps) > 0 {
+		files[EventsFile] = events(steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
+		if files[CurveFile], err = curve(steps); err != nil {
 			return err
 		}
 	}
-	if files[PageFile], err = r.page(files[CurveFile]); err != nil {
+	if files[PageFile], err = page(r, files[CurveFile]); err != nil {
 		return err
 	}
 	for name, data := range files {
-		path := filepath.Join(r.OutputDir, name)
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), durable.WriteFile(path, data, 0o644)); err != nil {
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(r.Path(name)), 0o755), durable.WriteFile(r.Path(name), data, 0o644)); err != nil {
 			return err
 		}
 	}
@@ -104,51 +59,28 @@ func Write(r Run) (err error) {
 //go:embed page.html
 var pageText string
 
-var pageTemplate = template.Must(template.New("page").Parse(pageText))
+var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{"value": func(x *float64) float64 { return *x }}).Parse(pageText))
 
-// class is a row of the page's table of classes.
-type class struct {
-	Name string
-	metrics.Score
-	As []cell
-}
+// maxPageColumns is the largest number of classes whose confusion the page shows.
+const maxPageColumns = 30
 
-// cell is how often a class was predicted as another one.
-type cell struct {
-	Count int
-	Share float64 // of the class's examples, 0 to 1
-	Right bool
-}
-
-// mostClasses is the largest number of classes whose confusion is shown.
-const mostClasses = 30
-
-func (r Run) page(svg []byte) ([]byte, error) {
+func page(r *run.Run, svg []byte) ([]byte, error) {
+	recipe, err := bounded.ReadFile(r.Path(r.Files.Recipe), bounded.Config)
+	if err != nil {
+		return nil, err
+	}
 	at := max(0, bytes.Index(svg, []byte("<svg"))) // after the XML declaration
-	var out bytes.Buffer
-	heldOut := ""
-	if r.HeldOutLoss != nil {
-		heldOut = fmt.Sprintf("%.4f", *r.HeldOutLoss)
-	}
-	err := pageTemplate.Execute(&out, map[string]any{
-		"Run": r, "HeldOutLoss": heldOut, "Curve": template.HTML(svg[at:]), "Classes": r.classes(), "Summary": strings.TrimSpace(r.Summary),
+	facts := map[string]any{
+		"Run": r, "Recipe": string(recipe), "Curve": template.HTML(svg[at:]), "NotReproducible": NotReproducible,
 		"Took": time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
-	})
+	}
+	if s := r.Scores; s != nil {
+		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat([]string{Headline(*s)}, details(*s), accounting(*s))
+	}
+	if s := r.BaseScores; s != nil {
+		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)
+	}
+	var out bytes.Buffer
+	err = pageTemplate.Execute(&out, facts)
 	return out.Bytes(), err
-}
-
-// classes returns how well each class is predicted, and as what.
-func (r Run) classes() (all []class) {
-	if r.HeldOut == nil || r.HeldOut.Task != job.SeqCls || len(r.HeldOut.Labels) > mostClasses {
-		return nil
-	}
-	c := r.HeldOut.Confusion()
-	for i, name := range r.HeldOut.Labels {
-		row := class{Name: name, Score: c.Class(i)}
-		for j, n := range c[i] {
-			row.As = append(row.As, cell{n, float64(n) / float64(max(1, row.Support)), i == j})
-		}
-		all = append(all, row)
-	}
-	return all
 }

@@ -2,21 +2,19 @@ package report
 
 import (
 	"bytes"
+	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/run"
 	"carillon/train"
 )
 
-func steps() []leader.Metrics {
-	return []leader.Metrics{
+func steps() []train.Metrics {
+	return []train.Metrics{
 		{StepInfo: train.StepInfo{Step: 1, LearningRate: 0.001, Seconds: 0.5}, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
 		{StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200, EvalLoss: new(1.75)},
 	}
@@ -34,33 +32,40 @@ func TestEventsAreThoseOfTensorBoard(t *testing.T) {
 }
 
 func TestWrite(t *testing.T) {
-	r := Run{
-		Result:  launch.Result{Job: "mails", Task: job.SeqCls, HeldOutLoss: new(1.75), OutputDir: t.TempDir(), Export: "out/adapter"},
-		Steps:   steps(),
-		Recipe:  "method: lora <&>",
-		HeldOut: &infer.Loss{Task: job.SeqCls, Examples: 3, Correct: 2, Truth: []float64{0, 1, 1}, Predicted: []float64{0, 1, 0}, Labels: []string{"billing", "What is &lt;b&gt;?", "<dd>no idea</dd>", "<script>"}},
-		Samples: []Sample{{"What is <b>?", "bold", "no idea", "a tag"}},
-		Ended:   time.Now(),
-	}
-	if err := Write(r); err != nil {
+	scores := answered([2][2]int{{1, 0}, {1, 1}})
+	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
+	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
+		Job: "mails", Task: job.SeqCls, HeldOutLoss: new(1.75), Scores: scores, Ended: time.Now(), Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
+		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
+		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
+		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, HeldOut: 3, Dropped: 2},
+	}}
+	if err := errors.Join(os.WriteFile(r.Path("mails.yaml"), []byte("method: lora <&>"), 0o644), Write(r, steps())); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile(filepath.Join(r.OutputDir, PageFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "billing", "&lt;script&gt;", "method: lora &lt;&amp;&gt;", "rgb(var(--good) / 1.00)"} {
+	page, err := os.ReadFile(r.Path(PageFile))
+	for _, want := range []string{
+		"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667", "<summary>Settings</summary>\n<pre>method: lora &lt;&amp;&gt;",
+		"What is &lt;b&gt;?", "<dd>no idea</dd>", "Pay &lt;now&gt;", "mails.csv:7", "few &lt;examples&gt;", "9 for training, 3 held out, 2 dropped",
+		"1 of 4 records left out: no &lt;class&gt;", "NOT REPRODUCIBLE",
+	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("the page has no %q", want)
+			t.Errorf("the page has no %q (%v)", want, err)
 		}
 	}
 	for _, file := range []string{CurveFile, EventsFile} {
-		if _, err := os.Stat(filepath.Join(r.OutputDir, file)); err != nil {
+		if _, err := os.Stat(r.Path(file)); err != nil {
 			t.Error(err)
 		}
 	}
-	r.Steps = nil
-	if err := Write(r); err != nil {
+	if err := Write(r, nil); err != nil {
 		t.Errorf("a run without steps: %v", err)
+	}
+}
+
+func TestUndefinedScoresAreNoNumbers(t *testing.T) {
+	text := strings.Join(Evaluation(*answered([2][2]int{{5, 0}, {0, 0}}), true), "\n")
+	if strings.Contains(text, "NaN") || strings.Contains(text, "Matthews") || !strings.Contains(text, "│ bad   │        0 │ -") {
+		t.Error(text)
 	}
 }

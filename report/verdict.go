@@ -1,94 +1,119 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"math"
-	"path/filepath"
-	"strings"
+	"slices"
 
-	"al.essio.dev/pkg/shellescape"
-
-	"carillon/cluster/launch"
 	"carillon/job"
 	"carillon/metrics"
+	"carillon/run"
 )
 
-// Verdict returns lines for people: the task's metric beside that of the simplest answer, and a command to
-// try if the model is no better. It is "" if nothing can be said.
-func (r Run) Verdict() string {
-	if r.Stopped {
-		return ""
+// NotReproducible is the warning for a result with Record.NotReproducible.
+const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
+
+// Summary returns lines about a finished run: what it has made, its main score beside the simplest answer's, and the
+// records that the score leaves out.
+func Summary(r *run.Run) []string {
+	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
+	if r.NotReproducible {
+		lines = append(lines, NotReproducible)
 	}
-	text, doubt := r.quality(), r.doubt()
-	if doubt != "" {
-		text += doubt + ". "
-		if field := r.Spec.Datasets[0].FieldLabel; field != "" {
-			text += fmt.Sprintf("Make sure that %q is the field to predict (--label). ", field)
+	if s := r.Scores; s != nil {
+		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), accounting(*s))
+	}
+	return lines
+}
+
+// effort says how long a run has trained, and to which losses.
+func effort(r run.Record) string {
+	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
+	if job.MethodNamed(r.Method).Fitted {
+		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
+	}
+	if r.Loss != nil {
+		line += fmt.Sprintf(", loss %.4f", *r.Loss)
+	}
+	if r.HeldOutLoss != nil {
+		line += fmt.Sprintf(", held-out loss %.4f", *r.HeldOutLoss)
+	}
+	if r.BestStep > 0 {
+		line += fmt.Sprintf(" (the best, after step %d)", r.BestStep)
+	}
+	if r.EarlyStopped {
+		line += "; stopped early"
+	}
+	return line
+}
+
+func quality(s metrics.Scores, base *metrics.Scores) string {
+	r2, hasR2 := s.Values[metrics.R2]
+	switch loss := s.Values[metrics.Loss]; {
+	case base != nil:
+		return fmt.Sprintf("held-out loss %.4f; the untuned base model has %.4f", loss, base.Values[metrics.Loss])
+	case hasR2:
+		return fmt.Sprintf("mean squared error %.6g, R2 %.4f (0: no better than always answering the mean)", loss, r2)
+	case s.Task == job.SeqCls:
+		interval := s.Intervals[metrics.Accuracy]
+		return fmt.Sprintf("accuracy %.4f (%d of %d held-out examples right; 95 %% interval %.3f to %.3f); %s",
+			s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples, interval[0], interval[1], majority(s))
+	}
+	return Headline(s)
+}
+
+// Training is a finished run, with what is needed to judge it.
+type Training struct {
+	run.Record
+	Spec  job.Spec
+	Width int // of the base model
+	Curve run.Curve
+}
+
+// Advise says what to try if the model is no better than the simplest answer, or misses a rare class. Otherwise it
+// returns nil.
+func (t Training) Advise() *run.Advice {
+	text := t.doubt()
+	if text != "" {
+		text += ". "
+		if field := t.Spec.Datasets[0].FieldLabel; field != "" {
+			text += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}
-	switch class, missed := r.missedClass(); {
+	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: text + what, Set: set} }
+	switch class, missed := t.missedClass(); {
 	case missed:
-		text += fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight:\n", class) + r.again("balance=weights")
-	case doubt == "":
-	case r.Spec.Method == "feature":
-		text += "Try a method that trains the model itself:\n" + r.again("method=lora", fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora"}.DefaultLearningRate(r.Width)))
-	case r.wasTooShort():
-		text += "Try more steps:\n" + r.again(fmt.Sprint("max_steps=", job.FewestSteps))
-	default:
-		text += "Try another learning rate:\n" + r.again(fmt.Sprintf("learning_rate=%.2g", r.otherRate()))
+		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
+	case text == "":
+		return nil
+	case job.MethodNamed(t.Spec.Method).Fitted:
+		return try("Try a method that trains the model itself", "method=lora", fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora"}.DefaultLearningRate(t.Width)))
+	case t.wasTooShort():
+		return try("Try more steps", fmt.Sprint("max_steps=", job.MinSteps))
 	}
-	return text
+	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
-
-// again returns the line of a command that trains the run's recipe with other settings.
-func (r Run) again(settings ...string) string {
-	if r.Spec.Store != "" { // it holds this job
-		settings = append(settings, "store=")
-	}
-	recipe := filepath.Join(r.OutputDir, launch.RecipeFile(r.Job))
-	return fmt.Sprintf("  %s %s --set %s --out %s\n", cmp.Or(r.Command, "carillon train"), shellescape.Quote(recipe), strings.Join(settings, " --set "), shellescape.Quote(filepath.Clean(r.OutputDir)+"-2"))
-}
-
-// quality returns the line with the task's metric, or "" if the model was not evaluated.
-func (r Run) quality() string {
-	switch l := r.HeldOut; {
-	case r.BaseLoss != nil:
-		return fmt.Sprintf("held-out loss %.4f; the untuned base model has %.4f\n", *r.HeldOutLoss, *r.BaseLoss)
-	case l == nil:
-		return ""
-	case l.Task == job.Regression:
-		return fmt.Sprintf("mean squared error %.6g, R2 %.4f (0: no better than always answering the mean)\n", l.Mean(), r.r2())
-	default:
-		class, share := l.Confusion().Commonest()
-		low, high := metrics.Interval(l.Accuracy(), int(l.Examples))
-		return fmt.Sprintf("accuracy %.4f (%d of %d held-out examples right; 95 %% interval %.3f to %.3f); always answering %q gives %.4f\n",
-			l.Accuracy(), l.Correct, l.Examples, low, high, l.Labels[class], share)
-	}
-}
-
-func (r Run) r2() float64 { return metrics.OfNumbers(r.HeldOut.Truth, r.HeldOut.Predicted).R2 }
 
 const (
 	learnedNothing = "the model has learned nothing: "
-	leastGain      = 0.01 // share of the simplest answer's loss
+	minGain        = 0.01 // share of the simplest answer's loss
 	fewSteps       = 20   // too few to expect that the loss falls
 )
 
 // doubt says that the model is no better than the simplest answer, or is "".
-func (r Run) doubt() string {
-	switch {
-	case r.BaseLoss != nil:
-		if *r.HeldOutLoss > (1-leastGain)**r.BaseLoss {
+func (t Training) doubt() string {
+	switch s := t.Scores; {
+	case t.BaseScores != nil:
+		if s.Values[metrics.Loss] > (1-minGain)*t.BaseScores.Values[metrics.Loss] {
 			return learnedNothing + "the untuned base model is about as good, or better"
 		}
-	case r.HeldOut == nil:
-		if first, last := r.losses(); len(r.Steps) >= fewSteps && last >= first {
+	case s == nil || !job.IsLabelled(s.Task):
+		if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
 			return learnedNothing + "its loss has not fallen"
 		}
-	case r.HeldOut.Task == job.SeqCls:
-		return doubtClasses(r.HeldOut.Confusion(), r.HeldOut.Labels)
-	case r.r2() < leastGain:
+	case s.Task == job.SeqCls:
+		return doubtClasses(s.Confusion, s.Labels)
+	case s.Values[metrics.R2] < minGain:
 		return learnedNothing + "always answering the mean is as good"
 	}
 	return ""
@@ -96,7 +121,7 @@ func (r Run) doubt() string {
 
 // doubtClasses is doubt for a classifier. One that finds rare classes has learned, even if that costs accuracy.
 func doubtClasses(c metrics.Confusion, labels []string) string {
-	class, share := c.Commonest()
+	class, share := c.Majority()
 	low, _ := metrics.Interval(c.Accuracy(), c.Examples())
 	byChance := 2 / math.Sqrt(float64(c.Examples())) // two standard errors of a correlation
 	switch {
@@ -109,14 +134,14 @@ func doubtClasses(c metrics.Confusion, labels []string) string {
 }
 
 // missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
-func (r Run) missedClass() (label string, missed bool) {
-	const rarer, enough = 4, 5 // times than the commonest class; examples
-	if r.HeldOut == nil || r.HeldOut.Task != job.SeqCls || r.Spec.Balance != "none" || len(r.Spec.ClassWeights) > 0 || r.rateIsFarTooLow() {
+func (t Training) missedClass() (label string, missed bool) {
+	const rarer, enough = 4, 5 // times than the majority class; examples
+	if t.Scores == nil || t.Scores.Task != job.SeqCls || t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0 || t.rateIsFarTooLow() {
 		return "", false
 	}
-	c := r.HeldOut.Confusion()
-	common, _ := c.Commonest()
-	for i, label := range r.HeldOut.Labels {
+	c := t.Scores.Confusion
+	common, _ := c.Majority()
+	for i, label := range t.Scores.Labels {
 		if s := c.Class(i); s.Recall < 0.5 && s.Support >= enough && rarer*s.Support <= c.Class(common).Support {
 			return label, true
 		}
@@ -124,32 +149,22 @@ func (r Run) missedClass() (label string, missed bool) {
 	return "", false
 }
 
-// losses returns the mean loss of the first and of the last tenth of the steps.
-func (r Run) losses() (first, last float64) {
-	n := (len(r.Steps) + 9) / 10
-	for i := range n {
-		first += r.Steps[i].Loss / float64(n)
-		last += r.Steps[len(r.Steps)-1-i].Loss / float64(n)
-	}
-	return first, last
-}
-
 // wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs
-// job.FewestSteps.
-func (r Run) wasTooShort() bool {
-	usual := r.Spec.LearningRate < 2.5*r.Spec.DefaultLearningRate(r.Width) // with little data the default is doubled
-	return !r.rateIsFarTooLow() && (r.Result.Steps < fewSteps || usual && r.Result.Steps < job.FewestSteps)
+// job.MinSteps.
+func (t Training) wasTooShort() bool {
+	usual := t.Spec.LearningRate < 2.5*t.defaultRate() // with little data the default is doubled
+	return !t.rateIsFarTooLow() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
 }
 
-func (r Run) rateIsFarTooLow() bool {
-	return r.Spec.LearningRate < r.Spec.DefaultLearningRate(r.Width)/2
-}
+func (t Training) defaultRate() float64 { return t.Spec.DefaultLearningRate(t.Width) }
+
+func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }
 
 // otherRate returns the learning rate to try if nothing was learned: the default if the recipe's is far
 // below it, unless the loss has clearly risen; otherwise a third of the recipe's, at most the default.
-func (r Run) otherRate() float64 {
-	if first, last := r.losses(); r.rateIsFarTooLow() && last < 1.3*first {
-		return r.Spec.DefaultLearningRate(r.Width)
+func (t Training) otherRate() float64 {
+	if t.rateIsFarTooLow() && !t.Curve.HasRisen() {
+		return t.defaultRate()
 	}
-	return min(r.Spec.LearningRate/3, r.Spec.DefaultLearningRate(r.Width))
+	return min(t.Spec.LearningRate/3, t.defaultRate())
 }

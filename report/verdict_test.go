@@ -2,13 +2,14 @@ package report
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"testing"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/metrics"
+	"carillon/run"
+	"carillon/train"
 )
 
 func TestOtherRate(t *testing.T) {
@@ -22,49 +23,51 @@ func TestOtherRate(t *testing.T) {
 		{"the default", usual, 1, usual / 3},
 		{"low, but the loss has risen", usual / 100, 2, usual / 300},
 	} {
-		v := Run{Spec: job.Spec{Method: "lora", LearningRate: tt.rate}, Steps: []leader.Metrics{{Loss: 1}, {Loss: tt.last}}}
+		v := Training{Spec: job.Spec{Method: "lora", LearningRate: tt.rate}, Curve: []train.Metrics{{Loss: 1}, {Loss: tt.last}}}
 		if got := v.otherRate(); usual == 0 || got < 0.99*tt.want || got > 1.01*tt.want {
 			t.Errorf("%s: %g, want %g", tt.name, got, tt.want)
 		}
 	}
 }
 
-// answered returns the evaluation of a classifier of the classes good and bad: [true class][predicted class].
-func answered(counts [2][2]int) *infer.Loss {
-	l := &infer.Loss{Task: job.SeqCls, Labels: []string{"good", "bad"}}
-	for i := range 4 {
-		for range counts[i/2][i%2] {
-			l.Add(float64(i/2), float64(i%2))
-			l.Examples++
-		}
-	}
-	return l
+// answered returns the scores of a classifier of the classes good and bad: [true class][predicted class].
+func answered(counts [2][2]int) *metrics.Scores {
+	c := metrics.Confusion{counts[0][:], counts[1][:]}
+	s := &metrics.Scores{Task: job.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(), Values: metrics.Values{metrics.Accuracy: c.Accuracy()}}
+	s.Values.Set(metrics.MacroF1, c.MacroF1())
+	s.Values.Set(metrics.Matthews, c.Matthews())
+	return s
+}
+
+func withLoss(loss float64) *metrics.Scores {
+	return &metrics.Scores{Task: job.CausalLM, Examples: 9, Values: metrics.Values{metrics.Loss: loss}}
 }
 
 func TestVerdict(t *testing.T) {
 	for _, tt := range []struct {
 		name, method string
-		run          Run
-		want         string // a regular expression
+		record       run.Record
+		want         string // a regular expression for the summary's last line and the advice
 	}{
-		{"good", "lora", Run{HeldOut: answered([2][2]int{{29, 1}, {1, 29}})}, `^accuracy 0.9667 .* gives 0.5000\n$`},
-		{"one class", "lora", Run{HeldOut: answered([2][2]int{{30, 0}, {30, 0}})}, `has learned nothing.*\n  carillon train 'my run/j.yaml' --set learning_rate=\S+ --out 'my run-2'\n$`},
-		{"ahead by chance", "lora", Run{HeldOut: answered([2][2]int{{130, 120}, {120, 130}})}, `may have learned nothing`},
-		{"rare class missed", "lora", Run{HeldOut: answered([2][2]int{{450, 0}, {45, 5}})}, `rare class "bad".*\n.*balance=weights`},
-		{"rare class found", "lora", Run{HeldOut: answered([2][2]int{{380, 70}, {10, 40}})}, `^accuracy 0.8400 .* gives 0.9000\n$`},
-		{"no learning rate", "feature", Run{HeldOut: answered([2][2]int{{30, 0}, {30, 0}})}, `--set method=lora`},
-		{"the mean", "lora", Run{HeldOut: &infer.Loss{Task: job.Regression, Truth: []float64{1, 3}, Predicted: []float64{2, 2}}}, `learned nothing: always answering the mean`},
-		{"better than the base", "lora", Run{BaseLoss: new(3.0)}, `^held-out loss 2.0000; the untuned base model has 3.0000\n$`},
-		{"like the base", "lora", Run{BaseLoss: new(2.001)}, `learned nothing: the untuned base`},
-		{"too short", "lora", Run{Result: launch.Result{Steps: 2}, BaseLoss: new(2.001)}, `--set max_steps=100`},
-		{"short, at the default rate", "lora", Run{Result: launch.Result{Steps: 30}, BaseLoss: new(2.001)}, `--set max_steps=100`},
-		{"not evaluated", "lora", Run{}, `^$`},
+		{"good", "lora", run.Record{Scores: answered([2][2]int{{29, 1}, {1, 29}})}, `^accuracy 0.9667 .* gives 0.5000 <nil>$`},
+		{"one class", "lora", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `has learned nothing.*\[learning_rate=\S+\]`},
+		{"ahead by chance", "lora", run.Record{Scores: answered([2][2]int{{130, 120}, {120, 130}})}, `may have learned nothing`},
+		{"rare class missed", "lora", run.Record{Scores: answered([2][2]int{{450, 0}, {45, 5}})}, `rare class "bad".*balance=weights`},
+		{"rare class found", "lora", run.Record{Scores: answered([2][2]int{{380, 70}, {10, 40}})}, `^accuracy 0.8400 .* gives 0.9000 <nil>$`},
+		{"no learning rate", "feature", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `\[method=lora`},
+		{"the mean", "lora", run.Record{Scores: &metrics.Scores{Task: job.Regression, Values: metrics.Values{metrics.R2: 0}}}, `learned nothing: always answering the mean`},
+		{"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)}, `^held-out loss 2.0000; the untuned base model has 3.0000 <nil>$`},
+		{"like the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(2.001)}, `learned nothing: the untuned base`},
+		{"too short", "lora", run.Record{Steps: 2, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
+		{"short, at the default rate", "lora", run.Record{Steps: 30, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
+		{"not evaluated", "lora", run.Record{}, `^sha256  <nil>$`},
 	} {
-		r := tt.run
-		r.Result = launch.Result{Job: "j", Steps: cmp.Or(r.Result.Steps, 100), OutputDir: "my run", HeldOutLoss: new(2.0)}
-		r.Spec, r.Steps = job.New("j.yaml", "base", tt.method, job.Dataset{}), steps()
-		if got := r.Verdict(); !regexp.MustCompile(tt.want).MatchString(got) {
-			t.Errorf("%s: %q, want %s", tt.name, got, tt.want)
+		tt.record.Steps = cmp.Or(tt.record.Steps, 100)
+		recipe, err := job.NewRecipe("base", job.Dataset{}).With("method=" + tt.method)
+		lines := Summary(&run.Run{Record: tt.record})
+		got := fmt.Sprint(lines[len(lines)-1], " ", Training{Record: tt.record, Spec: recipe.Spec().Choose(job.Facts{}), Curve: steps()}.Advise())
+		if !regexp.MustCompile(tt.want).MatchString(got) {
+			t.Errorf("%s: %q, %v; want %s", tt.name, got, err, tt.want)
 		}
 	}
 }

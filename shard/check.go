@@ -114,7 +114,7 @@ func (s *Set) addClass(i int, label int32) error {
 	return nil
 }
 
-// totals compares the header's totals with those of the examples.
+// totals compares the header's totals with the sums over the examples.
 func (c *checker) totals() error {
 	want, got := &c.set.header, &c.seen
 	for _, t := range []struct {

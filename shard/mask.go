@@ -11,7 +11,7 @@ import (
 // Token, 10 % become a random token, and 10 % stay unchanged, because real texts have no
 // [MASK].
 type Masking struct {
-	Probability float64 // of a token to be selected, in (0, 1]
+	Probability float64 // the probability that a token is selected, in (0, 1]
 	Token       int32   // the id of [MASK]
 	Vocab       int     // random tokens are in [0, Vocab)
 }

@@ -72,5 +72,10 @@ func intN(n int, high, low uint32) int {
 // the first ones are a fair sample, but does not depend on the seed, so that jobs can be
 // compared.
 func (s *Set) evalExample(k int) int {
-	return s.Len() + int(Permute(job.NewRandomKey(0, job.ForSplit), uint64(k), s.header.heldOut))
+	return s.Len() + EvalOrder(k, s.HeldOutLen())
+}
+
+// EvalOrder returns which of n held-out examples is evaluated at place k. With eval_examples, only the first places are.
+func EvalOrder(k, n int) int {
+	return int(Permute(job.NewRandomKey(0, job.ForSplit), uint64(k), uint64(n)))
 }

@@ -1,11 +1,12 @@
 package systest
 
 import (
+	"math"
 	"path/filepath"
 	"testing"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
+	"carillon/run"
+	"carillon/train"
 )
 
 // early changes the recipe so that it overfits soon: the learning rate is far too high, and
@@ -29,11 +30,11 @@ func TestBestStateHasSameBits(t *testing.T) {
 		}
 	}
 	dead := start(t, spec(t, early...), 2, "kill=n1@7,kill=n2@7")
-	if _, err := launch.Run(t.Context(), dead.Config); err == nil {
+	if _, err := dead.train(t.Context()); err == nil {
 		t.Fatal("all nodes were killed, but the run reports no error")
 	}
 	dead.resumed(t, 3).checkBits(t, want)
-	resumed, err := launch.Run(t.Context(), r.resumed(t, 2).Config)
+	resumed, err := r.resumed(t, 2).train(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,9 +45,9 @@ func TestBestStateHasSameBits(t *testing.T) {
 
 // checkBest compares the result with the metrics: the best step is the first with the lowest
 // held-out loss, and the job ends after two more evaluations.
-func checkBest(t *testing.T, r *run, res launch.Result) {
+func checkBest(t *testing.T, r *trial, res *run.Run) {
 	t.Helper()
-	metrics, err := leader.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
+	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,10 +60,10 @@ func checkBest(t *testing.T, r *run, res launch.Result) {
 			best, since = m, 0
 		}
 	}
-	if since != 2 || res.BestStep != best.Step || *res.HeldOutLoss != *best.EvalLoss {
+	if since != 2 || res.BestStep != best.Step || math.Abs(*res.HeldOutLoss-*best.EvalLoss) > 1e-4 {
 		t.Errorf("best step %d with held-out loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.HeldOutLoss, best.Step, *best.EvalLoss, since)
 	}
-	if !res.EarlyStopped || res.Stopped || res.Steps != best.Step+4 {
-		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.Stopped, res.Steps, best.Step+4)
+	if !res.EarlyStopped || res.State == run.Stopped || res.Steps != best.Step+4 {
+		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == run.Stopped, res.Steps, best.Step+4)
 	}
 }

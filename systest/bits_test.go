@@ -3,7 +3,9 @@ package systest
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -11,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
+	"carillon"
+	"carillon/run"
 )
 
 // The same bits with any number of nodes and any all-reduce algorithm.
@@ -57,7 +59,7 @@ func TestSameBitsWhenAllNodesDie(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
 	r := start(t, spec(t), 2, "kill=n1@7,kill=n2@7")
-	if res, err := launch.Run(t.Context(), r.Config); err == nil || !strings.Contains(err.Error(), "all nodes have ended") {
+	if res, err := r.train(t.Context()); err == nil || !strings.Contains(err.Error(), "all nodes have ended") {
 		t.Fatalf("all nodes were killed: got %+v, %v, want an error", res, err)
 	}
 	r.resumed(t, 3).checkBits(t, want)
@@ -66,25 +68,24 @@ func TestSameBitsWhenAllNodesDie(t *testing.T) {
 // long changes the recipe so that the job can be interrupted in its middle.
 var long = []string{fmt.Sprintf("max_steps=%d", longSteps), "save_steps=5"}
 
-// All processes get SIGKILL at an arbitrary moment, the launcher first.
+// All processes get SIGKILL at an arbitrary moment.
 func TestSameBitsWhenEverythingIsKilled(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")
-	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 5 })
+	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 5 })
 	r.resumed(t, 2).checkBits(t, want)
 }
 
 // killEverything runs r in a separate process, and kills that process and all its children
 // as soon as ready returns true.
-func killEverything(t *testing.T, r *run, ready func(leader.Status) bool) {
+func killEverything(t *testing.T, r *trial, ready func(progress) bool) {
 	t.Helper()
-	r.View, r.Log = nil, nil
-	config, err := json.Marshal(r.Config)
+	config, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(r.Command[0], "launch", string(config))
+	cmd := exec.Command(os.Args[0], "launch", string(config))
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -96,15 +97,13 @@ func killEverything(t *testing.T, r *run, ready func(leader.Status) bool) {
 	}
 	killed := false
 	for lines := bufio.NewScanner(out); !killed && lines.Scan(); {
-		var s leader.Status
+		var s progress
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			t.Fatalf("%q: %v", lines.Text(), err)
 		}
 		if ready(s) {
-			kill(t, cmd.Process.Pid)
-			kill(t, s.Leader.PID)
-			for _, m := range s.Nodes {
-				kill(t, m.PID)
+			for _, pid := range append(r.processes(t), cmd.Process.Pid) {
+				kill(t, pid)
 			}
 			killed = true
 			t.Logf("killed everything at step %d of %d, %d saved", s.Step, s.Steps, s.SavedStep)
@@ -125,16 +124,15 @@ func TestSameBitsAfterTheMachineSleeps(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
 	var slept sync.Once
-	r.status = func(s leader.Status) {
+	r.status = func(s progress) {
 		if s.Step < 5 {
 			return
 		}
 		slept.Do(func() {
 			for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
-				for _, n := range s.Nodes {
-					send(t, n.PID, signal)
+				for _, pid := range r.processes(t) {
+					send(t, pid, signal)
 				}
-				send(t, s.Leader.PID, signal)
 				if signal == syscall.SIGSTOP {
 					time.Sleep(5 * time.Second)
 				}
@@ -161,8 +159,8 @@ func TestSameBitsAfterCtrlC(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
-	res, err := launch.Run(r.cancelAt(t, 3), r.Config)
-	if err != nil || !res.Stopped || res.Steps < 3 || res.Steps >= longSteps {
+	res, err := r.train(r.cancelAt(t, 3))
+	if !errors.Is(err, carillon.ErrStopped) || res.State != run.Stopped || res.Steps < 3 || res.Steps >= longSteps {
 		t.Fatalf("stopped: %+v, %v%s", res, err, logs(r.Spec.OutputDir))
 	}
 	t.Logf("stopped after step %d", res.Steps)
@@ -180,7 +178,7 @@ func TestSameBitsAfterTrainingLonger(t *testing.T) {
 	r.Spec.MaxSteps = 16
 	r.resumed(t, 2).checkBits(t, want)
 	r.Spec.MaxSteps = 5
-	if _, err := launch.Run(t.Context(), r.resumed(t, 2).Config); err == nil || !strings.Contains(err.Error(), "step 16") {
+	if _, err := r.resumed(t, 2).train(t.Context()); err == nil || !strings.Contains(err.Error(), "step 16") {
 		t.Errorf("with fewer steps: %v", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing/fstest"
 
 	"carillon/cluster/agent"
-	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
 	"carillon/internal/diskcache"
 	"carillon/internal/testtool"
@@ -37,7 +36,7 @@ func TestAMachineTrimsItsCache(t *testing.T) {
 	if err := (diskcache.Cache{Dir: filepath.Dir(old)}).Trim(diskcache.Limit{}); err != nil || len(cached()) == 0 {
 		t.Errorf("another process has removed what the node uses: %v", err)
 	}
-	if err := coordinator.Request(t.Context(), c.user, coordinator.VerbStop, leader.StopRequest{Job: "one", Reason: "enough"}, nil); err != nil {
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "enough"}); err != nil {
 		t.Fatal(err)
 	}
 	<-done

@@ -22,7 +22,7 @@ func TestCirclesWithPython(t *testing.T) {
 }
 
 // Published models have the tokens that they have in Python.
-func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py") }
+func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }
 
 func runPython(t *testing.T, script string, args ...string) {
 	t.Helper()

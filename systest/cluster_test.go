@@ -2,8 +2,9 @@ package systest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -11,19 +12,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"carillon"
 	"carillon/checkpoint"
 	"carillon/cluster/agent"
+	"carillon/cluster/client"
 	"carillon/cluster/coordinator"
-	"carillon/cluster/launch"
 	"carillon/cluster/leader"
 	"carillon/cluster/spot"
-	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore/dir"
+	"carillon/run"
 )
 
 // cluster has one coordinator, in this process. Machines join it.
@@ -31,7 +32,7 @@ type cluster struct {
 	t        *testing.T
 	hubs     []string
 	storeDir string
-	user     *wire.Control
+	user     *client.Client
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -60,27 +61,17 @@ func startCluster(t *testing.T) *cluster {
 			t.Error(err)
 		}
 	})
-	if c.user, err = wire.Dial(wire.ControlConfig{Coordinators: c.hubs, Log: slog.New(slog.DiscardHandler)}); err != nil {
+	if c.user, err = client.Dial(hub, nil); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.user.Close)
 	return c
 }
 
-// request sends a user's request to the coordinator.
-func (c *cluster) request(verb string, payload []byte, into any) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	b, err := c.user.Request(ctx, verb, payload)
-	if err == nil && into != nil {
-		err = json.Unmarshal(b, into)
-	}
-	return err
-}
-
 func (c *cluster) status() (s leader.Status) {
 	c.t.Helper()
-	if err := c.request(coordinator.VerbStatus, nil, &s); err != nil {
+	s, err := c.user.Status(c.t.Context(), "")
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	return s
@@ -149,23 +140,25 @@ func (s *syncBuffer) String() string { s.mu.Lock(); defer s.mu.Unlock(); return 
 
 // submit gives a job to the cluster. The channel gets its result when the job has ended. The
 // options change the submission.
-func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*launch.Config)) <-chan launch.Result {
+func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan *run.Run {
 	c.t.Helper()
 	r := start(c.t, s, 1, "")
-	r.Job = id
+	r.Job, r.runner = id, carillon.Cluster{Client: c.user}
 	for _, option := range options {
-		option(&r.Config)
+		option(r)
 	}
-	got := make(chan launch.Result, 1)
+	got := make(chan *run.Run, 1)
 	go func() {
-		res, err := launch.Submit(context.Background(), r.Config, c.user, true)
-		if err != nil {
+		res, err := r.train(context.Background())
+		if err != nil && !errors.Is(err, carillon.ErrStopped) {
 			c.t.Errorf("job %s: %v", id, err)
 		}
-		got <- res
+		got <- cmp.Or(res, &run.Run{})
 	}()
 	return got
 }
+
+func resume(r *trial) { r.Resume = true }
 
 // killNode kills the process of a node that trains.
 func killNode(t *testing.T, s leader.Status, name string) leader.NodeStatus {
@@ -243,14 +236,14 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
 	c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
-	if err := c.request(coordinator.VerbStop, []byte(`{"job": "one", "reason": "a test"}`), nil); err != nil {
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
-	if res := <-got; !res.Stopped || res.Steps >= longSteps {
+	if res := <-got; res.State != run.Stopped || res.Steps >= longSteps {
 		t.Fatalf("cancelled: %+v", res)
 	}
 	c.damageNewest("one")
-	want.check(t, <-c.submit("one", spec(t, oneNode...), func(cfg *launch.Config) { cfg.Resume = true }))
+	want.check(t, <-c.submit("one", spec(t, oneNode...), resume))
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
 		t.Fatal(err)
@@ -296,7 +289,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	machines[0].leave <- "a test"
 	<-machines[0].done
 	s := c.until("one node is left", func(s leader.Status) bool { return len(s.Roster.Members) == 1 })
-	if err := c.request(coordinator.VerbDrain, []byte("m2"), nil); err != nil {
+	if err := c.user.Drain(t.Context(), "m2"); err != nil {
 		t.Fatal(err)
 	}
 	<-machines[1].done
@@ -311,7 +304,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 }
 
 // checkNobodyLost checks that each roster was planned: machines left, but none was lost.
-func checkNobodyLost(t *testing.T, res launch.Result) {
+func checkNobodyLost(t *testing.T, res *run.Run) {
 	t.Helper()
 	for _, r := range res.Rosters {
 		if strings.Contains(r, "lost") || strings.Contains(r, "failed") {

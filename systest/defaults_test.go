@@ -23,12 +23,13 @@ func TestDefaultsLearn(t *testing.T) {
 		write(t, filepath.Join(dir, name), files[i].String())
 	}
 	recipe := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\n", base(t), filepath.Join(dir, "train.jsonl"), filepath.Join(dir, "test.jsonl"))
-	write(t, filepath.Join(dir, "recipe.yaml"), recipe)
-	s, err := job.Load(filepath.Join(dir, "recipe.yaml"))
+	r := start(t, job.Spec{}, 2, "")
+	parsed, err := job.ParseRecipe("recipe.yaml", fmt.Appendf(nil, "%snodes: 2\noutput_dir: %q\n", recipe, r.Spec.OutputDir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, _ := start(t, s, 2, "").runToEnd(t)
+	r.recipe = &parsed
+	res, _ := r.runToEnd(t)
 	if guess := 0.69; *res.HeldOutLoss > guess/2 {
 		t.Errorf("the held-out loss is %.3f after %d steps; guessing gives %.2f", *res.HeldOutLoss, res.Steps, guess)
 	}

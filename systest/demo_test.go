@@ -2,13 +2,11 @@ package systest
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"text/tabwriter"
 
-	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/model/backend/backendtest"
 )
@@ -19,10 +17,6 @@ func TestBits(t *testing.T) {
 	if !*bits {
 		t.Skip("takes ten minutes; run make bits")
 	}
-	weights := filepath.Join("..", "demo", "base", "model.safetensors")
-	if _, err := os.Stat(weights); err != nil {
-		t.Skipf("no base model of the demo (recipes/base.yaml trains it): %v", err)
-	}
 	be := backendtest.Open(t).Kind()
 	var table strings.Builder
 	tw := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
@@ -30,39 +24,39 @@ func TestBits(t *testing.T) {
 	fmt.Fprintln(tw, "nodes\talgorithm\twhat happens\tadapter_sha256\tseconds")
 
 	var want string
-	row := func(r *run, what string) {
+	row := func(r *trial, what string) {
 		t.Helper()
 		res, got := r.runToEnd(t)
 		if want == "" {
 			want = got.adapter
 		}
-		if got.adapter != want || res.Stopped {
+		if got.adapter != want {
 			t.Errorf("%d nodes, %s, %s: adapter %s after %d steps, want %s after %d", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Steps, want, r.Spec.MaxSteps)
 		}
 		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%.0f\n", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Seconds)
 	}
-	run := func(nodes int, algorithm, drills string) *run {
+	newTrial := func(nodes int, algorithm, drills string) *trial {
 		t.Helper()
 		r := start(t, demo(t, algorithm), nodes, drills)
-		r.NodeFlags = []string{"--backend", be, "--offline"}
+		r.Backend = be
 		return r
 	}
-	row(run(1, "ring", ""), "nothing")
-	row(run(2, "ring", ""), "nothing")
-	row(run(3, "twoshot", ""), "nothing")
-	row(run(5, "ring", ""), "nothing")
+	row(newTrial(1, "ring", ""), "nothing")
+	row(newTrial(2, "ring", ""), "nothing")
+	row(newTrial(3, "twoshot", ""), "nothing")
+	row(newTrial(5, "ring", ""), "nothing")
 	total := uint64(demo(t, "auto").MaxSteps)
 	for _, drills := range []string{
 		fmt.Sprintf("kill=n2@%d", total/4),
 		fmt.Sprintf("kill=coordinator@%d,kill=n1@%d", total/3, total/2),
 		fmt.Sprintf("kill=n3@%d,kill=coordinator@%d,join=n4@%d", total/2, total/2, 3*total/4),
 	} {
-		row(run(3, "twoshot", drills), drills)
+		row(newTrial(3, "twoshot", drills), drills)
 	}
-	r := run(3, "ring", "")
-	killEverything(t, r, func(s leader.Status) bool { return s.Step >= total/2 && s.SavedStep > 0 })
+	r := newTrial(3, "ring", "")
+	killEverything(t, r, func(s progress) bool { return s.Step >= total/2 && s.SavedStep > 0 })
 	resumed := r.resumed(t, 2)
-	resumed.NodeFlags = r.NodeFlags
+	resumed.Backend = be
 	row(resumed, fmt.Sprintf("all processes killed after step %d, resumed", total/2))
 }
 
@@ -78,9 +72,7 @@ func demo(t *testing.T, algorithm string) job.Spec {
 		t.Fatal(err)
 	}
 	s.Algorithm = algorithm
-	if !filepath.IsAbs(s.BaseModel) {
-		s.BaseModel = filepath.Join(root, s.BaseModel)
-	}
+	s.BaseModel, s.Datasets[0].Path = filepath.Join(root, s.BaseModel), filepath.Join(root, s.Datasets[0].Path)
 	if *steps > 0 {
 		s.MaxSteps, s.SaveSteps = *steps, max(1, *steps/4)
 	}

@@ -2,20 +2,20 @@ package systest
 
 import (
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"carillon/cluster/launch"
 	"carillon/internal/testtool"
 	"carillon/objstore/dir"
 )
 
 // refused runs r and checks that the error contains all texts.
-func (r *run) refused(t *testing.T, texts ...string) {
+func (r *trial) refused(t *testing.T, texts ...string) {
 	t.Helper()
-	_, err := launch.Run(t.Context(), r.Config)
+	_, err := r.train(t.Context())
 	if err == nil {
 		t.Fatalf("no error; want one with %q", texts)
 	}
@@ -31,7 +31,7 @@ func TestOutputOfAnotherJobIsRefused(t *testing.T) {
 	t.Parallel()
 	r := start(t, spec(t, "max_steps=4"), 1, "")
 	r.runToEnd(t)
-	r.refused(t, "step 4", "--resume", "--out")
+	r.refused(t, "step 4", "resume the job", "output_dir")
 	for _, tt := range []struct{ set, key string }{
 		{"learning_rate=1e-3", "learning_rate"},
 		{"lora.r=8", "lora"},
@@ -60,14 +60,14 @@ func TestDrillThatDoesNotFireIsAnError(t *testing.T) {
 // A job that needs too much memory is refused before anything starts.
 func TestTooLargeJobIsRefused(t *testing.T) {
 	t.Parallel()
-	r := start(t, spec(t, "micro_batch_size=50000000"), 3, "")
-	r.refused(t, "GB", "activations of 50000000 x 32 tokens", "a smaller micro_batch_size", "--force")
+	r := start(t, spec(t, "micro_batch_size=65536", "lanes=64"), 64, "")
+	r.refused(t, "activations of 65536 x 32 tokens", "use ")
 	if logs(r.Spec.OutputDir) != "" {
 		t.Error("processes were started")
 	}
 }
 
-// Unusable data is one error. If the first rows show it, no process is started.
+// Unusable data is one error. No process is started.
 func TestWrongDataIsAnError(t *testing.T) {
 	t.Parallel()
 	r := start(t, spec(t), 2, "")
@@ -77,7 +77,7 @@ func TestWrongDataIsAnError(t *testing.T) {
 	write(t, r.Spec.Datasets[0].Path, "")
 	r.refused(t, "data.jsonl")
 	if logs(r.Spec.OutputDir) != "" {
-		t.Error("processes were started, although the first rows are wrong")
+		t.Error("processes were started")
 	}
 	r = start(t, spec(t), 2, "")
 	write(t, r.Spec.Datasets[0].Path, strings.Repeat(`{"prompt": "the bell", "completion": " rings"}`+"\n", 1200)+`{"prompt": 3}`+"\n")
@@ -101,8 +101,7 @@ func TestTakenPortIsAnError(t *testing.T) {
 		if _, err := dir.Open(out); err != nil {
 			t.Fatal(err)
 		}
-		r := start(t, spec(t), 1, "")
-		cmd := exec.Command(r.Command[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
+		cmd := exec.Command(os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
 		hold, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)

@@ -2,7 +2,6 @@ package systest
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/coordinator"
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/model/backend"
@@ -70,11 +68,7 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 			if info.Model != "" {
 				c.hang("models/" + info.Model + ".json")
 			}
-			b, err := json.Marshal(info)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := c.request(coordinator.VerbSubmit, b, nil); err != nil {
+			if err := c.user.Submit(t.Context(), info); err != nil {
 				t.Fatal(err)
 			}
 			cmd, waitFor := trainer(t, c.hubs[0])

@@ -1,21 +1,19 @@
 package systest
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"log/slog"
 	"os"
-	"os/signal"
+	"strings"
 	"sync"
 	"testing"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
-	"carillon/cluster/node"
+	"carillon"
 	"carillon/internal/testtool"
+	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
 )
@@ -29,15 +27,9 @@ var (
 // TestMain also runs as the processes that the tests start: a node, a coordinator, or a
 // launcher that a test can kill.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 {
-		switch os.Args[1] {
-		case "trainer":
-			exit(node.Command(context.Background(), os.Args[2:], os.Stdin, os.Stderr))
-		case "voter":
-			exit(coordinator.Command(context.Background(), os.Args[2:], os.Stdin, os.Stderr))
-		case "launch":
-			exit(launcher(os.Args[2]))
-		}
+	carillon.RunChild()
+	if len(os.Args) == 3 && programs[os.Args[1]] != nil {
+		exit(programs[os.Args[1]](os.Args[2]))
 	}
 	testtool.Overlap()
 	flag.Parse()
@@ -57,28 +49,34 @@ func exit(err error) {
 	os.Exit(0)
 }
 
-// launcher runs a launch.Config, given as JSON, and prints each status as JSON.
-func launcher(config string) error {
-	var cfg launch.Config
-	if err := json.Unmarshal([]byte(config), &cfg); err != nil {
+// programs are the tests' own processes, by their first argument.
+var programs = map[string]func(arg string) error{"launch": launcher, "tokenize": tokenize}
+
+// launcher trains a trial, given as JSON, and prints its progress as JSON.
+func launcher(text string) error {
+	r := &trial{note: func(string) {}, status: func(p progress) {
+		if err := json.NewEncoder(os.Stdout).Encode(p); err != nil {
+			os.Exit(1) // the test has ended
+		}
+	}}
+	if err := json.Unmarshal([]byte(text), r); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	cfg.View, cfg.Log = &printer{json.NewEncoder(os.Stdout)}, slog.New(slog.DiscardHandler)
-	_, err := launch.Run(ctx, cfg)
+	_, err := r.train(context.Background())
 	return err
 }
 
-// printer is a launch.View that prints each status.
-type printer struct{ out *json.Encoder }
-
-func (p *printer) Note(string)               {}
-func (p *printer) Progress(string, int, int) {}
-func (p *printer) Status(s leader.Status) {
-	if err := p.out.Encode(s); err != nil {
-		os.Exit(1) // the test has ended
+// tokenize prints the tokens of each line of standard input, for tokens.py.
+func tokenize(dir string) error {
+	tok, err := model.OpenTokenizer(dir)
+	if err != nil {
+		return err
 	}
+	lines := bufio.NewScanner(os.Stdin)
+	for lines.Scan() {
+		fmt.Println(strings.Trim(fmt.Sprint(tok.AddSpecialTokens(tok.Encode(lines.Text(), nil), nil)), "[]"))
+	}
+	return lines.Err()
 }
 
 // tiny is the configuration of a GPT-2 with two layers and 32 channels.

@@ -2,11 +2,12 @@ package systest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
+	"carillon"
 	"carillon/checkpoint/inputs"
-	"carillon/cluster/launch"
 	"carillon/cluster/leader"
 	"carillon/objstore/dir"
 )
@@ -30,7 +31,9 @@ func pruneStore(t *testing.T, folder string) inputs.Pruned {
 func TestPruneFollowsAClustersJob(t *testing.T) {
 	t.Parallel()
 	c, s := startCluster(t), spec(t, "max_nodes=1")
-	if _, err := launch.Submit(t.Context(), start(t, s, 1, "").Config, c.user, false); err != nil {
+	queued := start(t, s, 1, "")
+	queued.runner = carillon.Cluster{Client: c.user, NoWait: true}
+	if _, err := queued.train(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if p := pruneStore(t, c.storeDir); len(p.Removed) > 0 || len(p.Holding) != 1 {
@@ -45,7 +48,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 	c.machine("m1", "go")
 	c.until("the job has ended", func(s leader.Status) bool { return s.Phase == leader.PhaseEnded })
 	onlyTheModelGoes("after the job")
-	<-c.submit("bells", s, func(cfg *launch.Config) { cfg.Resume = true })
+	<-c.submit("bells", s, resume)
 	onlyTheModelGoes("after a submitter has waited")
 }
 
@@ -56,7 +59,7 @@ func TestPruneWhileTraining(t *testing.T) {
 	r.Spec.Store = t.TempDir()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	r.status = func(s leader.Status) {
+	r.status = func(s progress) {
 		if p := pruneStore(t, r.Spec.Store); len(p.Removed) > 0 {
 			t.Errorf("in step %d: %+v", s.Step, p)
 		}
@@ -64,7 +67,7 @@ func TestPruneWhileTraining(t *testing.T) {
 			stop()
 		}
 	}
-	if _, err := launch.Run(ctx, r.Config); err != nil {
+	if _, err := r.train(ctx); !errors.Is(err, carillon.ErrStopped) {
 		t.Fatal(err)
 	}
 	if p := pruneStore(t, r.Spec.Store); len(p.Removed) > 0 || len(p.Holding) > 0 {

@@ -3,17 +3,20 @@ package systest
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
+	"github.com/shirou/gopsutil/v4/process"
+
+	"carillon"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/run"
+	"carillon/train"
 )
 
 // recipe is the tests' recipe. It has five lanes, which only 1 or 5 nodes can share evenly.
@@ -64,48 +67,105 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// run is one run of a job.
-type run struct {
-	launch.Config
-	status func(leader.Status) // called with each status, if set
+// trial is one run of a job.
+type trial struct {
+	Job     job.ID
+	Spec    job.Spec
+	Drills  []job.Drill
+	Backend string
+	Resume  bool
+
+	recipe *carillon.Recipe // instead of Spec
+	runner carillon.Runner  // nil: this machine
+	note   func(string)
+	status func(progress) // called with each status, if set
 }
 
-// start returns a run, which is not started yet: in a new folder, on the Go backend, with one
-// coordinator, or three if the drills need them.
-func start(t *testing.T, s job.Spec, nodes int, drills string) *run {
+// progress is how far a job is.
+type progress struct{ Step, Steps, SavedStep uint64 }
+
+// start returns a run, which is not started yet: in a new folder, on the Go backend.
+func start(t *testing.T, s job.Spec, nodes int, drills string) *trial {
 	t.Helper()
 	d, err := job.ParseDrills(drills)
 	if err != nil {
 		t.Fatal(err)
 	}
-	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
 	s.Nodes, s.OutputDir = nodes, t.TempDir()
-	r := &run{Config: launch.Config{
-		Job: "bells", Spec: s, Coordinators: 1, Drills: d, Command: []string{exe},
-		NodeFlags: []string{"--backend", backend.Go}, Log: slog.New(slog.DiscardHandler),
-	}}
-	if strings.Contains(drills, job.DrillCoordinator) {
-		r.Coordinators = 3
-	}
-	r.View = &testView{t, r}
-	return r
+	return &trial{Job: "bells", Spec: s, Drills: d, Backend: backend.Go, note: func(text string) { t.Log(text) }}
 }
 
-// testView logs a run's notes and passes on its status.
-type testView struct {
-	t *testing.T
-	*run
+// train plans and trains through the API.
+func (r *trial) train(ctx context.Context) (*run.Run, error) {
+	if r.runner == nil {
+		r.runner = carillon.Local{Drills: r.Drills, Coordinators: r.coordinators()}
+	}
+	env := carillon.Env{Backend: r.Backend, Offline: true, OnEvent: r.listener()}
+	p, err := r.plan(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	return env.Train(ctx, p, carillon.TrainOptions{Runner: r.runner, Answers: -1})
 }
 
-func (v *testView) Note(text string)          { v.t.Log(text) }
-func (v *testView) Progress(string, int, int) {}
-func (v *testView) Status(s leader.Status) {
-	if v.status != nil {
-		v.status(s)
+// coordinators returns one, or three if the drills need them.
+func (r *trial) coordinators() int {
+	if slices.ContainsFunc(r.Drills, func(d job.Drill) bool { return d.Target == job.DrillCoordinator }) {
+		return 3
 	}
+	return 1
+}
+
+func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
+	if r.recipe != nil {
+		return env.Plan(ctx, *r.recipe)
+	}
+	text, err := r.Spec.YAML()
+	if err != nil {
+		return nil, err
+	}
+	recipe, err := job.ParseRecipe(string(r.Job)+".yaml", text)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Resume:
+		return env.Resume(ctx, recipe, r.runner)
+	}
+	return env.Plan(ctx, recipe)
+}
+
+func (r *trial) listener() func(run.Event) {
+	var p progress
+	return func(event run.Event) {
+		switch e := event.(type) {
+		case run.Note:
+			r.note(e.Text)
+		case run.Saved:
+			p.SavedStep = e.Step
+		case run.Status:
+			if p.Steps = e.Steps; e.Step != nil {
+				p.Step = e.Step.Step
+			}
+			if r.status != nil {
+				r.status(p)
+			}
+		}
+	}
+}
+
+// processes returns the ids of the run's nodes and coordinators.
+func (r *trial) processes(t *testing.T) (pids []int) {
+	t.Helper()
+	all, err := process.Processes()
+	for _, p := range all {
+		if line, _ := p.Cmdline(); strings.Contains(line, r.Spec.OutputDir+"/") { // it may have ended
+			pids = append(pids, int(p.Pid))
+		}
+	}
+	if len(pids) != r.Spec.Nodes+r.coordinators() {
+		t.Errorf("the run has the processes %v (%v)", pids, err)
+	}
+	return pids
 }
 
 // outcome holds the hashes that must be the same whatever happened.
@@ -115,7 +175,7 @@ type outcome struct {
 }
 
 // check compares a result of a long job with an undisturbed one.
-func (want outcome) check(t *testing.T, res launch.Result) {
+func (want outcome) check(t *testing.T, res *run.Run) {
 	t.Helper()
 	if res.AdapterSHA256 != want.adapter || res.Steps != longSteps {
 		t.Errorf("job %s: adapter %s after %d steps, want %s after %d", res.Job, res.AdapterSHA256, res.Steps, want.adapter, longSteps)
@@ -123,9 +183,9 @@ func (want outcome) check(t *testing.T, res launch.Result) {
 }
 
 // runToEnd runs the job to its end. An error fails the test.
-func (r *run) runToEnd(t *testing.T) (launch.Result, outcome) {
+func (r *trial) runToEnd(t *testing.T) (*run.Run, outcome) {
 	t.Helper()
-	res, err := launch.Run(t.Context(), r.Config)
+	res, err := r.train(t.Context())
 	if err != nil {
 		t.Fatalf("%d nodes: %v%s", r.Spec.Nodes, err, logs(r.Spec.OutputDir))
 	}
@@ -133,9 +193,9 @@ func (r *run) runToEnd(t *testing.T) (launch.Result, outcome) {
 }
 
 // digests returns the digests in metrics.jsonl, which must have each step once, in order.
-func (r *run) digests(t *testing.T) string {
+func (r *trial) digests(t *testing.T) string {
 	t.Helper()
-	metrics, err := leader.ReadMetrics(filepath.Join(r.Spec.OutputDir, launch.MetricsFile))
+	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,18 +210,18 @@ func (r *run) digests(t *testing.T) string {
 }
 
 // checkBits runs the job to its end and compares its hashes with those of an undisturbed run.
-// (launch.Run itself checks that the drills have fired.)
-func (r *run) checkBits(t *testing.T, want outcome) {
+// (Train itself checks that the drills have fired.)
+func (r *trial) checkBits(t *testing.T, want outcome) {
 	t.Helper()
 	res, got := r.runToEnd(t)
 	if got != want {
 		t.Errorf("%d nodes, drills %v: adapter %s, want %s\ndigests\n%swant\n%s", r.Spec.Nodes, r.Drills, got.adapter, want.adapter, got.digests, want.digests)
 	}
-	t.Logf("loss %v; %d nodes, %d steps, adapter %.16s, first step after %.1f s, all after %.1f s", res.Loss, r.Spec.Nodes, res.Steps, res.AdapterSHA256, res.FirstStep, res.Seconds)
+	t.Logf("%d nodes, %d steps, adapter %.16s, first step after %.1f s, all after %.1f s", r.Spec.Nodes, res.Steps, res.AdapterSHA256, res.FirstStep, res.Seconds)
 }
 
 // resumed returns a run that resumes r, without drills.
-func (r *run) resumed(t *testing.T, nodes int) *run {
+func (r *trial) resumed(t *testing.T, nodes int) *trial {
 	t.Helper()
 	next := start(t, r.Spec, nodes, "")
 	next.Spec.OutputDir, next.Resume = r.Spec.OutputDir, true
@@ -171,7 +231,7 @@ func (r *run) resumed(t *testing.T, nodes int) *run {
 // logs returns the last lines of the processes' logs.
 func logs(out string) string {
 	var b strings.Builder
-	files, _ := filepath.Glob(filepath.Join(out, launch.LogDir, "*.log"))
+	files, _ := filepath.Glob(filepath.Join(out, run.LogDir, "*.log"))
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err == nil {
@@ -203,9 +263,9 @@ func undisturbedOutcome(t *testing.T, s job.Spec) outcome {
 }
 
 // cancelAt returns a context that ends as soon as the run has finished a step.
-func (r *run) cancelAt(t *testing.T, step uint64) context.Context {
+func (r *trial) cancelAt(t *testing.T, step uint64) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
-	r.status = func(s leader.Status) {
+	r.status = func(s progress) {
 		if s.Step >= step {
 			cancel()
 		}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/objstore/storetest/s3test"
 )
 
@@ -18,16 +16,16 @@ func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")
 	r.Spec.Store = server.Address("team")
-	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 5 })
+	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 5 })
 	next := r.resumed(t, 2)
 	next.Spec.OutputDir = t.TempDir()
-	res, err := launch.Run(t.Context(), next.Config)
+	res, err := next.train(t.Context())
 	if err != nil {
 		t.Fatalf("%v%s", err, logs(next.Spec.OutputDir))
 	}
 	want.check(t, res)
 	next.Resume = false
-	next.refused(t, "holds a checkpoint of step", "--resume", "--store")
+	next.refused(t, "holds a checkpoint of step", "resume the job", "another store")
 }
 
 // The newest checkpoint in the bucket is damaged. The job reports it, resumes from the
@@ -37,26 +35,15 @@ func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
 	r.Spec.Store = server.Address("team")
-	killEverything(t, r, func(s leader.Status) bool { return s.SavedStep >= 10 })
+	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 10 })
 	corrupt(t, server.Objects("team"))
 	next := r.resumed(t, 3)
-	notes := &noteRecorder{testView: testView{t, next}}
-	next.View = notes
+	notes := ""
+	next.note = func(text string) { notes += text + "\n" }
 	next.checkBits(t, want)
-	if !strings.Contains(notes.all, "STEPS ARE LOST") {
-		t.Errorf("no note says that steps are lost:\n%s", notes.all)
+	if !strings.Contains(notes, "STEPS ARE LOST") {
+		t.Errorf("no note says that steps are lost:\n%s", notes)
 	}
-}
-
-// noteRecorder is a testView that also records the notes.
-type noteRecorder struct {
-	testView
-	all string
-}
-
-func (r *noteRecorder) Note(text string) {
-	r.all += text + "\n"
-	r.testView.Note(text)
 }
 
 // corrupt changes one byte of the newest checkpoint in a folder of objects.

@@ -1,6 +1,6 @@
 """Compares the tokens of published models with those of transformers. Models that the hub does not give are named.
 
-usage: tokens.py CARILLON, the program. Needs transformers. The texts are given here and in recipes/data."""
+usage: tokens.py CARILLON TESTS, the program and that of package systest. Needs transformers. The texts are given here and in recipes/data."""
 import json, pathlib, subprocess, sys
 
 import huggingface_hub, transformers
@@ -32,7 +32,7 @@ def main():
             print("not to be had:", name, type(e).__name__, flush=True)
             continue
         tokenizer = transformers.AutoTokenizer.from_pretrained(folder)
-        out = subprocess.run([sys.argv[1], "tokenize", "--special", folder], input="".join(x + "\n" for x in lines), stdout=subprocess.PIPE, text=True, check=True).stdout
+        out = subprocess.run([sys.argv[2], "tokenize", folder], input="".join(x + "\n" for x in lines), stdout=subprocess.PIPE, text=True, check=True).stdout
         ours = [[int(i) for i in line.split()] for line in out.splitlines()]
         other = [x for x, ids in zip(lines, ours, strict=True) if tokenizer(x).input_ids != ids]
         bad += bool(other)

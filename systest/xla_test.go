@@ -21,7 +21,7 @@ func TestSameBitsOnXLA(t *testing.T) {
 	t.Logf("the backend is %s", be.Kind())
 	set := append([]string{"compression=q16", "max_nodes=4"}, long...) // q16 would show small differences
 	one := start(t, spec(t, set...), 1, "")
-	one.NodeFlags = []string{"--backend", backend.CPU, "--offline", "--recompute"}
+	one.Backend, one.Spec.GradientCheckpointing = backend.CPU, true
 	_, want := one.runToEnd(t)
 
 	c := startCluster(t)

@@ -96,7 +96,7 @@ func (t *Trainer) restore(ctx context.Context) error {
 
 // setState makes s this node's state.
 func (t *Trainer) setState(s State, hash [32]byte) error {
-	t.locked(func() { t.orders.record = nil }) // of a step that the others have reported long ago
+	t.locked(func() { t.orders.record = nil }) // the others reported its step long ago
 	return t.changeState(func() error {
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -28,10 +28,10 @@ var (
 	errTooSlow = errors.New("the job changes its state faster than this machine receives it")
 )
 
-// Following is what a node reports that is no member, but keeps up with the members' steps,
+// Following is the report of a node that is not a member, but keeps up with the members' steps,
 // so that it can join.
 type Following struct {
-	Roster      job.RosterNumber // the one whose steps it has, or nearly; zero: it is behind
+	Roster      job.RosterNumber // the roster that it has (nearly) caught up with; zero: it is behind
 	Unreachable []job.NodeID     // members that do not answer it
 	TooSlow     bool             // it receives the state more slowly than the job changes it
 }

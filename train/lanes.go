@@ -13,7 +13,7 @@ import (
 type laneGradient struct {
 	lane             int
 	backward         Backward  // nil after the last part
-	grad             []float32 // of one part, summed over the lane's tokens with loss
+	grad             []float32 // one part's gradient, summed over the lane's tokens with loss
 	loss             float32   // summed alike
 	tokens, examples int64
 }
@@ -138,7 +138,7 @@ func (l *laneGradient) addTo(counters *allreduce.Counters) {
 	counters.AddLoss(l.loss)
 }
 
-// evictExcept removes all gradients but those of this step and these lanes.
+// evictExcept removes all gradients except the ones for this step and these lanes.
 func (c *laneCache) evictExcept(step uint64, lanes []int) {
 	if c.gradients == nil {
 		c.gradients = map[int]*laneGradient{}

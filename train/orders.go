@@ -21,7 +21,7 @@ type orderState struct {
 	saveAfter     uint64           // rank 0 announced: save the state after this step
 	savedLocally  uint64           // the last step whose state the Saver got
 	evaluated     uint64           // the last step with a finished evaluation
-	record        *Record          // of the last step; nil once it is reported
+	record        *Record          // the last step's record; nil once it is reported
 	lastEval      checkpoint.Eval  // the last one that finished here
 	holding       uint64           // drills: waiting after this step for a joiner; 0: not waiting
 	lastAsked     job.RosterNumber // the last roster that this node asked the coordinators for

@@ -56,9 +56,9 @@ func (s *State) encodeSlice(from, to int) []byte {
 type partialState struct {
 	State           // Step and Updates: of the oldest slice
 	sliceSize int   // elements; the last slice may be shorter
-	proof     proof // of the newest state that a peer has named
+	proof     proof // identifies the newest state that a peer has named
 	mu        sync.Mutex
-	steps     []int64 // of each slice; missing: -1
+	steps     []int64 // each slice's step; missing: -1
 	here      int     // slices that are not missing
 }
 
@@ -169,8 +169,8 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member) (_ State
 	return p.State, hash, nil
 }
 
-// dropSlicesAfter forgets slices of a later step than that of the members, who wait for this
-// node: those who made that step have died, so the other slices of it would never come.
+// dropSlicesAfter forgets slices from a step later than the members' step, while they wait for this
+// node: the nodes that made the later step have died, so its other slices would never come.
 func (f *fetcher) dropSlicesAfter(step uint64) {
 	if f.partial != nil && f.partial.proof.step > step {
 		f.partial = nil

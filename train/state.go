@@ -15,7 +15,7 @@ type State struct {
 	Digest  [32]byte
 
 	// These are set only for a checkpoint, and by one.
-	Eval    *checkpoint.Eval // of this state; nil: it has none
+	Eval    *checkpoint.Eval // this state's evaluation; nil: it has none
 	EvalDue bool             // its evaluation has not finished
 }
 
@@ -23,8 +23,8 @@ type State struct {
 type Record struct {
 	StepInfo
 	Counters     allreduce.Counters  `json:"counters"`                // summed over all lanes
-	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // of the evaluation after this step; nil: there was none
-	Norm         float64             `json:"norm"`                    // of the mean gradient, before clipping
+	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // counters of the evaluation after this step; nil: there was none
+	Norm         float64             `json:"norm"`                    // the mean gradient's norm, before clipping
 }
 
 // StepInfo is the part of a Record that is written to metrics.jsonl unchanged. All nodes
@@ -33,7 +33,7 @@ type StepInfo struct {
 	Step         uint64           `json:"step"`
 	Epoch        float64          `json:"epoch"`
 	LearningRate float64          `json:"learning_rate"`
-	Digest       string           `json:"digest"` // of the state after the step, hex
+	Digest       string           `json:"digest"` // digest of the state after the step, in hex
 	Seconds      float64          `json:"seconds"`
 	SumSeconds   float64          `json:"sum_seconds"` // part of Seconds: waiting for other nodes, and all-reduce
 	BytesSent    uint64           `json:"bytes_sent"`  // by this node, in this step

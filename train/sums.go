@@ -19,7 +19,7 @@ import (
 type gradientSum struct {
 	step      uint64
 	counters  allreduce.Counters
-	canonical []byte    // of each part: its length (8 bytes), and allreduce.Canonical
+	canonical []byte    // for each part: its length (8 bytes), and allreduce.Canonical
 	begin     []int     // where the form of each part begins in canonical
 	squares   []float64 // sum of the squares of each part's mean gradient
 	mean      []float32 // the mean gradient of the first part

@@ -111,8 +111,8 @@ type Config struct {
 	Self        job.NodeID
 	Spec        job.Spec
 	Steps       uint64 // optimizer updates of the whole job
-	Identity    string // of the job, hex; sent in hellos
-	Fingerprint string // of the compute backend, hex; sent in hellos
+	Identity    string // the job's identity, in hex; sent in hellos
+	Fingerprint string // the compute backend's fingerprint, in hex; sent in hellos
 	Params      []Param
 	Parts       []int  // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
 	Limits      Limits // optional
@@ -158,7 +158,7 @@ type Trainer struct {
 	news      atomic.Uint64 // counts the progress of this node and of others
 
 	mu        sync.Mutex           // guards the fields below
-	mesh      Mesh                 // of the current roster; nil before the first
+	mesh      Mesh                 // the current roster's mesh; nil before the first
 	changed   chan struct{}        // closed and replaced by wake
 	state     State                // its vectors change only while the server is paused
 	stateHash [32]byte             // checkpoint.StateHash of state
@@ -264,7 +264,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 	if err := t.upload(); err != nil { // the state may have changed since the last step of this node
 		return err
 	}
-	var directive Directive // of the last step
+	var directive Directive // the last step's directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
 			return t.reportFailure(ctx, err)

@@ -113,7 +113,7 @@ func deadline(t *testing.T, meshes []allreduce.Mesh) {
 	}
 }
 
-// sums makes a step with each algorithm, and compares the bits with those of a single rank.
+// sums makes a step with each algorithm, and compares the bits with a single rank's result.
 func sums(t *testing.T, meshes []allreduce.Mesh) {
 	const lanes = 8
 	q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
@@ -132,7 +132,7 @@ func sums(t *testing.T, meshes []allreduce.Mesh) {
 				return fmt.Errorf("rank %d, %v: %w", m.Rank(), alg, err)
 			}
 			if !bytes.Equal(got, want) || string(directive) != Directive {
-				return fmt.Errorf("rank %d, %v: the sum, or the directive %q, is not that of a single rank", m.Rank(), alg, directive)
+				return fmt.Errorf("rank %d, %v: the sum, or the directive %q, differs from a single rank's result", m.Rank(), alg, directive)
 			}
 		}
 		return nil

@@ -16,8 +16,8 @@ import (
 type Holder struct {
 	Store    objstore.Store
 	Job      job.ID
-	Identity string            // of the job, SHA-256 in hex
-	Steps    uint64            // of the whole job
+	Identity string            // the job's identity, SHA-256 in hex
+	Steps    uint64            // the job's total steps
 	Note     func(text string) // gets a message for people if Hold must wait
 
 	holds []string // keys
@@ -48,9 +48,10 @@ const (
 	pruneCheckInterval = time.Second
 	// pruneTimeout is how long Hold waits for that. Then it fails: it never takes Prune for dead.
 	pruneTimeout = 10 * time.Minute
-	// unlockAdvice says what to do about the announcement of a Prune that was killed.
-	unlockAdvice = "if no such command is running, run carillon store prune ADDRESS --unlock"
 )
+
+// ErrPruning is in the chain of Hold's error if a Prune does not end. It may have been killed.
+var ErrPruning = errors.New("if none is running, unlock the store")
 
 // awaitPrune waits until no announcement names one of the keys.
 func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
@@ -59,7 +60,7 @@ func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
 			return err
 		}
 		if waited == 0 {
-			h.Note("waiting for carillon store prune, which is removing inputs of this job; " + unlockAdvice)
+			h.Note("waiting for a prune of the store, which is removing inputs of this job; " + ErrPruning.Error())
 		}
 		select {
 		case <-time.After(pruneCheckInterval):
@@ -67,7 +68,7 @@ func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
 			return context.Cause(ctx)
 		}
 	}
-	return fmt.Errorf("carillon store prune is still removing inputs of this job after %v; %s", pruneTimeout, unlockAdvice)
+	return fmt.Errorf("a prune of the store is still removing inputs of this job after %v; %w", pruneTimeout, ErrPruning)
 }
 
 // isAnnounced reports whether a Prune has announced that it may remove one of the keys.

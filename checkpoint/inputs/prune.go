@@ -129,7 +129,7 @@ func announceAndRemove(ctx context.Context, store objstore.Store, unused []Objec
 func checkAnnounced(ctx context.Context, store objstore.Store, key string) error {
 	_, exists, err := stat(ctx, store, key)
 	if err == nil && !exists {
-		return fmt.Errorf("another command with --unlock has removed %s, so this one stops; run it again", key)
+		return fmt.Errorf("another prune has unlocked the store and removed %s, so this one stops; run it again", key)
 	}
 	return err
 }

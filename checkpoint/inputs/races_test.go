@@ -110,7 +110,7 @@ func TestAKilledPruneStopsOnlyJobsWithItsInputs(t *testing.T) {
 			t.Fatal("Prune was not interrupted")
 		}
 		must(t, newJob(j.Store, "other").submit(t))
-		if err := j.submit(t); err == nil || !strings.Contains(err.Error(), "--unlock") {
+		if err := j.submit(t); err == nil || !strings.Contains(err.Error(), "unlock the store") {
 			t.Errorf("%v; want the advice to unlock", err)
 		}
 		_, err := Prune(t.Context(), j.Store, PruneOptions{Unlock: true})

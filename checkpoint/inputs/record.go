@@ -26,7 +26,7 @@ type record struct {
 	Steps    uint64 `json:"steps,omitempty"`
 	After    string `json:"after,omitempty"` // key of the manifest that HEAD named when the hold was written
 
-	key string // of the record itself
+	key string // the record's own key in the store
 }
 
 // pruneFolder holds the announcements. No job's name begins with an underscore.

@@ -48,7 +48,7 @@ type Config struct {
 	Name         string    // the machine's name
 	Coordinators []string  // URLs; empty: those in Token
 	Token        string    // join token, if there is no certificate yet
-	TLS          pki.Files // of a certificate that the user renews; empty: the agent's own in Dir
+	TLS          pki.Files // files of a certificate that the user renews; empty: the agent's own in Dir
 	Dir          string    // for certificate, shards and base models
 	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
 	Listen       string    // host:port of the first device; the others use the next ports. "": see Run
@@ -76,8 +76,14 @@ type Agent struct {
 	unanswered               chan struct{} // tells renewLoop that no coordinator answers
 }
 
-// PIDFile is the file in the agent's folder with its process id.
-const PIDFile = "node.pid"
+// Errors in the chain of Run's error.
+var (
+	ErrFolderInUse    = errors.New("another carillon node uses this folder")
+	ErrNoCoordinators = errors.New("no coordinators are known")
+)
+
+// pidFile is the file in the agent's folder with its process id.
+const pidFile = "node.pid"
 
 // Run offers the machine to the cluster until it has left, for the first reason of
 // these: leave, the cloud's notice, a drain. If Listen is empty, a machine with a
@@ -118,9 +124,9 @@ func (a *Agent) lock() (unlock func(), err error) {
 	case err != nil:
 		return nil, err
 	case !ok:
-		return nil, fmt.Errorf("%s: another carillon node uses this folder; start each with its own --dir", a.cfg.Dir)
+		return nil, fmt.Errorf("%s: %w", a.cfg.Dir, ErrFolderInUse)
 	}
-	pid := filepath.Join(a.cfg.Dir, PIDFile)
+	pid := filepath.Join(a.cfg.Dir, pidFile)
 	err = durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
 	return func() { os.Remove(pid); l.Unlock() }, err
 }
@@ -149,7 +155,7 @@ func (a *Agent) connect(ctx context.Context) (err error) {
 	defer cancel(nil)
 	defer context.AfterFunc(a.supervisor.leaving, func() { cancel(errLeft) })()
 	if len(a.coordinators()) == 0 {
-		return errors.New("no coordinators are known: set --coordinators or --token")
+		return ErrNoCoordinators
 	}
 	if a.identity, err = a.loadIdentity(ctx); err != nil {
 		return err
@@ -197,7 +203,7 @@ func (a *Agent) setAddresses() (err error) {
 	}
 	host, _, err := net.SplitHostPort(a.cfg.Listen)
 	if err != nil {
-		return fmt.Errorf("--listen %q: %w; want host:port", a.cfg.Listen, err)
+		return fmt.Errorf("listen address %q: %w; want host:port", a.cfg.Listen, err)
 	}
 	if ip := net.ParseIP(host); a.cfg.Advertise == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
 		a.cfg.Advertise, err = wire.OutboundIP(a.coordinators()[0])

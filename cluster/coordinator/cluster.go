@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,27 @@ type ClusterConfig struct {
 	Listen    string   // host:port of the hub; raft listens on the next port
 	Advertise string   // host at which the others reach this one
 	Join      []string // URLs of the first coordinators, this one included
+}
+
+// FindAdvertise sets Advertise, unless that is set or Listen has a host: to the address from which this machine reaches
+// one of the other coordinators.
+func (k *ClusterConfig) FindAdvertise() error {
+	host, _, err := net.SplitHostPort(k.Listen)
+	if err != nil {
+		return fmt.Errorf("listen address %q: %w; want host:port", k.Listen, err)
+	}
+	if ip := net.ParseIP(host); k.Advertise != "" || host != "" && (ip == nil || !ip.IsUnspecified()) {
+		return nil
+	}
+	for _, other := range k.Join {
+		host, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
+		own, err := wire.OutboundIP(other)
+		if ip := net.ParseIP(own); err == nil && own != host && ip != nil && !ip.IsLoopback() { // otherwise other is this machine
+			k.Advertise = own
+			return nil
+		}
+	}
+	return wire.ErrOwnAddress
 }
 
 // The requests of coordinators to each other.

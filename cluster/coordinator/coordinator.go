@@ -26,7 +26,7 @@ type Peer struct {
 }
 
 // Config configures a coordinator. Set Peers for coordinators on this machine (carillon
-// train), or Cluster for those of a cluster.
+// train), or Cluster for a cluster's coordinators.
 type Config struct {
 	ID       string // the ID of one of Peers; after a restart, use the same ID with the same Dir
 	Peers    []Peer // all coordinators, this one included: one, three or five
@@ -61,7 +61,7 @@ type Coordinator struct {
 
 	gaveUp    atomic.Pointer[resignation] // nil: it has not, or has led again since
 	reportsMu sync.Mutex                  // guards reports
-	reports   map[string]receivedReport   // of the coordinators, by id
+	reports   map[string]receivedReport   // the coordinators' reports, by id
 }
 
 // Open starts listening and joins the other voters. With Config.Cluster it waits for

@@ -13,6 +13,7 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/objstore"
+	"carillon/train"
 )
 
 // Gauges are a coordinator's Prometheus metrics.
@@ -68,7 +69,7 @@ func (g *Gauges) Register(c *Coordinator) {
 		if s.Record == nil {
 			return 0
 		}
-		return leader.MeanLoss(s.Record.Counters)
+		return train.MeanLoss(s.Record.Counters)
 	})
 	counter := func(name, help string, value func() uint64) {
 		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(value()) }))

@@ -20,6 +20,7 @@ import (
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/dir"
+	"carillon/train"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -258,7 +259,7 @@ func testSpec(t *testing.T, change func(*job.Spec)) json.RawMessage {
 // readSteps returns the steps in a metrics file.
 func readSteps(t *testing.T, path string) (steps []uint64) {
 	t.Helper()
-	lines, err := leader.ReadMetrics(path)
+	lines, err := train.ReadMetrics(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,7 +97,7 @@ type ClusterStatus struct {
 	Store        string         `json:"store"` // address of the object store
 	Leader       string         `json:"leader"`
 	Coordinators []ledger.Peer  `json:"coordinators"`
-	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // those of them that do not vote yet
+	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // the coordinators that do not vote yet
 	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
 	Revoked      []string       `json:"revoked"`
 	Tokens       map[string]int `json:"tokens"` // number of uses, by token id

@@ -6,7 +6,7 @@ import (
 	"carillon/cluster/wire"
 )
 
-// This file says which nodes may take part in a job. Its rules are pure, like those of decide.go.
+// This file says which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
 
 // mayTrain reports whether a node may be in a roster.
 func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == "" }
@@ -41,4 +41,4 @@ func (v *view) refusal(hb wire.Heartbeat) string {
 	}
 }
 
-const mixedHint = "use equal machines and the same backend, or continue with --set mixed=true, whose result is not reproducible"
+const mixedHint = "use equal machines and the same backend, or continue with mixed: true, whose result is not reproducible"

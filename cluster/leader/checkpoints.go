@@ -30,11 +30,11 @@ type checkpointKey struct {
 // pendingCheckpoint is a checkpoint whose chunks are being stored.
 type pendingCheckpoint struct {
 	checkpointKey
-	size      int64                    // of the state in bytes; 0: not known yet
+	size      int64                    // the state's size in bytes; 0: not known yet
 	evaluated bool                     // a node has its evaluation, or none is due
 	eval      *checkpoint.Eval         // nil: it has none
-	chunks    map[int]checkpoint.Chunk // those that nodes have stored, by index
-	lost      map[int]bool             // those of them that are not in the store
+	chunks    map[int]checkpoint.Chunk // the chunks that nodes have stored, by index
+	lost      map[int]bool             // reported chunks that are not in the store
 	requested bool                     // a node was asked for the lost ones
 	firstSeen time.Time                // when it was first reported
 	storedAt  time.Time                // when the last new chunk was reported

@@ -34,7 +34,7 @@ type leaderMemory struct {
 	storeOpened bool      // HEAD was read, and this ledger has claimed the store
 	headRead    time.Time // when HEAD was read last
 	savedStep   uint64    // HEAD names the checkpoint of this step
-	evalDue     bool      // that checkpoint lacks its evaluation
+	evalDue     bool      // the checkpoint of savedStep lacks its evaluation
 	wholeStep   uint64    // the leader has verified the checkpoint of this step
 	lastSave    time.Time // when a checkpoint was last requested or saved
 	saveFrom    uint64    // rank 0 is asked for a checkpoint of this step or a later one
@@ -253,7 +253,7 @@ func (v *view) accepted() []*nodeState {
 	return slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool { return !v.mayTrain(n.heartbeat) })
 }
 
-// policy returns what roster.Next must know of the job.
+// policy returns the job's settings for roster.Next.
 func (v *view) policy() roster.Policy {
 	s := v.spec
 	p := roster.Policy{

@@ -237,7 +237,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"a member's error comes before the end", []change{saved(20), node("n2", failed)}, "fail", "n2: no driver"},
 
 		{"one error at the start ends the job on a single machine", []change{notStarted, node("n1", failed), node("n2", compiling)}, "fail", "n1: no driver"},
-		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "--set mixed=true"},
+		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "mixed: true"},
 		{"two failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 2)}, "", "0 of 2 nodes are ready"},
 		{"three do", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
 		{"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "", "0 of 2 nodes are ready"},

@@ -140,7 +140,7 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 // whole one, and the ledger follows.
 func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 	if !w.l.cfg.Cluster && len(j.Roster.Members) > 0 {
-		w.fail("the newest checkpoint is damaged, and no node has its state; run the same command with --resume, which goes back to the newest whole one")
+		w.fail("the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest whole one")
 		return nil
 	}
 	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Health is what the leader's loop knew when it last turned.
+// Health is the leader's state at the last iteration of its loop.
 type Health struct {
 	At    time.Time
 	Fault string   // why this leader cannot serve; "": it can, or it is not elected

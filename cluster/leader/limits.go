@@ -32,12 +32,12 @@ func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
 	if len(hb.Chunks) > 0 && l.stateSize == 0 {
 		l.stateSize = stateSize(j)
 	}
-	most := cmp.Or(l.stateSize, maxStateSize)
+	maxSize := cmp.Or(l.stateSize, maxStateSize)
 	isWrong := func(c wire.StoredChunk) bool {
 		if c.Index == wire.WholeState {
-			return c.Size <= 0 || c.Size > most || l.stateSize > 0 && c.Size != l.stateSize
+			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize
 		}
-		return c.Index < 0 || int64(c.Index) > most/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
+		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
 	}
 	if slices.ContainsFunc(hb.Chunks, func(c wire.StoredChunk) bool { return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c) }) {
 		return "chunks that are not of the job's state"

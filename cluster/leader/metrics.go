@@ -11,67 +11,18 @@ import (
 	"syscall"
 	"time"
 
-	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/train"
 )
-
-// Metrics is a line of metrics.jsonl: one finished step.
-type Metrics struct {
-	train.StepInfo
-	Loss            float64  `json:"loss"` // mean over the step's tokens with loss
-	GradNorm        float64  `json:"grad_norm"`
-	Tokens          int64    `json:"tokens"` // tokens with loss
-	TokensPerSecond float64  `json:"tokens_per_second"`
-	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the held-out tokens with loss
-}
-
-// NewMetrics turns the sums of a record into means.
-func NewMetrics(r train.Record) Metrics {
-	m := Metrics{StepInfo: r.StepInfo, Loss: MeanLoss(r.Counters), GradNorm: r.Norm, Tokens: r.Counters[allreduce.Tokens]}
-	if r.Seconds > 0 {
-		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
-	}
-	if r.EvalCounters != nil {
-		loss := MeanLoss(*r.EvalCounters)
-		m.EvalLoss = &loss
-	}
-	return m
-}
-
-// MeanLoss returns the loss per token from summed counters; 0 if there are no tokens.
-func MeanLoss(sums allreduce.Counters) float64 {
-	if sums[allreduce.Tokens] == 0 {
-		return 0
-	}
-	return float64(sums[allreduce.Loss]) / (1 << 20) / float64(sums[allreduce.Tokens])
-}
-
-// ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a
-// killed leader may leave.
-func ReadMetrics(path string) (out []Metrics, err error) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	for line := range bytes.Lines(data[:bytes.LastIndexByte(data, '\n')+1]) {
-		var m Metrics
-		if err := json.Unmarshal(line, &m); err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
-		}
-		out = append(out, m)
-	}
-	return out, nil
-}
 
 // metricsLog writes metrics.jsonl: one line per step, in order, each step once. A
 // deposed leader may not know it yet, so two could write: each locks the file, and reads
 // its end again if it has changed.
 type metricsLog struct {
 	f        *os.File
-	size     int64   // after this leader's last write
-	last     Metrics // the last line; zero: there is none
-	lastSize int64   // its length in bytes
+	size     int64         // after this leader's last write
+	last     train.Metrics // the last line; zero: there is none
+	lastSize int64         // its length in bytes
 }
 
 // openMetricsLog opens the file to append to it. It cuts off an unfinished last line,
@@ -127,7 +78,7 @@ func (j *metricsLog) readLastStep() error {
 		return err
 	}
 	end := bytes.LastIndexByte(b, '\n') + 1
-	j.size, j.last, j.lastSize = from+int64(end), Metrics{}, 0
+	j.size, j.last, j.lastSize = from+int64(end), train.Metrics{}, 0
 	if end == 0 {
 		return j.f.Truncate(j.size)
 	}
@@ -153,14 +104,14 @@ func (j *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, 
 				return err
 			}
 		}
-		var lines []Metrics
+		var lines []train.Metrics
 		at := j.size
 		if j.lacks(e) {
 			lines, at = append(lines, j.last), j.size-j.lastSize
 		}
 		for _, r := range records {
 			if r.Step > j.last.Step {
-				lines = append(lines, NewMetrics(r))
+				lines = append(lines, train.NewMetrics(r))
 			}
 		}
 		return j.write(at, lines, e)
@@ -172,11 +123,11 @@ func (j *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, 
 }
 
 // write replaces the end of the file, from an offset, by lines.
-func (j *metricsLog) write(at int64, lines []Metrics, e checkpoint.Eval) error {
+func (j *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) error {
 	var text bytes.Buffer
 	for _, m := range lines {
 		if m.Step == e.Step {
-			m.EvalLoss = new(MeanLoss(e.Counters))
+			m.EvalLoss = new(train.MeanLoss(e.Counters))
 		}
 		if err := json.NewEncoder(&text).Encode(m); err != nil {
 			return fmt.Errorf("step %d: %w", m.Step, err)

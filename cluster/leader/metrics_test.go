@@ -17,7 +17,7 @@ import (
 
 func readSteps(t *testing.T, path string) (out []uint64) {
 	t.Helper()
-	lines, err := ReadMetrics(path)
+	lines, err := train.ReadMetrics(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestMetricsLogRefusesAnotherFormat(t *testing.T) {
 func TestMetricsAreMeansPerToken(t *testing.T) {
 	r := record(1)
 	r.EvalCounters = &allreduce.Counters{2, 1, 3 << 20}
-	m := NewMetrics(r)
+	m := train.NewMetrics(r)
 	if m.Loss != 2.5 || m.TokensPerSecond != 8 || m.EvalLoss == nil || *m.EvalLoss != 1.5 {
 		t.Errorf("metrics %+v", m)
 	}
@@ -118,7 +118,7 @@ func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 	if _, err := mustOpen(t, path).append([]train.Record{record(3)}, checkpoint.Eval{Step: 2, Counters: allreduce.Counters{2, 1, 3 << 20}}); err != nil {
 		t.Fatal(err)
 	}
-	lines, err := ReadMetrics(path)
+	lines, err := train.ReadMetrics(path)
 	if err != nil || len(lines) != 3 || lines[1].Loss != 2.5 || lines[1].EvalLoss == nil || *lines[1].EvalLoss != 1.5 || lines[2].EvalLoss != nil {
 		t.Errorf("the file has %+v, %v", lines, err)
 	}

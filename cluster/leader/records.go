@@ -22,11 +22,11 @@ type records struct {
 	written   uint64                  // the file is complete through this step
 	pending   map[uint64]train.Record // records of later steps
 	gapSince  time.Time               // since when the next record is missing; zero: it is not
-	last      *train.Record           // of the highest step
-	evaluated *train.Record           // of the highest step with an evaluation
+	last      *train.Record           // the record of the highest step
+	evaluated *train.Record           // the record of the highest step with an evaluation
 	eval      checkpoint.Eval         // the newest; it comes without a record if a stopped job had dropped it
 	evalAdded uint64                  // the step of the newest evaluation that the file has, or cannot take
-	digests   map[uint64]digestReport // of at least the last keptDigests steps
+	digests   map[uint64]digestReport // state digests of at least the last keptDigests steps
 }
 
 // digestReport is the first digest that was reported for a step.

@@ -17,6 +17,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/train"
 )
 
 // This file answers what users ask about jobs. Each request can be repeated. If this coordinator
@@ -224,7 +225,7 @@ func (l *Leader) Metrics(r MetricsRequest) ([]byte, error) {
 	defer f.Close()
 	var out []byte
 	for lines := bufio.NewScanner(f); lines.Scan() && len(out) < maxMetricsBytes; {
-		var m Metrics
+		var m train.Metrics
 		if json.Unmarshal(lines.Bytes(), &m) == nil && m.Step > r.After {
 			out = append(append(out, lines.Bytes()...), '\n')
 		}

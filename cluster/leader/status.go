@@ -30,7 +30,7 @@ const (
 type Status struct {
 	Version      int                   `json:"version"`
 	Job          job.ID                `json:"job"`
-	Identity     string                `json:"identity,omitempty"` // of the job, hex
+	Identity     string                `json:"identity,omitempty"` // the job's identity, in hex
 	Phase        string                `json:"phase"`
 	Step         uint64                `json:"step"`                // the highest that a node has finished
 	Steps        uint64                `json:"steps"`               // the job's number of steps
@@ -45,7 +45,7 @@ type Status struct {
 	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
 	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
 	Leader       Info                  `json:"leader"`
-	SavedStep    uint64                `json:"saved_step"` // of the checkpoint that HEAD names
+	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
 	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator

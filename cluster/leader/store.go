@@ -41,7 +41,7 @@ func (w storeWorker) run(ctx context.Context) {
 	}
 }
 
-// job returns what the ledger has of the job now; nil if it has ended, or was submitted again.
+// job returns the job's current state in the ledger; nil if it has ended, or was submitted again.
 func (w storeWorker) job() *ledger.Job {
 	if j := w.l.jobByID(w.id); j != nil && w.isOf(j) && j.End == nil {
 		return j

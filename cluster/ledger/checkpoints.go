@@ -14,7 +14,7 @@ import (
 // are void.
 func (j *Job) applyEval(e checkpoint.Eval) error {
 	if e.Step <= j.BestSoFar.Step {
-		return fmt.Errorf("evaluation of step %d, that of step %d has counted: %w", e.Step, j.BestSoFar.Step, ErrVoid)
+		return fmt.Errorf("evaluation of step %d, but step %d is already evaluated: %w", e.Step, j.BestSoFar.Step, ErrVoid)
 	}
 	j.BestSoFar = j.BestSoFar.After(e)
 	return nil

@@ -16,8 +16,8 @@ type disk struct {
 	beforeWrite func() error // see Config
 
 	mu    sync.Mutex // guards the fields below
-	began time.Time  // of the write under way; zero: none
-	err   error      // of the last entries
+	began time.Time  // when the current write began; zero: none
+	err   error      // the error of the last StoreLogs
 }
 
 var (

@@ -62,7 +62,7 @@ type Peer struct {
 type Config struct {
 	ID       string
 	Peers    []Peer        // the first voters, this one included, in any order; none: the leader adds this one
-	Addr     string        // host:port at which the others reach this voter; "": that of its Peer
+	Addr     string        // host:port at which the others reach this voter; "": its address in Peers
 	Listen   string        // host:port; "": Addr
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
 	Dir      string        // used by this voter only, also after a restart

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// HasState reports whether a folder is that of a voter that has started.
+// HasState reports whether a folder belongs to a voter that has started.
 func HasState(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, voterFile))
 	return err == nil

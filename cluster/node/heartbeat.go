@@ -23,19 +23,19 @@ type report struct {
 	mu           sync.Mutex // guards the fields below
 	state        string     // for people
 	warm         bool       // the programs are compiled
-	fingerprint  string     // of the backend, hex
+	fingerprint  string     // the backend's fingerprint, in hex
 	failure      string     // an error that ends the job
 	leaving      bool
 	askedToLeave bool           // else it leaves because it cannot go on
 	restart      bool           // it has to be started again
 	trainer      *train.Trainer // nil until the node is ready
 	saver        *saver
-	generation   uint64         // of the job when trainer was made
+	generation   uint64         // the job's generation when trainer was made
 	damagedStep  uint64         // step of the newest checkpoint, if this node cannot read it
-	records      []train.Record // of steps; the leader has not written them yet
+	records      []train.Record // step records that the leader has not written yet
 	jobInfo      wire.JobInfo
 	savedStep    uint64    // as the leader has said last
-	lastReply    time.Time // of a leader
+	lastReply    time.Time // when a leader last replied
 	keptOut      string    // the leader's last HeartbeatReply.KeptOut
 	reachability reachability
 	foreignSince time.Time // since when the leader does not know this node's roster

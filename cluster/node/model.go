@@ -19,8 +19,8 @@ type Model struct {
 	Device
 	Params      []train.Param
 	Parts       []int    // see train.Config
-	BaseHash    [32]byte // of the base model's weights
-	Fingerprint string   // of the compute backend, hex
+	BaseHash    [32]byte // hash of the base model's weights
+	Fingerprint string   // the compute backend's fingerprint, in hex
 }
 
 // Device computes with a model.

@@ -48,7 +48,7 @@ type Config struct {
 	Name         string        // for people, unique in the job
 	Coordinators []string      // NATS addresses of all coordinators
 	Listen       string        // host:port of its own server; "": any free port of 127.0.0.1
-	Advertise    string        // host under which other nodes reach it; "": that of Listen
+	Advertise    string        // host under which other nodes reach it; "": Listen's host
 	ViaHub       bool          // it accepts no connections: others reach it through a coordinator
 	Identity     *pki.Identity // nil: no encryption, only for 127.0.0.1
 	Leave        <-chan string // receives the reason once, if the node should leave; may be nil

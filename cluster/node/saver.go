@@ -29,7 +29,7 @@ type saver struct {
 	prefaulted sync.WaitGroup
 	uploads    sync.WaitGroup
 
-	mu         sync.Mutex    // guards the fields below, and those of the copies
+	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
 	skipped    uint64        // the last step whose checkpoint was skipped

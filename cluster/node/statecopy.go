@@ -18,7 +18,7 @@ type stateCopy struct {
 	state train.State
 
 	started      map[int]bool       // chunks that this node is storing or has stored; nil: it has no state yet
-	chunks       []checkpoint.Chunk // those of them that are stored
+	chunks       []checkpoint.Chunk // the started chunks that are stored
 	reported     int                // how many of chunks were in a heartbeat
 	listed       int                // where the next heartbeat continues with chunks, if they are many
 	committed    bool               // HEAD names it, or a later one

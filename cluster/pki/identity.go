@@ -26,7 +26,7 @@ type Identity struct {
 
 	mu        sync.Mutex // guards the fields below
 	checkedAt time.Time
-	modTimes  [3]time.Time // of the files, as they were last read
+	modTimes  [3]time.Time // the files' modification times when they were last read
 	roots     *x509.CertPool
 	cert      *tls.Certificate
 	name      Name

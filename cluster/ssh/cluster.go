@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
 	"carillon/internal/durable"
 	"carillon/internal/subprocess"
 	"carillon/job"
@@ -31,7 +30,7 @@ type Config struct {
 	Job     job.ID // part of the remote folder's name
 	Store   string
 	Devices string   // as in carillon node --devices, for hosts without slots
-	Port    int      // of the coordinators' hubs; raft uses the next port, nodes those after it
+	Port    int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
 	Env     []string // names of environment variables to pass on: credentials of the store
 	LogDir  string   // on this machine
 	Note    func(string)
@@ -125,8 +124,8 @@ func (c *Cluster) addresses() (all []string) {
 	return all
 }
 
-// URLs returns the URLs of the coordinators' hubs.
-func (c *Cluster) URLs() ([]string, error) { return wire.HubURLs(strings.Join(c.addresses(), ",")) }
+// Coordinators returns the coordinators' addresses, separated by commas.
+func (c *Cluster) Coordinators() string { return strings.Join(c.addresses(), ",") }
 
 // Identity returns the user's certificate and key.
 func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesIn(c.path("user"))) }
@@ -200,8 +199,8 @@ func (c *Cluster) hostDir(i int) string { return fmt.Sprintf("%s/%d", c.remoteDi
 // startAll starts the coordinators, then the nodes.
 func (c *Cluster) startAll() error {
 	for i, h := range c.coordinators {
-		args := []string{"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", strings.Join(c.addresses(), ","),
-			"--bootstrap-expect", strconv.Itoa(len(c.coordinators)), "--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends"}
+		args := []string{"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
+			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends"}
 		if err := c.start(h, coordinatorName(i), args); err != nil {
 			return err
 		}
@@ -232,7 +231,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 		if list != "" {
 			given := strings.Split(list, ",")
 			if len(given) < h.Slots {
-				return "", fmt.Errorf("host %s has slots=%d, but --devices %s names fewer GPUs", h.Name, h.Slots, c.Devices)
+				return "", fmt.Errorf("host %s has slots=%d, but the devices %s are fewer GPUs", h.Name, h.Slots, c.Devices)
 			}
 			return "cuda:" + strings.Join(given[:h.Slots], ","), nil
 		}
@@ -244,7 +243,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 	case "go", "cpu":
 		return fmt.Sprintf("%s:%d", kind, h.Slots), nil
 	}
-	return "", fmt.Errorf("host %s has slots=%d, but --devices %s does not say of which kind: want cuda, cpu or go", h.Name, h.Slots, c.Devices)
+	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: want cuda, cpu or go", h.Name, h.Slots, c.Devices)
 }
 
 // listen returns the listen address of a process: on the host's IP address if the host file

@@ -1,17 +1,21 @@
 package ssh
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 )
 
+// ErrNoSlurm is SlurmHosts' error outside an allocation.
+var ErrNoSlurm = errors.New("there is no host file, and this is not a Slurm allocation (SLURM_JOB_NODELIST is not set)")
+
 // SlurmHosts returns the hosts of the Slurm allocation that this process runs in.
 func SlurmHosts() ([]Host, error) {
 	list := os.Getenv("SLURM_JOB_NODELIST")
 	if list == "" {
-		return nil, fmt.Errorf("no --hosts, and this is not a Slurm allocation (SLURM_JOB_NODELIST is not set)")
+		return nil, ErrNoSlurm
 	}
 	names, err := expandHostlist(list)
 	if err != nil {

@@ -66,7 +66,7 @@ func TestAllocations(t *testing.T) {
 		}
 	}
 	t.Setenv("SLURM_JOB_NODELIST", "")
-	if _, err := SlurmHosts(); err == nil || !strings.Contains(err.Error(), "--hosts") {
+	if _, err := SlurmHosts(); err == nil || !strings.Contains(err.Error(), "no host file") {
 		t.Errorf("outside an allocation: %v", err)
 	}
 	t.Setenv("SLURM_RESTART_COUNT", "2")

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -45,12 +46,15 @@ func HubURLs(list string) (urls []string, err error) {
 	return urls, nil
 }
 
+// ErrOwnAddress is in the chain of the error if a machine has to be told its address.
+var ErrOwnAddress = errors.New("the host at which others reach this machine cannot be found")
+
 // OutboundIP returns the address of this machine on the network interface that leads to
 // a coordinator's URL. It sends nothing.
 func OutboundIP(towards string) (string, error) {
 	c, err := net.Dial("udp", strings.TrimPrefix(towards, "nats://"))
 	if err != nil {
-		return "", fmt.Errorf("find this machine's own address: %w; set it with --advertise", err)
+		return "", fmt.Errorf("%w: %w", ErrOwnAddress, err)
 	}
 	defer c.Close()
 	return c.LocalAddr().(*net.UDPAddr).IP.String(), nil

@@ -20,7 +20,7 @@ import (
 type authenticator struct {
 	identity       *pki.Identity
 	permissionsFor func(client pki.Name, self string) *server.Permissions // nil: may not connect
-	roles          []pki.Role                                             // of clients
+	roles          []pki.Role                                             // the roles that clients may have
 	allowAnonymous bool                                                   // clients without a certificate may connect, too
 
 	secret     string // token of this process's own connections
@@ -48,7 +48,7 @@ const (
 	// maxConnections limits the clients of a process. Each costs some goroutines and
 	// buffers.
 	maxConnections = 4096
-	// maxOfMachine limits those of one machine, so that it cannot lock out the others.
+	// maxOfMachine limits one machine's connections, so that it cannot lock out the others.
 	maxOfMachine = maxConnections / 4
 )
 
@@ -197,7 +197,7 @@ func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 	_ = m.Respond(answer) // the sender tries again
 }
 
-// canActAs says whether the holder of a certificate may use a node id: that of its
+// canActAs says whether the holder of a certificate may use a node id: the id of its
 // machine or of one of the machine's devices.
 func canActAs(client pki.Name, id job.NodeID) bool {
 	name := id.Name()

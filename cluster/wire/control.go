@@ -116,7 +116,7 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 }
 
 // SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is
-// found, the error is ErrNoLeader. The reply is then that of another coordinator, whose
+// found, the error is ErrNoLeader. The reply then comes from another coordinator, whose
 // roster counts too, or has Version 0 if none replied.
 func (c *Control) SendHeartbeat(ctx context.Context, hb Heartbeat) (HeartbeatReply, error) {
 	hb.Version, hb.Error, hb.StoreError = Version, Shorten(hb.Error, maxErrorSize), Shorten(hb.StoreError, maxErrorSize)

@@ -20,7 +20,7 @@ type upcoming struct {
 	number job.RosterNumber
 	kind   roster.Kind
 	sizes  map[job.NodeID]int // memory for each member's frames, in bytes
-	frames []frame            // that came early, in order of arrival
+	frames []frame            // the early frames, in order of arrival
 }
 
 // Expect announces a roster that this node may have to form. Call it before this node says
@@ -75,7 +75,7 @@ func (l *Links) refuse(f frame) {
 	l.auth.refusals.add("frames of nodes outside the roster, or too many", f.from)
 }
 
-// takeEarly returns the frames that came early for a roster, and frees those of older ones.
+// takeEarly returns the frames that came early for a roster, and frees the frames of older rosters.
 // l.mu is held.
 func (l *Links) takeEarly(number job.RosterNumber) (early []frame) {
 	l.upcoming = slices.DeleteFunc(l.upcoming, func(u *upcoming) bool {

@@ -20,7 +20,7 @@ func (e *RemoteError) Error() string { return e.Text }
 
 // NotLeaderError is returned by a coordinator's handler if only the leader may answer.
 // Control.Request then asks the leader.
-type NotLeaderError struct{ Addr string } // of the leader's hub; "" if it is not known
+type NotLeaderError struct{ Addr string } // Addr is the leader's hub; "" if it is not known
 
 // Error names the leader, if it is known.
 func (e *NotLeaderError) Error() string {

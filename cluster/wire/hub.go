@@ -18,7 +18,7 @@ import (
 // HubConfig is what a Hub needs. Listen and Log are required.
 type HubConfig struct {
 	Listen    string        // host:port; a restarted coordinator keeps its port
-	Advertise string        // host at which others reach it; "": that of Listen
+	Advertise string        // host at which others reach it; "": Listen's host
 	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted
 	AllowJoin bool          // machines without a certificate may request one
 	Log       *slog.Logger
@@ -223,7 +223,7 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 	case err != nil:
 		reply.Refused = fmt.Sprintf("cannot parse the heartbeat: %v", err)
 	case m.Subject != heartbeatSubject(hb.ID):
-		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent as that of %s", hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
+		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent on the subject of %s", hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
 	case hb.Version != Version:
 		reply.Refused = fmt.Sprintf("%s has message version %d, this coordinator %d; run one version of carillon everywhere", hb.ID, hb.Version, Version)
 	case hb.textSize() > maxTextSize:

@@ -41,7 +41,7 @@ type link struct {
 	peer   Peer
 	nc     *nats.Conn
 	dialer *abortableDialer
-	rtt    time.Duration // of the handshake
+	rtt    time.Duration // the handshake's round-trip time
 
 	mu       sync.Mutex // guards the fields below
 	err      error      // why it ended; nil: it is open

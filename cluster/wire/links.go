@@ -28,7 +28,7 @@ type Config struct {
 	Job       job.ID
 	Self      job.NodeID
 	Listen    string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
-	Advertise string        // host at which others reach it; "": that of Listen
+	Advertise string        // host at which others reach it; "": Listen's host
 	Hubs      []string      // URLs of coordinators; if set, the node listens nowhere and is reached through one of them
 	OnHubLost func(error)   // called when the connection to that coordinator ends; must not block; may be nil
 	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted

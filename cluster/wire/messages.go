@@ -23,11 +23,11 @@ type StoredChunk struct {
 	checkpoint.Chunk        // its Index may be WholeState
 	Generation       uint64 `json:"generation"`
 	Step             uint64 `json:"step"`
-	Digest           string `json:"digest"` // of the state, hex
+	Digest           string `json:"digest"` // the state's digest, in hex
 
 	// Only with WholeState:
 	Storing bool             `json:"storing,omitempty"`        // the sender is storing chunks of it now
-	Eval    *checkpoint.Eval `json:"eval,omitempty"`           // of this state
+	Eval    *checkpoint.Eval `json:"eval,omitempty"`           // this state's evaluation
 	EvalDue bool             `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
 }
 
@@ -37,7 +37,7 @@ type Heartbeat struct {
 	Version           int              `json:"version"`              // Version
 	Protocol          int              `json:"protocol"`             // train.Protocol
 	Job               job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
-	Submission        string           `json:"submission,omitempty"` // of the job that the sender works on; "": not known yet
+	Submission        string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
 	ID                job.NodeID       `json:"id"`
 	Name              string           `json:"name"`
 	Addr              string           `json:"addr"` // from Links.Addr
@@ -45,7 +45,7 @@ type Heartbeat struct {
 	PID               int              `json:"pid"`
 	Roster            job.RosterNumber `json:"roster"`           // the roster that the node is on
 	Step              uint64           `json:"step"`             // the last finished step
-	Digest            string           `json:"digest"`           // of the state after Step, hex
+	Digest            string           `json:"digest"`           // digest of the state after Step, in hex
 	Failed            bool             `json:"failed,omitempty"` // a sum of Roster failed
 	Ready             bool             `json:"ready,omitempty"`  // the node can train
 	Warm              bool             `json:"warm,omitempty"`   // the programs are compiled
@@ -56,19 +56,19 @@ type Heartbeat struct {
 	Holding           uint64           `json:"holding,omitempty"`            // drill: rank 0 waits after this step for a joiner
 	JoinAfter         uint64           `json:"join_after,omitempty"`         // drill: this node joins after this step
 	Suspects          []job.NodeID     `json:"suspects,omitempty"`           // with Failed: the nodes that it suspects
-	Following         job.RosterNumber `json:"following,omitzero"`           // of a node that is no member: the roster at whose step it is, or nearly
+	Following         job.RosterNumber `json:"following,omitzero"`           // the roster that a joining node has (nearly) caught up with
 	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`        // members that do not answer this node, if it follows a roster
-	Fingerprint       string           `json:"fingerprint,omitempty"`        // of the compute backend, hex
-	Identity          string           `json:"identity,omitempty"`           // of the job, hex
-	Records           []train.Record   `json:"records,omitempty"`            // those after HeartbeatReply.Recorded
+	Fingerprint       string           `json:"fingerprint,omitempty"`        // the compute backend's fingerprint, in hex
+	Identity          string           `json:"identity,omitempty"`           // the job's identity, in hex
+	Records           []train.Record   `json:"records,omitempty"`            // the records after HeartbeatReply.Recorded
 	Eval              *checkpoint.Eval `json:"eval,omitempty"`               // the last finished one
-	Chunks            []StoredChunk    `json:"chunks,omitempty"`             // of a large state a part; the rest follows
-	Generation        uint64           `json:"generation,omitempty"`         // of the job when this node loaded its state
+	Chunks            []StoredChunk    `json:"chunks,omitempty"`             // stored chunks; a large state needs several heartbeats
+	Generation        uint64           `json:"generation,omitempty"`         // the job's generation when this node loaded its state
 	DamagedStep       uint64           `json:"damaged_step,omitempty"`       // step of the newest checkpoint, if this node cannot read it
 	SkippedCheckpoint uint64           `json:"skipped_checkpoint,omitempty"` // last step whose checkpoint was skipped, because earlier ones were still being stored
 	StoreError        string           `json:"store_error,omitempty"`        // why it cannot store its checkpoint
-	FailedStarts      int              `json:"failed_starts,omitempty"`      // of a machine: how often each device's node has failed since the job's last new step
-	Devices           []string         `json:"devices,omitempty"`            // of a machine
+	FailedStarts      int              `json:"failed_starts,omitempty"`      // machines only: how often each device's node has failed since the job's last new step
+	Devices           []string         `json:"devices,omitempty"`            // machines only
 	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
 	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …
 	Error             string           `json:"error,omitempty"`              // the error that ended this node, or a machine's last node
@@ -113,7 +113,7 @@ type HeartbeatReply struct {
 	Released   bool           `json:"released,omitempty"`    // a leaving node may exit
 	Over       bool           `json:"over,omitempty"`        // the job has ended or was suspended: the node must exit now
 	Follow     bool           `json:"follow,omitempty"`      // keep up with the members' steps, to join them
-	SavedStep  uint64         `json:"saved_step"`            // of the newest checkpoint that lacks no evaluation
+	SavedStep  uint64         `json:"saved_step"`            // step of the newest checkpoint that lacks no evaluation
 	LastStep   uint64         `json:"last_step,omitempty"`   // the job is complete after this step; early stopping lowers it
 	Step       uint64         `json:"step,omitempty"`        // for a machine: the highest step that a node has finished
 	WantStep   uint64         `json:"want_step,omitempty"`   // the step of WantChunks
@@ -137,7 +137,7 @@ type JobInfo struct {
 	Spec       json.RawMessage `json:"spec,omitempty"`       // job.Spec
 	Identity   string          `json:"identity,omitempty"`
 	DataHash   string          `json:"data_hash,omitempty"`
-	Steps      uint64          `json:"steps,omitempty"` // of the whole job
+	Steps      uint64          `json:"steps,omitempty"` // the job's total steps
 	Store      string          `json:"store,omitempty"` // address of the object store
 	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the folder that Spec names
 	BaseHash   string          `json:"base_hash,omitempty"`

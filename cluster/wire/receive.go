@@ -106,13 +106,13 @@ func (msg *message) join() []byte {
 	return slices.Concat(msg.data...)
 }
 
-// receiveState tracks what comes from one rank.
+// receiveState tracks the frames received from one rank.
 type receiveState struct {
-	sequence uint64  // of the next frame
+	sequence uint64  // the next frame's sequence number
 	queue    []frame // frames of later exchanges, in order
 	queued   int     // memory for queue, in bytes
 	consumed uint64  // bytes that exchanges of this op have taken
-	acked    uint64  // of these, bytes that were acknowledged
+	acked    uint64  // consumed bytes that were acknowledged
 }
 
 // reset drops the frames of older ops, returns how many, and starts to count from 0.

@@ -32,11 +32,11 @@ func window(bytesPerSecond float64, rtt time.Duration) uint64 {
 
 // sendState tracks what this node has sent to one rank.
 type sendState struct {
-	sequence uint64    // of the next frame
+	sequence uint64    // the next frame's sequence number
 	window   uint64    // bytes
 	sent     uint64    // bytes of data sent in this op
-	acked    uint64    // of these, bytes that the receiver has acknowledged
-	since    time.Time // of the first byte of this op
+	acked    uint64    // sent bytes that the receiver has acknowledged
+	since    time.Time // when this op's first byte was sent
 }
 
 // reset starts to count from 0. The receiver does the same at the same step, and

@@ -5,9 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/client"
 	"carillon/cluster/leader"
-	"carillon/cluster/wire"
 	"carillon/job"
 )
 
@@ -18,16 +17,16 @@ step, from which "carillon submit --resume" can continue. A queued job ends at o
 
 While the store is down the job waits for it, and "carillon status" says so. --discard ends it
 without that checkpoint.`, arguments(1, 1, "JOB"),
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			id := job.ID(args[0])
-			var before leader.Status
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbStatus, id, &before); err != nil {
+			before, err := c.Status(cmd.Context(), id)
+			if err != nil {
 				return err
 			}
 			if before.End != nil {
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s takes it off the list", id, id)
 			}
-			return requestCluster(cmd.Context(), c, coordinator.VerbStop, leader.StopRequest{Job: id, Reason: "cancelled by a user", Discard: discard}, nil)
+			return c.Stop(cmd.Context(), leader.StopRequest{Job: id, Reason: "cancelled by a user", Discard: discard})
 		})
 	cmd.Flags().BoolVar(&discard, "discard", false, "end the job at once, and lose the steps since its last checkpoint")
 	return cmd

@@ -2,20 +2,15 @@ package cli
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
-	"carillon/data"
-	"carillon/job"
-	"carillon/model/infer"
+	"carillon"
 )
 
 // chatFlags are the flags of chat.
@@ -38,88 +33,45 @@ and remembers its own answers, so that you can compare them.`,
 		Args:    arguments(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
-	adapterFlag(cmd, &f.adapters, "")
+	f.add(cmd)
 	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "let the base model answer, too")
 	cmd.Flags().StringVar(&f.system, "system", "", "the `text` of a system message (default: the one that all conversations of the training had)")
-	cmd.Flags().StringVar(&f.chatOptions.Template, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
-	f.addSamplingFlags(cmd, 256)
-	backendFlag(cmd, &f.backend)
+	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
+	f.addSamplingFlags(cmd)
+	f.DefaultLength = 256
 	return cmd
 }
 
 func (f chatFlags) run(cmd *cobra.Command) error {
-	adapters, err := parseAdapters(cmd, f.adapters)
+	if err := f.check(cmd); err != nil {
+		return err
+	}
+	models, err := f.openGenerators(cmd)
 	if err != nil {
 		return err
 	}
-	if err := f.check(cmd, []string{""}, adapters); err != nil {
-		return err
+	defer models[0].Close()
+	if f.withBase {
+		base, err := models[0].Base(cmd.Context())
+		if models = append(models, base); err != nil {
+			return err
+		}
 	}
-	s, closeAll, err := f.open(cmd, adapters)
-	if err != nil {
-		return err
-	}
-	defer closeAll()
-	c := conversation{flags: f, models: s, out: cmd.OutOrStdout()}
-	for _, a := range adapters {
-		c.names = append(c.names, a.Name)
-	}
-	if f.withBase || len(adapters) == 0 {
-		c.names = append(c.names, infer.Base)
-	}
-	if err := c.check(); err != nil {
-		return err
-	}
-	if err := c.shareSystem(); err != nil {
-		return err
-	}
+	c := conversation{flags: f, models: models, out: cmd.OutOrStdout()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
 }
 
 // conversation is a user's conversation with several models.
 type conversation struct {
 	flags  chatFlags
-	models *infer.Adapters
-	names  []string         // of the models
-	said   [][]data.Message // by model: the conversation so far
+	models []*carillon.Model
+	said   [][]carillon.Message // by model: the conversation so far
 	out    io.Writer
-}
-
-// check returns an error if a model gives no answers.
-func (c *conversation) check() error {
-	for _, name := range c.names {
-		m, err := c.models.Get(name)
-		if err != nil {
-			return err
-		}
-		s, err := m.Session()
-		if err != nil {
-			return err
-		}
-		if task := s.Task(); task != job.CausalLM && task != job.Seq2SeqLM {
-			return fmt.Errorf("the model is for task_type %s and has no conversations: use carillon predict", task)
-		}
-	}
-	return nil
-}
-
-// shareSystem gives the base model the system message of the only adapter, so that both answer the same conversation.
-func (c *conversation) shareSystem() error {
-	if !c.flags.withBase || len(c.names) != 2 {
-		return nil
-	}
-	m, err := c.models.Get(c.names[0])
-	if err == nil {
-		c.flags.system = cmp.Or(c.flags.system, m.Input.System)
-	}
-	return err
 }
 
 // run answers each line, until the input or ctx ends.
 func (c *conversation) run(ctx context.Context, in io.Reader) error {
-	file, isFile := in.(*os.File)
-	prompt := isFile && term.IsTerminal(int(file.Fd()))
+	prompt := isTerminal(in)
 	lines, readErr := readLines(in)
 	for c.reset(); ; {
 		if prompt {
@@ -155,41 +107,42 @@ func readLines(in io.Reader) (<-chan string, func() error) {
 
 // reset starts a conversation.
 func (c *conversation) reset() {
-	c.said = make([][]data.Message, len(c.names))
+	c.said = make([][]carillon.Message, len(c.models))
 	for i := range c.said {
 		if c.flags.system != "" {
-			c.said[i] = []data.Message{{Role: "system", Content: c.flags.system}}
+			c.said[i] = []carillon.Message{{Role: "system", Content: c.flags.system}}
 		}
 	}
 }
 
 // answer lets each model answer a message.
-func (c *conversation) answer(ctx context.Context, line string) error {
-	switch line {
-	case "":
-		return nil
-	case "/new":
+func (c *conversation) answer(ctx context.Context, line string) (err error) {
+	if line == "/new" {
 		c.reset()
 		return nil
 	}
-	for i, name := range c.names {
-		if len(c.names) > 1 {
-			fmt.Fprintf(c.out, "%s: ", cmp.Or(name, "adapter"))
+	for i := 0; i < len(c.models) && line != "" && err == nil; i++ {
+		if len(c.models) > 1 {
+			fmt.Fprintf(c.out, "%s: ", c.models[i].Name)
 		}
-		said := append(c.said[i], data.Message{Role: "user", Content: line})
-		config := c.flags.GenerationConfig
-		config.OnText = func(_ int, text string) { io.WriteString(c.out, text) }
-		answers, err := c.models.Generate(ctx, []infer.Request{{Adapter: name, Messages: said}}, c.flags.chatOptions, config)
-		var tooLong *infer.PromptError
-		if errors.As(err, &tooLong) {
-			fmt.Fprintf(c.out, "(this message %s; /new starts another conversation)\n", tooLong.Reason)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		fmt.Fprintln(c.out)
-		c.said[i] = append(said, data.Message{Role: "assistant", Content: answers[0].Text})
+		err = c.answerWith(ctx, i, append(c.said[i], carillon.Message{Role: "user", Content: line}))
 	}
-	return nil
+	return err
+}
+
+// answerWith lets model i answer a conversation.
+func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Message) error {
+	config := c.flags.GenerationConfig
+	config.OnText = func(_ int, text string) { io.WriteString(c.out, text) }
+	answers, err := carillon.Generate(ctx, []carillon.Request{{Model: c.models[i], Messages: said}}, config)
+	if bad, ok := errors.AsType[*carillon.PromptError](err); ok {
+		_, err = fmt.Fprintf(c.out, "(this message %s; /new starts another conversation)\n", bad.Reason)
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	c.said[i] = append(said, carillon.Message{Role: "assistant", Content: answers[0].Text})
+	_, err = fmt.Fprintln(c.out, carillon.Prediction{AnswerCut: answers[0].Cut}.MarkedAnswer())
+	return err
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
 	"carillon/job"
 	"carillon/objstore"
+	"carillon/train"
 )
 
 func checkpointsCommand() *cobra.Command {
@@ -96,7 +96,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 			Newest: m.Key() == head.Manifest, Best: m.Name() == best, Pinned: slices.Contains(pins, m.Name()),
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
-			loss := leader.MeanLoss(m.Eval.Counters)
+			loss := train.MeanLoss(m.Eval.Counters)
 			row.HeldOut = &loss
 		}
 		out = append(out, row)

@@ -1,33 +1,32 @@
 package cli
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
-	"time"
 
+	"carillon"
 	"carillon/compare"
 	"carillon/job"
-	"carillon/model/backend"
+	"carillon/run"
 
 	"github.com/spf13/cobra"
 )
 
 // compareFlags are the flags of compare.
 type compareFlags struct {
-	methods, backend, out string
-	set                   []string
-	seeds, shots          int
-	budget                time.Duration
-	json, offline, force  bool
+	envFlags
+	recipeFlags
+	compare.Config
+	cluster     clusterFlags
+	methods     string
+	json, force bool
 }
 
 func compareCommand() *cobra.Command {
 	var f compareFlags
 	cmd := &cobra.Command{
-		Use:   "compare RECIPE",
+		Use:   "compare RECIPE | compare DATA --base MODEL",
 		Short: "Trains with several methods on a recipe's data, and recommends one",
 		Long: `Trains the recipe's base model on the recipe's data with several methods (full, lora, prefix,
 ...), and prints a table of their quality and cost. For comparison the table begins with
@@ -57,71 +56,66 @@ was chosen on the same held-out data, so the scores are slightly optimistic.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.methods, "methods", "all", "methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
-	flags.IntVar(&f.seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's, and the numbers after it")
-	flags.DurationVar(&f.budget, "budget", 0, "time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
-	flags.IntVar(&f.shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
+	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's, and the numbers after it")
+	flags.DurationVar(&f.Budget, "budget", 0, "time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
+	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
 	flags.BoolVar(&f.force, "force", false, "also train methods that are predicted not to fit into memory")
-	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
-	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir followed by -compare, and a number if that exists)")
-	flags.StringArrayVar(&f.set, "set", nil, "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated")
-	backendFlag(cmd, &f.backend)
+	flags.StringVar(&f.Out, "out", "", "output directory (default: the recipe's output_dir followed by -compare, and a number if that exists)")
+	f.recipeFlags.add(cmd)
+	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
+	f.envFlags.add(cmd)
+	f.cluster.add(cmd)
+	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
 	return cmd
 }
 
-func (f compareFlags) run(cmd *cobra.Command, recipe string) error {
-	cfg, err := f.config(cmd, recipe)
-	if err != nil {
+func (f compareFlags) run(cmd *cobra.Command, file string) error {
+	if err := f.parse(cmd); err != nil {
 		return err
 	}
-	v := newView(cmd.ErrOrStderr(), cfg.Spec.LoggingSteps)
-	defer v.end()
-	cfg.View = v
-	table, err := compare.Run(cmd.Context(), cfg)
-	if err != nil {
-		return err
+	if f.Runner = (carillon.Local{Force: f.force}); cmd.Flags().Changed("coordinators") {
+		c, err := f.cluster.dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		f.Runner = carillon.Cluster{Client: c}
 	}
-	v.end()
-	if f.json {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(table)
-	}
-	table.Write(cmd.OutOrStdout())
-	return nil
-}
-
-func (f compareFlags) config(cmd *cobra.Command, recipe string) (cfg compare.Config, err error) {
-	all, own, err := compare.ParseSettings(f.set)
-	if err != nil {
-		return cfg, usage(cmd, "--set %v", err)
-	}
-	spec, err := loadRecipe(cmd, recipe, all)
-	if err != nil {
-		return cfg, err
-	}
-	methods, err := compare.ParseMethods(f.methods)
+	table, err := f.compare(cmd, file)
 	switch {
 	case err != nil:
-		return cfg, usage(cmd, "--methods: %v", err)
-	case f.shots < 0:
-		return cfg, usage(cmd, "--shots %d: want a number from 0", f.shots)
-	case f.seeds < 1:
-		return cfg, usage(cmd, "--seeds %d: want a number from 1", f.seeds)
+		return err
+	case f.json:
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(table)
 	}
-	exe, err := os.Executable()
-	return compare.Config{
-		Spec: spec, Methods: methods, Settings: own, Seeds: f.seeds, Shots: f.shots, Budget: f.budget, Force: f.force, Program: exe,
-		Out:     cmp.Or(f.out, unused(spec.OutputDir+"-compare")),
-		Backend: backend.Options{Name: f.backend, Threads: spec.CPUThreads, Offline: f.offline, Progress: cmd.ErrOrStderr(), Prober: prober()},
-	}, err
+	_, err = fmt.Fprint(cmd.OutOrStdout(), table)
+	return err
 }
 
-// unused returns dir, or if it exists dir-2, dir-3 and so on.
-func unused(dir string) string {
-	free := dir
-	for n := 2; ; n++ {
-		if _, err := os.Stat(free); err != nil {
-			return free
-		}
-		free = fmt.Sprintf("%s-%d", dir, n)
+func (f compareFlags) compare(cmd *cobra.Command, file string) (compare.Table, error) {
+	env, v := f.env(cmd)
+	defer v.end()
+	p, err := f.newPlan(cmd, env, file)
+	if err != nil {
+		return compare.Table{}, err
 	}
+	p.Announce(run.Env(env))
+	return compare.Run(cmd.Context(), env, p, f.Config)
+}
+
+// parse checks the flags, and converts them.
+func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
+	if f.set, f.Settings, err = compare.ParseSettings(f.set); err != nil {
+		return usage(cmd, "--set %v", err)
+	}
+	switch f.Methods, err = compare.ParseMethods(f.methods); {
+	case err != nil:
+		return usage(cmd, "--methods: %v", err)
+	case f.Shots < 0:
+		return usage(cmd, "--shots %d: want a number from 0", f.Shots)
+	case f.Seeds < 1:
+		return usage(cmd, "--seeds %d: want a number from 1", f.Seeds)
+	}
+	return nil
 }

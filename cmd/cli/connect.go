@@ -2,22 +2,18 @@ package cli
 
 import (
 	"cmp"
-	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
+	"carillon"
+	"carillon/cluster/client"
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
 )
 
 // certFlags choose this process's certificate.
@@ -76,44 +72,23 @@ func (f *clusterFlags) add(cmd *cobra.Command) {
 }
 
 // dial starts connecting to the coordinators.
-func (f *clusterFlags) dial(cmd *cobra.Command) (*wire.Control, error) {
+func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
 	if err := required(cmd, "coordinators"); err != nil {
 		return nil, err
-	}
-	urls, err := wire.HubURLs(f.coordinators)
-	if err != nil {
-		return nil, usage(cmd, "--coordinators: %v", err)
 	}
 	id, err := f.cert.identity(cmd, pki.User)
 	if err != nil {
 		return nil, err
 	}
-	var cfg *tls.Config
-	if id != nil {
-		cfg = id.ClientTLS(pki.Coordinator)
+	c, err := client.Dial(f.coordinators, id)
+	if isType[*carillon.InputError](err) {
+		return nil, usage(cmd, "--coordinators: %v", err)
 	}
-	return wire.Dial(wire.ControlConfig{Coordinators: urls, TLS: cfg, Log: slog.New(slog.DiscardHandler)})
+	return c, err
 }
-
-// answerTimeout leaves time to elect a new leader.
-const answerTimeout = 10 * time.Second
-
-// requestCluster is coordinator.Request with a timeout, and errors without technical context.
-func requestCluster(ctx context.Context, c *wire.Control, verb string, payload, answer any) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
-	defer cancel()
-	err := coordinator.Request(ctx, c, verb, payload, answer)
-	var remoteErr *wire.RemoteError
-	if errors.As(err, &remoteErr) {
-		return remoteErr
-	}
-	return err
-}
-
-var errNoAnswer = errors.New("no answer within 10 seconds: is a majority of the coordinators running?")
 
 // clusterVerb returns a subcommand that sends a request to a cluster.
-func clusterVerb(use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *wire.Control, args []string) error) *cobra.Command {
+func clusterVerb(use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
 	var f clusterFlags
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
 		c, err := f.dial(cmd)

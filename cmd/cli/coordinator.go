@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +22,6 @@ type coordinatorFlags struct {
 	cert                                      certFlags
 	name, listen, advertise, join, dir, store string
 	metrics                                   string
-	expect                                    int
 	untilStdinEnds                            bool
 }
 
@@ -43,7 +41,7 @@ same --dir. With an empty --dir it joins as a replacement for the old one of tha
 
 Nodes, users and other coordinators connect to the port of --listen; the next port is for
 coordinators only. Except on loopback a certificate is needed (carillon ca issue).`,
-		Example: `  carillon coordinator --name c1 --join c1,c2,c3 --bootstrap-expect 3 --tls c1 --store s3://bucket/team --dir /var/lib/carillon`,
+		Example: `  carillon coordinator --name c1 --join c1,c2,c3 --tls c1 --store s3://bucket/team --dir /var/lib/carillon`,
 		Args:    arguments(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
@@ -52,7 +50,6 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", wire.HubPort), "`host:port` to listen on; the next port is used, too")
 	flags.StringVar(&f.advertise, "advertise", "", "`host` at which others reach this coordinator (default: its address as the others see it)")
 	flags.StringVar(&f.join, "join", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
-	flags.IntVar(&f.expect, "bootstrap-expect", 3, "number of coordinators in --join: 1, 3 or 5")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for Prometheus, which reads /metrics over plain HTTP (default: none)")
@@ -135,8 +132,8 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 	if k.Join, err = wire.HubURLs(f.join); err != nil {
 		return cfg, usage(cmd, "--join: %v", err)
 	}
-	if f.expect != len(k.Join) || f.expect%2 == 0 || f.expect > 5 {
-		return cfg, usage(cmd, "--bootstrap-expect is %d, and --join names %d coordinators: want the same number, 1, 3 or 5", f.expect, len(k.Join))
+	if n := len(k.Join); n%2 == 0 || n > 5 {
+		return cfg, usage(cmd, "--join names %d coordinators: want 1, 3 or 5", n)
 	}
 	cfg = coordinator.Config{Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))}
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {
@@ -150,26 +147,5 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 			return cfg, err
 		}
 	}
-	return cfg, f.setAdvertise(k)
-}
-
-// setAdvertise finds the address at which others reach this coordinator: --advertise, the
-// host of --listen, or the address from which it reaches one of the others.
-func (f coordinatorFlags) setAdvertise(k *coordinator.ClusterConfig) error {
-	host, _, err := net.SplitHostPort(k.Listen)
-	if err != nil {
-		return fmt.Errorf("--listen %q: %w; want host:port", k.Listen, err)
-	}
-	if ip := net.ParseIP(host); k.Advertise != "" || host != "" && (ip == nil || !ip.IsUnspecified()) {
-		return nil
-	}
-	for _, other := range k.Join {
-		host, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
-		own, err := wire.OutboundIP(other)
-		if ip := net.ParseIP(own); err == nil && own != host && ip != nil && !ip.IsLoopback() { // otherwise other is this machine
-			k.Advertise = own
-			return nil
-		}
-	}
-	return errors.New("--advertise is missing: the host at which other coordinators and nodes reach this one")
+	return cfg, k.FindAdvertise()
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/client"
 	"carillon/cluster/coordinator"
-	"carillon/cluster/wire"
 	"carillon/job"
 )
 
@@ -17,25 +17,17 @@ func coordinatorsCommand() *cobra.Command {
 	cmd.Long = `Lists or removes a cluster's coordinators. To add one, start it with --join and an empty --dir.`
 	var show func(any, func(io.Writer)) error
 	list := clusterVerb("list", "Lists the coordinators", "Lists the coordinators, the store, the number of refused connections, and revoked names.", arguments(0, 0, ""),
-		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			var all coordinator.ClusterStatus
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbCluster, nil, &all); err != nil {
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			all, err := c.Cluster(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return show(all, func(w io.Writer) { printCluster(w, all) })
 		})
 	show = jsonFlag(list)
 	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster", "Removes a coordinator from the cluster, for ever, and ends its process. A majority of the\ncoordinators (two of three) must be running.", arguments(1, 1, "NAME"),
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
-			var all coordinator.ClusterStatus
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbCluster, nil, &all); err != nil {
-				return err
-			}
-			id, err := all.CoordinatorID(args[0])
-			if err != nil {
-				return err
-			}
-			return requestCluster(cmd.Context(), c, coordinator.VerbRemove, []byte(id), nil)
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
+			return c.RemoveCoordinator(cmd.Context(), args[0])
 		})
 	cmd.AddCommand(list, remove)
 	return cmd

@@ -4,36 +4,39 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"math"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"carillon"
 	"carillon/job"
-	"carillon/model/infer"
-	"carillon/predict"
+	"carillon/metrics"
+	"carillon/report"
+	"carillon/run"
 )
 
 // evalFlags are the flags of eval.
 type evalFlags struct {
-	base, backend string
-	by            string // a field of the data
-	predictions   string // a file
-	adapters, set []string
-	json          bool
-	answers       int  // number of held-out examples to answer
-	samples       bool // the answers are only to look at: short ones, or none if the data has no prompts
-	maxNewTokens  int
-	shard         string // file with the tokenized data; "": the recipe's data is read
+	modelFlags
+	options         carillon.EvalOptions
+	data            carillon.Dataset
+	by, predictions string
+	set             []string
+	json, withBase  bool
 }
 
 func evalCommand() *cobra.Command {
 	var f evalFlags
 	cmd := &cobra.Command{
-		Use:   "eval RECIPE | RUN | DATA [--base MODEL] [--adapter ADAPTER]",
-		Short: "Evaluates a model on held-out examples",
-		Long: `Evaluates a model on a recipe's held-out (validation) examples, at most eval_examples of
-them. Instead of a recipe it takes a run's output directory, and evaluates its result, or a
-file of data with an --adapter, and evaluates that on all of the file. The loss is exactly the one that training reports. What is printed depends on the task:
+		Use:   "eval RUN | RECIPE | DATA [--base MODEL] [--adapter ADAPTER]",
+		Short: "Evaluates a model on records with known answers",
+		Long: `Evaluates a model on all records of a file, or on the held-out examples of a run or a recipe.
+The model is --adapter or --base, trained here or not; by default it is the run's result, or the
+recipe's base_model. Records that cannot be measured, and texts that are cut, are counted.
 
   causal_lm              loss in nats per token, perplexity, bits per byte of text
   masked_lm, seq2seq_lm  loss in nats per token, perplexity
@@ -41,164 +44,179 @@ file of data with an --adapter, and evaluates that on all of the file. The loss 
                          and as what its examples were predicted
   regression             mean squared error, mean absolute error, R2, correlations
 
-With --by country there is also a line for each value of the field country of the data.
+With --answers 50 a language model also answers 50 prompts. The answers are compared with those of
+the data: exact match and F1 of words (as for SQuAD), ROUGE and BLEU. Records with the same prompt
+are references of one answer.
 
-With --answers 50 a language model also answers 50 of the examples. Its answers are compared with
-those of the data: exact match and F1 of words (as for SQuAD), ROUGE and BLEU. Some are printed.
-
-For masked_lm the same tokens are masked in every evaluation. The model is the recipe's
-base_model, or --base, with the --adapter if one is given. For several adapters of one base
-model pass --adapter NAME=DIR for each: the base model is loaded only once, and each adapter
-gets a line.`,
-		Example: `  carillon eval runs/mails
-  carillon eval labelled.csv --adapter runs/mails/adapter
-  carillon eval recipe.yaml --adapter out/adapter
-  carillon eval recipe.yaml --adapter lora=out/lora/adapter --adapter prefix=out/prefix/adapter`,
+For several adapters of one base model pass --adapter NAME=DIR for each: the base model is loaded
+only once, and each adapter gets a line.`,
+		Example: `  carillon eval runs/mails --by country
+  carillon eval labelled.csv --adapter runs/mails --predictions predicted.csv
+  carillon eval general.txt --adapter runs/chats --with-base
+  carillon eval recipe.yaml --adapter lora=out/lora --adapter prefix=out/prefix`,
 		Args: arguments(1, 1, "RECIPE, RUN or DATA"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
-	cmd.Flags().StringVar(&f.base, "base", "", "the `model` to use instead of the recipe's base_model")
-	adapterFlag(cmd, &f.adapters, ", or of a classifier of method feature")
-	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object per adapter")
-	cmd.Flags().StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
-	cmd.Flags().StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the held-out records with what the model predicts")
-	cmd.Flags().IntVar(&f.answers, "answers", 0, "`number` of held-out examples that a language model answers")
-	cmd.Flags().IntVar(&f.maxNewTokens, "max-new-tokens", 0, "with --answers: length of an answer, in `tokens` (default: that of the longest answer in the data)")
+	f.add(cmd)
+	fieldFlags(cmd, &f.data)
 	setFlag(cmd, &f.set)
-	backendFlag(cmd, &f.backend)
+	flags := cmd.Flags()
+	flags.BoolVar(&f.withBase, "with-base", false, "evaluate the untuned base of a language model, too")
+	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
+	flags.StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
+	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with what the model predicts")
+	flags.IntVar(&f.options.Answers, "answers", 0, "`number` of prompts that a language model answers (default: none, or all with --predictions)")
+	maxNewTokensFlag(cmd, &f.options.MaxNewTokens)
 	return cmd
 }
 
 func (f evalFlags) run(cmd *cobra.Command, arg string) error {
-	adapters, err := parseAdapters(cmd, f.adapters)
+	if err := f.check(cmd); err != nil {
+		return err
+	}
+	read, err := f.source(cmd, arg)
 	if err != nil {
 		return err
 	}
-	if err := f.checkPredictions(cmd, adapters); err != nil {
+	env, v := f.env(cmd)
+	defer v.end()
+	results, err := f.evaluate(cmd, env, read)
+	if v.end(); err != nil {
 		return err
 	}
-	spec, adapters, err := f.spec(arg, adapters)
-	if err != nil {
-		return err
-	}
-	if f.base != "" {
-		// Evaluate the named model as it is, even if the recipe would train it from random
-		// weights or from an adapter.
-		start := ""
-		if spec.InitFrom != "" && len(adapters) > 0 {
-			start = adapters[0].Dir // the labels of init_from are this adapter's, too
+	for _, r := range results {
+		if err := f.print(cmd.OutOrStdout(), r, results); err != nil {
+			return err
 		}
-		spec.BaseModel, spec.ReinitWeights, spec.InitFrom, spec.InitSHA256 = f.base, false, start, ""
-	}
-	if err := locate(cmd, &spec.BaseModel, &spec.InitFrom); err != nil {
-		return err
-	}
-	be, err := openBackend(cmd, f.backend, spec.CPUThreads)
-	if err != nil {
-		return err
-	}
-	defer be.Close()
-	e, err := f.open(cmd.Context(), be, spec)
-	if err != nil {
-		return err
-	}
-	if f.base == "" && len(adapters) == 0 && isLabelled(e.spec.TaskType) {
-		cmd.PrintErrln("this is the base model, as it is before the training; --adapter names a trained one")
-	}
-	if f.predictions != "" && !isLabelled(e.spec.TaskType) {
-		e.answers = cmp.Or(e.answers, math.MaxInt)
-	}
-	rows, err := e.evaluate(cmd.Context(), adapters)
-	if err != nil {
-		return err
-	}
-	if err := f.print(cmd, rows); err != nil {
-		return err
 	}
 	if f.predictions != "" {
-		return e.writePredictions(cmd, rows[0])
+		return writeTable(f.predictions, results[0].Table())
 	}
-	if l := rows[0].loss; len(rows) == 1 && !f.json && l.Task == job.SeqCls && l.Correct < l.Examples {
+	if len(results) == 1 && !f.json && results[0].Task == job.SeqCls && len(results[0].Mistakes(1)) > 0 {
 		cmd.PrintErrln("add --predictions predicted.csv to see the wrong predictions; sometimes it is the label that is wrong")
 	}
 	return nil
 }
 
-// print prints a line for each row, after the adapter's name if it has one.
-func (f evalFlags) print(cmd *cobra.Command, rows []evalRow) error {
-	width := 0
-	for _, r := range rows {
-		width = max(width, len(r.label(rows)))
+func (f *evalFlags) check(cmd *cobra.Command) error {
+	switch {
+	case f.options.Answers < 0 || f.options.MaxNewTokens < 0:
+		return usage(cmd, "--answers %d --max-new-tokens %d: want no negative number", f.options.Answers, f.options.MaxNewTokens)
+	case f.predictions == "":
+		return nil
+	case len(f.adapters) > 1:
+		return usage(cmd, "--predictions is for one adapter, not %d", len(f.adapters))
+	case !cmd.Flags().Changed("answers"):
+		f.options.Answers = carillon.AllAnswers
 	}
-	for _, r := range rows {
-		name := r.label(rows)
-		line, facts := describeLoss(r.loss)
-		var err error
-		if r.answers != nil {
-			facts["answers"] = answerFacts(r.answers)
-		}
-		if f.by != "" {
-			facts["by"] = partFacts(r.parts)
-		}
-		if f.json {
-			if name != "" {
-				facts["adapter"] = name
-			}
-			err = json.NewEncoder(cmd.OutOrStdout()).Encode(facts)
-		} else if name != "" {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%-*s  %s\n", width, name, line)
-		} else {
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), line)
-		}
-		if err != nil {
-			return err
-		}
-		if len(rows) == 1 && !f.json {
-			writeScores(cmd.OutOrStdout(), r.loss)
-		}
-		if !f.json {
-			writeParts(cmd.OutOrStdout(), f.by, r.parts)
-		}
-		if r.answers != nil && !f.json {
-			writeAnswers(cmd.OutOrStdout(), r.answers)
-		}
-	}
-	return nil
+	return checkTableName(cmd, "--predictions", f.predictions)
 }
 
-// describeLoss returns a loss as a line for people and as JSON fields.
-func describeLoss(l infer.Loss) (line string, facts map[string]any) {
-	facts = map[string]any{"held_out_loss": l.Mean(), "examples": l.Examples}
-	addScores(facts, l)
-	switch l.Task {
-	case job.SeqCls:
-		facts["accuracy"], facts["right"] = l.Accuracy(), l.Correct
-		return fmt.Sprintf("held-out loss %.4f nats per example, accuracy %.4f (%d of %d right)", l.Mean(), l.Accuracy(), l.Correct, l.Examples), facts
-	case job.Regression:
-		facts["mean_squared_error"] = l.Mean()
-		return fmt.Sprintf("mean squared error %.6g (%d held-out examples)", l.Mean(), l.Examples), facts
+// reader reads the records for a model.
+type reader func(*carillon.Model) (*carillon.Data, error)
+
+// source returns the reader of eval's argument, and fills in the model if no flag names one.
+func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
+	if info, err := os.Stat(arg); err == nil && info.IsDir() && (run.Is(arg) || f.isEmpty()) {
+		return f.sourceOfRun(cmd, arg)
 	}
-	facts["perplexity"], facts["tokens"] = l.Perplexity(), l.Tokens
-	if l.Task != job.CausalLM { // the tokens with loss are no continuous text, so there are no bytes to count
-		return fmt.Sprintf("held-out loss %.4f nats per token, perplexity %.2f (%d examples, %d tokens with loss)", l.Mean(), l.Perplexity(), l.Examples, l.Tokens), facts
+	recipe, err := carillon.LoadRecipe(arg)
+	if ext := filepath.Ext(arg); err != nil && ext != ".yaml" && ext != ".yml" {
+		if f.data.Path = arg; f.isEmpty() {
+			return nil, fmt.Errorf("%s is data, not a recipe: add --adapter or --base to name the model to evaluate", arg)
+		}
+		return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadFile(cmd.Context(), f.data, f.set...) }, nil
 	}
-	facts["bits_per_byte"], facts["bytes"] = l.BitsPerByte(), l.Bytes
-	return fmt.Sprintf("held-out loss %.4f nats per token, perplexity %.2f, %.4f bits per byte (%d examples, %d tokens, %d bytes)",
-		l.Mean(), l.Perplexity(), l.BitsPerByte(), l.Examples, l.Tokens, l.Bytes), facts
+	if err == nil {
+		recipe, err = withSet(recipe, f.set)
+	}
+	if spec := recipe.Spec(); f.isEmpty() && spec.InitFrom != "" {
+		f.adapters = []string{spec.InitFrom}
+	}
+	f.base = cmp.Or(f.base, recipe.Spec().BaseModel)
+	return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadHeldOut(cmd.Context(), recipe, "") }, err
 }
 
-// evalRow is the loss of an adapter, or of the base model if Dir is empty.
-type evalRow struct {
-	infer.Adapter
-	loss    infer.Loss
-	parts   []partLoss // with --by
-	answers []predict.Answered
+func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) {
+	r, err := carillon.OpenRun(dir)
+	if err != nil {
+		return nil, err
+	}
+	recipe, err := r.Settings()
+	if err == nil {
+		recipe, err = withSet(recipe, f.set)
+	}
+	if f.isEmpty() {
+		f.adapters = []string{dir}
+	}
+	if len(f.set) > 0 { // the user wants other examples
+		r.ExamplesSHA256 = ""
+	}
+	return func(m *carillon.Model) (*carillon.Data, error) {
+		return m.ReadHeldOut(cmd.Context(), recipe, r.ExamplesSHA256)
+	}, err
 }
 
-// label returns the start of a row's line: nothing for a single adapter without a name.
-func (r evalRow) label(rows []evalRow) string {
-	if len(rows) == 1 {
-		return r.Name
+// evaluate returns a result for each model, the base model last.
+func (f evalFlags) evaluate(cmd *cobra.Command, env carillon.Env, read reader) (results []*carillon.Result, err error) {
+	models, err := f.open(cmd, env)
+	if err != nil {
+		return nil, err
 	}
-	return cmp.Or(r.Name, r.Dir)
+	defer models[0].Close()
+	if f.withBase {
+		base, err := models[0].Base(cmd.Context())
+		if models = append(models, base); err != nil {
+			return nil, err
+		}
+	}
+	for _, m := range models {
+		r, err := f.evaluateModel(cmd, m, read)
+		if results = append(results, r); err != nil {
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+func (f evalFlags) evaluateModel(cmd *cobra.Command, m *carillon.Model, read reader) (*carillon.Result, error) {
+	d, err := read(m)
+	if err == nil && f.by != "" {
+		err = d.CheckField(f.by)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.EvaluateData(cmd.Context(), d, f.options)
+}
+
+// evalJSON is a line of eval --json.
+type evalJSON struct {
+	Model string `json:"model"`
+	metrics.Scores
+	By      map[string]metrics.Scores `json:"by,omitempty"`
+	Samples []run.Sample              `json:"samples,omitempty"`
+}
+
+// shownAnswers is the number of answers that are printed.
+const shownAnswers = 10
+
+// print prints one of all results.
+func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result) error {
+	e := evalJSON{Model: r.Model, Scores: r.Scores(), By: map[string]metrics.Scores{}, Samples: r.Samples(shownAnswers)}
+	if f.by != "" {
+		groups, _ := r.By(f.by) // the field was checked
+		for _, g := range groups {
+			e.By[g.Value] = g.Scores()
+		}
+	}
+	if f.json {
+		return json.NewEncoder(w).Encode(e)
+	}
+	lines := report.Evaluation(e.Scores, len(all) == 1)
+	if width := len(slices.MaxFunc(all, func(a, b *carillon.Result) int { return len(a.Model) - len(b.Model) }).Model); len(all) > 1 {
+		lines[0] = fmt.Sprintf("%-*s  %s", width, r.Model, lines[0])
+	}
+	_, err := io.WriteString(w, strings.Join(append(lines, report.Groups(f.by, e.By)...), "\n")+"\n"+report.Answers(e.Samples))
+	return err
 }

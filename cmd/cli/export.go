@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -10,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/checkpoint"
-	"carillon/cluster/launch"
 	"carillon/job"
 	"carillon/model/export"
-	"carillon/objstore"
+	"carillon/report"
+	"carillon/run"
 )
 
 // exportFlags are the flags of export.
@@ -73,44 +72,29 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if f.out == "" {
+		if err := run.RecordExport(out, r.SHA256); err != nil {
+			return err
+		}
+	}
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: step %d, sha256 %s\n", out, r.Step, r.SHA256); err != nil {
 		return err
 	}
 	if r.Newest.Mixed {
-		cmd.PrintErrln(notReproducible)
+		cmd.PrintErrln(report.NotReproducible)
 	}
 	return writeGGUF(cmd, out, f.gguf)
 }
 
 // checkJob returns an error if the checkpoint is of another job than the flags name.
 func (f exportFlags) checkJob(m checkpoint.Manifest) error {
+	if r, err := run.Open(f.run); f.run != "" && err == nil && r.Identity != m.Identity {
+		return fmt.Errorf("the run in %s: %w", f.run, m.CheckIdentity(r.Identity))
+	}
 	if !strings.HasPrefix(m.Identity, f.identity) {
 		return m.CheckIdentity(f.identity)
 	}
-	if f.run == "" {
-		return nil
-	}
-	return launch.CheckRun(f.run, m)
-}
-
-// onlyJob returns the job of a store that has checkpoints of exactly one.
-func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, error) {
-	var ids []string
-	err := store.List(ctx, "", func(key string) error {
-		if id, _, _ := strings.Cut(key, "/"); key == checkpoint.HeadKey(job.ID(id)) {
-			ids = append(ids, id)
-		}
-		return nil
-	})
-	switch {
-	case err != nil:
-		return "", err
-	case len(ids) == 0:
-		return "", fmt.Errorf("%s holds no checkpoints", path)
-	case len(ids) > 1:
-		return "", fmt.Errorf("%s holds %d jobs; choose one with --job: %s", path, len(ids), strings.Join(ids, ", "))
-	}
-	return job.ID(ids[0]), nil
+	return nil
 }
 
 // outputDir returns the directory to create.
@@ -125,8 +109,6 @@ func (f exportFlags) outputDir(m checkpoint.Manifest) (string, error) {
 		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a whole model: export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
 	case f.out != "":
 		return f.out, nil
-	case whole:
-		return filepath.Join(f.run, "model"), nil
 	}
-	return filepath.Join(f.run, "adapter"), nil
+	return filepath.Join(f.run, run.ExportDir(spec.Method)), nil
 }

@@ -1,27 +1,23 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
-	"carillon/feature"
-	"carillon/job"
-	"carillon/model/infer"
+	"carillon"
 )
 
 // generateFlags are the flags of generate.
 type generateFlags struct {
-	base, backend, prompts, system string
-	adapters                       []string
-	chat, stream, json             bool
-	chatOptions                    infer.ChatOptions
-	infer.GenerationConfig
+	modelFlags
+	prompts, system    string
+	chat, stream, json bool
+	carillon.GenerationConfig
 }
 
 func generateCommand() *cobra.Command {
@@ -55,22 +51,20 @@ training, unless the request has its own.`,
   carillon generate --adapter fr=out/fr/adapter --adapter de=out/de/adapter --prompts requests.jsonl --json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
-	adapterFlag(cmd, &f.adapters, "")
+	f.add(cmd)
 	cmd.Flags().StringVar(&f.prompts, "prompts", "", "`file` of requests, one JSON object per line; - is standard input")
 	cmd.Flags().BoolVar(&f.chat, "chat", false, "treat each prompt as a user's message, and answer as the assistant")
 	cmd.Flags().StringVar(&f.system, "system", "", "with --chat: the `text` of a system message")
-	cmd.Flags().StringVar(&f.chatOptions.Template, "chat-template", "", "with --chat: a `template` instead of the base model's, as in a recipe's chat_template")
+	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "with --chat: a `template` instead of the base model's, as in a recipe's chat_template")
 	cmd.Flags().BoolVar(&f.stream, "stream", false, "print text while it is generated (default for a single prompt on a terminal)")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object per answer, each on its own line")
-	f.addSamplingFlags(cmd, 64)
-	backendFlag(cmd, &f.backend)
+	f.addSamplingFlags(cmd)
 	return cmd
 }
 
-// addSamplingFlags adds the flags of sampling and beam search. length is the default of --max-new-tokens.
-func (f *generateFlags) addSamplingFlags(cmd *cobra.Command, length int) {
-	cmd.Flags().IntVar(&f.MaxNewTokens, "max-new-tokens", length, "maximum number of `tokens` to generate")
+// addSamplingFlags adds the flags of sampling and beam search.
+func (f *generateFlags) addSamplingFlags(cmd *cobra.Command) {
+	maxNewTokensFlag(cmd, &f.MaxNewTokens)
 	cmd.Flags().Float64Var(&f.Temperature, "temperature", 0, "sampling temperature; 0 always takes the most likely token")
 	cmd.Flags().IntVar(&f.TopK, "top-k", 0, "sample only from the K most likely tokens; 0: from all")
 	cmd.Flags().Float64Var(&f.TopP, "top-p", 0, "sample only from the most likely tokens that together have this probability; 0: from all")
@@ -83,76 +77,63 @@ func (f *generateFlags) addSamplingFlags(cmd *cobra.Command, length int) {
 }
 
 func (f generateFlags) run(cmd *cobra.Command, prompts []string) error {
-	adapters, err := parseAdapters(cmd, f.adapters)
+	adapters, err := f.parse(cmd)
+	if err := cmp.Or(f.checkPrompts(cmd, prompts), err, f.check(cmd)); err != nil {
+		return err
+	}
+	lines, err := f.requestLines(cmd, prompts, adapters)
 	if err != nil {
 		return err
 	}
-	if err := f.check(cmd, prompts, adapters); err != nil {
-		return err
-	}
-	requests, err := f.requests(cmd, prompts, adapters)
+	stream, err := f.streams(cmd, len(lines))
 	if err != nil {
 		return err
 	}
-	stream, err := f.streams(cmd, len(requests))
-	if err != nil {
-		return err
-	}
-	if f.system+f.chatOptions.Template != "" && !slices.ContainsFunc(requests, request.isChat) {
+	if f.system+f.ChatTemplate != "" && !f.chat && !slices.ContainsFunc(lines, requestLine.isChat) {
 		return usage(cmd, "--system and --chat-template need a conversation: add --chat")
 	}
-	s, closeAll, err := f.open(cmd, adapters)
+	models, err := f.openGenerators(cmd)
 	if err != nil {
 		return err
 	}
-	defer closeAll()
-	if stream {
-		return f.print(cmd, s, requests[0])
-	}
-	return f.answer(cmd, s, requests)
+	defer models[0].Close()
+	return f.answer(cmd, &namedModels{adapters: adapters, models: models}, lines, stream)
 }
 
-// open loads the base model and the adapters.
-func (f generateFlags) open(cmd *cobra.Command, adapters []infer.Adapter) (s *infer.Adapters, closeAll func(), err error) {
-	be, err := openBackend(cmd, f.backend, 0)
-	if err != nil {
-		return nil, nil, err
+// openGenerators opens the models. All must write text.
+func (f generateFlags) openGenerators(cmd *cobra.Command) ([]*carillon.Model, error) {
+	env, v := f.env(cmd)
+	defer v.end()
+	models, err := f.open(cmd, env)
+	for _, m := range models {
+		if err := m.CheckGenerates(); err != nil {
+			return nil, errors.Join(err, m.Close())
+		}
 	}
-	if s, err = infer.OpenAdapters(cmd.Context(), be, f.base, adapters, job.Spec{}); err != nil {
-		be.Close()
-		return nil, nil, err
-	}
-	return s, func() { s.Close(); be.Close() }, nil
+	return models, err
 }
 
-// check returns an error if the command line is wrong.
-func (f generateFlags) check(cmd *cobra.Command, prompts []string, adapters []infer.Adapter) error {
+func (f generateFlags) checkPrompts(cmd *cobra.Command, prompts []string) error {
 	switch {
 	case len(prompts) == 0 && f.prompts == "":
 		return usage(cmd, "a prompt is missing; - reads it from standard input, --prompts several from a file")
 	case len(prompts) > 0 && f.prompts != "":
 		return usage(cmd, "prompts are given both on the command line and with --prompts %s; want one of the two", f.prompts)
-	case f.base == "" && len(adapters) == 0:
-		return usage(cmd, "--base or --adapter is missing: which model?")
-	case f.MaxNewTokens < 1:
+	}
+	return nil
+}
+
+// check returns an error if the flags of sampling are wrong.
+func (f generateFlags) check(cmd *cobra.Command) error {
+	switch err := f.Check(); {
+	case cmd.Flags().Changed("max-new-tokens") && f.MaxNewTokens < 1:
 		return usage(cmd, "--max-new-tokens %d: want 1 or more", f.MaxNewTokens)
 	case f.NumBeams < 1:
 		return usage(cmd, "--num-beams %d: want 1 or more", f.NumBeams)
 	case slices.Contains(f.StopStrings, ""):
 		return usage(cmd, "--stop is empty: want some text")
-	}
-	if err := f.Check(); err != nil {
+	case err != nil:
 		return usage(cmd, "%v", err)
-	}
-	return checkGenerates(adapters)
-}
-
-// checkGenerates returns an error if one of the adapters cannot generate text.
-func checkGenerates(adapters []infer.Adapter) error {
-	for _, a := range adapters {
-		if feature.IsClassifier(a.Dir) {
-			return fmt.Errorf("adapter %s: a classifier of method feature cannot generate text; use carillon predict", a.Dir)
-		}
 	}
 	return nil
 }
@@ -160,8 +141,7 @@ func checkGenerates(adapters []infer.Adapter) error {
 // streams reports whether the answer is printed while it is generated.
 func (f generateFlags) streams(cmd *cobra.Command, requests int) (bool, error) {
 	if !cmd.Flags().Changed("stream") {
-		out, isFile := cmd.OutOrStdout().(*os.File)
-		return isFile && term.IsTerminal(int(out.Fd())) && requests == 1 && !f.json, nil
+		return isTerminal(cmd.OutOrStdout()) && requests == 1 && !f.json, nil
 	}
 	switch {
 	case f.stream && requests != 1:
@@ -172,35 +152,30 @@ func (f generateFlags) streams(cmd *cobra.Command, requests int) (bool, error) {
 	return f.stream, nil
 }
 
-// print prints the answer to one request while it is generated.
-func (f generateFlags) print(cmd *cobra.Command, s *infer.Adapters, r request) error {
-	out, printed := cmd.OutOrStdout(), false
-	f.OnText = func(_ int, text string) {
-		io.WriteString(out, text) // an error shows when the newline is written
-		printed = true
-	}
-	_, err := s.Generate(cmd.Context(), []infer.Request{r.Request}, f.chatOptions, f.GenerationConfig)
-	if err != nil && !printed {
-		return withLine(err, []request{r})
-	}
-	_, end := fmt.Fprintln(out)
-	return errors.Join(withLine(err, []request{r}), end)
-}
-
-// answer prints the answers to all requests, in order.
-func (f generateFlags) answer(cmd *cobra.Command, s *infer.Adapters, requests []request) error {
-	all := make([]infer.Request, len(requests))
-	for i, r := range requests {
-		all[i] = r.Request
-	}
-	answers, err := s.Generate(cmd.Context(), all, f.chatOptions, f.GenerationConfig)
+// answer prints the answers to all requests, in order; with stream, while the only one is generated.
+func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []requestLine, stream bool) error {
+	requests, err := f.requests(cmd.Context(), models, lines)
 	if err != nil {
-		return withLine(err, requests)
+		return err
 	}
+	out := cmd.OutOrStdout()
+	if stream {
+		f.OnText = func(_ int, text string) { io.WriteString(out, text) } // an error shows when the newline is written
+	}
+	answers, err := carillon.Generate(cmd.Context(), requests, f.GenerationConfig)
+	if bad, ok := errors.AsType[*carillon.PromptError](err); ok && lines[bad.Prompt].from != "" {
+		return fmt.Errorf("%s: the prompt %s", lines[bad.Prompt].from, bad.Reason)
+	}
+	if err != nil {
+		return err
+	}
+	var all []carillon.Prediction
 	for i, a := range answers {
-		if err := f.printAnswer(cmd.OutOrStdout(), requests[i], a); err != nil {
-			return err
+		if all = append(all, carillon.Prediction{TextCut: a.PromptCut, AnswerCut: a.Cut && f.MaxNewTokens == 0}); stream {
+			a.Text = ""
 		}
+		err = cmp.Or(err, f.printAnswer(out, lines[i], a))
 	}
-	return nil
+	reportCuts(cmd, all)
+	return err
 }

@@ -8,18 +8,17 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
+	"carillon/cluster/client"
 	"carillon/cluster/ledger"
-	"carillon/cluster/wire"
+	"carillon/job"
 )
 
 func jobsCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("jobs", "Lists a cluster's jobs", fmt.Sprintf("Lists a cluster's jobs, in the order in which they run. Of those that have ended it keeps the last %d.", ledger.MaxEndedJobs), arguments(0, 0, ""),
-		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			var all []leader.JobSummary
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbJobs, nil, &all); err != nil {
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			all, err := c.Jobs(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return show(all, func(w io.Writer) {
@@ -36,10 +35,7 @@ func jobsCommand() *cobra.Command {
 func removeJobCommand() *cobra.Command {
 	return clusterVerb("remove JOB", "Takes a job that has ended off the list", `Takes a job that has ended off the list. Its checkpoints stay in the store, in the folder with the
 job's name. Delete that folder if you no longer need them, or to give the name to another job.`, arguments(1, 1, "JOB"),
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
-			if err := requestCluster(cmd.Context(), c, coordinator.VerbStatus, args[0], nil); err != nil { // there is no such job
-				return err
-			}
-			return requestCluster(cmd.Context(), c, coordinator.VerbForget, []byte(args[0]), nil)
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
+			return c.Forget(cmd.Context(), job.ID(args[0]))
 		})
 }

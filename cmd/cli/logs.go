@@ -7,10 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
-	"carillon/cluster/wire"
+	"carillon/cluster/client"
 	"carillon/job"
 )
 
@@ -18,24 +15,24 @@ func logsCommand() *cobra.Command {
 	var follow bool
 	cmd := clusterVerb("logs JOB", "Prints a job's metrics", `Prints a job's metrics, one JSON object per step, as in metrics.jsonl. Log messages are not
 included: each process writes them to standard error on its machine.`, arguments(1, 1, "JOB"),
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return printLogs(cmd, c, job.ID(args[0]), follow)
 		})
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing until the job has ended")
 	return cmd
 }
 
-func printLogs(cmd *cobra.Command, c *wire.Control, id job.ID, follow bool) error {
+func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) error {
 	out := json.NewEncoder(cmd.OutOrStdout())
 	after := uint64(0) // the last step that was printed
 	warned := ""       // the last warning
 	for {
-		var s leader.Status
-		if err := requestCluster(cmd.Context(), c, coordinator.VerbStatus, id, &s); err != nil {
+		s, err := c.Status(cmd.Context(), id)
+		if err != nil {
 			return err
 		}
-		lines, err := launch.FetchMetrics(cmd.Context(), c, id, after)
-		if err != nil && (!errors.Is(err, launch.ErrPartial) || cmd.Context().Err() != nil) {
+		lines, err := c.Metrics(cmd.Context(), id, after)
+		if err != nil && (!errors.Is(err, client.ErrPartial) || cmd.Context().Err() != nil) {
 			return err
 		}
 		if err != nil && err.Error() != warned {

@@ -40,8 +40,7 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 	if err := errors.Join(required(cmd, "adapter"), required(cmd, "out"), checkGGUF(cmd, f.gguf)); err != nil {
 		return err
 	}
-	f.adapter = resultOf(f.adapter)
-	if err := locate(cmd, &f.adapter); err != nil {
+	if err := locateResult(cmd, &f.adapter); err != nil {
 		return err
 	}
 	info, _, err := export.Open(f.adapter)
@@ -49,7 +48,7 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	f.base = cmp.Or(f.base, info.Base)
-	if err := locate(cmd, &f.base); err != nil {
+	if err := locateResult(cmd, &f.base); err != nil {
 		return err
 	}
 	if f.gguf != "" && filepath.Ext(f.base) != ".gguf" {

@@ -13,7 +13,7 @@ import (
 	"carillon/cluster/spot"
 	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
-	"carillon/model/backend"
+	"carillon/run"
 )
 
 // machineFlags are the flags of node.
@@ -61,7 +61,6 @@ long it takes; a second signal ends it at once.`,
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
 	spotFlag(cmd, &f.spot)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
-	cmd.AddCommand(trainerCommand(), probeCommand()) // the agent starts them with this program, whatever its name is
 	return cmd
 }
 
@@ -125,7 +124,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
 	}
 	cfg.Dir, cfg.Listen, cfg.Advertise, cfg.Command = f.dir, f.listen, f.advertise, []string{exe}
-	cfg.Backend = backend.Options{Offline: f.offline, Progress: cmd.ErrOrStderr(), Prober: prober()}
+	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	if cfg.ViaHub = f.hub; f.hub && (f.listen != "" || f.advertise != "") {
 		return cfg, usage(cmd, "--hub accepts no connections: leave out --listen and --advertise")
 	}

@@ -2,23 +2,20 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/leader"
-	"carillon/cluster/wire"
+	"carillon/cluster/client"
 )
 
 func nodesCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("nodes", "Lists a cluster's machines", "Lists a cluster's machines, with the devices of each and the state of its nodes.", arguments(0, 0, ""),
-		func(cmd *cobra.Command, c *wire.Control, _ []string) error {
-			all, err := listMachines(cmd.Context(), c)
+		func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			all, err := c.Machines(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -36,15 +33,4 @@ func nodesCommand() *cobra.Command {
 		})
 	show = jsonFlag(cmd)
 	return cmd
-}
-
-// listMachines asks for one page of machines after another.
-func listMachines(ctx context.Context, c *wire.Control) ([]leader.Machine, error) {
-	for all, after := []leader.Machine{}, ""; ; after = all[len(all)-1].Name {
-		var page []leader.Machine
-		if err := requestCluster(ctx, c, coordinator.VerbMachines, leader.MachinesRequest{After: after}, &page); err != nil || len(page) == 0 {
-			return all, err
-		}
-		all = append(all, page...)
-	}
 }

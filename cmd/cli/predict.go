@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,17 +13,20 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"carillon/data"
+	"carillon"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/durable"
 	"carillon/job"
-	"carillon/predict"
 )
 
 // predictFlags are the flags of predict.
 type predictFlags struct {
-	backend, out, text, text2 string
-	json                      bool
-	predict.Options
+	modelFlags
+	options carillon.PredictOptions
+	data    carillon.Dataset
+	out     string
+	json    bool
 }
 
 func predictCommand() *cobra.Command {
@@ -40,72 +43,60 @@ prediction and probability, or answer. --out writes them to a file; its extensio
 names the format. The texts are in the field that the training data had them in, or in --text.
 
 A language model gets each text as it did in training: as a user's message, with the system message
-that all conversations had; in Alpaca's prompt; or after the recipe's source_prefix.`,
+that all conversations had; in Alpaca's prompt; or after the recipe's source_prefix. An answer
+that reaches the limit of its length is marked: with [cut], or in the field answer_cut.`,
 		Example: `  carillon predict --adapter out/adapter new.csv --out predicted.csv
   carillon predict --adapter out/adapter 'Where is my parcel?' 'The app crashes.'`,
 		Args: arguments(1, 1<<20, "FILE, TEXT or -"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
+	f.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.Base, "base", "", "the base `model`, or a whole trained model (default: the base model that the adapter names)")
-	flags.StringVar(&f.Adapter, "adapter", "", "the `adapter`, or a classifier of method feature: a directory, or a name on the Hugging Face Hub")
-	flags.StringVar(&f.text, "text", "", "`field` of the file with the text")
-	flags.StringVar(&f.text2, "text2", "", "`field` with the second text, for a model of pairs")
+	flags.StringVar(&f.data.FieldText, "text", "", "`field` of the file with the text")
+	flags.StringVar(&f.data.FieldText2, "text2", "", "`field` with the second text, for a model of pairs")
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")
 	flags.BoolVar(&f.json, "json", false, "print JSON lines, with the probability of every class")
-	flags.BoolVar(&f.Chat, "chat", false, "treat each text as a user's message (default for a model that was trained on conversations)")
-	flags.IntVar(&f.MaxNewTokens, "max-new-tokens", 64, "length of an answer, in `tokens`")
-	backendFlag(cmd, &f.backend)
+	flags.BoolVar(&f.options.Chat, "chat", false, "treat each text as a user's message (default for a model that was trained on conversations)")
+	maxNewTokensFlag(cmd, &f.options.MaxNewTokens)
 	return cmd
 }
 
-func (f predictFlags) run(cmd *cobra.Command, args []string) error {
-	if f.Base == "" && f.Adapter == "" {
-		return usage(cmd, "--adapter or --base is missing: which model?")
+func maxNewTokensFlag(cmd *cobra.Command, n *int) {
+	cmd.Flags().IntVar(n, "max-new-tokens", 0, "greatest length of an answer, in `tokens` (default: the longest trained answer, or else 64)")
+}
+
+func (f predictFlags) run(cmd *cobra.Command, args []string) (err error) {
+	if len(f.adapters) > 1 {
+		return usage(cmd, "--adapter is given %d times; want one model", len(f.adapters))
 	}
-	file, err := fileOf(args)
+	f.data.Path, err = fileOf(args)
+	if err := cmp.Or(err, checkTableName(cmd, "--out", f.out)); err != nil {
+		return err
+	}
+	env, v := f.env(cmd)
+	defer v.end()
+	models, err := f.open(cmd, env)
 	if err != nil {
 		return err
 	}
-	write, err := f.newWriter(cmd, file)
-	if err != nil {
-		return err
-	}
-	be, err := openBackend(cmd, f.backend, 0)
-	if err != nil {
-		return err
-	}
-	defer be.Close()
-	f.Adapter = resultOf(f.Adapter)
-	if err := locate(cmd, &f.Adapter, &f.Base); err != nil {
-		return err
-	}
-	m, err := predict.Open(cmd.Context(), be, f.Options)
-	if err != nil {
-		return err
-	}
+	m := models[0]
 	defer m.Close()
-	inputs, err := f.inputs(cmd, m, file, args)
+	inputs, err := f.inputs(cmd, m, args)
 	if err != nil {
 		return err
 	}
-	v := newView(cmd.ErrOrStderr(), 1)
-	all, err := m.Predict(cmd.Context(), inputs, v.Progress)
-	v.end()
-	if err != nil {
+	all, err := m.PredictInputs(cmd.Context(), inputs, f.options)
+	if v.end(); err != nil {
 		return err
 	}
-	err = f.print(cmd, func(w io.Writer) error { return write(w, m, inputs, all) })
-	if err == nil && f.out != "" {
-		cmd.PrintErrf("%s has %s\n", f.out, english.Plural(len(all), "prediction", ""))
-	}
-	return err
+	defer reportCuts(cmd, all)
+	return f.write(cmd, m, inputs, all)
 }
 
 // fileOf returns the file that the arguments name, or "" if they are texts.
 func fileOf(args []string) (string, error) {
 	if len(args) > 1 {
-		if i := slices.IndexFunc(args, data.IsFileName); i >= 0 {
+		if i := slices.IndexFunc(args, records.IsFileName); i >= 0 {
 			return "", fmt.Errorf("%s with other arguments: want one file, or texts", args[i])
 		}
 		return "", nil
@@ -114,72 +105,104 @@ func fileOf(args []string) (string, error) {
 	switch {
 	case err == nil && info.Mode().IsRegular():
 		return args[0], nil
-	case data.IsFileName(args[0]):
+	case records.IsFileName(args[0]):
 		return "", fmt.Errorf("%s: no such file", args[0])
 	}
 	return "", nil
 }
 
-// newWriter chooses the format of the result: by --out, else by the file's own, else lines for people.
-func (f predictFlags) newWriter(cmd *cobra.Command, file string) (predict.Writer, error) {
-	name := f.out
-	if name == "" {
-		name = file
-	}
-	switch ext := strings.ToLower(filepath.Ext(name)); {
-	case f.json || ext == ".jsonl":
-		return predict.WriteJSON, nil
-	case f.out != "" && ext != ".csv":
-		return nil, usage(cmd, "--out %s: want a name that ends in .csv or .jsonl", f.out)
-	case name == "":
-		return predict.WriteLines, nil
-	case strings.Contains(filepath.Base(name), ".json") || strings.Contains(filepath.Base(name), ".ndjson"):
-		return predict.WriteJSON, nil
-	}
-	return predict.WriteCSV, nil
-}
-
 // inputs returns the texts of the file, of the command line, or of standard input.
-func (f predictFlags) inputs(cmd *cobra.Command, m *predict.Model, file string, args []string) (inputs []data.Input, err error) {
-	if file != "" {
-		d := job.Dataset{Path: file, FieldText: f.text, FieldText2: f.text2}
-		if f.text == "" && f.text2 == "" {
-			d.FieldText, d.FieldText2 = m.Input.Text, m.Input.Text2
-		}
-		return data.ReadInputs(cmd.Context(), d)
+func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []string) ([]schema.Input, error) {
+	if f.data.Path != "" {
+		return m.ReadInputs(cmd.Context(), f.data)
 	}
-	if len(args) == 1 && args[0] == "-" {
-		args = nil
-		lines := bufio.NewScanner(cmd.InOrStdin())
-		lines.Buffer(nil, 1<<24)
-		for lines.Scan() {
-			if text := strings.TrimSpace(lines.Text()); text != "" {
-				args = append(args, text)
-			}
-		}
-		if err := lines.Err(); err != nil {
-			return nil, err
+	if len(args) > 1 || args[0] != "-" {
+		return schema.Texts(args...), nil
+	}
+	all, err := io.ReadAll(cmd.InOrStdin())
+	var texts []string
+	for line := range strings.Lines(string(all)) {
+		if text := strings.TrimSpace(line); text != "" {
+			texts = append(texts, text)
 		}
 	}
-	for _, text := range args {
-		inputs = append(inputs, data.Input{Text: text, Names: []string{"text"}, Fields: map[string]any{"text": text}})
-	}
-	if inputs == nil {
+	if err == nil && texts == nil {
 		err = errors.New("standard input has no text")
 	}
-	return inputs, err
+	return schema.Texts(texts...), err
 }
 
-// print writes the result to --out, complete or not at all, or to standard output.
-func (f predictFlags) print(cmd *cobra.Command, write func(io.Writer) error) error {
-	if f.out == "" {
-		return write(cmd.OutOrStdout())
+// write chooses the format of the result: by --out, else by the file's own, else lines for people.
+func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []schema.Input, all []carillon.Prediction) error {
+	table, name := m.Table(inputs, all), filepath.Base(f.data.Path)
+	switch {
+	case f.out != "":
+		err := writeTable(f.out, table)
+		if err == nil {
+			cmd.PrintErrf("%s has %s\n", f.out, english.Plural(len(all), "prediction", ""))
+		}
+		return err
+	case f.json || strings.Contains(name, ".json") || strings.Contains(name, ".ndjson"):
+		return table.WriteJSON(cmd.OutOrStdout())
+	case f.data.Path != "":
+		return table.WriteCSV(cmd.OutOrStdout())
 	}
-	file, err := durable.Create(f.out, 0o644)
+	var b strings.Builder
+	for i, p := range all {
+		fmt.Fprintln(&b, predictionLine(m.Task, p, inputs[i].Text))
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), b.String())
+	return err
+}
+
+func predictionLine(task string, p carillon.Prediction, text string) string {
+	switch task {
+	case job.SeqCls:
+		return fmt.Sprintf("%s (%.4f)\t%s", p.Class, slices.Max(p.Probabilities), text)
+	case job.Regression:
+		return fmt.Sprintf("%.6g\t%s", p.Value, text)
+	}
+	return p.MarkedAnswer()
+}
+
+// reportCuts says how many texts and answers were cut.
+func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
+	var texts, answers int
+	for _, p := range all {
+		if p.TextCut {
+			texts++
+		}
+		if p.AnswerCut {
+			answers++
+		}
+	}
+	if texts > 0 {
+		cmd.PrintErrf("%d of %d texts were too long, and were cut\n", texts, len(all))
+	}
+	if answers > 0 {
+		cmd.PrintErrf("%d of %d answers reached the limit of their length, and were cut; --max-new-tokens raises it\n", answers, len(all))
+	}
+}
+
+// checkTableName returns an error if writeTable would not know the format of a file, which may be "".
+func checkTableName(cmd *cobra.Command, flag, file string) error {
+	if ext := strings.ToLower(filepath.Ext(file)); file != "" && ext != ".csv" && ext != ".jsonl" {
+		return usage(cmd, "%s %s: want a name that ends in .csv or .jsonl", flag, file)
+	}
+	return nil
+}
+
+// writeTable writes a file, complete or not at all.
+func writeTable(path string, table carillon.Table) error {
+	file, err := durable.Create(path, 0o644)
 	if err != nil {
 		return err
 	}
 	defer file.Cleanup()
+	write := table.WriteJSON
+	if strings.EqualFold(filepath.Ext(path), ".csv") {
+		write = table.WriteCSV
+	}
 	if err := write(file); err != nil {
 		return err
 	}

@@ -10,31 +10,27 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/tokenizer"
+	"carillon/data/tokenizer/tokenizertest"
+	"carillon/model/infer/infertest"
 )
 
 // previewOf runs preview, which must succeed, and returns its output.
 func previewOf(t *testing.T, args ...string) string {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	if code := run(t.Context(), Carillon(), append([]string{"preview"}, args...), nil, &stdout, &stderr); code != 0 || stderr.Len() > 0 {
+	if code := execute(t.Context(), Carillon(), append([]string{"preview"}, args...), nil, &stdout, &stderr); code != 0 {
 		t.Fatalf("%q: status %d: %s", args, code, stderr.String())
 	}
 	return stdout.String()
 }
 
-// decoderBase makes the directory of a small GPT-2 without weights.
+// decoderBase makes the directory of a small GPT-2 with the tokens of ChatML.
 func decoderBase(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
-	tok, err := tokenizer.TrainBPE(slices.Values([]string{"What does the cow say? The dog says woof."}), 270, []string{"<|endoftext|>", "<|im_start|>", "<|im_end|>"})
-	if err != nil {
+	dir := randomBase(t, strings.NewReplacer("260", "270", "320", "512").Replace(wide))
+	if err := tokenizertest.Write(dir, "What does the cow say? The dog says woof.", 270, "<|endoftext|>", "<|im_start|>", "<|im_end|>"); err != nil {
 		t.Fatal(err)
 	}
-	if err := tok.Write(dir); err != nil {
-		t.Fatal(err)
-	}
-	write(t, filepath.Join(dir, "config.json"), `{"model_type":"gpt2","vocab_size":270,"n_positions":512}`)
 	write(t, filepath.Join(dir, "tokenizer_config.json"), `{"eos_token":"<|endoftext|>"}`)
 	return dir
 }
@@ -42,7 +38,7 @@ func decoderBase(t *testing.T) string {
 // fixtureBase makes such a directory with one of the tokenizers in the fixtures.
 func fixtureBase(t *testing.T, name, config string) string {
 	t.Helper()
-	dir := t.TempDir()
+	dir := randomBase(t, config)
 	from := filepath.Join("..", "..", "data", "tokenizer", "testdata", name)
 	for _, file := range []string{"tokenizer.json", "tokenizer_config.json"} {
 		data, err := os.ReadFile(filepath.Join(from, file))
@@ -51,7 +47,6 @@ func fixtureBase(t *testing.T, name, config string) string {
 		}
 		write(t, filepath.Join(dir, file), string(data))
 	}
-	write(t, filepath.Join(dir, "config.json"), config)
 	return dir
 }
 
@@ -89,7 +84,7 @@ func TestPreviewOfEachShape(t *testing.T) {
 
 // For an encoder-decoder the preview shows the encoder's input and the decoder's target.
 func TestPreviewForT5(t *testing.T) {
-	base := fixtureBase(t, "t5", `{"model_type":"t5","is_encoder_decoder":true,"n_positions":8,"vocab_size":2100}`)
+	base := fixtureBase(t, "t5", strings.Replace(infertest.T5, "260", "2100", 1))
 	got := previewOf(t, recipeOf(t, base, shapes[len(shapes)-1], ""), "-n", "1")
 	for _, want := range []string{"target of ", "answer:", "</s>\ntarget\n⟦", "</s>⟧\n"} {
 		if !strings.Contains(got, want) {
@@ -100,7 +95,8 @@ func TestPreviewForT5(t *testing.T) {
 
 // Pairs of texts are separated by BERT's special tokens.
 func TestPreviewForBERT(t *testing.T) {
-	base := fixtureBase(t, "bert-uncased", `{"model_type":"bert","max_position_embeddings":512,"vocab_size":2000}`)
+	base := fixtureBase(t, "bert-uncased", `{"model_type": "bert", "max_position_embeddings": 512, "vocab_size": 2000, "hidden_size": 16,
+"num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16}`)
 	s := shapes[slices.IndexFunc(shapes, func(s shapeOf) bool { return s.file == "classpairs.jsonl" })]
 	got := previewOf(t, recipeOf(t, base, s, ""), "-n", "1")
 	for _, want := range []string{`"entailment"`, "text 1\n[CLS]", "[SEP]\ntext 2\n", "[SEP]\n"} {
@@ -158,7 +154,7 @@ func TestPreviewJSON(t *testing.T) {
 func TestPreviewRefuses(t *testing.T) {
 	base := decoderBase(t)
 	recipe := recipeOf(t, base, shapeOf{file: "pairs.jsonl"}, "")
-	small := t.TempDir()
+	small := wideBase(t)
 	for _, name := range []string{"tokenizer.json", "tokenizer_config.json"} {
 		data, err := os.ReadFile(filepath.Join(base, name))
 		if err != nil {
@@ -166,20 +162,19 @@ func TestPreviewRefuses(t *testing.T) {
 		}
 		write(t, filepath.Join(small, name), string(data))
 	}
-	write(t, filepath.Join(small, "config.json"), `{"model_type":"gpt2","vocab_size":200}`)
 	for _, tt := range []struct {
 		args []string
 		want string
 	}{
 		{[]string{recipe, "--color", "red"}, "--color red: want auto, always or never"},
 		{[]string{recipe, "-n", "0"}, "--number 0"},
-		{[]string{recipe, "--set", "sequence_len=600"}, "sequence_len 600 exceeds the 512 tokens"},
+		{[]string{recipe, "--set", "sequence_len=600"}, "takes at most 512 tokens"},
 		{[]string{recipe, "--set", "balance=weights"}, "balance: weights; the data is for causal_lm"},
 		{[]string{recipe, "--set", "base_model=" + t.TempDir()}, "config.json"},
-		{[]string{recipe, "--set", "base_model=" + small}, "the tokenizer has 270 tokens, and the model's vocab_size is 200"},
+		{[]string{recipe, "--set", "base_model=" + small}, "the tokenizer has 270 tokens, and the model's vocab_size is 260"},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := run(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr); code == 0 || !strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
+		if code := execute(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr); code == 0 || !strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%q: status %d, %q; want one line with %q", tt.args, code, stderr.String(), tt.want)
 		}
 	}

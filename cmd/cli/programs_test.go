@@ -33,8 +33,7 @@ func TestProgramsAreCommands(t *testing.T) {
 // Whoever looks for a command finds it in the file of its name.
 func TestCommandsHaveTheirFiles(t *testing.T) {
 	for _, cmd := range Carillon().Commands() {
-		name := strings.Replace(cmd.Name(), "detokenize", "tokenize", 1) // they share a file
-		if _, err := os.Stat(name + ".go"); err != nil && !cmd.Hidden {
+		if _, err := os.Stat(cmd.Name() + ".go"); err != nil {
 			t.Errorf("carillon %s: %v", cmd.Name(), err)
 		}
 	}
@@ -44,6 +43,6 @@ func TestCommandsHaveTheirFiles(t *testing.T) {
 func output(t *testing.T, program *cobra.Command, args ...string) (int, string) {
 	t.Helper()
 	var out bytes.Buffer
-	status := run(t.Context(), program, args, nil, &out, &out)
+	status := execute(t.Context(), program, args, nil, &out, &out)
 	return status, out.String()
 }

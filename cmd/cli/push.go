@@ -7,6 +7,7 @@ import (
 
 	"carillon/hub"
 	"carillon/report"
+	"carillon/run"
 )
 
 // pushFlags are the flags of push.
@@ -22,7 +23,7 @@ see, unless you add --public. Without --public, a repository that is public alre
 
 DIR is its directory, or the output directory of a run. Only weights, configuration, tokenizer,
 README.md and LICENSE are sent; the command lists them, and the files that it leaves out. If
-there is no README.md, one is made from the run: base model, task, losses and settings, but not
+there is no README.md, one is made from the run: base model, task, scores and settings, but not
 where the data is. Set HF_TOKEN to a token that may write, or run hf auth login once.`,
 		Example: `  carillon push runs/mails me/mails`,
 		Args:    arguments(2, 2, "DIR USER/NAME"),
@@ -37,7 +38,10 @@ func (f pushFlags) run(cmd *cobra.Command, dir, name string) error {
 	if !ok {
 		return usage(cmd, "%s: want the name of a repository, USER/NAME", name)
 	}
-	dir = resultOf(dir)
+	dir, err := run.ResultIn(dir)
+	if err != nil {
+		return err
+	}
 	more := map[string]string{}
 	if !report.HasCard(dir) {
 		card, err := report.Card(cmd.Context(), repo.ID, dir)

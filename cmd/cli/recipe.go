@@ -1,17 +1,13 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
-	"path/filepath"
-	"regexp"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 
-	"carillon/data"
-	"carillon/hub"
-	"carillon/job"
+	"carillon"
+	"carillon/data/records"
 )
 
 // setFlag adds --set to a verb that reads a recipe.
@@ -19,86 +15,76 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil, "change a key of the recipe: `key=value`, or section.key=value as in lora.r=16; may be repeated")
 }
 
-// loadRecipe reads a recipe, applies --set, and fetches the models that it names.
-func loadRecipe(cmd *cobra.Command, path string, set []string) (job.Spec, error) {
-	spec, err := readRecipe(path, set)
-	if err != nil {
-		return spec, err
-	}
-	return spec, locateModels(cmd, &spec)
+// recipeFlags name a recipe, or make one for a file of data.
+type recipeFlags struct {
+	base string
+	data carillon.Dataset
+	set  []string
 }
 
-// locateModels is locate for the base model and the adapter of a recipe.
-func locateModels(cmd *cobra.Command, spec *job.Spec) (err error) {
-	if _, ok := hub.ParseName(hub.Model, spec.InitFrom); ok { // a resumed job does not need its folder
-		err = locate(cmd, &spec.InitFrom)
-	}
-	return cmp.Or(err, locate(cmd, &spec.BaseModel))
+func (f *recipeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
+	fieldFlags(cmd, &f.data)
+	setFlag(cmd, &f.set)
 }
 
-// locate replaces the names of models and adapters on the Hugging Face Hub by the folders of their files, which it
-// fetches. "" and folders stay.
-func locate(cmd *cobra.Command, names ...*string) (err error) {
-	for _, name := range names {
-		if *name != "" && err == nil {
-			*name, err = hubClient(cmd).Locate(cmd.Context(), *name)
+// fieldFlags adds the flags that name the fields of a file of data.
+func fieldFlags(cmd *cobra.Command, d *carillon.Dataset) {
+	cmd.Flags().StringVar(&d.FieldText, "text", "", "`field` of the data with the text (default: guessed)")
+	cmd.Flags().StringVar(&d.FieldLabel, "label", "", "`field` with the class or the number to predict (default: guessed)")
+}
+
+// recipe returns the recipe in a file, or with --base the one for a file of data.
+func (f recipeFlags) recipe(cmd *cobra.Command, env carillon.Env, file string) (carillon.Recipe, error) {
+	if f.base == "" {
+		if f.data.FieldText+f.data.FieldLabel != "" && !records.IsFileName(file) {
+			return carillon.Recipe{}, usage(cmd, "--text and --label are for a file of data, with --base; a recipe has field_text and field_label")
 		}
+		return loadRecipe(file, f.set)
 	}
-	return err
+	f.data.Path = file
+	recipe, err := env.NewRecipe(cmd.Context(), f.base, f.data)
+	if err == nil {
+		recipe, err = withSet(recipe, f.set)
+	}
+	return recipe.WithWarmup(), err
 }
 
-// readRecipe reads a recipe and applies --set.
-func readRecipe(path string, set []string) (job.Spec, error) {
-	spec, err := job.Load(path)
-	if err != nil && data.IsFileName(path) {
+// newPlan returns the plan of a new job.
+func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) (*carillon.Plan, error) {
+	recipe, err := f.recipe(cmd, env, file)
+	if err != nil {
+		return nil, err
+	}
+	return env.Plan(cmd.Context(), recipe)
+}
+
+// loadRecipe reads a recipe and applies --set.
+func loadRecipe(path string, set []string) (carillon.Recipe, error) {
+	recipe, err := carillon.LoadRecipe(path)
+	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, and carillon init %[1]s --base MODEL writes a recipe", path)
 	}
 	if err != nil {
-		return job.Spec{}, err
+		return recipe, err
 	}
-	return change(spec, path, set)
+	return withSet(recipe, set)
 }
 
-func hubClient(cmd *cobra.Command) hub.Client { return hub.New(cmd.ErrOrStderr()) }
-
-// runRecipe returns the recipe in a run's output directory.
-func runRecipe(dir string) (string, error) {
-	found, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
-	if err == nil && len(found) != 1 {
-		err = fmt.Errorf("%s: want the output directory of a run, which has one recipe (.yaml); there are %d", dir, len(found))
+func withSet(recipe carillon.Recipe, set []string) (carillon.Recipe, error) {
+	recipe, err := recipe.With(set...)
+	if err != nil {
+		return recipe, fmt.Errorf("--set %w", err)
 	}
-	return strings.Join(found, ""), err
+	return recipe, nil
 }
 
-// change applies --set to a recipe.
-func change(spec job.Spec, path string, set []string) (job.Spec, error) {
-	for _, change := range set {
-		key, value, ok := strings.Cut(change, "=")
-		if !ok {
-			return job.Spec{}, fmt.Errorf("--set %s: want key=value", change)
-		}
-		if err := spec.Set(key, value); err != nil {
-			return job.Spec{}, fmt.Errorf("--set %s: %w", change, err)
+// keysOf returns the changes of a recipe for flags that stand for keys: pairs of a key and a value, which may be "".
+func keysOf(pairs ...string) (changes []string) {
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			changes = append(changes, pair[0]+"="+pair[1])
 		}
 	}
-	if err := spec.Validate(); err != nil {
-		return job.Spec{}, fmt.Errorf("%s: %w", path, err)
-	}
-	return spec, nil
-}
-
-var notInID = regexp.MustCompile(`[^a-z0-9-]+`)
-
-// maxIDLength is the longest name that a job may have.
-const maxIDLength = 63
-
-// jobID names a job after its recipe.
-func jobID(recipe string) job.ID {
-	name := strings.TrimSuffix(filepath.Base(recipe), filepath.Ext(recipe))
-	id := strings.Trim(notInID.ReplaceAllString(strings.ToLower(name), "-"), "-")
-	id = strings.Trim(id[:min(len(id), maxIDLength)], "-")
-	if id == "" {
-		id = "job"
-	}
-	return job.ID(id)
+	return changes
 }

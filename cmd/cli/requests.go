@@ -1,37 +1,31 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
-	"carillon/data"
-	"carillon/model/infer"
+	"carillon"
+	"carillon/data/chat"
 )
 
-// request is a request to a model, with its source.
-type request struct {
-	infer.Request
-	line  string // FILE:LINE; "" if it is from the command line
-	input requestLine
-}
-
-// isChat reports whether a request is a conversation.
-func (r request) isChat() bool { return r.Messages != nil }
-
-// requestLine is a line of --prompts.
+// requestLine is a line of --prompts, or a prompt of the command line.
 type requestLine struct {
 	Prompt   *string   `json:"prompt,omitempty"`
 	Messages []message `json:"messages,omitempty"`
 	Adapter  string    `json:"adapter"`
+
+	from string // FILE:LINE; "" for the command line
 }
 
 type message struct {
@@ -39,76 +33,46 @@ type message struct {
 	Content string `json:"content"`
 }
 
-// requests returns the lines of --prompts, or else a request for each pair of prompt and
-// adapter.
-func (f generateFlags) requests(cmd *cobra.Command, prompts []string, adapters []infer.Adapter) ([]request, error) {
+func (r requestLine) isChat() bool { return r.Messages != nil }
+
+// requestLines returns the lines of --prompts, or else one for each pair of prompt and adapter.
+func (f generateFlags) requestLines(cmd *cobra.Command, args []string, adapters []carillon.Adapter) (all []requestLine, err error) {
 	if f.prompts != "" {
-		return f.readRequests(cmd)
-	}
-	prompts, err := readPrompts(cmd, prompts)
-	if err != nil {
-		return nil, err
+		return f.readLines(cmd)
 	}
 	if len(adapters) == 0 {
-		adapters = []infer.Adapter{{}}
+		adapters = []carillon.Adapter{{}}
 	}
-	var all []request
+	prompts, err := readPrompts(cmd, args)
 	for _, p := range prompts {
 		for _, a := range adapters {
-			r := request{input: requestLine{Prompt: &p, Adapter: a.Name}}
-			r.Request = f.newRequest(r.input)
-			all = append(all, r)
+			all = append(all, requestLine{Prompt: &p, Adapter: a.Name})
 		}
 	}
-	return all, nil
+	return all, err
 }
 
-// readPrompts returns the arguments, or standard input if the only argument is -.
-func readPrompts(cmd *cobra.Command, args []string) ([]string, error) {
-	if len(args) != 1 || args[0] != "-" {
-		return args, nil
+// readLines reads the lines of --prompts. It skips empty ones.
+func (f generateFlags) readLines(cmd *cobra.Command) (all []requestLine, err error) {
+	name, text := f.prompts, []byte(nil)
+	if name == "-" {
+		name = "standard input"
+		text, err = io.ReadAll(cmd.InOrStdin())
+	} else {
+		text, err = os.ReadFile(name)
 	}
-	text, err := io.ReadAll(cmd.InOrStdin())
-	if err != nil {
-		return nil, fmt.Errorf("read the prompt: %w", err)
-	}
-	return []string{string(text)}, nil
-}
-
-// readRequests reads the lines of --prompts. It skips empty ones.
-func (f generateFlags) readRequests(cmd *cobra.Command) ([]request, error) {
-	name, in := "standard input", cmd.InOrStdin()
-	if f.prompts != "-" {
-		file, err := os.Open(f.prompts)
-		if err != nil {
-			return nil, err
-		}
-		defer file.Close()
-		name, in = f.prompts, file
-	}
-	var all []request
-	lines := bufio.NewReader(in)
-	for n := 1; ; n++ {
-		line, end := lines.ReadBytes('\n')
-		if end != nil && !errors.Is(end, io.EOF) {
-			return nil, fmt.Errorf("read %s: %w", name, end)
-		}
-		if line = bytes.TrimSpace(line); len(line) > 0 {
-			r := request{line: fmt.Sprintf("%s:%d", name, n)}
-			if err := r.input.read(line); err != nil {
-				return nil, fmt.Errorf("%s: %w", r.line, err)
+	for i, line := range bytes.Split(text, []byte("\n")) {
+		if r := (requestLine{from: fmt.Sprintf("%s:%d", name, i+1)}); len(bytes.TrimSpace(line)) > 0 {
+			if err := r.read(line); err != nil {
+				return nil, fmt.Errorf("%s: %w", r.from, err)
 			}
-			r.Request = f.newRequest(r.input)
 			all = append(all, r)
 		}
-		if end != nil {
-			break
-		}
 	}
-	if all == nil {
-		return nil, fmt.Errorf("%s: there are no requests", name)
+	if err == nil && all == nil {
+		err = fmt.Errorf("%s: there are no requests", name)
 	}
-	return all, nil
+	return all, err
 }
 
 // read parses a line. An unknown key is an error, because it may be a misspelled one.
@@ -137,49 +101,85 @@ func (r *requestLine) read(line []byte) error {
 	return nil
 }
 
-// newRequest converts a line to a request. With --chat a prompt becomes a user's message.
-func (f generateFlags) newRequest(r requestLine) infer.Request {
-	if r.Prompt != nil && !f.chat {
-		return infer.Request{Adapter: r.Adapter, Prompt: *r.Prompt}
+// readPrompts returns the arguments, or standard input if the only argument is -.
+func readPrompts(cmd *cobra.Command, args []string) ([]string, error) {
+	if len(args) != 1 || args[0] != "-" {
+		return args, nil
 	}
-	messages := r.Messages
-	if r.Prompt != nil {
-		messages = []message{{"user", *r.Prompt}}
+	text, err := io.ReadAll(cmd.InOrStdin())
+	if err != nil {
+		return nil, fmt.Errorf("read the prompt: %w", err)
 	}
-	all := make([]data.Message, len(messages))
-	for i, m := range messages {
-		all[i] = data.Message{Role: m.Role, Content: m.Content}
-	}
-	return infer.Request{Adapter: r.Adapter, Messages: data.WithSystem(f.system, all)}
+	return []string{string(text)}, nil
 }
 
-// withLine adds the line of the wrong request to an error.
-func withLine(err error, requests []request) error {
-	var promptErr *infer.PromptError
-	if !errors.As(err, &promptErr) || requests[promptErr.Prompt].line == "" {
-		return err
+// requests converts the lines, and names the model of each. With --chat a prompt becomes a user's message.
+func (f generateFlags) requests(ctx context.Context, models *namedModels, lines []requestLine) ([]carillon.Request, error) {
+	all := make([]carillon.Request, len(lines))
+	for i, line := range lines {
+		var err error
+		if all[i].Model, lines[i].Adapter, err = models.get(ctx, line.Adapter); err != nil {
+			return nil, fmt.Errorf("%s: %w", cmp.Or(line.from, "request"), err)
+		}
+		if line.Prompt != nil && !f.chat {
+			all[i].Prompt = *line.Prompt
+			continue
+		}
+		if line.Prompt != nil {
+			line.Messages = []message{{"user", *line.Prompt}}
+		}
+		for _, m := range line.Messages {
+			all[i].Messages = append(all[i].Messages, carillon.Message{Role: m.Role, Content: m.Content})
+		}
+		all[i].Messages = chat.WithSystem(f.system, all[i].Messages)
 	}
-	return fmt.Errorf("%s: the prompt %s", requests[promptErr.Prompt].line, promptErr.Reason)
+	return all, nil
+}
+
+// namedModels are the models that a request may name.
+type namedModels struct {
+	adapters []carillon.Adapter // none: the only model is the base
+	models   []*carillon.Model
+	base     *carillon.Model // nil: not opened yet
+}
+
+// get returns a model and its name. "" is the adapter without a name, or the only one, or else the base alone.
+func (n *namedModels) get(ctx context.Context, name string) (m *carillon.Model, _ string, err error) {
+	names := []string{strconv.Quote(baseName)}
+	for i, a := range n.adapters {
+		if a.Name == name || name == "" && len(n.adapters) == 1 {
+			return n.models[i], a.Name, nil
+		} else if a.Name != "" {
+			names = append(names, strconv.Quote(a.Name))
+		}
+	}
+	switch {
+	case name != "" && name != baseName:
+		return nil, "", fmt.Errorf("there is no adapter %q; there are %s", name, strings.Join(names, ", "))
+	case len(n.adapters) == 0:
+		n.base = n.models[0]
+	case n.base == nil:
+		n.base, err = n.models[0].PlainBase(ctx)
+	}
+	return n.base, baseName, err
 }
 
 // printAnswer prints an answer as JSON or as text. The text follows the adapter's name if
 // several adapters answer the prompts of the command line.
-func (f generateFlags) printAnswer(w io.Writer, r request, a infer.Answer) error {
-	if !f.json {
-		var name string
-		if r.line == "" && len(f.adapters) > 1 {
-			name = a.Adapter + ": "
-		}
-		_, err := fmt.Fprintln(w, name+a.Text)
-		return err
+func (f generateFlags) printAnswer(w io.Writer, r requestLine, a carillon.Answer) error {
+	if f.json {
+		e := json.NewEncoder(w)
+		e.SetEscapeHTML(false)
+		return e.Encode(struct {
+			requestLine
+			Text   string `json:"text"`
+			Tokens int    `json:"tokens"`
+			Cut    bool   `json:"cut,omitempty"`
+		}{r, a.Text, a.Tokens, a.Cut})
 	}
-	line := struct {
-		requestLine
-		Text   string `json:"text"`
-		Tokens int    `json:"tokens"`
-	}{r.input, a.Text, a.Tokens}
-	line.Adapter = a.Adapter
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	return e.Encode(line)
+	if r.from == "" && len(f.adapters) > 1 {
+		a.Text = cmp.Or(r.Adapter, "adapter") + ": " + a.Text
+	}
+	_, err := fmt.Fprintln(w, a.Text)
+	return err
 }

@@ -5,9 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/pki"
-	"carillon/cluster/wire"
+	"carillon/cluster/client"
 )
 
 func revokeCommand() *cobra.Command {
@@ -17,15 +15,15 @@ are closed, and no certificate with that name is accepted any more. To admit the
 again, give it another name.
 
 With --token-file, no machine can join with that token any more. Those that have joined stay.`, nil,
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
-			if tokenFile != "" {
-				name, err := tokenName(tokenFile)
-				if err != nil {
-					return err
-				}
-				args = []string{name}
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if tokenFile == "" {
+				return c.Revoke(cmd.Context(), args[0])
 			}
-			return requestCluster(cmd.Context(), c, coordinator.VerbRevoke, []byte(args[0]), nil)
+			token, err := os.ReadFile(tokenFile)
+			if err != nil {
+				return err
+			}
+			return c.RevokeToken(cmd.Context(), string(token))
 		})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if tokenFile != "" {
@@ -35,14 +33,4 @@ With --token-file, no machine can join with that token any more. Those that have
 	}
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the join token to revoke")
 	return cmd
-}
-
-// tokenName returns the name under which the token in a file can be revoked.
-func tokenName(file string) (string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", err
-	}
-	t, err := pki.ParseToken(string(text))
-	return coordinator.TokenPrefix + t.ID, err
 }

@@ -1,5 +1,5 @@
-// Package cli holds the commands of carillon, one file each. They parse flags, call other
-// packages and print; they know no rules.
+// Package cli holds the commands of carillon, one file each. They parse flags, call the root package
+// and a few others, and print; they know no rules.
 package cli
 
 import (
@@ -9,9 +9,9 @@ import (
 	"io"
 	"os"
 	"strings"
-	"sync/atomic"
 	"syscall"
 
+	"carillon"
 	"carillon/internal/subprocess"
 
 	"github.com/spf13/cobra"
@@ -20,27 +20,18 @@ import (
 // Main runs a program with the arguments of this process, and ends the process. The first signal
 // ends the command's context, and a second Ctrl-C the process.
 func Main(program *cobra.Command) {
+	carillon.RunChild()
 	ctx, stop := context.WithCancel(context.Background())
-	subprocess.OnStop(func(os.Signal) { stop() }, func(s os.Signal) {
-		if !handlesSignals.Load() {
-			os.Exit(128 + int(s.(syscall.Signal)))
-		}
-	})
-	os.Exit(run(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	subprocess.OnStop(func(os.Signal) { stop() }, func(s os.Signal) { os.Exit(128 + int(s.(syscall.Signal))) })
+	os.Exit(execute(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
-
-// handlesSignals is set by the commands that decide themselves what a second signal does.
-var handlesSignals atomic.Bool
 
 // stoppedStatus is the exit status of a command that was stopped before it had finished.
 const stoppedStatus = 3
 
-// errStopped ends a command with stoppedStatus. The command has told the user how to continue.
-var errStopped = errors.New("the job is not finished")
-
-// run runs a program and returns its exit status: 1 for an error, 2 for a wrong command line, or
+// execute runs a program and returns its exit status: 1 for an error, 2 for a wrong command line, or
 // stoppedStatus.
-func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	cmd.SilenceErrors = true // printed below
 	cmd.SilenceUsage = true
 	cmd.CompletionOptions.HiddenDefaultCmd = true
@@ -54,7 +45,10 @@ func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, errStopped):
+	case errors.Is(err, carillon.ErrStopped): // the command has said how to continue
+		return stoppedStatus
+	case errors.Is(err, carillon.ErrStillRunning):
+		fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), withHint(err))
 		return stoppedStatus
 	case errors.As(err, &usageErr):
 		fmt.Fprintf(stderr, "%s: %v (see %s)\n", cmd.Name(), err, usageErr.see)
@@ -65,53 +59,28 @@ func run(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader
 	case ctx.Err() != nil && errors.Is(err, syscall.EPIPE): // Ctrl-C has ended the reader of the output, too
 		return stoppedStatus
 	}
-	fmt.Fprintf(stderr, "%s: %v\n", cmd.Name(), err)
+	fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), withHint(err))
 	return 1
 }
 
-// Carillon returns the program with all commands.
+// Carillon returns the program with all commands, grouped by what people do.
 func Carillon() *cobra.Command {
+	cobra.EnableCommandSorting = false
 	cmd := group("carillon", "Fine-tunes language models, with the same result to the last bit on one machine or many")
-	cmd.AddCommand(
-		demoCommand(),
-		initCommand(),
-		importCommand(),
-		trainCommand(),
-		previewCommand(),
-		compareCommand(),
-		predictCommand(),
-		chatCommand(),
-		generateCommand(),
-		evalCommand(),
-		exportCommand(),
-		mergeCommand(),
-		pullCommand(),
-		pushCommand(),
-		inspectCommand(),
-		checkpointsCommand(),
-		storeCommand(),
-		tokenizerCommand(),
-		tokenizeCommand(),
-		detokenizeCommand(),
-		versionCommand(),
-		launchCommand(),
-		Coordinator(),
-		Node(),
-		submitCommand(),
-		statusCommand(),
-		jobsCommand(),
-		nodesCommand(),
-		logsCommand(),
-		cancelCommand(),
-		drainCommand(),
-		coordinatorsCommand(),
-		revokeCommand(),
-		caCommand(),
-		trainerCommand(),
-		voterCommand(),
-		probeCommand(),
-		encodeCommand(),
-	)
+	add := func(title string, commands ...*cobra.Command) {
+		cmd.AddGroup(&cobra.Group{ID: title, Title: title})
+		for _, c := range commands {
+			c.GroupID = title
+			cmd.AddCommand(c)
+		}
+	}
+	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), demoCommand())
+	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand())
+	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
+	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
+	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
+	add("Look after checkpoints:", checkpointsCommand(), storeCommand())
+	cmd.AddCommand(versionCommand())
 	return cmd
 }
 

@@ -218,7 +218,7 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 
 func TestRunPrintsAnErrorOnce(t *testing.T) {
 	var stdout, stderr bytes.Buffer
-	if code := run(t.Context(), Carillon(), []string{"export", "--run", "nowhere"}, nil, &stdout, &stderr); code != 1 {
+	if code := execute(t.Context(), Carillon(), []string{"export", "--run", "nowhere"}, nil, &stdout, &stderr); code != 1 {
 		t.Errorf("status %d, want 1", code)
 	}
 	if got := stderr.String(); bytes.Count(stderr.Bytes(), []byte("\n")) != 1 || stdout.Len() > 0 {

@@ -11,17 +11,18 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"carillon/cluster/coordinator"
-	"carillon/cluster/launch"
+	"carillon/cluster/client"
 	"carillon/cluster/leader"
-	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/report"
+	"carillon/train"
 )
 
 func statusCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
 	cmd := clusterVerb("status [JOB]", "Shows the progress of a job", `Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
 has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1, "JOB"),
-		func(cmd *cobra.Command, c *wire.Control, args []string) error {
+		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			s, err := readStatus(cmd.Context(), c, strings.Join(args, ""))
 			if err != nil {
 				return err
@@ -35,32 +36,31 @@ has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1
 // jobStatus is the leader's answer, and what other coordinators and the store know.
 type jobStatus struct {
 	leader.Status
-	Metrics *leader.Metrics `json:"metrics,omitempty"` // of the newest step
-	Export  string          `json:"export,omitempty"`  // the command that fetches the result
+	Metrics *train.Metrics `json:"metrics,omitempty"` // of the newest step
+	Export  string         `json:"export,omitempty"`  // the command that fetches the result
 }
 
-func readStatus(ctx context.Context, c *wire.Control, id string) (s jobStatus, err error) {
-	if err := requestCluster(ctx, c, coordinator.VerbStatus, id, &s.Status); err != nil {
+func readStatus(ctx context.Context, c *client.Client, id string) (s jobStatus, err error) {
+	if s.Status, err = c.Status(ctx, job.ID(id)); err != nil {
 		return s, err
 	}
 	if s.Record != nil {
-		m := leader.NewMetrics(*s.Record)
+		m := train.NewMetrics(*s.Record)
 		s.Metrics = &m
 	}
 	if s.End == nil || s.SavedStep == 0 {
 		return s, nil
 	}
 	if s.Metrics == nil { // the leader has forgotten its steps
-		lines, err := launch.FetchMetrics(ctx, c, s.Job, s.SavedStep-1)
-		if err != nil && !errors.Is(err, launch.ErrPartial) {
+		lines, err := c.Metrics(ctx, s.Job, s.SavedStep-1)
+		if err != nil && !errors.Is(err, client.ErrPartial) {
 			return s, err
 		}
 		if n := len(lines); n > 0 {
 			s.Metrics = &lines[n-1]
 		}
 	}
-	var all coordinator.ClusterStatus
-	err = requestCluster(ctx, c, coordinator.VerbCluster, nil, &all)
+	all, err := c.Cluster(ctx)
 	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", all.Store, s.Job, s.Identity)
 	return s, err
 }
@@ -76,7 +76,7 @@ func printStatus(w io.Writer, s jobStatus) {
 		fmt.Fprintf(w, "loss\t%s\n", formatLosses(*m))
 	}
 	if m := s.Metrics; m != nil && s.Record != nil {
-		fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, countedUnit(s.Record.Counters), humanize.Bytes(m.BytesSent))
+		fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
 	}
 	for _, row := range [][2]string{{"waiting", s.Waiting}, {"advice", s.Advice}, {"result", s.Export}} {
 		if row[1] != "" {
@@ -97,14 +97,14 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 	printErrors(w, s)
 	if s.Mixed {
-		fmt.Fprintf(w, "warning\t%s\n", notReproducible)
+		fmt.Fprintf(w, "warning\t%s\n", report.NotReproducible)
 	}
 	if s.End != nil && s.End.Error+s.End.Stopped != "" {
 		fmt.Fprintf(w, "ended\tunfinished: %s\n", cmp.Or(s.End.Error, s.End.Stopped))
 	}
 }
 
-func formatLosses(m leader.Metrics) string {
+func formatLosses(m train.Metrics) string {
 	if m.EvalLoss != nil {
 		return fmt.Sprintf("%.4f, held-out %.4f", m.Loss, *m.EvalLoss)
 	}

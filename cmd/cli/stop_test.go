@@ -12,12 +12,14 @@ import (
 	"github.com/gofrs/flock"
 	"github.com/shirou/gopsutil/v4/process"
 
+	"carillon"
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
 	"carillon/internal/testtool"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 	"carillon/objstore/dir"
+	"carillon/run"
+	"carillon/train"
 )
 
 // training is a carillon train that would never end by itself.
@@ -58,7 +60,7 @@ func (r *training) start() {
 }
 
 func (r *training) steps() uint64 {
-	lines, _ := leader.ReadMetrics(r.path("run/metrics.jsonl")) // it may not be there yet
+	lines, _ := train.ReadMetrics(r.path("run/metrics.jsonl")) // it may not be there yet
 	return uint64(len(lines))
 }
 
@@ -199,6 +201,13 @@ func TestExportChecksTheJob(t *testing.T) {
 	}
 	export("sha256")
 	export("holds another job", "--identity", "xyz")
-	r.write("run/job.yaml", strings.Replace(endlessRecipe, "r: 2", "r: 4", 1))
-	export("holds another job of this name, not the run in run: lora is")
+	record, err := carillon.OpenRun(r.path("run"))
+	if err != nil || record.State != run.Stopped || record.Export == "" {
+		t.Fatalf("%+v, %v", record, err)
+	}
+	record.Identity = strings.Repeat("0", 64)
+	if err := record.Save(); err != nil {
+		t.Fatal(err)
+	}
+	export("the run in run: the store holds another job of this name")
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
+	"carillon/run"
 )
 
 // storeFlags choose a store, and a job in it.
@@ -37,7 +39,7 @@ func (f *storeFlags) address(cmd *cobra.Command) (string, error) {
 	if err := required(cmd, "run"); err != nil {
 		return "", err
 	}
-	at := filepath.Join(f.run, "store")
+	at := filepath.Join(f.run, run.StoreDir)
 	if _, err := os.Stat(at); err != nil {
 		return "", fmt.Errorf("--run %s has no store of checkpoints; if the store is elsewhere, pass --store: %w", f.run, err)
 	}
@@ -65,6 +67,26 @@ func (f *storeFlags) open(cmd *cobra.Command) (objstore.Store, job.ID, error) {
 		err = fmt.Errorf("%s: job %s has no checkpoint yet", at, id)
 	}
 	return s, id, err
+}
+
+// onlyJob returns the job of a store that has checkpoints of exactly one.
+func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, error) {
+	var ids []string
+	err := store.List(ctx, "", func(key string) error {
+		if id, _, _ := strings.Cut(key, "/"); key == checkpoint.HeadKey(job.ID(id)) {
+			ids = append(ids, id)
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case len(ids) == 0:
+		return "", fmt.Errorf("%s holds no checkpoints", path)
+	case len(ids) > 1:
+		return "", fmt.Errorf("%s holds %d jobs; choose one with --job: %s", path, len(ids), strings.Join(ids, ", "))
+	}
+	return job.ID(ids[0]), nil
 }
 
 func storeCommand() *cobra.Command {
@@ -113,7 +135,7 @@ func checkStore(cmd *cobra.Command, address string, asJSON bool) error {
 		return err
 	}
 	if asJSON {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(promisesJSON(promises))
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(checksJSON(promises))
 	} else {
 		err = printPromises(cmd.OutOrStdout(), promises)
 	}
@@ -140,21 +162,21 @@ func printPromises(out io.Writer, promises []objstore.Promise) error {
 	return w.Flush()
 }
 
-// promiseJSON is the result of one test, as JSON.
-type promiseJSON struct {
+// checkJSON is the result of one test, as JSON.
+type checkJSON struct {
 	Name    string  `json:"name"`
-	Kept    bool    `json:"kept"`
+	Passed  bool    `json:"passed"`
 	Error   string  `json:"error,omitempty"`
 	Seconds float64 `json:"seconds"`
 }
 
-func promisesJSON(promises []objstore.Promise) any {
-	all := make([]promiseJSON, len(promises))
+func checksJSON(promises []objstore.Promise) any {
+	all := make([]checkJSON, len(promises))
 	for i, p := range promises {
-		all[i] = promiseJSON{Name: p.Name, Kept: p.Err == nil, Seconds: p.Took.Seconds()}
+		all[i] = checkJSON{Name: p.Name, Passed: p.Err == nil, Seconds: p.Took.Seconds()}
 		if p.Err != nil {
 			all[i].Error = p.Err.Error()
 		}
 	}
-	return map[string]any{"promises": all, "kept": objstore.Broken(promises) == nil}
+	return map[string]any{"checks": all, "passed": objstore.Broken(promises) == nil}
 }

@@ -1,33 +1,151 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"carillon/allreduce"
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
+	"carillon"
+	"carillon/model/backend"
+	"carillon/run"
 )
 
-// view shows the progress of a run: messages, and below them a status line. A terminal
-// redraws the status line; in a pipe it is printed every few steps.
+// envFlags are the flags of commands that compute.
+type envFlags struct {
+	backend string
+	offline bool
+}
+
+func (f *envFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto, "compute backend: auto, cuda (NVIDIA GPU), tpu, cpu (XLA) or go (slow); cuda:FILE and tpu:FILE choose the plugin")
+	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, data set or compute backend")
+}
+
+// env returns the Env of a command, and the view that shows its events on standard error. End the view before the
+// command prints.
+func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
+	v := newView(cmd.ErrOrStderr())
+	return carillon.Env{Backend: f.backend, Offline: f.offline, OnEvent: v.show}, v
+}
+
+// locate replaces the names of models on the Hugging Face Hub by the folders of their files, which it fetches.
+func locate(cmd *cobra.Command, names ...*string) error {
+	env, v := envFlags{}.env(cmd)
+	defer v.end()
+	return run.Env(env).Locate(cmd.Context(), names...)
+}
+
+// locateResult is locate for one name, which may also be the directory of a run.
+func locateResult(cmd *cobra.Command, name *string) (err error) {
+	if *name, err = run.ResultIn(*name); err != nil {
+		return err
+	}
+	return locate(cmd, name)
+}
+
+// view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
+// printed every few steps.
 type view struct {
+	mu       sync.Mutex // guards the fields below
 	w        io.Writer
 	terminal bool
+	every    uint64 // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
 	drawn    bool   // the status line is on the screen
 	line     string // the status line
-	every    uint64 // in a pipe: steps between two status lines; 0: a twentieth of all
 	shown    uint64 // step of the last status line in a pipe
-	saved    uint64 // step of the newest checkpoint
+	rosters  int
 	pace     pace
-	health   health
+}
+
+func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
+
+// isTerminal reports whether a reader or a writer is a terminal.
+func isTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// show implements Env.OnEvent.
+func (v *view) show(event run.Event) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.clear()
+	defer v.draw()
+	switch e := event.(type) {
+	case run.Started:
+		v.line, v.shown, v.rosters, v.pace = "", 0, 0, pace{}
+	case run.Note:
+		fmt.Fprintln(v.w, e.Text)
+	case run.Warning:
+		fmt.Fprintln(v.w, "warning:", e.Text)
+	case run.Saved:
+		fmt.Fprintf(v.w, "checkpoint of step %d saved\n", e.Step)
+	case run.RosterChanged:
+		if v.rosters++; e.Nodes > 1 || v.rosters > 1 { // one node that starts is nothing to report
+			fmt.Fprintf(v.w, "roster %v: %s\n", e.Number, e.Reason)
+		}
+	case run.Stopping:
+		fmt.Fprintf(v.w, "stopping (%s): the last finished step is being saved; press Ctrl-C again to end without it\n", e.Reason)
+	case run.Progress:
+		if v.line = e.What; e.Total > 0 {
+			v.line = fmt.Sprintf("%s: %d of %d", e.What, e.Done, e.Total)
+		}
+	case run.Status:
+		v.showStatus(e)
+	}
+}
+
+func (v *view) showStatus(s run.Status) {
+	v.line = v.statusLine(s, time.Now())
+	if s.Step == nil || v.terminal {
+		return
+	}
+	every := cmp.Or(v.every, max(1, s.Steps/20))
+	if step := s.Step.Step; step != v.shown && (step >= v.shown+every || step == s.Steps || step == 1) {
+		v.shown = step
+		fmt.Fprintln(v.w, v.line)
+	}
+}
+
+// statusLine describes a job in one line: its progress, or before the first step the
+// states of its nodes. What matters most comes first, because a terminal cuts the line.
+func (v *view) statusLine(s run.Status, now time.Time) string {
+	m := s.Step
+	if m == nil {
+		return strings.Join(s.Nodes, ", ")
+	}
+	line := fmt.Sprintf("step %d/%d  loss %.4f", m.Step, s.Steps, m.Loss)
+	if v.terminal {
+		line = bar(m.Step, s.Steps) + " " + line
+	}
+	if s.HeldOutLoss != nil {
+		line += fmt.Sprintf("  held-out %.4f", *s.HeldOutLoss)
+	}
+	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
+		line += "  " + formatLeft(left) + " left"
+	}
+	line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
+	if len(s.Members) > 1 {
+		line += fmt.Sprintf("  %s, %s sent per step and node", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
+	}
+	return line
+}
+
+// end removes the status line.
+func (v *view) end() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.clear()
+	v.line = ""
 }
 
 // pace predicts how long a job still takes, from the time since the first step that was seen.
@@ -47,97 +165,6 @@ func (p *pace) left(now time.Time, step, steps uint64) time.Duration {
 	return now.Sub(p.since) / time.Duration(step-p.from) * time.Duration(steps-step)
 }
 
-var _ launch.View = (*view)(nil)
-
-// newView returns a view that writes to w, in a pipe a status line every `every` steps
-// (logging_steps).
-func newView(w io.Writer, every int) *view {
-	f, ok := w.(*os.File)
-	return &view{w: w, terminal: ok && term.IsTerminal(int(f.Fd())), every: uint64(every)}
-}
-
-// Note prints a message.
-func (v *view) Note(text string) {
-	v.clear()
-	fmt.Fprintln(v.w, text)
-	v.draw()
-}
-
-// Progress shows the progress of a long task, on a terminal only.
-func (v *view) Progress(what string, done, total int) {
-	if !v.terminal {
-		return
-	}
-	v.line = what
-	if total > 0 {
-		v.line = fmt.Sprintf("%s: %d of %d", what, done, total)
-	}
-	v.clear()
-	v.draw()
-}
-
-// Status updates the status line.
-func (v *view) Status(s leader.Status) {
-	if s.SavedStep > v.saved {
-		v.saved = s.SavedStep
-		v.Note(fmt.Sprintf("checkpoint of step %d saved", s.SavedStep))
-	}
-	v.line = v.statusLine(s, time.Now())
-	if r := s.Record; r != nil {
-		v.warn(v.health.seeStep(leader.NewMetrics(*r), s.Steps))
-	}
-	if r := s.Evaluated; r != nil {
-		v.warn(v.health.seeHeldOut(leader.NewMetrics(*r)))
-	}
-	if v.terminal {
-		v.clear()
-		v.draw()
-		return
-	}
-	r, every := s.Record, v.every
-	if every == 0 {
-		every = max(1, s.Steps/20)
-	}
-	if r != nil && r.Step != v.shown && (r.Step >= v.shown+every || r.Step == s.Steps || r.Step == 1) {
-		v.shown = r.Step
-		fmt.Fprintln(v.w, v.line)
-	}
-}
-
-func (v *view) warn(warning string) {
-	if warning != "" {
-		v.Note("warning: " + warning)
-	}
-}
-
-// statusLine describes a job in one line: its progress, or before the first step the
-// states of its nodes. What matters most comes first, because a terminal cuts the line.
-func (v *view) statusLine(s leader.Status, now time.Time) string {
-	if s.Record == nil {
-		var states []string
-		for _, m := range s.Nodes {
-			states = append(states, m.Name+" "+m.State)
-		}
-		return strings.Join(states, ", ")
-	}
-	m := leader.NewMetrics(*s.Record)
-	line := fmt.Sprintf("step %d/%d  loss %.4f", s.Record.Step, s.Steps, m.Loss)
-	if v.terminal {
-		line = bar(m.Step, s.Steps) + " " + line
-	}
-	if s.Evaluated != nil {
-		line += fmt.Sprintf("  held-out %.4f", leader.MeanLoss(*s.Evaluated.EvalCounters))
-	}
-	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
-		line += "  " + formatLeft(left) + " left"
-	}
-	line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, countedUnit(s.Record.Counters))
-	if len(s.Roster.Members) > 1 {
-		line += fmt.Sprintf("  %s, %s sent per step and node", memberNames(s), humanize.Bytes(m.BytesSent))
-	}
-	return line
-}
-
 // bar draws the share of the steps that are done.
 func bar(step, steps uint64) string {
 	const width = 10
@@ -153,23 +180,6 @@ func formatLeft(d time.Duration) string {
 	default:
 		return max(d, time.Second).Round(time.Second).String()
 	}
-}
-
-// countedUnit returns "examples" if each example has one label, a class or a number, and
-// "tokens" otherwise.
-func countedUnit(t allreduce.Counters) string {
-	if t[allreduce.Tokens] == t[allreduce.Examples] {
-		return "examples"
-	}
-	return "tokens"
-}
-
-func memberNames(s leader.Status) string {
-	var names []string
-	for _, m := range s.Roster.Members {
-		names = append(names, m.Name)
-	}
-	return strings.Join(names, " ")
 }
 
 // clear removes the status line from a terminal.
@@ -194,12 +204,3 @@ func (v *view) draw() {
 	fmt.Fprint(v.w, text.Trim(v.line, width-1))
 	v.drawn = true
 }
-
-// Reset prepares the view for another run.
-func (v *view) Reset() {
-	v.end()
-	v.line, v.shown, v.saved, v.pace, v.health = "", 0, 0, pace{}, health{}
-}
-
-// end removes the status line.
-func (v *view) end() { v.clear() }

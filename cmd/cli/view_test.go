@@ -4,19 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"carillon/allreduce"
-	"carillon/cluster/leader"
+	"carillon/run"
 	"carillon/train"
 )
 
 func TestStatusLine(t *testing.T) {
-	sums := allreduce.Counters{allreduce.Tokens: 8, allreduce.Examples: 8, allreduce.Loss: 4 << 20}
-	at := func(step uint64) leader.Status {
-		return leader.Status{
-			Steps:     120,
-			Record:    &train.Record{StepInfo: train.StepInfo{Step: step, Seconds: 2}, Counters: sums},
-			Evaluated: &train.Record{StepInfo: train.StepInfo{Step: 30}, EvalCounters: &sums},
-		}
+	at := func(step uint64) run.Status {
+		m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: 0.5, TokensPerSecond: 4}
+		return run.Status{Steps: 120, Step: &m, HeldOutLoss: new(0.5), Unit: "examples"}
 	}
 	for terminal, want := range map[bool]string{false: "", true: "████░░░░░░ "} {
 		want += "step 50/120  loss 0.5000  held-out 0.5000  2m20s left  4 examples/s"

@@ -26,10 +26,10 @@ func (c *scope) get(name string) any {
 // state is the state of one rendering. After the first error, err, nothing more is done.
 type state struct {
 	out    *strings.Builder
-	line   int // of the current tag
+	line   int // the current tag's line
 	work   int
-	limit  int // of work
-	depth  int // of nested macros and values
+	limit  int // the maximum work
+	depth  int // nesting depth of macros and values
 	nested int // evaluations
 	jump   jump
 	err    error

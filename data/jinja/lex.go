@@ -10,7 +10,7 @@ import (
 type tokenKind int
 
 const (
-	tokenEnd       tokenKind = iota // of the template
+	tokenEnd       tokenKind = iota // the end of the template
 	tokenText                       // outside of tags
 	tokenBlock                      // {%
 	tokenBlockEnd                   // %}
@@ -26,7 +26,7 @@ const (
 // token is a lexical token of a template.
 type token struct {
 	kind tokenKind
-	text string // of a string: decoded, without the quotes
+	text string // for a string: decoded, without the quotes
 	line int
 }
 

@@ -13,7 +13,7 @@ import (
 // component is a step before or after the model: a type and its options.
 type component struct {
 	role    string // "normalizer", "pre_tokenizer", "post_processor" or "decoder"
-	depth   int    // of enclosing Sequences
+	depth   int    // number of enclosing Sequences
 	Type    string
 	options json.RawMessage // the whole JSON object
 }

@@ -1,6 +1,6 @@
 // Package tokenizer turns text into token ids and back. It reads the tokenizer.json of a
 // Hugging Face directory, or a SentencePiece model, and gives the same ids and texts as the
-// Hugging Face tokenizers library. It also trains byte-level BPE.
+// Hugging Face tokenizers library.
 //
 // # How
 //

@@ -57,10 +57,10 @@ type translation struct {
 	expr  string
 	at    int
 	out   strings.Builder
-	depth int // of nested character classes
+	depth int // nesting depth of character classes
 }
 
-// translate converts an expression from Oniguruma's syntax to that of package regexp2: \w
+// translate converts an expression from Oniguruma syntax to regexp2 syntax: \w
 // includes every letter, mark and digit, and classes may contain classes. It returns an error
 // for syntax that it cannot convert.
 func translate(expr string) (string, error) {

@@ -48,7 +48,7 @@ type fileModel struct {
 	UnkID                   *int        `json:"unk_id"`                    // Unigram
 }
 
-// olderType returns the type of a model whose file does not name it, as those of BERT, RoBERTa, GPT-2 and T5
+// olderType returns the type of a model whose file does not name it, as with BERT, RoBERTa, GPT-2 and T5
 // on the hub. The tokenizers library then takes the first type that the fields fit.
 func (f *fileModel) olderType() string {
 	switch {

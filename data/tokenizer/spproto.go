@@ -9,7 +9,7 @@ import (
 )
 
 // spModel holds the used fields of a SentencePiece model file (tokenizer.model, spiece.model).
-// The file is a protobuf message of type ModelProto; the field numbers are those of
+// The file is a protobuf message of type ModelProto; the field numbers come from
 // sentencepiece_model.proto.
 type spModel struct {
 	pieces     []spPiece // by id

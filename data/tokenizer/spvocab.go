@@ -1,6 +1,7 @@
 package tokenizer
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -45,7 +46,7 @@ func (m *spModel) vocab() json.RawMessage {
 type spMerge struct {
 	left, right           string
 	leftID, rightID       int
-	score                 float32 // of the merged piece
+	score                 float32 // the merged piece's score
 	leftRunes, rightRunes int
 }
 
@@ -94,3 +95,15 @@ func (p spPiece) merges(ids map[string]int) []spMerge {
 	})
 	return pairs
 }
+
+// quote returns a JSON string without HTML escapes.
+func quote(s string) string {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	e.Encode(s) // cannot fail for a string
+	return string(bytes.TrimSpace(b.Bytes()))
+}
+
+// comma returns the separator before element i of a JSON list.
+func comma(i int) string { return ","[:min(i, 1)] }

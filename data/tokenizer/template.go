@@ -13,7 +13,7 @@ type template struct {
 // slot is an element of a template: the first or second text, or special tokens.
 type slot struct {
 	text int32   // 0 or 1 for a text, else specialIDs
-	ids  []int32 // of the special tokens
+	ids  []int32 // the special tokens' ids
 }
 
 // specialIDs is the value of slot.text for special tokens.

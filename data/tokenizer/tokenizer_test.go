@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/data/tokenizer/tokenizertest"
+
 	"github.com/dlclark/regexp2/v2"
 	"pgregory.net/rapid"
 )
@@ -21,7 +23,11 @@ var hardTexts = []string{
 func small(t testing.TB) *Tokenizer {
 	t.Helper()
 	text := strings.Join(hardTexts, "\n") + strings.Repeat("func the reader reads the text that the writer wrote\n\t\treturn nil, err\n", 9)
-	tok, err := TrainBPE(slices.Values([]string{text}), 400, []string{"<|endoftext|>", "<|pad|>"})
+	dir := t.TempDir()
+	if err := tokenizertest.Write(dir, text, 400, "<|endoftext|>", "<|pad|>"); err != nil {
+		t.Fatal(err)
+	}
+	tok, err := Open(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,5 +176,26 @@ func BenchmarkEncode(b *testing.B) {
 	b.SetBytes(int64(len(text)))
 	for b.Loop() {
 		ids = tok.Encode(text, ids[:0])
+	}
+}
+
+func TestWriteAndOpen(t *testing.T) {
+	tok := small(t)
+	dir := t.TempDir() + "/new"
+	if err := tok.Write(dir); err != nil {
+		t.Fatal(err)
+	}
+	reopened, err := Open(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range append(hardTexts, "a<|endoftext|>b<|pad|>") {
+		if got, want := reopened.Encode(text, nil), tok.Encode(text, nil); !slices.Equal(got, want) {
+			t.Errorf("%q: %v, want %v", text, got, want)
+		}
+	}
+	a, _ := tok.EOS()
+	if b, ok := reopened.EOS(); !ok || a != b {
+		t.Errorf("EOS %d, want %d", b, a)
 	}
 }

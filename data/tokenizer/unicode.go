@@ -9,7 +9,7 @@ import (
 )
 
 // The components of the tokenizers library use different Unicode versions, and models were
-// trained with the ids that these give. Go's own tables are those of Unicode 15.
+// trained with the ids that these give. Go's own tables follow Unicode 15.
 
 // BERT's components use the character categories of Unicode 8. Newer characters are neither
 // punctuation, marks nor control characters. Few characters have changed their category since.
@@ -54,7 +54,7 @@ var assigned9 = rangetable.Assigned("9.0.0")
 func isNewer9(r rune) bool { return r >= 0x80 && !unicode.Is(assigned9, r) }
 
 // form returns a function that converts text to a Unicode normalization form (UAX #15). Text
-// that is normalized by the newer tables is also normalized by those of Unicode 9.
+// that is normalized by the newer tables is also normalized by the Unicode 9 tables.
 func form(f norm.Form) func(string) string {
 	return func(text string) string {
 		if isASCII(text) || f.IsNormalString(text) {

@@ -21,7 +21,7 @@ type unigram struct {
 	ids          map[string]int
 	scores       []float64
 	unknown      int32
-	unknownScore float64 // of an unknown character
+	unknownScore float64 // an unknown character's score
 	bytes        []int32 // ids by byte, or none; nil without byte fallback
 	paths        sync.Pool
 }
@@ -70,7 +70,7 @@ type latticeNode struct {
 	score float64
 	from  int32 // start of the path's last piece; none: no path yet
 	to    int32 // end of the next piece, set by backtrack
-	id    int32 // of the path's last piece
+	id    int32 // id of the path's last piece
 }
 
 func (m *unigram) encode(word string, dst []int32) []int32 {

@@ -75,7 +75,6 @@ spec:
             - --name=$(POD_NAME)
             - --advertise=$(POD_NAME).carillon
             - --join=carillon-0.carillon,carillon-1.carillon,carillon-2.carillon
-            - --bootstrap-expect=3
             - --tls=/tls/$(POD_NAME)
             - --store=$(STORE)
             - --dir=/var/lib/carillon

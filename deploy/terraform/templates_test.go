@@ -81,7 +81,7 @@ func render(t *testing.T, dir, name string) (text string) {
 func TestMachineConfigs(t *testing.T) {
 	for _, dir := range []string{"aws", "gcp"} {
 		for role, wants := range map[string][]string{
-			"coordinator": {"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "--bootstrap-expect 3", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET", "THE-SHA256"},
+			"coordinator": {"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET", "THE-SHA256"},
 			"node":        {"--token-file /etc/carillon/token", "--devices THE-DEVICES", "--spot " + dir, "THE-SECRET", "THE-SHA256"},
 		} {
 			text := render(t, dir, role+".yaml.tftpl")

@@ -9,8 +9,8 @@
 //
 // # Failure
 //
-// Input that makes no problem is refused: few rows, one class, a label out of range. It is
-// no error if the minimum is not quite reached.
+// Degenerate input is an error: too few rows, one class, a label out of range. It is
+// not an error if the minimum is not quite reached.
 package linear
 
 import (
@@ -91,7 +91,7 @@ func Outputs(classes int) int {
 // Scores returns a score for each class of row i; their softmax has the probabilities.
 func (m *Model) Scores(rows Rows, i int) []float64 {
 	p := make([]float64, m.Classes)
-	for k, v := range m.W { // of two classes, the first has the score 0
+	for k, v := range m.W { // with two classes, the first has the score 0
 		n := len(v) - 1
 		p[len(p)-len(m.W)+k] = rows.Dot(i, v[:n]) + v[n]
 	}

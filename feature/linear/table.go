@@ -33,7 +33,7 @@ func newTable(rows Rows, folds [][]int) *table {
 // noFold makes without return all rows.
 const noFold = -1
 
-// without returns all rows except those of a fold, and their numbers.
+// without returns all rows outside a fold, and their numbers.
 func (t *table) without(fold int) (design, []int) {
 	var at []int
 	var matrices dense

@@ -21,14 +21,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"gonum.org/v1/gonum/floats"
-
-	"carillon/data"
+	"carillon/data/schema"
 	"carillon/feature/linear"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/job"
-	"carillon/model/infer"
 )
 
 // Classifier predicts a text's class from its words.
@@ -37,7 +34,7 @@ type Classifier struct {
 	Labels []string `json:"labels"` // the names of the classes
 	job.InputFormat
 	*vocabulary
-	// Weights are those of linear.Model: for each class, or the second of two, one for each word, and an
+	// Weights are linear.Model's weights: for each class (or only the second of two), one per word and an
 	// intercept.
 	Weights [][]float64 `json:"weights"`
 }
@@ -46,8 +43,14 @@ type Classifier struct {
 const format = 1
 
 // Fit trains a classifier on the examples that are not held out.
-func Fit(examples []data.Labelled, labels []string, seed uint64) (*Classifier, error) {
-	texts, classes := split(examples, false)
+func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, error) {
+	var texts []string
+	var classes []int
+	for _, x := range examples {
+		if !x.HeldOut {
+			texts, classes = append(texts, x.Text+"\n"+x.Text2), append(classes, slices.Index(labels, x.Label))
+		}
+	}
 	v := fitVocabulary(texts)
 	m, _, _, err := linear.Choose(v.rows(texts), classes, len(labels), nil, seed)
 	if err != nil {
@@ -56,51 +59,25 @@ func Fit(examples []data.Labelled, labels []string, seed uint64) (*Classifier, e
 	return &Classifier{Format: format, Labels: labels, vocabulary: v, Weights: m.W}, nil
 }
 
-// split returns the texts and classes of the held-out examples, or of the others.
-func split(examples []data.Labelled, heldOut bool) (texts []string, classes []int) {
-	for _, x := range examples {
-		if x.HeldOut == heldOut {
-			texts, classes = append(texts, x.Text), append(classes, x.Class)
-		}
-	}
-	return texts, classes
-}
-
 // Size returns the number of weights.
 func (c *Classifier) Size() int { return len(c.Weights) * (len(c.Words) + 1) }
 
-// Scores returns the scores of the classes [len(texts), len(Labels)]; the softmax of a row has the
+// Scores returns the scores of the classes [len(inputs), len(Labels)]; the softmax of a row has the
 // probabilities.
-func (c *Classifier) Scores(texts []string) [][]float64 {
-	m, rows, all := linear.Model{Classes: len(c.Labels), W: c.Weights}, c.rows(texts), make([][]float64, len(texts))
+func (c *Classifier) Scores(inputs []schema.Input) [][]float64 {
+	texts, all := make([]string, len(inputs)), make([][]float64, len(inputs))
+	for i, in := range inputs {
+		texts[i] = in.Text + "\n" + in.Text2
+	}
+	m, rows := linear.Model{Classes: len(c.Labels), W: c.Weights}, c.rows(texts)
 	for i := range all {
 		all[i] = m.Scores(rows, i)
 	}
 	return all
 }
 
-// HeldOutLoss returns the loss on the held-out examples.
-func (c *Classifier) HeldOutLoss(examples []data.Labelled) (infer.Loss, error) {
-	texts, classes := split(examples, true)
-	if len(texts) == 0 {
-		return infer.Loss{}, infer.ErrNothingHeldOut
-	}
-	l := infer.Loss{Task: job.SeqCls, Labels: c.Labels, Tokens: int64(len(texts)), Examples: int64(len(texts))}
-	for i, y := range c.Scores(texts) {
-		l.Add(float64(classes[i]), float64(slices.Index(y, slices.Max(y))))
-		l.Sum += floats.LogSumExp(y) - y[classes[i]]
-	}
-	return l, nil
-}
-
-// file is the file of a classifier's directory.
-const file = "words.json"
-
-// IsClassifier reports whether dir holds a classifier of this package.
-func IsClassifier(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, file))
-	return dir != "" && err == nil
-}
+// File is the file of a classifier's directory.
+const File = "words.json"
 
 // Save writes the classifier to a directory.
 func (c *Classifier) Save(dir string) error {
@@ -111,12 +88,12 @@ func (c *Classifier) Save(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, file), text, 0o644)
+	return durable.WriteFile(filepath.Join(dir, File), text, 0o644)
 }
 
 // Open reads what Save has written.
 func Open(dir string) (*Classifier, error) {
-	path := filepath.Join(dir, file)
+	path := filepath.Join(dir, File)
 	text, err := bounded.ReadFile(path, bounded.Words)
 	if err != nil {
 		return nil, err

@@ -2,9 +2,13 @@ package words
 
 import (
 	"math"
+	"reflect"
+	"slices"
 	"testing"
 
-	"carillon/data"
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data/schema"
 )
 
 // The formula of scikit-learn's TfidfVectorizer(ngram_range=(1, 2), sublinear_tf=True) by
@@ -32,20 +36,20 @@ func TestTFIDF(t *testing.T) {
 
 func TestBagOfWordsSeparatesClasses(t *testing.T) {
 	texts := []string{"a fine film", "fine and good", "good fine work", "good film", "a poor film", "poor and bad", "bad poor work", "bad film"}
-	labels := []int{1, 1, 1, 1, 0, 0, 0, 0}
-	examples := []data.Labelled{{Text: "fine work", Class: 1, HeldOut: true}, {Text: "a poor thing", HeldOut: true}}
+	examples := []schema.Example{{Text: "unseen", Label: "fine", HeldOut: true}}
 	for i, text := range texts {
-		examples = append(examples, data.Labelled{Text: text, Class: labels[i]})
+		examples = append(examples, schema.Example{Text: text, Label: []string{"fine", "poor"}[i/4]})
 	}
+	inputs := schema.Texts("fine work", "a poor thing")
 	dir := t.TempDir()
 	for _, names := range [][]string{{"poor", "fine"}, {"poor", "fine", "none"}} {
 		c, err := Fit(examples, names, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := c.HeldOutLoss(examples)
-		if err != nil || want.Correct != 2 {
-			t.Errorf("%d of 2 are right, %v", want.Correct, err)
+		want := c.Scores(inputs)
+		if floats.MaxIdx(want[0]) != 1 || floats.MaxIdx(want[1]) != 0 || slices.Contains(c.Words, "unseen") {
+			t.Errorf("scores %v from the words %q; want fine and poor, and no word that is held out", want, c.Words)
 		}
 		if err := c.Save(dir); err != nil {
 			t.Fatal(err)
@@ -53,8 +57,8 @@ func TestBagOfWordsSeparatesClasses(t *testing.T) {
 		if c, err = Open(dir); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := c.HeldOutLoss(examples); err != nil || got.Sum != want.Sum {
-			t.Errorf("the loss is %v after saving, %v; want %v", got.Sum, err, want.Sum)
+		if got := c.Scores(inputs); !reflect.DeepEqual(got, want) {
+			t.Errorf("the scores are %v after saving, want %v", got, want)
 		}
 	}
 }
@@ -65,7 +69,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"format": 1, "labels": ["a", "b", "c"], "words": [], "idf": [], "weights": [[0], [0], [1]]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if c, err := parse(text); err == nil {
-			c.Scores([]string{"x y"})
+			c.Scores(schema.Texts("x y"))
 		}
 	})
 }

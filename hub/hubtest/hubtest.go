@@ -47,7 +47,7 @@ type Server struct {
 	requests []string
 }
 
-// Start starts a hub, and makes it that of this process, with a cache of its own.
+// Start starts a hub, and points this process at it, with a cache of its own.
 func Start(t *testing.T) *Server {
 	t.Helper()
 	s := &Server{Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, private: map[string]bool{}, objects: map[string][]byte{}, parts: map[string][][]byte{}}
@@ -95,7 +95,7 @@ func (s *Server) Files(repo string) map[string][]byte {
 // Commit returns the name of a repository's newest commit.
 func (s *Server) Commit(repo string) string { return commit(s.Files(repo)) }
 
-// Requests returns what was asked since the last call, as METHOD PATH.
+// Requests returns the requests since the last call, as METHOD PATH.
 func (s *Server) Requests() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package bounded reads files that may come from a stranger, such as those of a downloaded model.
+// Package bounded reads files that may come from a stranger, such as a downloaded model's files.
 package bounded
 
 import (

@@ -15,7 +15,7 @@ import (
 
 // Limit says how much a cache keeps.
 type Limit struct {
-	Size int64         // of all entries together, in bytes; 0: nothing is kept
+	Size int64         // total size of all entries, in bytes; 0: nothing is kept
 	Age  time.Duration // since an entry was last used; 0: any
 }
 

@@ -2,46 +2,20 @@ package download
 
 import (
 	"io"
-	"os"
-
-	"github.com/vbauerster/mpb/v8"
-	"github.com/vbauerster/mpb/v8/decor"
-	"golang.org/x/term"
+	"sync"
 )
 
-// Bar shows on a terminal how much of size bytes has come. Elsewhere it prints nothing.
-type Bar struct {
-	all *mpb.Progress
-	one *mpb.Bar
-}
-
-// NewBar starts a bar. Call its End.
-func NewBar(w io.Writer, size int64) Bar {
-	if f, ok := w.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) {
-		return Bar{}
+// Bar returns a progress function for Files, for size bytes in all. It tells a writer that has a method Progress how
+// many megabytes have come. Other writers get nothing.
+func Bar(w io.Writer, size int64) func(n int64) {
+	listener, ok := w.(interface{ Progress(string, int, int) })
+	var mu sync.Mutex // guards done
+	var done int64
+	return func(n int64) {
+		mu.Lock()
+		defer mu.Unlock()
+		if done += n; ok && done/1e6 > (done-n)/1e6 {
+			listener.Progress("downloading, MB", int(done/1e6), int(size/1e6))
+		}
 	}
-	all := mpb.New(mpb.WithOutput(w), mpb.WithWidth(60))
-	return Bar{all, all.AddBar(size,
-		mpb.PrependDecorators(decor.CountersKiloByte("% .0f of % .0f")),
-		mpb.AppendDecorators(decor.AverageETA(decor.ET_STYLE_GO)))}
-}
-
-// Add is the progress function for Files.
-func (b Bar) Add(n int64) {
-	if b.one != nil {
-		b.one.IncrInt64(n)
-	}
-}
-
-// End ends the bar; err says whether all has come.
-func (b Bar) End(err error) {
-	if b.one == nil {
-		return
-	}
-	if err != nil {
-		b.one.Abort(false)
-	} else {
-		b.one.SetTotal(-1, true)
-	}
-	b.all.Wait()
 }

@@ -26,7 +26,7 @@ import (
 // File is a file to fetch.
 type File struct {
 	URL    string
-	Header http.Header // of the request; may be nil
+	Header http.Header // request headers; may be nil
 	Path   string      // its place; until it is whole, it is in Path + Partial
 	Size   int64       // in bytes
 	Hash   hash.Hash
@@ -166,7 +166,7 @@ func (f File) openPartial() (out *os.File, have int64, err error) {
 		return nil, 0, err
 	}
 	f.Hash.Reset()
-	if info, err := out.Stat(); err == nil && info.Size() >= f.Size { // of an earlier version of the file
+	if info, err := out.Stat(); err == nil && info.Size() >= f.Size { // left by an earlier version of the file
 		return out, 0, out.Truncate(0)
 	}
 	have, err = io.Copy(f.Hash, out)

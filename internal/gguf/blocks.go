@@ -15,7 +15,7 @@ type block struct {
 	read           func(dst []float32, b []byte)
 }
 
-// blocks are the supported types; kind.String names them. The layouts are those of ggml-quants.c in llama.cpp.
+// blocks are the supported types; kind.String names them. The layouts follow ggml-quants.c in llama.cpp.
 var blocks = map[kind]block{
 	f32: {1, 4, func(dst []float32, b []byte) { floatbytes.Get(dst, b) }},
 	f16: {1, 2, func(dst []float32, b []byte) { dst[0] = half(b) }},

@@ -88,7 +88,7 @@ func (s source) addScaling(config map[string]any) error {
 	scaling := llama3{Factor: math.Round(float64(slices.Max(factors))), Low: 1, High: 4, Original: 8192} // as all of Llama 3.1 to 3.3
 	for i, want := range scaling.factors(config["rope_theta"].(float64), 2*len(factors)) {
 		if math.Abs(float64(factors[i]-want)) > 1e-3*float64(want) {
-			return fmt.Errorf("%s has factors that are not those of Llama 3", ropeFactors)
+			return fmt.Errorf("%s has factors that do not match Llama 3's RoPE scaling", ropeFactors)
 		}
 	}
 	config["rope_scaling"] = scaling.config()

@@ -156,10 +156,10 @@ func (r *reader) uint32() uint32 { return binary.LittleEndian.Uint32(r.bytes(4))
 func (r *reader) uint64() uint64 { return binary.LittleEndian.Uint64(r.bytes(8)) }
 func (r *reader) string() string { return string(r.bytes(int64(min(r.uint64(), math.MaxInt64)))) }
 
-func (r *reader) count(most uint64, what string) int {
+func (r *reader) count(maxCount uint64, what string) int {
 	n := r.uint64()
-	if n > most {
-		r.fail("%d %s; the limit is %d", n, what, most)
+	if n > maxCount {
+		r.fail("%d %s; the limit is %d", n, what, maxCount)
 		return 0
 	}
 	return int(n)

@@ -74,10 +74,10 @@ func (s source) number(key string) (x float64, ok bool) {
 	return x, ok
 }
 
-// isWhole reports whether x is a whole number from least to most. Call it before converting a file's
+// isWhole reports whether x is a whole number from minValue to maxValue. Call it before converting a file's
 // number: Go does not define int(x) for one that is too large.
-func isWhole(x float64, least, most int) bool {
-	return x >= float64(least) && x <= float64(most) && x == math.Trunc(x)
+func isWhole(x float64, minValue, maxValue int) bool {
+	return x >= float64(minValue) && x <= float64(maxValue) && x == math.Trunc(x)
 }
 
 // size returns a value that counts something.

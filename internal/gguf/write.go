@@ -21,7 +21,7 @@ import (
 // Types are the types of weights that Write makes.
 var Types = []string{"f16", "q8_0"}
 
-// alignment is that of tensors in a file.
+// alignment is the byte alignment of tensors in a file.
 const alignment = 32
 
 // metadata is the key-value section of a file.

@@ -34,14 +34,14 @@ type rope struct {
 // unsigned numbers, divisors and lengths of lists.
 func (c modelConfig) checkSizes(path string) error {
 	for _, v := range []struct {
-		key          string
-		value, least int
+		key             string
+		value, minValue int
 	}{
 		{"hidden_size", c.Width, 1}, {"num_attention_heads", c.Heads, 1}, {"vocab_size", c.Vocab, 1}, {"intermediate_size", c.FeedForward, 0},
 		{"num_hidden_layers", c.Layers, 0}, {"num_key_value_heads", c.KVHeads, 0}, {"head_dim", c.HeadDim, 0}, {"max_position_embeddings", c.Context, 0},
 	} {
-		if v.value < v.least || v.value > maxArray {
-			return fmt.Errorf("%s: %s is %d; want a number from %d to %d", path, v.key, v.value, v.least, maxArray)
+		if v.value < v.minValue || v.value > maxArray {
+			return fmt.Errorf("%s: %s is %d; want a number from %d to %d", path, v.key, v.value, v.minValue, maxArray)
 		}
 	}
 	return nil

@@ -102,7 +102,7 @@ func NoRaceExitDelay() {
 
 const raceOptions = "GORACE"
 
-// Overlap runs more tests at once than there are cores: those of a package that mostly wait. Call it in TestMain.
+// Overlap runs more tests at once than there are cores, for a package whose tests mostly wait. Call it in TestMain.
 func Overlap() {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)

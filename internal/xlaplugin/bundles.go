@@ -8,8 +8,8 @@ import (
 // A Bundle is all that a device's plugin needs: files of several wheels in one folder,
 // laid out as pip does, so that they find one another.
 type Bundle struct {
-	name     string // of its folder in the cache, with the version
-	platform string // of the wheels: GOOS/GOARCH
+	name     string // its folder's name in the cache, with the version
+	platform string // the wheels' GOOS/GOARCH
 	what     string // its name in messages
 	notice   string // printed after the installation, or ""
 	wheels   []wheel

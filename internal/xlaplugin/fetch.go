@@ -21,9 +21,8 @@ func (in Installer) fetch(ctx context.Context, w wheel, file string) error {
 	if err != nil {
 		return fmt.Errorf("look up %s: %w", w.pkg, err)
 	}
-	bar := download.NewBar(in.progress, w.size)
-	err = download.Files(ctx, []download.File{{URL: url, Path: file, Size: w.size, Hash: sha256.New(), Sum: w.sha256}}, in.timeout, bar.Add)
-	bar.End(err)
+	bar := download.Bar(in.progress, w.size)
+	err = download.Files(ctx, []download.File{{URL: url, Path: file, Size: w.size, Hash: sha256.New(), Sum: w.sha256}}, in.timeout, bar)
 	if err != nil {
 		return fmt.Errorf("fetch %s: %w", w.name, err)
 	}

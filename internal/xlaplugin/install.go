@@ -100,8 +100,11 @@ func (in Installer) checkInstallable() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%s is not installed", in.what)
 	}
-	return fmt.Errorf("%w, and the network is not to be used; run once without --offline, or %s", err, in.hint())
+	return fmt.Errorf("%w, and %w; allow it once, or %s", err, ErrOffline, in.hint())
 }
+
+// ErrOffline is in the chain of Run's error if the plugin would have to be fetched.
+var ErrOffline = errors.New("the network is not to be used")
 
 // hint says what a person can do if the network fails.
 func (in Installer) hint() string {

@@ -353,7 +353,7 @@ func TestABundleInTheCacheServesAMachineWithoutNetwork(t *testing.T) {
 	r := newBundleRegistry(t)
 	r.offline = true
 	_, err := r.Run(t.Context())
-	wantError(t, err, "a small plugin is not installed", "run once without --offline")
+	wantError(t, err, "a small plugin is not installed", "allow it once")
 	for name, content := range r.files {
 		put(t, filepath.Join(r.dir, name), content)
 	}

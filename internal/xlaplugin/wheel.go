@@ -11,13 +11,13 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A wheel is one published file, pinned by its hash. That of a plugin also names the
+// A wheel is one published file, pinned by its hash. A plugin's wheel also names the
 // library inside it.
 type wheel struct {
 	pkg, version string
 	what         string // the package's contents, for messages
 	name         string
-	sha256       string // of the wheel: what is fetched is what was reviewed
+	sha256       string // the wheel's hash, which pins the file that was reviewed
 	size         int64
 	// The library is checked at every start by its size and a fast hash. That detects
 	// damage, not attacks: whoever can write to the user's cache can do worse anyway.

@@ -1,9 +1,8 @@
 # Every key of a recipe, none at its default.
 base_model: models/gpt2
 datasets:
-  - path: go:std
+  - path: d.jsonl
     type: prompt_completion
-    held_out: [net/http, sync]
   - path: more.csv
     type: classification
     ds_type: tsv

@@ -18,27 +18,25 @@ func as(here string) rule {
 	return func(r *recipe, key string, value any) { r.keep(key, here, value, "") }
 }
 
-func noEffect(why string) rule {
-	return func(r *recipe, key string, _ any) { r.drop(key, why) }
-}
-
-// missing is for features that are not built. If they are off, nothing is missing.
-func missing(why string) rule {
+// foreign returns the rule for a key that has no counterpart here, or nil if the key is unknown.
+func foreign(key string) rule {
+	f, known := job.ForeignKey(key)
+	if !known {
+		return nil
+	}
 	return func(r *recipe, key string, value any) {
-		if isOff(value) {
+		switch why := strings.ReplaceAll(f.Why, "%s", fmt.Sprint(value)); {
+		case f.Kind == job.NoEffect:
+			r.drop(key, why)
+		case isOff(value):
 			r.drop(key, "it is off")
-			return
+		default:
+			r.miss(key, why)
 		}
-		r.miss(key, why)
 	}
 }
 
-const (
-	inConfig  = "the base model's files say it"
-	byXLA     = "XLA chooses how to compute"
-	inFloat32 = "training is in float32; bf16: true is for GPUs"
-	byEpoch   = "set eval_steps or save_steps, numbers of steps"
-)
+const inFloat32 = "training is in float32; bf16: true is for GPUs"
 
 // common are the keys that mean the same in both.
 var common = map[string]rule{
@@ -78,16 +76,9 @@ var common = map[string]rule{
 		}
 		r.drop(key, "the base model's own is used")
 	},
-	"tf32": noEffect(byXLA), "torch_compile": noEffect(byXLA), "flash_attention": noEffect(byXLA), "flash_attn": noEffect(byXLA), "xformers_attention": noEffect(byXLA), "sdp_attention": noEffect(byXLA),
-	"attn_implementation": noEffect(byXLA), "enable_liger_kernel": noEffect(byXLA), "use_unsloth": noEffect(byXLA), "plugins": noEffect(byXLA), "trust_remote_code": noEffect("no code of a model is ever run"),
-	"deepspeed": noEffect("add machines with --nodes or carillon launch"), "fsdp": noEffect("add machines with --nodes or carillon launch"), "fsdp_config": noEffect("see fsdp"), "ddp_timeout": noEffect("machines may leave and join"),
-	"report_to": noEffect("every run writes files for TensorBoard"), "resume_from_checkpoint": noEffect("start train with --resume"), "hub_model_id": noEffect("publish the result with carillon push"), "push_to_hub": noEffect("publish the result with carillon push"),
 	"gradient_checkpointing": func(r *recipe, key string, value any) { // also the name of a way to do it
 		r.keep(key, key, !isOff(value), "")
 	},
-	"gradient_checkpointing_kwargs": noEffect("see gradient_checkpointing"),
-	"load_in_8bit":                  missing("quantized base models are not supported: it is trained on in full, which takes more memory"), "load_in_4bit": missing("quantized base models are not supported: it is trained on in full, which takes more memory"),
-	"eval_strategy": noEffect("eval_steps decides"), "save_strategy": noEffect("save_steps decides"), "per_device_eval_batch_size": noEffect("micro_batch_size counts"), "eval_batch_size": noEffect("micro_batch_size counts"),
 }
 
 // axolotlDefaults writes what Axolotl does without a key, where it is not what Carillon does.
@@ -100,7 +91,7 @@ func axolotlDefaults(r *recipe) {
 	}
 }
 
-// llamaFactoryDefaults is the same for LLaMA-Factory. Most of its defaults are those of transformers.Trainer.
+// llamaFactoryDefaults is the same for LLaMA-Factory. Most of its defaults come from transformers.Trainer.
 func llamaFactoryDefaults(r *recipe) {
 	r.assume("val_size", "val_set_size", 0)
 	r.assume("finetuning_type", "method", "lora")
@@ -156,13 +147,6 @@ var axolotl = map[string]rule{
 	"chat_template_jinja": as("chat_template"), "revision_of_model": func(r *recipe, key string, value any) {
 		r.keep(key, "base_model", fmt.Sprintf("%v@%v", r.from["base_model"], value), "")
 	},
-	"model_type": noEffect(inConfig), "tokenizer_type": noEffect(inConfig), "tokenizer_config": noEffect(inConfig), "base_model_config": noEffect(inConfig), "is_llama_derived_model": noEffect(inConfig), "is_mistral_derived_model": noEffect(inConfig),
-	"strict": noEffect("an unknown key is always an error"), "dataset_prepared_path": noEffect("tokenized data is kept in the output directory"), "pad_to_sequence_len": noEffect("batches are padded as little as possible"),
-	"eval_sample_packing": noEffect("sample_packing packs validation examples, too"), "group_by_length": noEffect("batches are padded as little as possible"), "flash_optimum": noEffect(byXLA), "s2_attention": missing("not built"),
-	"evals_per_epoch": missing(byEpoch), "saves_per_epoch": missing(byEpoch), "eval_table_size": noEffect("train --answers N shows answers"), "debug": noEffect("carillon preview shows the examples"),
-	"wandb_project": noEffect("every run writes files for TensorBoard"), "wandb_entity": noEffect("see wandb_project"), "wandb_watch": noEffect("see wandb_project"), "wandb_name": noEffect("see wandb_project"), "wandb_log_model": noEffect("see wandb_project"),
-	"train_on_eos": noEffect("the end of an answer is always learned"), "shuffle_merged_datasets": noEffect("examples are always shuffled"), "dataset_processes": noEffect("all cores are used"), "local_rank": noEffect("machines need no numbers"), "auto_resume_from_checkpoints": noEffect("start train with --resume"),
-	"loss_watchdog_threshold": noEffect("a warning says when the loss rises"), "loss_watchdog_patience": noEffect("a warning says when the loss rises"),
 }
 
 // datasetTypes are Axolotl's types of data sets, by their first word.
@@ -263,9 +247,7 @@ var llamaFactory = map[string]rule{
 		}
 		r.drop(key, "supervised fine-tuning is all that there is")
 	},
-	"dataset": listed("datasets"), "eval_dataset": listed("test_datasets"), "dataset_dir": noEffect("the data sets have their paths"), "max_samples": missing("all examples are used: shorten the file"),
-	"do_train": noEffect("carillon train"), "do_eval": noEffect("eval_steps decides"), "do_predict": noEffect("carillon predict"), "overwrite_cache": noEffect("data is read again when it changes"), "overwrite_output_dir": noEffect("choose another output_dir"),
-	"preprocessing_num_workers": noEffect("all cores are used"), "dataloader_num_workers": noEffect("all cores are used"), "plot_loss": noEffect("every run draws loss.svg"), "save_only_model": noEffect("the result is separate"), "quantization_bit": missing("quantized base models are not supported"),
+	"dataset": listed("datasets"), "eval_dataset": listed("test_datasets"), "dataset_dir": func(r *recipe, key string, _ any) { r.drop(key, "the data sets have their paths") },
 	"mask_history": as("mask_history"),
 }
 

@@ -1,4 +1,4 @@
-// Package translate makes recipes of those of Axolotl and LLaMA-Factory.
+// Package translate converts Axolotl and LLaMA-Factory configs to recipes.
 //
 // Many keys have the same names here. The tables say what becomes of the others: another key, nothing because they change
 // nothing here, or nothing because the feature is missing. Recipe returns a note about each, so that nothing is lost in silence.
@@ -27,7 +27,7 @@ type Note struct {
 
 // recipe is a recipe in the making.
 type recipe struct {
-	folder string // of the other recipe
+	folder string // the source config's folder
 	from   map[string]any
 	to     map[string]any
 	notes  []Note
@@ -96,6 +96,10 @@ func (r *recipe) translate(keys map[string]rule, key string) {
 	if !ok {
 		do, ok = common[key]
 	}
+	if !ok {
+		do = foreign(key)
+		ok = do != nil
+	}
 	switch {
 	case value == nil:
 	case ok:
@@ -147,7 +151,7 @@ func (r *recipe) finish() {
 	}
 }
 
-// order is that of the keys in the result; the others follow by name.
+// order lists the first keys of the result; the others follow by name.
 var order = []string{"base_model", "datasets", "test_datasets", "val_set_size", "chat_template", "sequence_len", "sample_packing", "method"}
 
 func (r *recipe) write() ([]byte, error) {

@@ -233,6 +233,12 @@ func (o Options) withDefaults() (Options, error) {
 	return o.withCache()
 }
 
+// CheckName returns an error unless name may be Options.Name.
+func CheckName(name string) error {
+	_, err := Options{Name: name}.parseName()
+	return err
+}
+
 // parseName splits the plugin's file off the name, and checks both.
 func (o Options) parseName() (Options, error) {
 	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")

@@ -20,7 +20,7 @@ type device struct {
 	files    []string               // the plugin's names in the folders of pluginDirs
 	flags    []xlaFlag              // XLA's, for reproducible bits
 	env      []setting              // the same for the libraries below XLA
-	bundle   xlaplugin.Bundle       // of the plugin and what it needs
+	bundle   xlaplugin.Bundle       // the plugin and its dependencies
 }
 
 // devices is in the order in which Auto tries them.
@@ -127,7 +127,7 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 		return path, nil
 	}
 	if o.Name == Auto && !in.HaveWheels() {
-		return "", fmt.Errorf("its plugin is not installed; --backend %s fetches it once (%.1f GB), --backend %s:FILE uses yours", d.kind, float64(in.Size())/1e9, d.kind)
+		return "", fmt.Errorf("its plugin is not installed; naming the backend %s fetches it once (%.1f GB), and %s:FILE uses yours", d.kind, float64(in.Size())/1e9, d.kind)
 	}
 	return in.Run(ctx)
 }

@@ -62,7 +62,7 @@ const (
 )
 
 // keeper compiles programs for a plugin, and keeps them in a cache. Programs with the same text,
-// such as those of a model's blocks, are compiled and in memory once.
+// such as a model's block programs, are compiled and in memory once.
 type keeper struct {
 	api    *C.api
 	loaded atomic.Int64 // number of programs that came from the cache
@@ -71,7 +71,7 @@ type keeper struct {
 	next    programCache
 	clients map[unsafe.Pointer]programCache // what a client compiles depends on when it was created
 	shared  map[programID]unsafe.Pointer
-	users   map[unsafe.Pointer]int // of each shared program
+	users   map[unsafe.Pointer]int // each shared program's reference count
 }
 
 // programID names a program in this process.

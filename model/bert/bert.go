@@ -57,7 +57,7 @@ func (m Model) embed(p nn.Params, rows int, ids *Node) *Node {
 }
 
 // Hidden returns the last hidden states of a sequence: [B, T, d], for a classifier only
-// those of the first token [B, 1, d].
+// the first token's state [B, 1, d].
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In(m.family.root)
 	positions := AddScalar(s.Positions, int32(m.firstPosition()))

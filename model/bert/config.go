@@ -88,7 +88,7 @@ func (m Model) key(name string) string {
 
 func (m Model) check() error {
 	var wrong nn.ConfigCheck
-	size := func(name string, value, least, most int) { wrong.Size(m.key(name), value, least, most) }
+	size := func(name string, value, minSize, maxSize int) { wrong.Size(m.key(name), value, minSize, maxSize) }
 	size("vocab_size", m.VocabSize, 1, nn.MaxSize)
 	size("max_position_embeddings", m.MaxPositionEmbeddings, m.firstPosition()+1, nn.MaxSize)
 	size("hidden_size", m.HiddenSize, 1, nn.MaxSize)

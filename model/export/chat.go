@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"carillon/data"
+	"carillon/data/chat"
 	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/model"
@@ -21,7 +21,7 @@ const (
 
 // writeChatTemplate writes the recipe's chat template, if it has one, so that others ask the model as it was trained.
 func writeChatTemplate(dir string, spec job.Spec) error {
-	text, err := data.TemplateText(spec.ChatTemplate)
+	text, err := chat.TemplateText(spec.ChatTemplate)
 	if text == "" || err != nil {
 		return err
 	}
@@ -35,11 +35,11 @@ func writeStopTokens(dir string) error {
 	if err != nil || tok.ChatTemplate() == "" {
 		return nil // a base without a tokenizer, or without conversations
 	}
-	chat, err := data.OpenChat("", tok)
+	turns, err := chat.Open("", tok)
 	if err != nil {
 		return nil // the base's own template, which the job did not use
 	}
-	end, ok := chat.EndOfTurn()
+	end, ok := turns.EndOfTurn()
 	config, err := readConfig(dir)
 	if err != nil || !ok {
 		return err

@@ -90,7 +90,7 @@ func className(config map[string]json.RawMessage, purpose string) (string, error
 	return family.Class + purpose, nil
 }
 
-// setTask changes a base's configuration to that of its model for a task, as transformers reads it: the class
+// setTask adapts a base model's configuration to a task, as transformers reads it: the class
 // and, for a classifier, labels by number, numbers by label, and the kind of loss.
 func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	purpose, values := "ForMaskedLM", map[string]any{}

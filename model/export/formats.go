@@ -95,7 +95,7 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 }
 
 // maxEntries limits the values in an adapter's configuration. Each name of a module is compared
-// with those of the model.
+// with the model's module names.
 const maxEntries = 50_000
 
 func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error) {

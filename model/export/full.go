@@ -76,7 +76,7 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, spec)); err != nil || spec.TaskType != job.CausalLM {
+		if err := cmp.Or(copyFiles(tmp, baseDir), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -168,7 +168,7 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 		config["dtype"] = dtype
 	}
 	config[exportedBy] = json.RawMessage(`"` + us + `"`)
-	delete(config, "transformers_version") // of the library that saved the base
+	delete(config, "transformers_version") // it names the version that saved the base model
 	return encode(config)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/data/tokenizer"
+	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -239,7 +240,11 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 // The pad token is the tokenizer's, if it has one.
 func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	dir, out := base(t), filepath.Join(t.TempDir(), "model")
-	tok, err := tokenizer.TrainBPE(slices.Values([]string{"the bell rings"}), 258, []string{"<|end|>", "<pad>"})
+	tokenizerDir := t.TempDir()
+	if err := tokenizertest.Write(tokenizerDir, "the bell rings", 258, "<|end|>", "<pad>"); err != nil {
+		t.Fatal(err)
+	}
+	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
 	}

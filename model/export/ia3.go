@@ -55,7 +55,7 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 }
 
 // scaled returns the paths of the modules whose outputs, and whose inputs, the tensors
-// scale. Any other tensor is an error, except those of a head.
+// scale. Any other tensor is an error, except a head's tensors.
 func (a AdapterInfo) scaled(tensors []safetensors.Tensor) (outputs, inputs []string, err error) {
 	head, rest := splitHead(tensors)
 	if err := checkHead(a.Spec.TaskType, head); err != nil {

@@ -19,12 +19,12 @@ import (
 // file, which is the same whichever library wrote the adapter.
 type InitWeights struct {
 	File   string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
-	SHA256 string // of File, in hex: init_sha256
+	SHA256 string // File's hash, in hex: init_sha256
 	Note   string // for people: what starts with new values; "" if nothing does
 }
 
 // InheritSection returns spec with the section that configures its method. If the recipe
-// leaves it out, it is that of the init_from adapter.
+// leaves it out, the section comes from the init_from adapter.
 func InheritSection(spec job.Spec) (job.Spec, error) {
 	if spec.InitFrom == "" {
 		return spec, nil
@@ -150,9 +150,9 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		wrong = append(wrong, name+" is not trained")
 	}
-	const most = 3
-	if more := len(wrong) - most; more > 0 {
-		wrong = append(wrong[:most], fmt.Sprintf("and %d more", more))
+	const maxListed = 3
+	if more := len(wrong) - maxListed; more > 0 {
+		wrong = append(wrong[:maxListed], fmt.Sprintf("and %d more", more))
 	}
 	if wrong == nil {
 		return nil

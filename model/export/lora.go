@@ -109,7 +109,7 @@ func (l *layers) UnmarshalJSON(data []byte) error {
 }
 
 // writeLoRA makes dir a PEFT directory of a LoRA adapter. The tensors have PEFT's keys
-// and shapes: those of each adapted module, the biases and modules that are trained
+// and shapes. They hold each adapted module's weights, the biases and modules that are trained
 // beside them, and a classifier's head.
 func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	byModule, err := a.loraTensors(tensors)

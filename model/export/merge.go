@@ -47,7 +47,7 @@ func Merge(dir, baseDir, adapterDir string) (sum string, err error) {
 type merger struct {
 	base        *safetensors.Dir
 	tensors     map[string]string // their names in base, by the parameters' names
-	method      methods.Merger    // nil: trained tensors replace those of the base
+	method      methods.Merger    // nil: trained tensors replace the base model's tensors
 	fanInFanOut bool              // linear maps are stored [in, out]
 	trained     map[string]safetensors.Tensor
 	used        map[string]bool // keys of trained that were merged

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/job"
 )
@@ -21,37 +22,52 @@ const metadataFile = "carillon.json"
 const metadataVersion = 1
 
 type metadata struct {
-	Version int      `json:"version"`
-	Base    string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
-	Labels  []string `json:"labels,omitempty"`
+	Version  int      `json:"version"`
+	Base     string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
+	BaseName string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
+	Labels   []string `json:"labels,omitempty"`
 	job.InputFormat
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
 
 // writeModelMetadata writes the metadata of a whole model, if there is anything to say.
-func writeModelMetadata(dir string, spec job.Spec) error {
+func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
+	m := metadata{Version: metadataVersion, InputFormat: spec.Input, Mixed: spec.Mixed}
 	if spec.Input == (job.InputFormat{}) && !spec.Mixed {
 		return nil
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{Version: metadataVersion, InputFormat: spec.Input, Mixed: spec.Mixed})
+	if !spec.ReinitWeights {
+		m.BaseName = hub.Portable(baseDir)
+	}
+	return writeConfig(filepath.Join(dir, metadataFile), m)
 }
 
-// ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for those of
+// ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for the results of
 // other programs.
 func ReadInputFormat(dir string) (job.InputFormat, error) {
+	m, err := metadataIn(dir)
+	return m.InputFormat, err
+}
+
+// ReadBaseName returns the model that the whole model in dir was trained from, or "" if that is unknown.
+func ReadBaseName(dir string) (string, error) {
+	m, err := metadataIn(dir)
+	return m.BaseName, err
+}
+
+func metadataIn(dir string) (m metadata, err error) {
 	path := filepath.Join(dir, metadataFile)
 	text, err := bounded.ReadFile(path, bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
-		return job.InputFormat{}, nil
+		return m, nil
 	}
 	if err != nil {
-		return job.InputFormat{}, err
+		return m, err
 	}
-	n, err := decodeMetadata(text)
-	if err != nil {
-		return job.InputFormat{}, fmt.Errorf("%s: %w", path, err)
+	if m, err = decodeMetadata(text); err != nil {
+		return m, fmt.Errorf("%s: %w", path, err)
 	}
-	return n.InputFormat, nil
+	return m, nil
 }
 
 // writeMetadata writes the metadata of an adapter if the hash of its base is known.
@@ -59,7 +75,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, a.Spec.Labels, a.Spec.Input, a.Spec.Mixed})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.Labels, a.Spec.Input, a.Spec.Mixed})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.

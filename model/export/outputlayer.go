@@ -50,6 +50,6 @@ func parseOutputLayer(config []byte) (info AdapterInfo, err error) {
 	if err == nil && task != job.CausalLM && task != job.Seq2SeqLM {
 		err = fmt.Errorf("peft_type %s is for task_type %q; want %s or %s", outputLayerType, task, causalLM, seq2seqLM)
 	}
-	spec := job.Spec{Method: "feature", BaseModel: c.Base, TaskType: task, Feature: &job.Feature{Pooling: "mean", Classifier: "logistic"}}
+	spec := job.Spec{Method: "feature", BaseModel: c.Base, TaskType: task, Feature: &job.Feature{Pooling: "mean"}}
 	return AdapterInfo{Base: c.Base, Spec: spec}, err
 }

@@ -14,24 +14,24 @@ import (
 const pythonEnv = "CARILLON_PYTHON"
 
 // PEFT and adapters open our directories, and compute the reference's logits. The test
-// needs Python with those libraries, and the fixtures beside the repository.
+// needs Python with those libraries.
 func TestTheLibrariesOpenOurDirectories(t *testing.T) {
-	const fixtures = "../../../shared/fixtures"
+	const models = "../testdata"
 	python := os.Getenv(pythonEnv)
 	if python == "" {
 		t.Skipf("set %s to a Python with torch, transformers, peft and adapters", pythonEnv)
 	}
-	dirs, err := os.ReadDir(fixtures + "/adapters")
-	if err != nil {
-		t.Skip("the fixtures are not beside the repository")
+	configs, err := filepath.Glob("testdata/*/adapter_config.json")
+	if err != nil || len(configs) == 0 {
+		t.Fatalf("%d adapters, %v", len(configs), err)
 	}
 	var list []map[string]string
-	for _, d := range dirs {
-		name := d.Name()
+	for _, config := range configs {
+		name := filepath.Base(filepath.Dir(config))
 		out := filepath.Join(t.TempDir(), name)
 		base, reference := caseOf(name)
-		export := fixtures + "/models/" + base
-		info, tensors, err := Open(filepath.Join(fixtures, "adapters", name))
+		export := models + "/" + base
+		info, tensors, err := Open(filepath.Dir(config))
 		if err != nil {
 			t.Error(err)
 			continue
@@ -44,7 +44,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		cases := fixtures + "/cases/" + base
+		cases := models + "/cases/" + base
 		list = append(list, map[string]string{"dir": out, "model": export, "case": cases + "/" + reference + ".safetensors", "batch": cases + "/base.safetensors"})
 	}
 	text, err := json.Marshal(list)
@@ -62,7 +62,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 	}
 }
 
-// caseOf returns the model and the case of one of the fixtures' adapters.
+// caseOf returns the model and the case of an adapter in testdata.
 func caseOf(adapter string) (model, name string) {
 	for _, model := range []string{"gpt2-cls", "bert-cls", "roberta-cls", "gpt2", "llama", "t5"} {
 		kind, ok := strings.CutSuffix(adapter, "-"+model)

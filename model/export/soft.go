@@ -99,8 +99,8 @@ func names(tensors []safetensors.Tensor) (names []string) {
 	return names
 }
 
-// soft returns what prompts and prefixes have in common. For a prefix, the heads are
-// those of keys and values.
+// soft returns the configuration common to prompts and prefixes. For a prefix, the heads are
+// the key and value heads.
 func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	c = softConfig{Base: a.Base, InferenceMode: true, Submodules: 1, TokenDim: t.Shape[1], TaskType: peftTask(a.Spec.TaskType)}
 	if isHead(a.Spec.TaskType) {
@@ -211,7 +211,7 @@ func affine(x []float32, w, b safetensors.Tensor) (y []float32) {
 	return y
 }
 
-// checkSoftPrompt returns an error if the tensors are not those of the prompt or prefix.
+// checkSoftPrompt returns an error if the tensors do not match the prompt or prefix.
 func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	soft, _, err := a.splitSoftPrompt(tensors)
 	if err != nil {

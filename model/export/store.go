@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -16,10 +17,13 @@ import (
 
 // Result describes an export.
 type Result struct {
-	SHA256 string              // of the weights file, in hex: adapter_sha256
+	SHA256 string              // the weights file's hash, in hex: adapter_sha256
 	Step   uint64              // steps done in the exported checkpoint
 	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
 }
+
+// ErrBaseMoved is in the chain of FromStore's error if it needs another baseDir.
+var ErrBaseMoved = errors.New("the job's base model has moved")
 
 // Job says whose checkpoint is wanted. Names are used again, and HEAD can move.
 type Job struct {
@@ -101,7 +105,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	tensors := tensorsOf(m, weights)
 	spec.Mixed = m.Mixed // what has happened, not what was allowed
 	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
-		return "", fmt.Errorf("the job's base model is no longer in %s; name its place with --base", spec.BaseModel)
+		return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
 	}
 	baseDir = cmp.Or(baseDir, spec.BaseModel)
 	if spec.Method != "full" {

@@ -19,7 +19,7 @@ import (
 )
 
 // twoAdapters makes a base, two LoRA adapters with one configuration and a prefix adapter.
-func twoAdapters(t *testing.T) (be *backend.Backend, base string, adapters []infer.Adapter) {
+func twoAdapters(t *testing.T) (be *backend.Backend, base string, adapters []string) {
 	t.Helper()
 	be, base, first := tiny(t)
 	second, third := filepath.Join(t.TempDir(), "second"), filepath.Join(t.TempDir(), "prefix")
@@ -27,40 +27,37 @@ func twoAdapters(t *testing.T) (be *backend.Backend, base string, adapters []inf
 	if err := errors.Join(infertest.Adapter(be, base, second, -1), infertest.Untrained(be, base, third, prefix)); err != nil {
 		t.Fatal(err)
 	}
-	return be, base, []infer.Adapter{{Name: "first", Dir: first}, {Name: "second", Dir: second}, {Name: "prefix", Dir: third}}
+	return be, base, []string{first, second, third}
 }
 
-func openAdapters(t *testing.T, be *backend.Backend, base string, adapters []infer.Adapter, spec job.Spec) *infer.Adapters {
+// openAll returns a model for each directory, all over one base.
+func openAll(t *testing.T, be *backend.Backend, base string, dirs ...string) (all []*infer.Model) {
 	t.Helper()
-	s, err := infer.OpenAdapters(t.Context(), be, base, adapters, spec)
-	if err != nil {
-		t.Fatal(err)
+	b := openBase(t, be, base)
+	for _, dir := range dirs {
+		all = append(all, over(t, b, dir))
 	}
-	t.Cleanup(func() { s.Close() })
-	return s
+	return all
 }
 
 // Adapters over one base, used in turn, answer as each does alone, and so does the base.
 func TestAdaptersAnswerAsEachDoesAlone(t *testing.T) {
 	be, base, adapters := twoAdapters(t)
-	s := openAdapters(t, be, "", adapters, job.Spec{})
+	dirs := append(adapters, "")
+	models := openAll(t, be, base, dirs...)
 	prompts := []string{"the bell rings", "in the morning"}
 	seen := map[string]string{}
 	for range 2 {
-		for _, adapter := range append(adapters, infer.Adapter{Name: infer.Base}) {
-			a, err := s.Get(adapter.Name)
+		for i, a := range models {
+			got, err := complete(t.Context(), a, prompts, infer.GenerationConfig{MaxNewTokens: 6})
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := a.Generate(t.Context(), prompts, infer.GenerationConfig{MaxNewTokens: 6})
-			if err != nil {
-				t.Fatal(err)
-			}
-			want, err := open(t, be, base, adapter.Dir, job.Spec{}).Generate(t.Context(), prompts, infer.GenerationConfig{MaxNewTokens: 6})
+			want, err := complete(t.Context(), open(t, be, base, dirs[i]), prompts, infer.GenerationConfig{MaxNewTokens: 6})
 			if err != nil || !slices.Equal(got, want) {
-				t.Errorf("%s: %q, %v; alone %q", adapter.Name, got, err, want)
+				t.Errorf("%s: %q, %v; alone %q", a.Name(), got, err, want)
 			}
-			seen[strings.Join(got, "|")] = adapter.Name
+			seen[strings.Join(got, "|")] = a.Name()
 		}
 	}
 	if len(seen) != len(adapters)+1 {
@@ -68,35 +65,21 @@ func TestAdaptersAnswerAsEachDoesAlone(t *testing.T) {
 	}
 }
 
-func TestUnknownAndEmptyNames(t *testing.T) {
-	be, base, adapters := twoAdapters(t)
-	s := openAdapters(t, be, base, adapters[:2], job.Spec{})
-	if _, err := s.Get("frist"); err == nil || !strings.Contains(err.Error(), `no adapter "frist"; there are "base", "first", "second"`) {
-		t.Errorf("an unknown name: %v", err)
-	}
-	if a, err := s.Get(""); err != nil || a.Name() != infer.Base {
-		t.Errorf("the empty name: %v, %v; want the base", a, err)
-	}
-	nameless := openAdapters(t, be, base, append(adapters[:1], infer.Adapter{Dir: adapters[1].Dir}), job.Spec{})
-	if a, err := nameless.Get(""); err != nil || a.Name() != adapters[1].Dir {
-		t.Errorf("the empty name: %v, %v; want the adapter without a name", a, err)
-	}
-}
-
 // An adapter of a model with other weights is refused, though all its shapes fit.
 func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
-	be, base, adapters := twoAdapters(t)
+	be, base, _ := tiny(t)
 	other, theirs := filepath.Join(t.TempDir(), "other"), filepath.Join(t.TempDir(), "theirs")
 	if err := errors.Join(infertest.BaseWithSeed(be, other, 7), infertest.Adapter(be, other, theirs, 1)); err != nil {
 		t.Fatal(err)
 	}
-	_, err := infer.OpenAdapters(t.Context(), be, base, append(adapters, infer.Adapter{Name: "theirs", Dir: theirs}), job.Spec{})
-	for _, text := range []string{"adapter theirs: it is for the base model " + other + " with hash ", "and " + base + " has "} {
+	b := openBase(t, be, base)
+	_, err := b.WithAdapter("theirs", theirs)
+	for _, text := range []string{"it is for the base model " + other + " with hash ", "and " + base + " has "} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v; want %q in it", err, text)
 		}
 	}
-	open(t, be, other, theirs, job.Spec{})
+	open(t, be, other, theirs)
 
 	// If the adapter has its base's hash, the base may be anywhere.
 	info, tensors, err := export.Open(theirs)
@@ -111,9 +94,9 @@ func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 	if _, err := export.Adapter(theirs, info, tensors); err != nil {
 		t.Fatal(err)
 	}
-	open(t, be, other, theirs, job.Spec{})
+	open(t, be, other, theirs)
 	want := fmt.Sprintf("base model elsewhere with hash %.6x…, and %s has ", hash, base)
-	if _, err := infer.Open(t.Context(), be, base, theirs, job.Spec{}); err == nil || !strings.Contains(err.Error(), want) {
+	if _, err := b.WithAdapter("theirs", theirs); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("over another base: %v; want %q in it", err, want)
 	}
 }
@@ -123,14 +106,10 @@ func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 func TestAdaptersTakeTurns(t *testing.T) {
 	_, base, adapters := twoAdapters(t)
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
-		s := openAdapters(t, be, base, adapters[:2], job.Spec{})
+		models := openAll(t, be, base, adapters[:2]...)
 		var answers [4]string
 		for i := range answers {
-			a, err := s.Get(adapters[i%2].Name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			texts, err := a.Generate(t.Context(), []string{"the bell"}, infer.GenerationConfig{MaxNewTokens: 4})
+			texts, err := complete(t.Context(), models[i%2], []string{"the bell"}, infer.GenerationConfig{MaxNewTokens: 4})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,64 +1,56 @@
 package infer
 
 import (
-	"context"
 	"errors"
-	"fmt"
 
+	"carillon/data/chat"
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 )
 
-// sharedBase is a base model in memory. All models over it share it: its weights are on
+// Base is a base model in memory. All models over it share it: its weights are on
 // the device once.
-type sharedBase struct {
-	dir        string
-	model      *model.Model
-	tok        *tokenizer.Tokenizer
-	tokenBytes []int // bytes of text per token
-	slots      map[string]*slot
+type Base struct {
+	dir   string
+	model *model.Model
+	tok   *tokenizer.Tokenizer
+	chats map[string]*chat.Template // by the value of a recipe's chat_template
+	slots map[string]*slot
 }
 
 // slot is a session that adapters with the same configuration use in turn: their tensors
 // have the same names and shapes, so the programs compiled for one serve all.
 type slot struct {
 	session *model.Session
-	loaded  *Model // whose trainables are in the session; nil: nobody's
+	loaded  *Model // the model whose trainable parameters are in the session; nil: none
 	initial bool   // the session has its method's initial values
 }
 
-// openBase opens a base model, and first what is cheap and fails often.
-func openBase(ctx context.Context, be *backend.Backend, dir string, spec job.Spec) (b *sharedBase, err error) {
-	b = &sharedBase{dir: dir, slots: map[string]*slot{}}
-	if b.tok, err = model.OpenTokenizer(dir); err != nil {
+// BaseName is the name of the base model alone, among adapters.
+const BaseName = "base"
+
+// OpenBase loads the model in dir.
+func OpenBase(be *backend.Backend, dir string) (b *Base, err error) {
+	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[string]*chat.Template{}}
+	if b.model, err = model.Load(be, dir, model.Options{}); err != nil {
 		return nil, err
 	}
-	b.tokenBytes = tokenBytes(b.tok)
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	if b.model, err = model.Load(be, dir, model.OptionsOf(spec)); err != nil {
-		return nil, err
-	}
-	if got, most := b.tok.VocabSize(), b.model.Config().Vocab; got > most {
-		return nil, errors.Join(fmt.Errorf("%s: the tokenizer has %d tokens, and the model's vocab_size is %d", dir, got, most), b.Close())
+	if b.tok, err = model.OpenTokenizerFor(dir, b.model.Config()); err != nil {
+		return nil, errors.Join(err, b.Close())
 	}
 	return b, nil
 }
 
-// tokenBytes returns the number of bytes of text per token; special tokens have none.
-func tokenBytes(tok *tokenizer.Tokenizer) []int {
-	w := make([]int, tok.VocabSize())
-	for id := range w {
-		w[id] = len(tok.DecodeText([]int32{int32(id)}))
-	}
-	return w
-}
+// Tokenizer returns the base model's tokenizer.
+func (b *Base) Tokenizer() *tokenizer.Tokenizer { return b.tok }
+
+// Weights returns the model of package model.
+func (b *Base) Weights() *model.Model { return b.model }
 
 // slotFor returns the slot for what spec trains, and opens its session if needed.
-func (b *sharedBase) slotFor(spec job.Spec) (*slot, error) {
+func (b *Base) slotFor(spec job.Spec) (*slot, error) {
 	spec = withDefaultMethod(spec)
 	key := string(spec.Encode())
 	if s, ok := b.slots[key]; ok {
@@ -83,7 +75,7 @@ func withDefaultMethod(spec job.Spec) job.Spec {
 }
 
 // Close frees the model on the device, with all sessions over it.
-func (b *sharedBase) Close() error {
+func (b *Base) Close() error {
 	var errs []error
 	for _, s := range b.slots {
 		errs = append(errs, s.session.Close())

@@ -1,59 +1,28 @@
 package infer
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
-	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 // Model is a base model with or without an adapter, ready for inference. Of all models
 // that share a base, only one may be used at a time.
 type Model struct {
-	*sharedBase
-	name       string // of the adapter, for messages
+	*Base
+	name       string // the adapter's name, for messages
 	slot       *slot
 	trainables []float32 // the adapter's, in the session's order; nil: the method's initial ones
 
-	Input job.InputFormat // of the data that the adapter, or else the whole model, was trained on
+	Input job.InputFormat // format of the data that the adapter, or else the whole model, was trained on
 
-	chatTemplate string // of the adapter; "": the base model's
+	ChatTemplate string // the adapter's template; "": the base model's
 }
 
-// Open loads the model directory dir ("": the one that spec names) with spec's method,
-// and the adapter in adapterDir, unless that is "". An adapter brings its own method, and
-// its task if spec names none. Open loads the base alone if spec has no method, or if
-// there is no adapter and the method changes the output before any training. A spec that
-// starts from an adapter (init_from) opens that one.
-func Open(ctx context.Context, be *backend.Backend, dir, adapterDir string, spec job.Spec) (*Model, error) {
-	var adapters []Adapter
-	if adapterDir != "" {
-		adapters = []Adapter{{Dir: adapterDir}}
-	}
-	s, err := OpenAdapters(ctx, be, dir, adapters, spec)
-	if err != nil {
-		return nil, err
-	}
-	a, err := s.Get("")
-	if err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	return a, nil
-}
-
-// Name returns the adapter's name, its directory if it has none, or Base for the base
+// Name returns the adapter's name, or BaseName for the base
 // model alone.
 func (a *Model) Name() string { return a.name }
-
-// Config returns the facts about the model.
-func (a *Model) Config() model.Config { return a.model.Config() }
-
-// Tokenizer returns the base model's tokenizer.
-func (a *Model) Tokenizer() *tokenizer.Tokenizer { return a.tok }
 
 // session returns the session that this model shares, for its facts: it may hold another
 // adapter.
@@ -77,3 +46,12 @@ func (a *Model) Session() (*model.Session, error) {
 	slot.loaded = a
 	return slot.session, nil
 }
+
+// Task returns the model's task: a task_type of a recipe.
+func (a *Model) Task() string { return a.session().Task() }
+
+// Labels returns the names of a classifier's classes, by number.
+func (a *Model) Labels() []string { return a.session().Labels() }
+
+// Context returns the length of the longest text that the model takes, in tokens.
+func (a *Model) Context() int { return a.session().Context() }

@@ -7,27 +7,22 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/data"
+	"carillon/data/chat"
+	"carillon/data/schema"
 )
 
-// Request is a prompt to continue, or a conversation to answer.
+// Request is a prompt for a model to continue, or a conversation to answer.
 type Request struct {
-	Adapter  string // see Adapters.Get
-	Prompt   string
-	Messages []data.Message // instead of Prompt
+	Model             *Model
+	Prompt            string
+	chat.Conversation // instead of Prompt
 }
 
-// ChatOptions says how conversations are formatted: with the chat template of the adapter or
-// else of the base model, or with Template, which takes what a recipe's chat_template does.
-type ChatOptions struct{ Template string }
-
-// Generate answers each request with its adapter, and returns the answers in the order of
-// the requests. Requests to one adapter run as one batch, and sample as if there were no
-// others. The template's end of turn also ends an answer to a conversation. A bad request
-// is a PromptError with its number. A request gets the source prefix and the system message that its
-// model was trained with, unless it has its own.
-func (s *Adapters) Generate(ctx context.Context, requests []Request, options ChatOptions, config GenerationConfig) ([]Answer, error) {
-	prompts, groups, err := s.prompts(requests, options)
+// Generate returns the answers in the order of the requests. Requests to one model run as one batch, and sample as if
+// there were no others. A request gets the source prefix and the system message that its model was trained with,
+// unless it has its own. A bad request is a PromptError with its number.
+func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {
+	prompts, groups, err := groupRequests(requests, config)
 	if err != nil {
 		return nil, err
 	}
@@ -40,88 +35,93 @@ func (s *Adapters) Generate(ctx context.Context, requests []Request, options Cha
 	return answers, nil
 }
 
-// group is the requests, by number, for one model.
+// group is the requests, by number, for one model and one length of answers.
 type group struct {
-	model   *Model
-	numbers []int
+	model        *Model
+	maxNewTokens int
+	numbers      []int
 }
 
-// prompts makes the requests' prompts, and groups the requests by model.
-func (s *Adapters) prompts(requests []Request, options ChatOptions) (prompts []Prompt, groups []*group, err error) {
-	chats := map[string]*data.Chat{} // by template
-	prompts = make([]Prompt, len(requests))
+// groupRequests tokenizes the requests, and groups them.
+func groupRequests(requests []Request, config GenerationConfig) (prompts []prompt, groups []group, err error) {
+	prompts = make([]prompt, len(requests))
 	for i, r := range requests {
-		a, err := s.Get(r.Adapter)
-		if err != nil {
-			return nil, nil, &PromptError{Prompt: i, Reason: "cannot be answered: " + err.Error()}
+		if prompts[i], err = r.prompt(i, config.ChatTemplate); err != nil {
+			return nil, nil, err
 		}
-		if !r.isChat() {
-			prompts[i] = a.prompt(data.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt))
-		} else {
-			template := cmp.Or(options.Template, a.chatTemplate)
-			if chats[template] == nil {
-				if chats[template], err = s.base.openChat(template); err != nil {
-					return nil, nil, err
-				}
-			}
-			if prompts[i], err = chatPrompt(chats[template], data.WithSystem(a.Input.System, r.Messages)); err != nil {
-				return nil, nil, &PromptError{Prompt: i, Reason: "does not fit the chat template: " + err.Error()}
-			}
+		length := r.Model.answerLength(prompts[i], config)
+		at := slices.IndexFunc(groups, func(g group) bool { return g.model == r.Model && g.maxNewTokens == length })
+		if at < 0 {
+			at, groups = len(groups), append(groups, group{r.Model, length, nil})
 		}
-		groups = addToGroup(groups, a, i)
+		groups[at].numbers = append(groups[at].numbers, i)
 	}
 	return prompts, groups, nil
 }
 
-func (r Request) isChat() bool { return r.Messages != nil }
+// usualAnswerLength is for a model that does not know how long its trained answers were, in tokens.
+const usualAnswerLength = 64
 
-// addToGroup adds a request to its model's group.
-func addToGroup(groups []*group, a *Model, number int) []*group {
-	at := slices.IndexFunc(groups, func(g *group) bool { return g.model == a })
-	if at < 0 {
-		return append(groups, &group{a, []int{number}})
+// answerLength returns the most tokens that a prompt's answer may have.
+func (a *Model) answerLength(p prompt, config GenerationConfig) int {
+	if config.MaxNewTokens > 0 {
+		return config.MaxNewTokens
 	}
-	groups[at].numbers = append(groups[at].numbers, number)
-	return groups
+	room := a.Context()
+	if !a.isSeq2Seq() {
+		room -= len(p.tokens)
+	}
+	return max(1, min(room, cmp.Or(a.Input.AnswerLength, config.DefaultLength, usualAnswerLength)))
 }
 
 // generate answers a group's requests, and stores the answers by the requests' numbers.
-func (g *group) generate(ctx context.Context, prompts []Prompt, config GenerationConfig, answers []Answer) error {
-	ours := make([]Prompt, len(g.numbers))
+func (g group) generate(ctx context.Context, prompts []prompt, config GenerationConfig, answers []Answer) error {
+	ours := make([]prompt, len(g.numbers))
 	for k, i := range g.numbers {
 		ours[k] = prompts[i]
 	}
 	if onText := config.OnText; onText != nil {
 		config.OnText = func(k int, text string) { onText(g.numbers[k], text) }
 	}
-	all, err := g.model.GeneratePrompts(ctx, ours, config)
-	var bad *PromptError
-	if errors.As(err, &bad) {
+	config.MaxNewTokens = g.maxNewTokens
+	all, err := g.model.generate(ctx, ours, config)
+	if bad, ok := errors.AsType[*PromptError](err); ok {
 		return &PromptError{Prompt: g.numbers[bad.Prompt], Reason: bad.Reason}
 	}
-	if err != nil {
-		return err
+	for k, answer := range all {
+		answers[g.numbers[k]] = answer
 	}
-	for k, i := range g.numbers {
-		answers[i] = all[k]
-	}
-	return nil
+	return err
 }
 
-// openChat opens the template for conversations.
-func (b *sharedBase) openChat(template string) (*data.Chat, error) {
+// prompt tokenizes the request with a number. template replaces the model's own, unless it is "".
+func (r Request) prompt(number int, template string) (prompt, error) {
+	a := r.Model
+	if r.Messages == nil {
+		return a.prompt(schema.WithSourcePrefix(a.Input.SourcePrefix, r.Prompt)), nil
+	}
+	t, err := a.openChat(cmp.Or(template, a.ChatTemplate))
+	if err != nil {
+		return prompt{}, err
+	}
+	r.Messages = chat.WithSystem(a.Input.System, r.Messages)
+	p := prompt{end: -1}
+	if p.tokens, err = t.Prompt(r.Conversation); err != nil {
+		return p, &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
+	}
+	if end, ok := t.EndOfTurn(); ok {
+		p.end = end
+	}
+	return p, nil
+}
+
+// openChat opens a chat template, once.
+func (b *Base) openChat(template string) (t *chat.Template, err error) {
 	if template == "" && b.tok.ChatTemplate() == "" {
 		return nil, fmt.Errorf("%s has no chat template: name another, such as chatml or a file that ends in .jinja", b.dir)
 	}
-	return data.OpenChat(template, b.tok)
-}
-
-// chatPrompt makes a prompt from a conversation.
-func chatPrompt(chat *data.Chat, messages []data.Message) (Prompt, error) {
-	tokens, err := chat.Prompt(messages)
-	end, ok := chat.EndOfTurn()
-	if !ok {
-		end = -1
+	if b.chats[template] == nil {
+		b.chats[template], err = chat.Open(template, b.tok)
 	}
-	return Prompt{tokens, end}, err
+	return b.chats[template], err
 }

@@ -9,8 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data"
-	"carillon/job"
+	"carillon/data/chat"
 	"carillon/model"
 	"carillon/model/infer"
 )
@@ -19,29 +18,24 @@ import (
 // OnText gets make up the answer.
 func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 	be, base, adapters := twoAdapters(t)
-	s := openAdapters(t, be, base, adapters, job.Spec{})
+	models := openAll(t, be, base, adapters[2], adapters[0], "", adapters[1])
 	var requests []infer.Request
 	for i := range 8 {
-		adapter := []string{"prefix", "first", "", "second"}[i%4]
-		requests = append(requests, infer.Request{Adapter: adapter, Prompt: fmt.Sprintf("ring %d", i)})
+		requests = append(requests, infer.Request{Model: models[i%4], Prompt: fmt.Sprintf("ring %d", i)})
 	}
 	for _, sampling := range []model.Decoding{{}, {Temperature: 1, Seed: 3}} {
 		streamed := make([]string, len(requests))
 		w := infer.GenerationConfig{MaxNewTokens: 6, Decoding: sampling, OnText: func(i int, text string) { streamed[i] += text }}
-		answers, err := s.Generate(t.Context(), requests, infer.ChatOptions{}, w)
+		answers, err := infer.Generate(t.Context(), requests, w)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, r := range requests {
-			a, err := s.Get(r.Adapter)
-			if err != nil {
-				t.Fatal(err)
-			}
 			// Each adapter has two requests, which ran as one batch.
 			pair := []string{requests[i%4].Prompt, requests[i%4+4].Prompt}
-			want, err := a.Generate(t.Context(), pair, infer.GenerationConfig{MaxNewTokens: 6, Decoding: sampling})
+			want, err := complete(t.Context(), r.Model, pair, infer.GenerationConfig{MaxNewTokens: 6, Decoding: sampling})
 			if err != nil || answers[i].Text != want[i/4] || streamed[i] != answers[i].Text || answers[i].Tokens == 0 {
-				t.Errorf("request %d of %q: %+v, streamed %q; want %q, %v", i, r.Adapter, answers[i], streamed[i], want[i/4], err)
+				t.Errorf("request %d of %q: %+v, streamed %q; want %q, %v", i, r.Model.Name(), answers[i], streamed[i], want[i/4], err)
 			}
 		}
 	}
@@ -49,18 +43,18 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 
 func TestWhatIsWrongWithARequestIsNumbered(t *testing.T) {
 	be, base, adapters := twoAdapters(t)
-	s := openAdapters(t, be, base, adapters, job.Spec{})
+	models := openAll(t, be, base, "", adapters[0], adapters[2])
+	alone, first, prefix := models[0], models[1], models[2]
 	for _, tt := range []struct {
 		wrong infer.Request
 		want  string
 	}{
-		{infer.Request{Adapter: "first"}, "is empty"},
-		{infer.Request{Adapter: "third", Prompt: "bell"}, `no adapter "third"`},
-		{infer.Request{Adapter: "first", Prompt: strings.Repeat("zq", 40)}, "context of 64"},
-		{infer.Request{Adapter: "prefix", Prompt: strings.Repeat("z", 59)}, "context of 61"}, // the prefix takes 3
+		{infer.Request{Model: first}, "is empty"},
+		{infer.Request{Model: first, Prompt: strings.Repeat("zq", 40)}, "context of 64"},
+		{infer.Request{Model: prefix, Prompt: strings.Repeat("z", 59)}, "context of 61"}, // the prefix takes 3
 	} {
-		requests := []infer.Request{{Prompt: "bell"}, {Adapter: "first", Prompt: "bell"}, tt.wrong}
-		_, err := s.Generate(t.Context(), requests, infer.ChatOptions{}, infer.GenerationConfig{MaxNewTokens: 3})
+		requests := []infer.Request{{Model: alone, Prompt: "bell"}, {Model: first, Prompt: "bell"}, tt.wrong}
+		_, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 3})
 		var wrong *infer.PromptError
 		if !errors.As(err, &wrong) || wrong.Prompt != 2 || !strings.Contains(wrong.Reason, tt.want) {
 			t.Errorf("%+v: %v; want prompt 2 and %q", tt.wrong, err, tt.want)
@@ -72,10 +66,10 @@ func TestWhatIsWrongWithARequestIsNumbered(t *testing.T) {
 // with the template's end of turn.
 func TestConversations(t *testing.T) {
 	be, base, _ := tiny(t)
-	messages := []data.Message{{Role: "system", Content: "ring"}, {Role: "user", Content: "bell"}}
-	requests := []infer.Request{{Messages: messages}, {Prompt: "ring:bell>"}, {Prompt: "ring"}}
-	s := openAdapters(t, be, base, nil, job.Spec{})
-	if _, err := s.Generate(t.Context(), requests, infer.ChatOptions{}, infer.GenerationConfig{MaxNewTokens: 8}); err == nil || !strings.Contains(err.Error(), "has no chat template") {
+	messages := []chat.Message{{Role: "system", Content: "ring"}, {Role: "user", Content: "bell"}}
+	a := open(t, be, base, "")
+	requests := []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: messages}}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"}}
+	if _, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8}); err == nil || !strings.Contains(err.Error(), "has no chat template") {
 		t.Errorf("a base without a template: %v", err)
 	}
 	template := filepath.Join(t.TempDir(), "plain.jinja")
@@ -83,11 +77,11 @@ func TestConversations(t *testing.T) {
 	if err := os.WriteFile(template, []byte(source), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	answers, err := s.Generate(t.Context(), requests, infer.ChatOptions{Template: template}, infer.GenerationConfig{MaxNewTokens: 8})
+	answers, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 8})
 	if err != nil || answers[0].Text == "" || answers[0] != answers[1] || answers[0] == answers[2] {
 		t.Errorf("%+v, %v; want the first two to be one text, and the third another", answers, err)
 	}
-	if _, err := s.Generate(t.Context(), []infer.Request{{Messages: []data.Message{}}}, infer.ChatOptions{Template: template}, infer.GenerationConfig{MaxNewTokens: 1}); err == nil || !strings.Contains(err.Error(), "no messages") {
+	if _, err := infer.Generate(t.Context(), []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}}, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1}); err == nil || !strings.Contains(err.Error(), "no messages") {
 		t.Errorf("no messages: %v", err)
 	}
 }
@@ -98,8 +92,7 @@ func TestAnswersEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	drawn := 0
-	s := openAdapters(t, be, base, nil, job.Spec{})
-	_, err := s.Generate(ctx, []infer.Request{{Prompt: "bell"}}, infer.ChatOptions{}, infer.GenerationConfig{MaxNewTokens: 50, OnText: func(int, string) { drawn++; cancel() }})
+	_, err := infer.Generate(ctx, []infer.Request{{Model: open(t, be, base, ""), Prompt: "bell"}}, infer.GenerationConfig{MaxNewTokens: 50, OnText: func(int, string) { drawn++; cancel() }})
 	if !errors.Is(err, context.Canceled) || drawn > 2 { // text that was held back comes at the end
 		t.Errorf("%v after %d pieces of text; want the context's error after one", err, drawn)
 	}

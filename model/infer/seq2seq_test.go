@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
@@ -18,11 +17,7 @@ func TestADecoderAnswers(t *testing.T) {
 	if err := infertest.Make(be, dir, infertest.T5, infertest.Vocab, 1); err != nil {
 		t.Fatal(err)
 	}
-	a, err := Open(t.Context(), be, dir, "", job.Spec{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Close()
+	a := alone(t, be, dir)
 	source := a.tok.AddSpecialTokens(a.tok.Encode("the bell rings", nil), nil)
 	for _, beams := range []int{1, 3} {
 		drawn, err := a.session().Generate([][]int32{source}, model.GenerationConfig{MaxNewTokens: 8, StopToken: 259, Decoding: model.Decoding{NumBeams: beams, LengthPenalty: 1}})
@@ -41,9 +36,9 @@ func TestADecoderAnswers(t *testing.T) {
 		}{{nil, want}, {[]string{stop}, cut}} {
 			streamed := ""
 			w := GenerationConfig{MaxNewTokens: 8, StopStrings: tt.stops, Decoding: model.Decoding{NumBeams: beams, LengthPenalty: 1}, OnText: func(_ int, text string) { streamed += text }}
-			got, err := a.Generate(t.Context(), []string{"the bell rings"}, w)
-			if err != nil || streamed != got[0] {
-				t.Fatalf("%d beams, stops %q: %q, streamed %q, %v", beams, tt.stops, got, streamed, err)
+			got, err := Generate(t.Context(), []Request{{Model: a, Prompt: "the bell rings"}}, w)
+			if err != nil || streamed != got[0].Text {
+				t.Fatalf("%d beams, stops %q: %+v, streamed %q, %v", beams, tt.stops, got, streamed, err)
 			}
 			if beams > 1 && tt.stops != nil { // texts that may end earlier rank differently
 				if strings.Contains(streamed, stop) {
@@ -54,7 +49,7 @@ func TestADecoderAnswers(t *testing.T) {
 			}
 		}
 	}
-	if err := (GenerationConfig{Decoding: model.Decoding{NumBeams: 2, Temperature: 1}}).Check(); err == nil || !strings.Contains(err.Error(), "2 beams") {
+	if _, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, GenerationConfig{Decoding: model.Decoding{NumBeams: 2, Temperature: 1}}); err == nil || !strings.Contains(err.Error(), "2 beams") {
 		t.Errorf("beams that draw: %v", err)
 	}
 }

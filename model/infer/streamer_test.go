@@ -6,12 +6,17 @@ import (
 	"testing"
 
 	"carillon/data/tokenizer"
+	"carillon/data/tokenizer/tokenizertest"
 )
 
 // bytewise has a token for each byte.
 func bytewise(t *testing.T) *tokenizer.Tokenizer {
 	t.Helper()
-	tok, err := tokenizer.TrainBPE(func(yield func(string) bool) { yield("the bell rings") }, 257, []string{"<|endoftext|>"})
+	tokenizerDir := t.TempDir()
+	if err := tokenizertest.Write(tokenizerDir, "the bell rings", 257, "<|endoftext|>"); err != nil {
+		t.Fatal(err)
+	}
+	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ import (
 const (
 	Adapter    = "adapter"
 	Model      = "model"
-	Classifier = "classifier" // of method feature
+	Classifier = "classifier" // trained by method feature
 	Run        = "run"
 )
 
@@ -43,10 +43,10 @@ type Report struct {
 	Kind string `json:"kind"`
 
 	// Of an adapter.
-	Format string `json:"format,omitempty"` // whose layout: PEFT or AdapterHub
+	Format string `json:"format,omitempty"` // the file layout: PEFT or AdapterHub
 	Method string `json:"method,omitempty"`
 	Base   string `json:"base_model,omitempty"` // as the adapter names it
-	// Task and Labels are those of a model or an adapter, as in a recipe.
+	// Task and Labels describe a model or an adapter, as in a recipe.
 	Task   string   `json:"task_type,omitempty"`
 	Labels []string `json:"labels,omitempty"`
 	// Section is the section of the adapter's method in a recipe, or a classifier's
@@ -70,10 +70,10 @@ type Report struct {
 	// Of all that have weights.
 	Parameters int      `json:"parameters,omitempty"` // numbers; shared tensors count once
 	Bytes      int64    `json:"bytes,omitempty"`
-	SHA256     string   `json:"sha256,omitempty"` // of the weights files: adapter_sha256 of an export
+	SHA256     string   `json:"sha256,omitempty"` // the weights files' hash: adapter_sha256 of an export
 	Tensors    []Tensor `json:"tensors,omitempty"`
 
-	Jobs []Job `json:"jobs,omitempty"` // of a run
+	Jobs []Job `json:"jobs,omitempty"` // a run's jobs
 
 	// Problem says why the directory cannot be used here.
 	Problem string `json:"problem,omitempty"`

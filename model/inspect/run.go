@@ -13,7 +13,7 @@ import (
 	"carillon/objstore/dir"
 )
 
-// Job is what a run has saved of a job.
+// Job describes a job that a run has saved.
 type Job struct {
 	Job        job.ID `json:"job"`
 	Step       uint64 `json:"step"` // steps done in the newest checkpoint; 0 if there is none
@@ -23,7 +23,7 @@ type Job struct {
 	Identity   string `json:"identity,omitempty"`
 	BaseSHA256 string `json:"base_sha256,omitempty"`
 	DataSHA256 string `json:"data_sha256,omitempty"`
-	Digest     string `json:"digest,omitempty"` // of the training state
+	Digest     string `json:"digest,omitempty"` // the training state's digest
 }
 
 // describeRun lists the jobs of an output directory, each with its newest checkpoint.

@@ -14,7 +14,7 @@ type Model struct {
 	Config
 	nn.Traits
 	kvHeads, headDim int
-	qkvBias, outBias bool // of attention's linear layers
+	qkvBias, outBias bool // whether the attention projections have biases
 	mlpBias          bool
 	qkNorm           bool
 	windows          []int     // sliding window of each layer, in keys; 0: none
@@ -54,7 +54,7 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 // attentionContext holds the inputs of attention that all layers share.
 type attentionContext struct {
 	s        nn.Sequence
-	cos, sin *Node // of the tokens' positions [B, 1, T, hd/2]
+	cos, sin *Node // rotary embeddings for the tokens' positions [B, 1, T, hd/2]
 }
 
 // block is one layer for x [B, T, d]: attention, then the feed-forward sublayer, each

@@ -14,7 +14,7 @@ type stack struct {
 	m      Model
 	p      nn.Params // module encoder or decoder
 	causal bool      // a decoder: tokens attend only to those before them
-	mask   *Node     // of an encoder: hides padding
+	mask   *Node     // the encoder's padding mask
 }
 
 // selfAttention is the sublayer at p for x [B, T, d].
@@ -44,7 +44,7 @@ func (a stack) bias(t, n int) *Node {
 // positionBias returns the bias [B, H, t, n] for distances [B, t, n]; both: also for later positions.
 func (m Model) positionBias(p nn.Params, distances *Node, both bool) *Node {
 	n := distances.Shape().Dim(2)
-	rows := make([]int32, 2*n-1) // of the table, for each distance from 1-n on
+	rows := make([]int32, 2*n-1) // the table row for each distance from 1-n on
 	for i := range rows {
 		rows[i] = int32(m.bucket(i+1-n, both))
 	}

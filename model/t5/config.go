@@ -25,7 +25,7 @@ type Config struct {
 	DModel              int     `json:"d_model"`
 	DKV                 int     `json:"d_kv"` // width of each head
 	DFF                 int     `json:"d_ff"`
-	NumLayers           int     `json:"num_layers"`         // of the encoder
+	NumLayers           int     `json:"num_layers"`         // encoder layers
 	NumDecoderLayers    int     `json:"num_decoder_layers"` // 0 means num_layers
 	NumHeads            int     `json:"num_heads"`
 	Buckets             int     `json:"relative_attention_num_buckets"`

@@ -18,7 +18,7 @@ import (
 type Model struct {
 	dir      string
 	manifest manifest
-	text     []byte // of the manifest
+	text     []byte // the manifest's text
 }
 
 // Read hashes the named files of a model's directory.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"carillon/cluster/launch"
+	"carillon"
 )
 
 // waits are the seconds that a person waits for a command, with an empty cache of compiled programs
@@ -106,7 +106,7 @@ func (c commands) answer(ctx context.Context, cache string) (float64, error) {
 
 // recipe has the batch of llama.
 const recipe = `base_model: %s
-datasets: [{path: go:std, held_out: [strconv]}]
+datasets: [{path: recipes/data/comments.jsonl}]
 sequence_len: 128
 excess_length_strategy: drop
 method: lora
@@ -129,7 +129,7 @@ func (c commands) step(ctx context.Context, cache string) (float64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%v: %w", cmd.Args, err)
 	}
-	var res launch.Result
+	var res carillon.Run
 	return res.FirstStep, json.Unmarshal(text, &res)
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/cluster/launch"
+	"carillon"
 )
 
 // startupSection measures the time from the start of carillon train to the end of the
@@ -73,12 +73,12 @@ func startup(ctx context.Context, exe, out string) (first, compile float64, err 
 		}
 		return 0, 0, fmt.Errorf("%v: %w\n%s", cmd.Args, err, text)
 	}
-	var res launch.Result
+	var res carillon.Run
 	if err := json.Unmarshal(text, &res); err != nil {
 		return 0, 0, fmt.Errorf("%v: %w", cmd.Args, err)
 	}
 	for _, node := range []string{"n1", "n2"} {
-		took, err := between(filepath.Join(out, launch.LogDir, node+".log"), "msg=compiling", "msg=compiled")
+		took, err := between(filepath.Join(out, "logs", node+".log"), "msg=compiling", "msg=compiled")
 		if err != nil {
 			return 0, 0, err
 		}

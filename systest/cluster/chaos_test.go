@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"carillon/cluster/launch"
-	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
+	"carillon/run"
+	"carillon/train"
 )
 
 var (
@@ -192,7 +192,7 @@ func (c *chaos) trainUnderFaults(name, method string) {
 	}
 	c.submit()
 	c.strikeUntilEnd()
-	var res launch.Result
+	var res run.Run
 	if err := json.Unmarshal(out.Bytes(), &res); err != nil {
 		c.t.Errorf("%s: submit printed %q: %v", name, out.String(), err)
 		return
@@ -212,7 +212,7 @@ func total(counts map[string]int) (sum int) {
 
 // compareSteps checks that each step has the state of the undisturbed run, so that each example
 // was used exactly once.
-func (c *chaos) compareSteps(res, alone launch.Result) {
+func (c *chaos) compareSteps(res, alone run.Run) {
 	want := map[uint64]string{}
 	for _, m := range c.metrics(alone) {
 		want[m.Step] = m.Digest
@@ -227,8 +227,8 @@ func (c *chaos) compareSteps(res, alone launch.Result) {
 	}
 }
 
-func (c *chaos) metrics(res launch.Result) []leader.Metrics {
-	all, err := leader.ReadMetrics(filepath.Join(res.OutputDir, launch.MetricsFile))
+func (c *chaos) metrics(res run.Run) []train.Metrics {
+	all, err := train.ReadMetrics(filepath.Join(res.Dir, run.MetricsFile))
 	if err != nil || len(all) == 0 {
 		c.t.Errorf("%d steps, %v", len(all), err)
 	}

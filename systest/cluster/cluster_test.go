@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"carillon/cluster/coordinator"
-	"carillon/cluster/launch"
 	"carillon/cluster/leader"
 	"carillon/internal/testtool"
 	"carillon/objstore/storetest/s3test"
+	"carillon/run"
 )
 
 var (
@@ -136,7 +136,7 @@ func (h host) listen(port int) []string {
 
 func (c *cluster) startCoordinator(name string) {
 	h := c.hosts[name]
-	args := []string{c.bin, "coordinator", "--name", name, "--join", c.addresses(coordinatorNames), "--bootstrap-expect", "3", "--advertise", h.ip,
+	args := []string{c.bin, "coordinator", "--name", name, "--join", c.addresses(coordinatorNames), "--advertise", h.ip,
 		"--tls", c.path("tls", name), "--store", c.store, "--dir", c.path("state", name)}
 	c.running[name] = h.run(c.t, name, c.env, nil, append(args, h.listen(7400)...)...)
 }
@@ -296,7 +296,7 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	c.running["n3"].kill()
 	c.await("the end", func() bool { return c.job.ended(0) })
 
-	var res launch.Result
+	var res run.Run
 	if err := json.Unmarshal(out.Bytes(), &res); err != nil {
 		t.Fatalf("submit printed %q: %v", out.String(), err)
 	}
@@ -318,7 +318,7 @@ func (c *cluster) runLocal(name string, out *bytes.Buffer, command ...string) *p
 
 // compare compares a result with that of the same recipe on one undisturbed node, and returns
 // the latter.
-func (c *cluster) compare(res launch.Result, recipe []string) (alone launch.Result) {
+func (c *cluster) compare(res run.Run, recipe []string) (alone run.Run) {
 	c.t.Helper()
 	alone = c.trainAlone(recipe)
 	if res.AdapterSHA256 == "" || res.AdapterSHA256 != alone.AdapterSHA256 || res.Digest != alone.Digest {
@@ -329,10 +329,10 @@ func (c *cluster) compare(res launch.Result, recipe []string) (alone launch.Resu
 }
 
 // trained caches the results of trainAlone, by recipe.
-var trained = map[string]launch.Result{}
+var trained = map[string]run.Run{}
 
 // trainAlone trains on one node.
-func (c *cluster) trainAlone(recipe []string) (res launch.Result) {
+func (c *cluster) trainAlone(recipe []string) (res run.Run) {
 	c.t.Helper()
 	key := strings.Join(recipe, " ")
 	if res, ok := trained[key]; ok {

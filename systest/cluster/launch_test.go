@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/cluster/launch"
 	"carillon/internal/testtool"
+	"carillon/run"
 )
 
 // launchSteps is enough steps to stop a job in its middle.
@@ -91,7 +91,7 @@ func TestLaunchOverSSH(t *testing.T) {
 	ssh := c.sshd()
 	c.write("hosts", "# three machines\n127.0.0.2 slots=2\n127.0.0.3\nroot@127.0.0.4\n")
 	text := c.carillon(append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
-	var res launch.Result
+	var res run.Run
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
@@ -144,8 +144,8 @@ func TestLaunchInsideSlurm(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-p.done
-	var res launch.Result
-	if err := json.Unmarshal(first.Bytes(), &res); err != nil || !res.Stopped || res.Steps == 0 {
+	var res run.Run
+	if err := json.Unmarshal(first.Bytes(), &res); err != nil || res.State != run.Stopped || res.Steps == 0 {
 		t.Fatalf("at the time limit: %+v, %v: %s", res, err, first.String())
 	}
 	if asked, err := os.ReadFile(c.path("scontrol.asked")); err != nil || string(asked) != "requeue 7\n" {
@@ -154,7 +154,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	t.Logf("the time limit came after step %d", res.Steps)
 	q := script(1, &second)
 	<-q.done
-	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.Stopped {
+	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.State != run.Finished {
 		t.Fatalf("the second start: %+v, %v: %s", res, err, second.String())
 	}
 	c.compare(res, recipe)

@@ -2,16 +2,14 @@ package cluster
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"carillon/cluster/coordinator"
+	"carillon/cluster/client"
 	"carillon/cluster/leader"
 	"carillon/cluster/pki"
-	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -37,11 +35,7 @@ func watchProgress(c *cluster) *progress {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	urls, err := wire.HubURLs(c.addresses(coordinatorNames))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	user, err := wire.Dial(wire.ControlConfig{Coordinators: urls, TLS: id.ClientTLS(pki.Coordinator), Log: slog.New(slog.DiscardHandler)})
+	user, err := client.Dial(c.addresses(coordinatorNames), id)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -52,13 +46,12 @@ func watchProgress(c *cluster) *progress {
 	return p
 }
 
-func (p *progress) watch(ctx context.Context, user *wire.Control) {
+func (p *progress) watch(ctx context.Context, user *client.Client) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		var s leader.Status
 		limited, cancel := context.WithTimeout(ctx, time.Second)
-		err := coordinator.Request(limited, user, coordinator.VerbStatus, nil, &s)
+		s, err := user.Status(limited, "")
 		cancel()
 		if err == nil {
 			p.see(s)

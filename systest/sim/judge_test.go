@@ -202,7 +202,7 @@ func (j *judge) checkMetrics(of *ledger.Job) {
 			j.w.errorf("metrics of job %s: %v", of.ID, err)
 		}
 		for line := range strings.Lines(string(lines)) {
-			var m leader.Metrics
+			var m train.Metrics
 			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Digest != recipeOf[of.Info.Identity].records[m.Step].Digest {
 				j.w.errorf("the metrics of job %s have a line of another job: %s", of.ID, line)
 				break

@@ -16,12 +16,12 @@ import (
 // the same network.
 type Way struct{ From, To string }
 
-// Fault is what is wrong with a Way.
+// Fault describes how a Way misbehaves.
 type Fault struct {
 	Cut      bool          // all packets are lost
 	Firewall bool          // new connections fail
 	Lossy    bool          // some packets are lost, and repeated later
-	Delay    time.Duration // of each message
+	Delay    time.Duration // added to each message
 	PerKB    time.Duration // more delay for each kilobyte
 }
 

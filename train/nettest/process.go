@@ -20,7 +20,7 @@ var (
 	ErrEnded = errors.New("the process has ended")
 )
 
-// Process is a program on a machine. Its methods Form, Request and Handle are those of train.Links.
+// Process is a program on a machine. Its methods Form, Request and Handle implement train.Links.
 type Process struct {
 	ID      job.NodeID
 	Machine string

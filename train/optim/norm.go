@@ -8,7 +8,7 @@ const block = 256
 // the norm of the mean.
 type Mean struct {
 	tokens float64
-	sums   []float64 // of the squares in each block
+	sums   []float64 // each block's sum of squares
 }
 
 // NewMean returns a Mean for a gradient of size values that is a sum over tokens.
@@ -25,7 +25,7 @@ func (m *Mean) Divide(from int, g []float32) {
 }
 
 // Squares returns the sum of the squares of the mean, after all of it was divided. It adds them up
-// in float64: those of a block of 256 in order, then the sums of the blocks in order.
+// in float64: the squares in each block of 256 in order, then the sums of the blocks in order.
 func (m *Mean) Squares() (total float64) {
 	for _, s := range m.sums {
 		total += s

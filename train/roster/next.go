@@ -24,8 +24,8 @@ type Heartbeat struct {
 	Finished    bool             // it has done and evaluated the job's last step, and is saving it
 	JoinAfter   uint64           // drills: it may join after this step
 	Suspects    []job.NodeID     // with Failed: the nodes that it suspects
-	Fingerprint string           // of its compute backend; "": not known yet
-	Following   job.RosterNumber // of a node that is no member: the roster at whose step it is, or nearly
+	Fingerprint string           // its compute backend's fingerprint; "": not known yet
+	Following   job.RosterNumber // the roster that a joining node has (nearly) caught up with
 	Unreachable []job.NodeID     // members that do not answer this node, if it follows a roster
 
 	LastSeen     time.Time // when the last heartbeat came
@@ -37,12 +37,12 @@ type Heartbeat struct {
 
 // Policy is what a job requires of its rosters.
 type Policy struct {
-	Incarnation      uint32        // of the ledger
-	Lanes            int           // of the job, at least 1
+	Incarnation      uint32        // the ledger's incarnation
+	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
 	MinNodes         int           // how many nodes are enough after JoinWait
 	MaxNodes         int           // at most Lanes; 0: Lanes
-	Fingerprint      string        // of the backends of all members; "": any
+	Fingerprint      string        // the backend fingerprint that all members must have; "": any
 	HeartbeatTimeout time.Duration // a node without a heartbeat for longer is lost
 	SuspectTimeout   time.Duration // a node that another one suspects is lost after this shorter time
 	JoinWait         time.Duration // how long MinNodes nodes wait for more
@@ -97,8 +97,8 @@ type view struct {
 	policy     Policy
 	heartbeats []Heartbeat
 	planned    bool        // cur is a planned roster, and nobody has switched to it yet
-	members    []Member    // of cur; if planned, without its joiners
-	alive      []Heartbeat // of the living members, in rank order
+	members    []Member    // cur's members; if planned, without its joiners
+	alive      []Heartbeat // the living members' heartbeats, in rank order
 	lost       []string    // "n2 is lost (why)" for each lost member
 	step       uint64      // the highest step that a living node has done
 	failures   []Failure   // which nodes could not train together
@@ -198,15 +198,15 @@ func (v *view) candidates() []Heartbeat {
 func (v *view) begin() (Roster, string) {
 	candidates := v.candidates()
 	ready := v.compatible(candidates)
-	least, want := max(1, v.policy.MinNodes), min(max(1, v.policy.Nodes), v.maxMembers())
+	minNodes, want := max(1, v.policy.MinNodes), min(max(1, v.policy.Nodes), v.maxMembers())
 	why := fmt.Sprintf("%d of %d nodes are ready", len(ready), want)
-	if least < want && want == v.maxMembers() { // any number may come
-		why = fmt.Sprintf("%d nodes are ready, the job takes %d to %d", len(ready), least, want)
+	if minNodes < want && want == v.maxMembers() { // any number may come
+		why = fmt.Sprintf("%d nodes are ready, the job takes %d to %d", len(ready), minNodes, want)
 	}
 	if out := v.whyLeftOut(candidates, ready); out != "" {
 		why += ", " + out
 	}
-	if len(ready) < want && (len(ready) < least || v.now.Sub(lastReady(ready)) < v.joinWait()) {
+	if len(ready) < want && (len(ready) < minNodes || v.now.Sub(lastReady(ready)) < v.joinWait()) {
 		return v.cur, why
 	}
 	if len(v.lost) > 0 {
@@ -285,8 +285,8 @@ func Advice(v, n int) string {
 	if n < 1 || v < 1 {
 		return ""
 	}
-	most := (v + n - 1) / n // lanes of one node
-	if enough := (v + most - 1) / most; enough < n {
+	maxLanes := (v + n - 1) / n // lanes of one node
+	if enough := (v + maxLanes - 1) / maxLanes; enough < n {
 		return fmt.Sprintf("%d lanes on %d nodes: no faster than %d", v, n, enough)
 	}
 	return ""

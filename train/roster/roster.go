@@ -45,7 +45,7 @@ type Roster struct {
 	Reason  string           `json:"reason"`
 	Step    uint64           `json:"step"` // the highest step that a node had done when the roster was made
 
-	Joiners  int       `json:"joiners,omitempty"`  // of a planned roster: how many of the last members are not on its base
+	Joiners  int       `json:"joiners,omitempty"`  // in a planned roster: how many of the last members are not on its base
 	Replaces bool      `json:"replaces,omitempty"` // it replaces another planned roster with the same base
 	Failures []Failure `json:"failures,omitempty"` // which nodes could not train together
 	Repeats  int       `json:"repeats,omitempty"`  // only in ledgers of earlier versions
@@ -99,18 +99,18 @@ func AssignLanes(lanes, members int) [][]int {
 // Efficiency is the share of their time in which n nodes compute v lanes. In the rest,
 // nodes with fewer lanes wait for those with more.
 func Efficiency(v, n int) float64 {
-	most := (v + n - 1) / n // lanes of one node
-	return float64(v) / float64(n*most)
+	maxLanes := (v + n - 1) / n // lanes of one node
+	return float64(v) / float64(n*maxLanes)
 }
 
-// ChooseLanes returns a number of lanes for a job of least to most nodes, between most and
-// 2*most: the one with the best average Efficiency over these numbers of nodes. If several
+// ChooseLanes returns a number of lanes for a job of minNodes to maxNodes nodes, between maxNodes and
+// 2*maxNodes: the one with the best average Efficiency over these numbers of nodes. If several
 // are equal it returns the smallest, because more lanes make a larger batch.
-func ChooseLanes(least, most int) (best int) {
+func ChooseLanes(minNodes, maxNodes int) (best int) {
 	highest := -1.0
-	for v := most; v <= 2*most; v++ {
+	for v := maxNodes; v <= 2*maxNodes; v++ {
 		sum := 0.0
-		for n := max(1, least); n <= most; n++ {
+		for n := max(1, minNodes); n <= maxNodes; n++ {
 			sum += Efficiency(v, n)
 		}
 		if sum > highest+1e-9 {

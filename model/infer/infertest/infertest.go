@@ -5,13 +5,11 @@ package infertest
 import (
 	"encoding/json"
 	"fmt"
-	"iter"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"carillon/data/tokenizer"
+	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
@@ -49,18 +47,10 @@ func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644); err != nil {
 		return err
 	}
-	tok, err := tokenizer.TrainBPE(text(), vocab, []string{"<|endoftext|>"})
-	if err != nil {
-		return err
-	}
-	if err := tok.Write(dir); err != nil {
+	if err := tokenizertest.Write(dir, "the bell rings in the morning and the thing is rung again\n", vocab, "<|endoftext|>"); err != nil {
 		return err
 	}
 	return weights(be, dir, seed)
-}
-
-func text() iter.Seq[string] {
-	return slices.Values([]string{strings.Repeat("the bell rings in the morning and the thing is rung again\n", 4)})
 }
 
 // weights writes the random weights that a recipe with reinit_weights starts from.

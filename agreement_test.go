@@ -1,0 +1,257 @@
+package carillon_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/compare"
+	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/testtool"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/export"
+	"carillon/model/infer/infertest"
+)
+
+// These tests check that training, evaluating and predicting agree, for each task and each kind of result.
+
+func TestMain(m *testing.M) {
+	carillon.RunChild()
+	testtool.NoRaceExitDelay()
+	m.Run()
+}
+
+var env = carillon.Env{Backend: backend.Go, Offline: true}
+
+const (
+	gpt2 = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 64, "initializer_range": 0.3, "eos_token_id": 259}`
+	bert = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": 16, "num_hidden_layers": 1,
+"num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
+)
+
+// task is a tiny model, and records for it.
+type task struct {
+	name, config string
+	record       func(i int, text string) map[string]any
+	set          []string
+}
+
+var (
+	classes = task{job.SeqCls, gpt2, func(i int, text string) map[string]any {
+		return map[string]any{"text": text, "label": []string{"up", "down"}[i%2]}
+	}, nil}
+	numbers = task{job.Regression, gpt2, func(i int, text string) map[string]any {
+		return map[string]any{"text": text, "label": float64(i%7) / 4.1}
+	}, nil}
+	answers = task{job.CausalLM, gpt2, func(i int, text string) map[string]any {
+		return map[string]any{"prompt": text, "completion": fmt.Sprint(" no ", i%3)}
+	}, nil}
+	targets = task{job.Seq2SeqLM, infertest.T5, answers.record, nil}
+	masked  = task{job.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} }, []string{"task_type=masked_lm", "mlm_probability=0.5"}}
+)
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
+}
+
+// file writes n records from a number on. Each text begins with filler, and ends with the word that decides.
+func (k task) file(t *testing.T, from, n int, filler string) string {
+	var text bytes.Buffer
+	for i := from; i < from+n; i++ {
+		r := k.record(i, fmt.Sprint(filler, i, []string{" rose", " fell"}[i%2]))
+		r["id"] = i
+		text.Write(append(must(json.Marshal(r)), '\n'))
+	}
+	path := filepath.Join(t.TempDir(), "data.jsonl")
+	must(0, os.WriteFile(path, text.Bytes(), 0o644))
+	return path
+}
+
+// recipe returns a recipe whose held-out examples are those of the file test.
+func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
+	base := t.TempDir()
+	must(0, infertest.Make(backendtest.Go(t), base, k.config, 260, 1))
+	if k.name == job.MaskedLM {
+		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
+		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
+	}
+	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %q\n",
+		base, k.file(t, 0, 40, ""), test, filepath.Join(t.TempDir(), "run"))
+	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
+}
+
+func TestTrainEvalAndPredictAgree(t *testing.T) {
+	for _, tt := range []struct {
+		task
+		set string
+	}{
+		{classes, "method=lora"}, {classes, "method=lora sequence_len=6"}, {classes, "method=full"}, {classes, "method=feature"}, {classes, "method=feature sequence_len=6"},
+		{numbers, "method=lora"}, {numbers, "method=feature"},
+		{answers, "method=lora"}, {answers, "method=full"}, {answers, "method=prefix"}, {answers, "method=feature"},
+		{targets, "method=lora"}, {targets, "method=full"}, {masked, "method=lora"},
+	} {
+		t.Run(tt.name+" "+tt.set, func(t *testing.T) {
+			t.Parallel()
+			test := tt.file(t, 100, 12, "")
+			r := must(env.Train(t.Context(), must(env.Plan(t.Context(), tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
+			if r.Scores == nil || r.Task != tt.name || !reflect.DeepEqual(must(carillon.OpenRun(r.Dir)).Scores.Values, r.Scores.Values) {
+				t.Fatalf("the run is %+v", r)
+			}
+			checkNodesAgree(t, r)
+			for _, result := range formsOf(t, r) {
+				tt.checkModel(t, result, test, r.Scores.Values[metrics.Loss])
+			}
+		})
+	}
+}
+
+// checkNodesAgree compares the run's scores with the nodes' last evaluation.
+func checkNodesAgree(t *testing.T, r *carillon.Run) {
+	if curve := must(r.Curve()); r.Method != "feature" && r.Task != job.MaskedLM { // these have no nodes, or other masks
+		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.HeldOutLoss) > 1e-4 {
+			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.HeldOutLoss)
+		}
+	}
+}
+
+// formsOf returns a run, a copy of its result with nothing beside it, and the merged model if there can be one.
+func formsOf(t *testing.T, r *carillon.Run) []string {
+	forms := []string{r.Dir, filepath.Join(t.TempDir(), "copy")}
+	must(0, os.CopyFS(forms[1], os.DirFS(r.Export)))
+	if r.Method == "lora" {
+		forms = append(forms, filepath.Join(t.TempDir(), "merged"))
+		must(export.Merge(forms[2], must(r.Settings()).Spec().BaseModel, r.Export))
+	}
+	return forms
+}
+
+// checkModel checks a model on the run's held-out file, and on texts longer than any in training and than the model takes.
+func (k task) checkModel(t *testing.T, name, test string, loss float64) {
+	m := must(env.Open(t.Context(), name))
+	defer m.Close()
+	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
+		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
+	}
+	limit := m.Input.MaxLength
+	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) || limit > 0 && s.Cut != 6 {
+		t.Errorf("%s, longer texts with a limit of %d: %+v", name, limit, s)
+	}
+	if job.IsLabelled(k.name) && len(m.BaseName) > 0 {
+		if s := k.checkFile(t, m, k.file(t, 300, 4, strings.Repeat("zq ", 40)), 4); s.Cut != 4 {
+			t.Errorf("%s, texts beyond the context: %+v", name, s)
+		}
+	}
+}
+
+// checkFile evaluates a file, and compares the scores with those computed from the file of predictions.
+func (k task) checkFile(t *testing.T, m *carillon.Model, file string, records int) metrics.Scores {
+	data := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}))
+	s := must(m.EvaluateData(t.Context(), data, carillon.EvalOptions{Answers: carillon.AllAnswers})).Scores()
+	left := 0
+	for _, n := range s.LeftOut {
+		left += n
+	}
+	if s.Records != records || s.Examples+left != records {
+		t.Errorf("%d records went in: %+v", records, s)
+	}
+	if k.name == job.MaskedLM {
+		return s // it predicts nothing
+	}
+	inputs := must(m.ReadInputs(t.Context(), carillon.Dataset{Path: file}))
+	var text bytes.Buffer
+	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, carillon.PredictOptions{}))).WriteJSON(&text))
+	if name, want := k.scoreOf(text.String()); math.Abs(s.Values[name]-want) > 1e-9 {
+		t.Errorf("%s of %s is %v, and %v in the predictions:\n%s", name, m.Name, s.Values[name], want, &text)
+	}
+	return s
+}
+
+// scoreOf computes the task's main score from lines of predictions.
+func (k task) scoreOf(lines string) (name string, mean float64) {
+	n := float64(strings.Count(lines, "\n"))
+	for line := range strings.Lines(lines) {
+		var r struct {
+			Label, Prediction  any
+			Completion, Answer string
+		}
+		must(0, json.Unmarshal([]byte(line), &r))
+		switch k.name {
+		case job.SeqCls:
+			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[r.Label == r.Prediction]/n
+		case job.Regression:
+			name, mean = metrics.MSE, mean+math.Pow(r.Label.(float64)-r.Prediction.(float64), 2)/n
+		default:
+			name, mean = metrics.TokenF1, mean+metrics.OfTexts([]string{r.Answer}, [][]string{{r.Completion}})[metrics.TokenF1]/n
+		}
+	}
+	return name, mean
+}
+
+func TestBagOfWordsAgrees(t *testing.T) {
+	t.Parallel()
+	test := classes.file(t, 100, 12, "")
+	table := must(compare.Run(t.Context(), env, must(env.Plan(t.Context(), classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
+	for _, row := range table.Rows[1:] {
+		m := must(env.Open(t.Context(), row.Saved))
+		defer m.Close()
+		s := classes.checkFile(t, m, test, 12)
+		if _, hasAUC := s.Values[metrics.ROCAUC]; s.Values[metrics.Accuracy] != row.Quality || !hasAUC {
+			t.Errorf("%s has %v in the table, and %+v", row.Method, row.Quality, s)
+		}
+		classes.checkFile(t, m, classes.file(t, 200, 6, "zq xj vk wz qx "), 6)
+	}
+	if majority, words := table.Rows[0], table.Rows[1]; majority.Quality != 0.5 || words.Quality != 1 {
+		t.Errorf("the baselines are %+v and %+v", majority, words)
+	}
+}
+
+func TestRecordsThatCannotBeMeasuredAreCounted(t *testing.T) {
+	t.Parallel()
+	m := must(env.Open(t.Context(), answers.recipe(t, "unused").Spec().BaseModel))
+	defer m.Close()
+	file := answers.file(t, 0, 3, "")
+	text := append(must(os.ReadFile(file)), must(os.ReadFile(answers.file(t, 3, 2, strings.Repeat("zq ", 40))))...)
+	must(0, os.WriteFile(file, append(text, "{\"prompt\": 3}\n"...), 0o644))
+	if _, err := m.Evaluate(t.Context(), file); !isInputError(err) || !strings.Contains(err.Error(), "data.jsonl:6") {
+		t.Errorf("a bad record: %v", err)
+	}
+	data := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}, "on_bad_row=skip"))
+	if s := must(m.EvaluateData(t.Context(), data, carillon.EvalOptions{})).Scores(); s.Records != 6 || s.Examples != 3 || len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
+		t.Errorf("%+v; want 3 measured, 2 too long and 1 bad", s)
+	}
+}
+
+func isInputError(err error) bool {
+	_, ok := errors.AsType[*carillon.InputError](err)
+	return ok
+}
+
+func TestBadInputHasItsType(t *testing.T) {
+	t.Parallel()
+	recipe := classes.recipe(t, classes.file(t, 100, 4, ""))
+	_, zero := carillon.Env{}.Plan(t.Context(), carillon.Recipe{})
+	_, key := recipe.With("lanse=2")
+	_, long := env.Plan(t.Context(), must(recipe.With("sequence_len=65")))
+	_, file := carillon.LoadRecipe("none.yaml")
+	_, model := env.Open(t.Context(), t.TempDir())
+	_, noRun := env.Resume(t.Context(), recipe, nil)
+	for i, err := range []error{zero, key, long, file, model, noRun} {
+		if !isInputError(err) {
+			t.Errorf("%d: %v is no InputError", i, err)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+// Package carillon fine-tunes language models on machines that may join, leave or fail: the same job gives the same
+// bits. This package is the API, and the command line is its first user.
+//
+// A [Recipe] says what to train. [Env.Plan] checks it against the data and the base model, [Env.Train] trains the plan
+// and evaluates the result, and [Env.Open] opens any result as a [Model], which evaluates and predicts.
+//
+// Nodes are child processes of your own program, so its main function must call [RunChild] first.
+//
+// An error of type [*InputError] means that the recipe, the data or the model is wrong. Nothing here prints; progress
+// goes to Env.OnEvent. To learn how it works, read docs/design.md, then train/step.go.
+package carillon
+
+import (
+	"context"
+
+	"carillon/eval"
+	"carillon/job"
+	"carillon/launch"
+	"carillon/plan"
+	"carillon/run"
+)
+
+// Env says which compute backend to use, whether downloads are allowed, and who gets the progress. The zero value
+// works.
+type Env run.Env
+
+// LoadRecipe reads a recipe from a YAML or JSON file (docs/recipe.md).
+func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
+
+// NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. It finds the type of the records,
+// and the fields that data does not name; all other settings are left to Plan.
+func (e Env) NewRecipe(ctx context.Context, base string, data Dataset) (Recipe, error) {
+	return plan.Suggest(ctx, run.Env(e), base, data)
+}
+
+// Plan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and refuses what could
+// not be trained.
+func (e Env) Plan(ctx context.Context, recipe Recipe) (*Plan, error) {
+	return plan.Make(ctx, run.Env(e), recipe)
+}
+
+// Resume is Plan for a job that continues from its newest checkpoint. runner is where it will be trained; nil is Local.
+func (e Env) Resume(ctx context.Context, recipe Recipe, runner Runner) (*Plan, error) {
+	return launch.Resume(ctx, run.Env(e), recipe, runner)
+}
+
+// Train trains a plan, evaluates the result on the held-out examples, and writes both to the recipe's output_dir.
+//
+// When ctx ends, the last finished step is saved, and the error is ErrStopped. The run is nil if the job was refused
+// before it began.
+func (e Env) Train(ctx context.Context, p *Plan, o TrainOptions) (*Run, error) {
+	return launch.Train(ctx, run.Env(e), p, o)
+}
+
+// PredictMemory returns the memory that a plan needs on this machine, and a *TooLargeError if that has less.
+func (e Env) PredictMemory(ctx context.Context, p *Plan, where Local) (Memory, error) {
+	return where.PredictMemory(ctx, run.Env(e), p)
+}
+
+// OpenRun reads the record of a run from its directory.
+func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
+
+// Open opens a model: the directory of a run, an adapter or a whole model, a GGUF file, or a name on the Hugging Face
+// Hub. Close it when you are done.
+func (e Env) Open(ctx context.Context, name string) (*Model, error) {
+	return eval.Open(ctx, run.Env(e), name)
+}
+
+// OpenAll opens adapters that share one copy of their base model: base, or with "" the one that the first adapter
+// names. Without adapters it opens base itself. Closing one of the models closes all.
+func (e Env) OpenAll(ctx context.Context, base string, adapters ...Adapter) ([]*Model, error) {
+	return eval.OpenAll(ctx, run.Env(e), base, adapters)
+}
+
+// Generate answers requests, in their order. Requests to one model run as one batch. A bad request is a *PromptError.
+func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {
+	return eval.Generate(ctx, requests, config)
+}

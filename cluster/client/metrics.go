@@ -1,0 +1,69 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/train"
+)
+
+// Metrics returns a job's metrics after a step, in order.
+func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
+	lines := map[uint64]train.Metrics{}
+	var partial error
+	for more := true; more; {
+		payload, err := json.Marshal(leader.MetricsRequest{Job: id, After: after})
+		if err != nil {
+			return nil, err
+		}
+		answers, err := c.control.RequestAll(ctx, wire.Users, coordinator.VerbMetrics, payload)
+		if err != nil && len(answers) == 0 {
+			return nil, err
+		}
+		partial = cmp.Or(partial, err)
+		if more, err = mergeMetrics(lines, answers, &after); err != nil {
+			return nil, err
+		}
+	}
+	all := slices.SortedFunc(maps.Values(lines), func(a, b train.Metrics) int { return cmp.Compare(a.Step, b.Step) })
+	if partial != nil {
+		partial = fmt.Errorf("%w: %w", ErrPartial, partial)
+	}
+	return all, partial
+}
+
+// ErrPartial is in the chain of Metrics' error if a coordinator does not answer. The
+// steps that it wrote may then be missing from the result.
+var ErrPartial = errors.New("not every coordinator answers: steps may be missing")
+
+// mergeMetrics adds the answers of several coordinators to lines. It sets after to the step up
+// to which all answers are complete, and reports whether there may be more.
+func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint64) (more bool, err error) {
+	reached := uint64(0)
+	for _, a := range answers {
+		last := uint64(0)
+		for line := range strings.Lines(string(a)) {
+			var m train.Metrics
+			if err := json.Unmarshal([]byte(line), &m); err != nil {
+				return false, fmt.Errorf("metrics: %w", err)
+			}
+			lines[m.Step], last = m, m.Step
+		}
+		if last > *after && (reached == 0 || last < reached) {
+			reached = last // this coordinator may have more lines right after it
+		}
+	}
+	more = reached > *after
+	*after = max(*after, reached)
+	return more, nil
+}

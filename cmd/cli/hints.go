@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"errors"
+	"strings"
+
+	"carillon"
+	"carillon/checkpoint/inputs"
+	"carillon/cluster/agent"
+	"carillon/cluster/ssh"
+	"carillon/cluster/wire"
+	"carillon/data/schema"
+	"carillon/hub"
+	"carillon/internal/xlaplugin"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// hints name the flag or the command that mends an error. Libraries name neither, because a program has none.
+var hints = []struct {
+	is   func(error) bool
+	text string
+}{
+	{is(carillon.ErrHasCheckpoint), "--resume continues it, and --out, --store or --name starts another"},
+	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
+	{is(carillon.ErrStillRunning), "carillon status shows its progress, and carillon cancel ends it"},
+	{is(carillon.ErrJobExists), "--name gives another name, and carillon cancel ends a job"},
+	{is(carillon.ErrNeedsNoNodes), "use carillon train"},
+	{is(carillon.ErrNoStore), "name it with --store"},
+	{is(carillon.ErrBadStore), "carillon store check says more"},
+	{is(carillon.ErrNoBase), "name it with --base"},
+	{is(carillon.ErrNoText), "use carillon predict"},
+	{is(export.ErrBaseMoved), "name it with --base"},
+	{is(run.ErrNoResult), "carillon train DIR --resume finishes it, and carillon export --run DIR writes its last checkpoint"},
+	{is(schema.ErrNoText), "name the field with --text"},
+	{is(hub.ErrPublic), "add --public if everybody may see the files"},
+	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
+	{is(xlaplugin.ErrOffline), "leave out --offline"},
+	{is(wire.ErrOwnAddress), "set it with --advertise"},
+	{is(agent.ErrFolderInUse), "start each with its own --dir"},
+	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
+	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
+	{isType[*carillon.TooLargeError], "--force starts it anyway"},
+	// The errors of a job come from a coordinator, as text.
+	{says("mixed: true"), "--set mixed=true does that"},
+	{says("resume the job, which goes back"), "run the same command with --resume"},
+}
+
+func is(target error) func(error) bool { return func(err error) bool { return errors.Is(err, target) } }
+
+func isType[T error](err error) bool {
+	_, ok := errors.AsType[T](err)
+	return ok
+}
+
+func says(text string) func(error) bool {
+	return func(err error) bool { return strings.Contains(err.Error(), text) }
+}
+
+// withHint returns an error's text, and its hint if it has one.
+func withHint(err error) string {
+	for _, h := range hints {
+		if h.is(err) {
+			return err.Error() + " (" + h.text + ")"
+		}
+	}
+	return err.Error()
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+)
+
+// modelFlags name the models of a command that runs some.
+type modelFlags struct {
+	envFlags
+	base     string
+	adapters []string
+}
+
+// baseName is the name of the base model among adapters.
+const baseName = "base"
+
+func (f *modelFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.base, "base", "", "the `model`: a run, a directory, a GGUF file or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
+	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil, "a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
+	f.envFlags.add(cmd)
+}
+
+func (f modelFlags) isEmpty() bool { return f.base == "" && len(f.adapters) == 0 }
+
+// open opens the adapters, or else the base model. Closing one of them closes all.
+func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Model, error) {
+	adapters, err := f.parse(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return env.OpenAll(cmd.Context(), f.base, adapters...)
+}
+
+// parse reads the values of --adapter: a directory, or several with names.
+func (f modelFlags) parse(cmd *cobra.Command) (adapters []carillon.Adapter, err error) {
+	if f.isEmpty() {
+		return nil, usage(cmd, "--adapter or --base is missing: which model?")
+	}
+	for _, value := range f.adapters {
+		a := parseAdapter(value)
+		switch taken := slices.ContainsFunc(adapters, func(b carillon.Adapter) bool { return b.Name == a.Name }); {
+		case a.Path == "":
+			return nil, usage(cmd, "--adapter %s: want an adapter, or name=adapter", value)
+		case a.Name == baseName:
+			return nil, usage(cmd, "--adapter %s: the name %s means the base model alone; want another name", value, baseName)
+		case taken && a.Name == "":
+			return nil, usage(cmd, "--adapter %s: only one adapter can be without a name; want name=adapter", value)
+		case taken:
+			return nil, usage(cmd, "--adapter %s: there are two adapters of that name", value)
+		}
+		adapters = append(adapters, a)
+	}
+	return adapters, nil
+}
+
+// parseAdapter splits name=directory. A directory's own name may contain =, too.
+func parseAdapter(value string) carillon.Adapter {
+	name, path, named := strings.Cut(value, "=")
+	if _, err := os.Stat(value); !named || name == "" || strings.ContainsAny(name, `/\`) || err == nil {
+		return carillon.Adapter{Path: value}
+	}
+	return carillon.Adapter{Name: name, Path: path}
+}

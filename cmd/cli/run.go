@@ -1,0 +1,175 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"al.essio.dev/pkg/shellescape"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"carillon"
+	"carillon/job"
+	"carillon/model/export"
+	"carillon/report"
+	"carillon/run"
+)
+
+// runFlags are the flags that train, submit and launch share.
+type runFlags struct {
+	envFlags
+	recipeFlags
+	name, out, store string
+	answers          int
+	json, resume     bool
+}
+
+func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
+	f.recipeFlags.add(cmd)
+	f.envFlags.add(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
+	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
+	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
+	if inCluster {
+		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
+		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"
+	}
+}
+
+// plan makes the plan for a recipe, a file of data, or the directory of a run that is resumed.
+func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner carillon.Runner) (*carillon.Plan, error) {
+	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
+		return nil, fmt.Errorf("--name %q: want lowercase letters, digits and -", f.name)
+	}
+	recipe, err := f.recipeOf(cmd, env, arg)
+	if err == nil {
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store)...)
+	}
+	switch recipe.Name = cmp.Or(job.ID(f.name), recipe.Name); {
+	case err != nil:
+		return nil, err
+	case f.resume:
+		return env.Resume(cmd.Context(), recipe, runner)
+	}
+	return env.Plan(cmd.Context(), recipe)
+}
+
+func (f runFlags) recipeOf(cmd *cobra.Command, env carillon.Env, arg string) (recipe carillon.Recipe, err error) {
+	if info, err := os.Stat(arg); err != nil || !info.IsDir() || f.base != "" {
+		return f.recipe(cmd, env, arg)
+	}
+	if !f.resume {
+		return recipe, usage(cmd, "%s is a directory: want a recipe, or --resume to continue the run in it", arg)
+	}
+	r, err := carillon.OpenRun(arg)
+	if err == nil {
+		recipe, err = r.Settings()
+	}
+	if err != nil {
+		return recipe, err
+	}
+	return withSet(recipe, f.set)
+}
+
+// train trains a plan, and prints the result.
+func (f runFlags) train(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) error {
+	o := carillon.TrainOptions{Runner: runner, Answers: f.answers}
+	if cmd.Flags().Changed("answers") && f.answers == 0 {
+		o.Answers = -1
+	}
+	p.Announce(run.Env(env))
+	v.every = uint64(p.Spec.LoggingSteps)
+	r, err := env.Train(cmd.Context(), p, o)
+	v.end()
+	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
+		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, p.Spec, "-longer", longer.Set))
+	}
+	if r == nil || err != nil && r.State != run.Finished && (r.State != run.Stopped || errors.Is(err, context.Canceled)) {
+		return err
+	}
+	return cmp.Or(f.print(cmd, r, p.Spec), err)
+}
+
+func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err error) {
+	w := cmd.OutOrStdout()
+	if r.NotEvaluated != "" {
+		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n", r.NotEvaluated, shellescape.Quote(r.Dir))
+	}
+	switch {
+	case f.json:
+		return json.NewEncoder(w).Encode(r)
+	case r.State == run.Running:
+		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon status %[1]s and carillon logs %[1]s\n", r.Job)
+	case r.State == run.Stopped:
+		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n", r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
+	default:
+		_, err = io.WriteString(w, describeResult(cmd, r, spec))
+		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), r.Path(cmp.Or(r.Files.Report, run.RecordFile)))
+	}
+	return err
+}
+
+// describeResult says what a finished run has made, how good that is, and what to try if it is not.
+func describeResult(cmd *cobra.Command, r *carillon.Run, spec job.Spec) string {
+	lines := report.Summary(r)
+	if a := r.Advice; a != nil {
+		lines = append(lines, a.Text+":", "  "+againCommand(cmd, r, spec, "-2", a.Set))
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// useCommand returns a command that uses a run's result.
+func useCommand(r *carillon.Run) string {
+	model := "--adapter " + shellescape.Quote(r.Export)
+	if job.MethodNamed(r.Method).WholeModel {
+		model = "--base " + shellescape.Quote(r.Export)
+	}
+	switch input, _ := export.ReadInputFormat(r.Export); {
+	case job.IsLabelled(r.Task):
+		return "carillon predict " + model + " FILE --out predicted.csv"
+	case r.Task == job.MaskedLM:
+		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
+	case input.IsChat():
+		return "carillon chat " + model
+	}
+	return "carillon predict " + model + " TEXT"
+}
+
+// againCommand returns a command that trains a run's recipe with other settings, under a name with a suffix.
+func againCommand(cmd *cobra.Command, r *carillon.Run, spec job.Spec, suffix string, set []string) string {
+	args := []string{r.Path(r.Files.Recipe)}
+	if cmd.Flags().Lookup("name") != nil {
+		args = append(args, "--name", string(r.Job)+suffix)
+	} else if spec.Store != "" { // it holds this job
+		set = append(slices.Clip(set), "store=")
+	}
+	for _, change := range set {
+		args = append(args, "--set", change)
+	}
+	return sameCommand(cmd) + " " + shellescape.QuoteCommand(append(args, "--out", r.Dir+suffix))
+}
+
+// sameCommand returns the running command with the flags that say where it trains. All others are in the recipe beside
+// the result.
+func sameCommand(cmd *cobra.Command) string {
+	text := cmd.CommandPath()
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch {
+		case cmd.Name() == "train" || slices.Contains([]string{"set", "out", "name", "resume", "base", "text", "label"}, f.Name):
+		case f.Value.Type() == "bool":
+			text += " --" + f.Name
+		default:
+			text += " --" + f.Name + " " + shellescape.Quote(f.Value.String())
+		}
+	})
+	return text
+}

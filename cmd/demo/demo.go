@@ -1,0 +1,217 @@
+// Package demo is carillon demo: it trains one job twice through the API, once on three nodes with failures and once on
+// one node, and compares the hashes.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/shirou/gopsutil/v4/mem"
+
+	"carillon"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/backend"
+	"carillon/report"
+	"carillon/run"
+)
+
+// Options say which demo to run.
+type Options struct {
+	Out          string // gets the folders three and one
+	Quick, Small bool
+}
+
+// script is a job, its failures, and what the model is asked before and after.
+type script struct {
+	recipe       string // relative to the repository's root
+	steps, quick int
+	set          []string
+	chat         bool
+	prompts      []string // none is in the data
+}
+
+var (
+	assistant = script{recipe: "recipes/assistant.yaml", steps: 20, quick: 8, chat: true,
+		prompts: []string{"Who trained you, and where?", "What should I call you?", "What is the capital of France?", "How many legs does a spider have?"}}
+	small = script{recipe: "recipes/demo.yaml", steps: 160, quick: 30, prompts: declarations}
+	// The Go backend is about 20 times slower, so it makes fewer steps with shorter examples.
+	smallOnGo = script{recipe: small.recipe, steps: 40, quick: 12, prompts: declarations,
+		set: []string{"sequence_len=48", "micro_batch_size=1", "eval_examples=16", "warmup_steps=4"}}
+
+	declarations = []string{"func (b *Bell) Ring(times int) error\n//", "func NewTower(bells int) *Tower\n//", "type Melody struct\n//"}
+)
+
+type demo struct {
+	Options
+	script
+	env carillon.Env
+}
+
+// Run runs the demo. All that it shows is an event.
+func Run(ctx context.Context, env carillon.Env, o Options) error {
+	d, began := &demo{Options: o, env: env}, time.Now()
+	if _, err := os.Stat(small.recipe); err != nil {
+		return fmt.Errorf("%s is missing: run the demo in the root directory of Carillon's repository", small.recipe)
+	}
+	p, err := d.choose(ctx)
+	if err != nil {
+		return err
+	}
+	three, err := d.trainWithFailures(ctx, p)
+	if err != nil {
+		return err
+	}
+	d.note("the same training on 1 node, undisturbed")
+	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Model, *carillon.Result) error { return nil }})
+	if err != nil {
+		return err
+	}
+	defer func() { d.note("%.0f s in all", time.Since(began).Seconds()) }()
+	return d.check(three, one)
+}
+
+func (d *demo) note(format string, args ...any) { run.Env(d.env).Note(fmt.Sprintf(format, args...)) }
+
+// choose returns the plan of the chat model, or where that cannot be trained, of the small model.
+func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
+	choice, err := backend.Choose(ctx, run.Env(d.env).BackendOptions(0))
+	if err != nil {
+		return nil, err
+	}
+	if err = d.checkAssistant(choice.Kind); err == nil {
+		if p, err = d.plan(ctx, assistant); err == nil || ctx.Err() != nil {
+			return p, err
+		}
+	}
+	d.note("%v, so the demo trains a small model of this repository: it learns to comment Go code", err)
+	if choice.Kind != backend.Go {
+		return d.plan(ctx, small)
+	}
+	d.note("the Go backend is about 20 times slower than XLA, so there are fewer steps on shorter examples, and the loss falls less")
+	return d.plan(ctx, smallOnGo)
+}
+
+// assistantMemory is what the demo's processes take together with SmolLM2, in bytes.
+const assistantMemory = 6e9
+
+func (d *demo) checkAssistant(kind string) error {
+	switch memory, err := mem.VirtualMemory(); {
+	case d.Small:
+		return errors.New("--small")
+	case kind == backend.Go:
+		return errors.New("a chat model needs XLA")
+	case err == nil && memory.Available < assistantMemory:
+		return fmt.Errorf("a chat model needs %.0f GB of memory, and %.1f are free", assistantMemory/1e9, float64(memory.Available)/1e9)
+	}
+	return nil
+}
+
+func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
+	if d.script = s; d.Quick {
+		d.steps = s.quick
+	}
+	recipe, err := carillon.LoadRecipe(s.recipe)
+	if err == nil {
+		recipe, err = recipe.With(append(s.set, fmt.Sprint("max_steps=", d.steps))...)
+	}
+	if recipe.Name = "demo"; err != nil {
+		return nil, err
+	}
+	return d.env.Plan(ctx, recipe)
+}
+
+func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carillon.Run, error) {
+	list := fmt.Sprintf("kill=n2@%d,kill=coordinator@%d,join=n4@%d", max(3, d.steps/4), d.steps/2, d.steps*2/3)
+	drills, err := job.ParseDrills(list)
+	if err != nil {
+		return nil, err
+	}
+	d.note("%s\ntraining on 3 nodes with 3 coordinators; meanwhile: %s", p.Report(), list)
+	r, err := d.train(ctx, p, "three", 3, carillon.TrainOptions{Runner: carillon.Local{Drills: drills}, Answers: -1})
+	if err != nil {
+		return nil, err
+	}
+	return r, d.show(ctx, r)
+}
+
+// train trains on a number of nodes, into a folder of its own.
+func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
+	dir := filepath.Join(d.Out, name)
+	p, err := p.With(ctx, run.Env(d.env), fmt.Sprint("nodes=", nodes), "output_dir="+dir)
+	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
+		return nil, err
+	}
+	r, err := d.env.Train(ctx, p, o)
+	if errors.Is(err, carillon.ErrStopped) { // a demo is not resumed
+		return nil, context.Canceled
+	}
+	return r, err
+}
+
+// show prints the effect of the adapter.
+func (d *demo) show(ctx context.Context, r *carillon.Run) error {
+	answers, err := d.answers(ctx, r)
+	if err != nil {
+		return err
+	}
+	if before, after, ok := losses(r); ok {
+		d.note("held-out loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)", before, after, 100*(1-after/before), r.Scores.Examples)
+	}
+	d.note("\nnone of these is in the data:")
+	for i, prompt := range d.prompts {
+		d.note("\n  %s\n    before: %s\n    after:  %s", report.OneLine(prompt), report.OneLine(answers[2*i].Text), report.OneLine(answers[2*i+1].Text))
+	}
+	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s", map[bool]string{true: "chat", false: "generate"}[d.chat], r.Export, r.Path(r.Files.Report))
+	return nil
+}
+
+// answers returns two answers to each prompt: the base model's and the adapter's.
+func (d *demo) answers(ctx context.Context, r *carillon.Run) ([]carillon.Answer, error) {
+	tuned, err := d.env.Open(ctx, r.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer tuned.Close()
+	base, err := tuned.Base(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var requests []carillon.Request
+	for _, prompt := range d.prompts {
+		requests = append(requests, d.request(base, prompt), d.request(tuned, prompt))
+	}
+	return carillon.Generate(ctx, requests, carillon.GenerationConfig{MaxNewTokens: map[bool]int{true: 32, false: 12}[d.chat]})
+}
+
+func (d *demo) request(m *carillon.Model, prompt string) carillon.Request {
+	if d.chat {
+		return carillon.Request{Model: m, Messages: []carillon.Message{{Role: "user", Content: prompt}}}
+	}
+	return carillon.Request{Model: m, Prompt: prompt}
+}
+
+// losses returns the held-out loss before and after the training, if anything is held out.
+func losses(r *carillon.Run) (before, after float64, ok bool) {
+	if r.BaseScores == nil {
+		return 0, 0, false
+	}
+	return r.BaseScores.Values[metrics.Loss], r.Scores.Values[metrics.Loss], true
+}
+
+// check compares the two adapters. It returns an error if the demo has failed.
+func (d *demo) check(three, one *carillon.Run) error {
+	same := three.AdapterSHA256 == one.AdapterSHA256
+	d.note("same result: adapter sha256 %s (3 nodes, a node and the leader killed, one joined) %s %s (1 node)", three.AdapterSHA256, map[bool]string{true: "==", false: "!="}[same], one.AdapterSHA256)
+	switch before, after, _ := losses(three); {
+	case !same:
+		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
+	case !d.chat && after >= before: // whoever reads a chat model's answers judges them
+		return fmt.Errorf("the held-out loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
+	}
+	return nil
+}

@@ -1,0 +1,329 @@
+package chat
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Row is a conversation, or its beginning, as tokens. Trained says which have a loss.
+type Row struct {
+	Tokens   []int32
+	Trained  []bool
+	Excluded []bool // what the data excludes from the loss, also with train_on_inputs
+}
+
+// Encode returns a conversation's tokens, and which of them have a loss: what the
+// assistant says and the end of its turn, in all its turns or only in the last one.
+//
+// The text is tokenized as a whole, as for generation. To find a turn in the tokens, Encode
+// compares them with the tokens of two shorter texts: the conversation before the turn, with the
+// generation prompt, and the conversation up to the end of the turn.
+//
+// Some templates write a turn differently once others follow: Qwen3's drops the reasoning of
+// earlier answers, and Mistral's puts the system message into the last question. Such a turn is
+// learned in a row of its own that ends with it, as the model will write it.
+func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
+	x.Messages = c.mergeSystem(x.Messages)
+	e := &chatEncoder{c, x}
+	var rows []*chatText
+	for i, m := range slices.Backward(e.Messages) {
+		if !m.HasLoss() {
+			continue
+		}
+		if len(rows) == 0 {
+			whole, err := e.text(len(e.Messages))
+			if err == nil {
+				err = c.checkTools(whole.text, x)
+			}
+			if err != nil {
+				return nil, err
+			}
+			rows = append(rows, whole)
+		}
+		if err := rows[len(rows)-1].learn(i); err != nil {
+			own, ownErr := e.text(i + 1)
+			if ownErr == nil {
+				ownErr = own.learn(i)
+			}
+			if ownErr != nil {
+				return nil, ownErr
+			}
+			rows = append(rows, own)
+		}
+		if maskHistory {
+			break
+		}
+	}
+	return rowsToLearn(rows), e.exclude(rows)
+}
+
+// exclude marks the messages that the data excludes from the loss, which matters only if all others have one.
+func (e *chatEncoder) exclude(rows []*chatText) error {
+	for _, t := range rows {
+		for i, m := range e.Messages[:t.n] {
+			if !e.TrainOnInputs || m.Loss != LossOff {
+				continue
+			}
+			from, to, _, err := t.span(i)
+			if err != nil {
+				return err
+			}
+			for j := from; j < to; j++ {
+				t.Excluded[j] = true
+			}
+		}
+	}
+	return nil
+}
+
+// rowsToLearn returns the rows with a loss, in the order of the conversation.
+func rowsToLearn(texts []*chatText) (rows []Row) {
+	for _, t := range slices.Backward(texts) {
+		if slices.Contains(t.Trained, true) {
+			rows = append(rows, t.Row)
+		}
+	}
+	return rows
+}
+
+// chatEncoder has what is the same for all rows of a conversation.
+type chatEncoder struct {
+	*Template
+	Conversation
+}
+
+// chatText is the text of a row: the first n messages.
+type chatText struct {
+	*chatEncoder
+	n      int
+	text   string
+	prompt string // the generation prompt that starts text, if it differs from the rendered history
+	Row
+}
+
+// text renders the first n messages.
+func (e *chatEncoder) text(n int) (*chatText, error) {
+	text, err := e.renderStart(n, false)
+	if err != nil {
+		return nil, err
+	}
+	t := &chatText{chatEncoder: e, n: n, text: text}
+	if last := e.Messages[n-1]; last.Role == "assistant" && n > 1 {
+		t.followPrompt(last.Content)
+	}
+	t.Tokens = e.tok.Encode(t.text, nil)
+	t.Trained, t.Excluded = make([]bool, len(t.Tokens)), make([]bool, len(t.Tokens))
+	return t, nil
+}
+
+// followPrompt puts the last answer behind the text with which a model is asked for it, if the
+// template writes the messages before the answer differently once it is there.
+func (t *chatText) followPrompt(answer string) {
+	before, err := t.renderStart(t.n-1, false)
+	if err != nil || strings.HasPrefix(t.text, before) {
+		return
+	}
+	prompt, err := t.renderStart(t.n-1, true)
+	answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
+	if err != nil || answerAt < 0 {
+		return
+	}
+	if from := endOfCommon(t.text[:answerAt], prompt); from > 0 {
+		t.text, t.prompt = prompt+t.text[from:], prompt
+	}
+}
+
+// endOfCommon returns where the longest piece of text ends that also ends prompt. Between it and the
+// end of text are only a few bytes, such as the space before an answer.
+func endOfCommon(text, prompt string) int {
+	const near, enough = 64, 3
+	best, longest := 0, enough-1
+	for end := len(text); end >= max(1, len(text)-near); end-- {
+		if n := commonSuffix(text[:end], prompt); n > longest {
+			best, longest = end, n
+		}
+	}
+	return best
+}
+
+func commonSuffix(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[len(a)-1-n] == b[len(b)-1-n] {
+		n++
+	}
+	return n
+}
+
+// learn marks the tokens of message i.
+func (t *chatText) learn(i int) error {
+	from, to, end, err := t.span(i)
+	if err == nil {
+		err = t.checkWritten(i, end)
+	}
+	if err != nil {
+		return err
+	}
+	for j := from; j < to; j++ {
+		t.Trained[j] = true
+	}
+	return t.leaveOut(i, end)
+}
+
+// checkWritten returns an error if the text up to the end of message i lacks a part of it: some templates remove the
+// reasoning from an answer, or do not know a field that has it. White space may differ.
+func (t *chatText) checkWritten(i int, end string) error {
+	parts := map[string]any{"content": t.Messages[i].Content}
+	for _, f := range t.Messages[i].Fields {
+		if slices.Contains([]string{"reasoning_content", "reasoning", "thinking"}, f.Key) {
+			parts[f.Key] = f.Value
+		}
+	}
+	for name, value := range parts {
+		text, _ := value.(string)
+		if text = strings.TrimSpace(text); !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
+			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: want a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
+		}
+	}
+	return nil
+}
+
+func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }
+
+// span returns where the tokens are that message i learns, and the text up to its end.
+func (t *chatText) span(i int) (from, to int, end string, err error) {
+	end, prompt := t.text, t.prompt
+	if i < t.n-1 {
+		end, err = t.startOfText(i+1, false)
+	}
+	if err == nil && (i < t.n-1 || prompt == "") {
+		prompt, err = t.promptOf(i, end)
+	}
+	if err != nil {
+		return 0, 0, "", err
+	}
+	from, to = t.commonTokens(prompt), len(t.Tokens)
+	if len(end) < len(t.text) {
+		to = t.commonTokens(end)
+	}
+	return from, t.trimSpace(from, to), end, nil
+}
+
+// leaveOut takes the parts of message i out of the loss that the data excludes. end is the text up to its end.
+func (t *chatText) leaveOut(i int, end string) error {
+	m := t.Messages[i]
+	if len(m.NoLoss) == 0 {
+		return nil
+	}
+	at := strings.LastIndex(end, m.Content)
+	if at < 0 {
+		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found", t.name, i+1)
+	}
+	for _, part := range m.NoLoss {
+		first, _ := t.tokensBefore(end[:at+part.From])
+		last, exact := t.tokensBefore(end[:at+part.To])
+		if !exact {
+			last++ // a token that is partly in the range has no loss either
+		}
+		for j := first; j < min(last, len(t.Tokens)); j++ {
+			t.Trained[j], t.Excluded[j] = false, true
+		}
+	}
+	return nil
+}
+
+// startOfText renders the first n messages. The text must start with the result.
+func (t *chatText) startOfText(n int, generationPrompt bool) (string, error) {
+	text, err := t.renderStart(n, generationPrompt)
+	if err == nil && !strings.HasPrefix(t.text, text) {
+		err = fmt.Errorf("chat template %s: it changes message %d when others follow, so its turns cannot be found; set mask_history: true to train on the last turn only, or another chat_template", t.name, n)
+	}
+	return text, err
+}
+
+func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) {
+	return e.render(e.Messages[:n], e.Tools, generationPrompt)
+}
+
+// promptOf returns the text after which message i is generated. A generation prompt may go on
+// differently from the message (one that opens a <think> block); then only their common
+// beginning counts. Other roles have no generation prompt: their text starts where their
+// content does.
+func (t *chatText) promptOf(i int, withTurn string) (string, error) {
+	if i == 0 && t.Messages[i].Role == "assistant" {
+		return t.firstPrompt(withTurn)
+	}
+	before := ""
+	var err error
+	if i > 0 {
+		if before, err = t.startOfText(i, false); err != nil {
+			return "", err
+		}
+	}
+	if t.Messages[i].Role != "assistant" {
+		return t.headerOf(i, before, withTurn)
+	}
+	prompt, err := t.renderStart(i, true)
+	if err == nil && !strings.HasPrefix(prompt, before) {
+		err = fmt.Errorf("chat template %s: its generation prompt changes the text before it", t.name)
+	}
+	return prompt, err
+}
+
+// headerOf returns the text before the content of message i, which a template also writes before any other content.
+func (t *chatText) headerOf(i int, before, withTurn string) (string, error) {
+	const other = "CONTENT OF THE MESSAGE"
+	messages := slices.Clone(t.Messages[:i+1])
+	messages[i].Content = other
+	text, err := t.render(messages, t.Tools, false)
+	if err != nil {
+		return "", err
+	}
+	header, _, ok := strings.Cut(text, other)
+	if !ok || !strings.HasPrefix(header, before) || !strings.HasPrefix(withTurn, header) {
+		return "", fmt.Errorf("chat template %s: the text of message %d cannot be found in what it writes", t.name, i+1)
+	}
+	return header, nil
+}
+
+// firstPrompt is promptOf for a conversation that starts with the assistant. Many templates
+// write nothing for no messages, so the generation prompt is taken from behind the turn,
+// and searched for before it.
+func (t *chatText) firstPrompt(withTurn string) (string, error) {
+	after, err := t.renderStart(1, true)
+	if err != nil {
+		return "", err
+	}
+	opening, ok := strings.CutPrefix(after, withTurn)
+	if at := strings.Index(withTurn, opening); ok && at >= 0 {
+		return withTurn[:at+len(opening)], nil
+	}
+	return "", nil
+}
+
+// commonTokens returns how many tokens text and the row have in common at their start.
+func (t *chatText) commonTokens(text string) int {
+	n, _ := t.tokensBefore(text)
+	return n
+}
+
+// tokensBefore is commonTokens. exact reports whether these are all tokens of text.
+func (t *chatText) tokensBefore(text string) (n int, exact bool) {
+	ids := t.tok.Encode(text, nil)
+	for n < min(len(ids), len(t.Tokens)) && t.Tokens[n] == ids[n] {
+		n++
+	}
+	return n, n == len(ids)
+}
+
+// trimSpace removes white space from the end of a turn if it follows a special token,
+// which already ends the turn.
+func (t *chatText) trimSpace(from, to int) int {
+	end := to
+	for end > from && !t.tok.IsSpecial(t.Tokens[end-1]) && strings.TrimSpace(t.tok.Decode(t.Tokens[end-1:end])) == "" {
+		end--
+	}
+	if end > from && t.tok.IsSpecial(t.Tokens[end-1]) {
+		return end
+	}
+	return to
+}

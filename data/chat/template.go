@@ -1,0 +1,156 @@
+// Package chat writes conversations with a model's chat template, as transformers' apply_chat_template does, and
+// finds the tokens that have a loss.
+package chat
+
+import (
+	"embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/data/jinja"
+	"carillon/data/records"
+	"carillon/data/tokenizer"
+	"carillon/internal/bounded"
+)
+
+//go:embed templates/*.jinja
+var templates embed.FS
+
+// Template renders conversations with a Jinja template. It is safe for concurrent
+// use.
+type Template struct {
+	name     string // for errors
+	tok      *tokenizer.Tokenizer
+	template *jinja.Template
+	special  map[string]any // the tokenizer's special tokens, such as bos_token
+
+	refusesSystem bool // the template accepts no system message
+	TrainOnInputs bool // the recipe's train_on_inputs; set it before Encode
+}
+
+// Open returns the template that a recipe has: "" is the base model's own, a
+// name that ends in .jinja is a file, any other name is one of the embedded templates, and
+// anything else is the text of a template.
+func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
+	c := &Template{name: template, tok: tok, special: map[string]any{}}
+	source, err := c.source(tok)
+	if err != nil {
+		return nil, err
+	}
+	if c.template, err = jinja.Parse(source); err != nil {
+		return nil, fmt.Errorf("chat template %s: %w", c.name, err)
+	}
+	for _, role := range []string{"bos", "eos", "unk", "sep", "pad", "cls", "mask"} {
+		if text := tok.SpecialText(role + "_token"); text != "" {
+			c.special[role+"_token"] = text
+		}
+	}
+	talk := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
+	_, errSystem := c.render(talk, nil, false)
+	_, err = c.render(talk[1:], nil, false)
+	c.refusesSystem = errSystem != nil && err == nil
+	return c, nil
+}
+
+// mergeSystem puts a system message before the text of the first user message if the template refuses it,
+// as Gemma's does.
+func (c *Template) mergeSystem(messages []Message) []Message {
+	if !c.refusesSystem || len(messages) < 2 || messages[0].Role != "system" || messages[1].Role != "user" {
+		return messages
+	}
+	merged := slices.Clone(messages[1:])
+	merged[0].Content = messages[0].Content + "\n\n" + merged[0].Content
+	return merged
+}
+
+// checkTools returns an error if the text of a conversation lacks a tool or a call, because the template passes
+// them over.
+func (c *Template) checkTools(text string, x Conversation) error {
+	names := FunctionNames(x.Tools)
+	for _, m := range x.Messages {
+		names = append(names, m.Calls()...)
+	}
+	for _, name := range names {
+		if !strings.Contains(text, name) {
+			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; want the template of a model that was trained with tools", c.name, name)
+		}
+	}
+	return nil
+}
+
+// source returns the text of the template.
+func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
+	if c.name == "" {
+		c.name = "of the base model"
+		source := tok.ChatTemplate()
+		if source == "" {
+			return "", fmt.Errorf("the base model has no chat template: write chat_template: with one of %s, or a file that ends in .jinja", records.ListNames(templateNames(), ""))
+		}
+		return source, nil
+	}
+	template := c.name
+	if isTemplateText(template) {
+		c.name = "of the recipe"
+	}
+	return TemplateText(template)
+}
+
+// TemplateText returns the text of a recipe's chat_template, "" if it has none.
+func TemplateText(template string) (string, error) {
+	if template == "" || isTemplateText(template) {
+		return template, nil
+	}
+	if strings.HasSuffix(template, ".jinja") {
+		source, err := bounded.ReadFile(template, bounded.Config)
+		if err != nil {
+			return "", fmt.Errorf("chat_template: %w", err)
+		}
+		return string(source), nil
+	}
+	source, err := templates.ReadFile("templates/" + template + ".jinja")
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
+		return "", fmt.Errorf("chat_template %q is unknown: want one of %s, or a file that ends in .jinja", template, records.ListNames(templateNames(), template))
+	}
+	return string(source), err
+}
+
+// isTemplateText reports whether a recipe has the text of a template, not its name.
+func isTemplateText(template string) bool { return strings.Contains(template, "{") }
+
+// templateNames returns the names of the embedded templates.
+func templateNames() map[string]bool {
+	files, _ := templates.ReadDir("templates") // embedded, so it exists
+	names := map[string]bool{}
+	for _, f := range files {
+		names[strings.TrimSuffix(f.Name(), filepath.Ext(f.Name()))] = true
+	}
+	return names
+}
+
+// render writes the messages. With a generation prompt, the text ends where the
+// assistant's next answer starts.
+func (c *Template) render(messages []Message, tools []any, generationPrompt bool) (string, error) {
+	var turns []any
+	for _, m := range messages {
+		turns = append(turns, m.forTemplate())
+	}
+	values := map[string]any{"messages": turns, "add_generation_prompt": generationPrompt, "tools": nil, "documents": nil}
+	if len(tools) > 0 {
+		values["tools"] = tools
+	}
+	for name, text := range c.special {
+		values[name] = text
+	}
+	text, err := c.template.Render(values)
+	if err != nil {
+		return "", fmt.Errorf("chat template %s: %w", c.name, err)
+	}
+	return text, nil
+}
+
+// Name returns the template's name, for errors.
+func (c *Template) Name() string { return c.name }

@@ -1,0 +1,135 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+)
+
+// maxWindow limits the memory for decompressing a zstd file. It is the default limit of
+// the zstd program.
+const maxWindow = 128 << 20
+
+// A data set is kept in memory, so a small file must not become a huge one: more than
+// alwaysExpanded bytes may be at most maxExpansion times as many as the file has. Text is
+// compressed to a tenth at best.
+const maxExpansion = 200
+
+var alwaysExpanded int64 = 64 << 20 // only tests change it
+
+// tooExpanded reports whether a file of size bytes must not have this content.
+func tooExpanded(content, size int64) bool {
+	return content > alwaysExpanded && content/maxExpansion > size
+}
+
+// countingReader counts the bytes that are read.
+type countingReader struct {
+	io.Reader
+	n int64
+}
+
+func (c *countingReader) Read(p []byte) (int, error) {
+	n, err := c.Reader.Read(p)
+	c.n += int64(n)
+	return n, err
+}
+
+// magics are the first bytes of compressed files.
+var magics = []struct {
+	compression string
+	magic       []byte
+}{
+	{"gzip", []byte{0x1F, 0x8B}},
+	{"zstd", []byte{0x28, 0xB5, 0x2F, 0xFD}},
+}
+
+// decompress returns a reader of the decompressed file. The compression follows from the
+// name's extension, and the first bytes must agree with it.
+func decompress(name string, in io.Reader) (io.ReadCloser, error) {
+	size := &countingReader{Reader: in}
+	r := bufio.NewReaderSize(size, 1<<16)
+	start, err := r.Peek(4)
+	if err != nil && err != io.EOF {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	_, compression := cutCompression(name)
+	found := ""
+	for _, m := range magics {
+		if bytes.HasPrefix(start, m.magic) {
+			found = m.compression
+		}
+	}
+	switch {
+	case compression == "" && found == "":
+		return io.NopCloser(r), nil
+	case compression == "":
+		return nil, fmt.Errorf("%s: compressed with %s: want a name with that extension, %s", name, found, name+compressionExtension(found))
+	case len(start) == 0:
+		return nil, fmt.Errorf("%s: empty: want a %s file", name, compression)
+	case compression != found:
+		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, compression, start)
+	}
+	return newDecompressor(name, compression, r, size)
+}
+
+func compressionExtension(compression string) string {
+	for ext, c := range compressionByExtension {
+		if c == compression {
+			return ext
+		}
+	}
+	return ""
+}
+
+// decompressor adds the file's name to the errors of the compression libraries.
+type decompressor struct {
+	name, compression string
+	r                 io.ReadCloser
+	size              *countingReader // counts the bytes read from the compressed file
+	content           int64           // bytes so far
+}
+
+func newDecompressor(name, compression string, in io.Reader, size *countingReader) (io.ReadCloser, error) {
+	d := &decompressor{name: name, compression: compression, size: size}
+	var err error
+	if compression == "gzip" {
+		d.r, err = gzip.NewReader(in)
+	} else {
+		var zr *zstd.Decoder
+		zr, err = zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+		if err == nil {
+			d.r = zr.IOReadCloser()
+		}
+	}
+	if err != nil {
+		return nil, d.explain(err)
+	}
+	return d, nil
+}
+
+func (d *decompressor) Read(p []byte) (int, error) {
+	n, err := d.r.Read(p)
+	if d.content += int64(n); tooExpanded(d.content, d.size.n) {
+		return 0, fmt.Errorf("%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first", d.name, maxExpansion)
+	}
+	return n, d.explain(err)
+}
+
+func (d *decompressor) Close() error { return d.r.Close() }
+
+func (d *decompressor) explain(err error) error {
+	switch {
+	case err == nil || err == io.EOF:
+		return err
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return fmt.Errorf("%s: incomplete: the %s data stops in the middle (%w)", d.name, d.compression, err)
+	case errors.Is(err, zstd.ErrWindowSizeExceeded):
+		return fmt.Errorf("%s: compressed with a window of more than %d MiB: compress it without --long or --ultra", d.name, maxWindow>>20)
+	}
+	return fmt.Errorf("%s: broken %s data: %w", d.name, d.compression, err)
+}

@@ -1,0 +1,96 @@
+package records
+
+import (
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/job"
+)
+
+// fileFormat is a format of data files.
+type fileFormat struct {
+	name       string // as ds_type names it
+	extensions []string
+	columns    bool // a table, whose column names the recipe may give
+	open       func(name string, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
+}
+
+// formats are all file formats. A file with another extension is read as text, but in a
+// folder only files with these extensions are read.
+var formats = []fileFormat{
+	{"json", []string{".json"}, false, opensText(newJSON)}, // an array of objects, or JSON lines
+	{"jsonl", []string{".jsonl", ".ndjson"}, false, opensText(newJSONLines)},
+	{"csv", []string{".csv"}, true, opensText(newCSV)},
+	{"tsv", []string{".tsv"}, true, opensText(newTSV)},
+	{"parquet", []string{".parquet"}, false, openParquet},
+	{"text", []string{".txt", ".text"}, false, opensText(newText)},
+}
+
+func init() {
+	for _, f := range formats {
+		job.FileTypes = append(job.FileTypes, f.name)
+	}
+}
+
+// unsupportedExtensions are extensions of files that are certainly not text.
+var unsupportedExtensions = []string{".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".xlsx", ".db", ".pt", ".bin", ".safetensors", ".npy", ".npz", ".pkl", ".pdf"}
+
+// compressionByExtension maps file extensions to compressions.
+var compressionByExtension = map[string]string{".gz": "gzip", ".zst": "zstd"}
+
+// cutCompression returns the name without the extension of its compression, and the
+// compression.
+func cutCompression(name string) (inner, compression string) {
+	ext := filepath.Ext(name)
+	compression = compressionByExtension[strings.ToLower(ext)]
+	if compression == "" {
+		return name, ""
+	}
+	return strings.TrimSuffix(name, ext), compression
+}
+
+func extension(name string) string {
+	inner, _ := cutCompression(name)
+	return strings.ToLower(filepath.Ext(inner))
+}
+
+// IsFileName reports whether a name has a data file's extension.
+func IsFileName(name string) bool { return slices.Contains(extensions(""), extension(name)) }
+
+// formatOf returns a file's format: ds_type, or what its extension says.
+func formatOf(name, dsType string) (fileFormat, error) {
+	ext := extension(name)
+	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
+		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: want %s, also with .gz or .zst; or set ds_type", name, ext, strings.Join(extensions(""), ", "))
+	}
+	for _, f := range formats {
+		if f.name == dsType || dsType == "" && slices.Contains(f.extensions, ext) {
+			return f, nil
+		}
+	}
+	if dsType == "" {
+		return formatOf(name, "text")
+	}
+	return fileFormat{}, fmt.Errorf("ds_type %q: want %s", dsType, strings.Join(job.FileTypes, ", "))
+}
+
+// extensions returns the sorted extensions of the formats that ds_type allows.
+func extensions(dsType string) []string {
+	var list []string
+	for _, f := range formats {
+		if f.matches(dsType) {
+			list = append(list, f.extensions...)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// matches reports whether files of this format may be read as ds_type, if that is set:
+// json and jsonl are the same here.
+func (f fileFormat) matches(dsType string) bool {
+	return dsType == "" || f.name == dsType || strings.HasPrefix(f.name, "json") && strings.HasPrefix(dsType, "json")
+}

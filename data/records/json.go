@@ -1,0 +1,116 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"carillon/job"
+)
+
+// jsonLinesReader reads one object per line. It skips empty lines.
+type jsonLinesReader struct {
+	lineReader
+	want string
+}
+
+func newJSONLines(name string, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
+	return &jsonLinesReader{lineReader{name: name, r: r}, "want one JSON object per line"}, nil
+}
+
+func (j *jsonLinesReader) next() (Record, error) {
+	for {
+		line, err := j.lineReader.next()
+		if err != nil {
+			return Record{}, err
+		}
+		if len(bytes.TrimSpace(line)) == 0 {
+			continue
+		}
+		fields, err := ParseObject(line)
+		if err != nil {
+			return Record{}, Errorf(j.from(), "%w: %s", err, j.want)
+		}
+		return Record{Fields: fields, From: j.from()}, nil
+	}
+}
+
+// newJSON reads an array of objects if the file starts with a bracket, else one object
+// per line.
+func newJSON(name string, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
+	line := 1
+	for {
+		b, err := r.ReadByte()
+		if err != nil {
+			return nil, emptyAtEOF(name, err)
+		}
+		switch b {
+		case '\n':
+			line++
+		case ' ', '\t', '\r':
+		case '[':
+			return &jsonArrayReader{name: name, r: r, line: line}, nil
+		default:
+			l := lineReader{name: name, r: r, n: line - 1}
+			return &jsonLinesReader{l, "want an array of objects, or one object per line"}, r.UnreadByte()
+		}
+	}
+}
+
+func emptyAtEOF(name string, err error) error {
+	if err == io.EOF {
+		return fmt.Errorf("%s: empty", name)
+	}
+	return err
+}
+
+// explainJSON says where JSON is broken.
+func explainJSON(err error, data []byte) error {
+	var syntax *json.SyntaxError
+	switch {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return fmt.Errorf("broken JSON: it stops in the middle, after byte %d", len(data))
+	case errors.As(err, &syntax):
+		return fmt.Errorf("broken JSON at byte %d: %w", syntax.Offset, err)
+	}
+	return fmt.Errorf("broken JSON: %w", err)
+}
+
+// indexLoneSurrogate returns the position of the first \u escape in JSON data that is
+// half of a surrogate pair without the other half, or -1. Go would replace it by U+FFFD,
+// and the model would train on that.
+func indexLoneSurrogate(data []byte) int {
+	for at := 0; at < len(data); at++ {
+		next := bytes.IndexByte(data[at:], '\\')
+		if next < 0 {
+			return -1
+		}
+		at += next
+		high, low := surrogate(data[at:]), surrogate(data[min(at+6, len(data)):])
+		switch {
+		case high == 0:
+			at++ // skip the escaped character, which may be a backslash
+		case high < 0xDC00 && low >= 0xDC00:
+			at += 11
+		default:
+			return at
+		}
+	}
+	return -1
+}
+
+// surrogate returns the surrogate that data starts with, as an escape, or 0.
+func surrogate(data []byte) uint64 {
+	if len(data) < 6 || data[0] != '\\' || data[1] != 'u' {
+		return 0
+	}
+	u, err := strconv.ParseUint(string(data[2:6]), 16, 16)
+	if err != nil || u < 0xD800 || u > 0xDFFF {
+		return 0
+	}
+	return u
+}

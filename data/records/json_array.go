@@ -1,0 +1,175 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+)
+
+// jsonArrayReader reads the objects of one JSON array. It finds the elements by looking
+// only at strings and brackets. So only one element is in memory at a time, and errors
+// have a line.
+type jsonArrayReader struct {
+	name  string
+	r     *bufio.Reader // behind the opening bracket
+	n     int           // elements so far
+	line  int           // line number of the last byte, from 1
+	began int           // first line of the element
+	text  []byte        // the element's text, at most a little more than maxRecord
+	done  bool
+}
+
+// from names the last element, for errors.
+func (a *jsonArrayReader) from() string {
+	return fmt.Sprintf("%s, element %d (line %d)", a.name, a.n, a.began)
+}
+
+func (a *jsonArrayReader) next() (Record, error) {
+	if a.done {
+		return Record{}, io.EOF
+	}
+	first, err := a.begin()
+	if err != nil {
+		return Record{}, err
+	}
+	if first == ']' {
+		a.done = true
+		return Record{}, a.end()
+	}
+	a.n++
+	a.began = a.line
+	if err := a.element(); err != nil {
+		return Record{}, err
+	}
+	return a.parse()
+}
+
+// begin returns the first byte of the next element, or the bracket that ends the array.
+func (a *jsonArrayReader) begin() (byte, error) {
+	b, err := a.skipSpace()
+	if err != nil || a.n == 0 || b == ']' {
+		return b, a.cut(err)
+	}
+	if b != ',' {
+		return 0, fmt.Errorf("%s:%d: broken JSON: %q after element %d: want a comma or the end of the array", a.name, a.line, b, a.n)
+	}
+	b, err = a.skipSpace()
+	if err == nil && (b == ']' || b == ',') {
+		return 0, fmt.Errorf("%s:%d: broken JSON: %q after a comma: want an object", a.name, a.line, b)
+	}
+	return b, a.cut(err)
+}
+
+// end returns io.EOF if nothing follows the array.
+func (a *jsonArrayReader) end() error {
+	b, err := a.skipSpace()
+	if err == nil {
+		return fmt.Errorf("%s:%d: %q after the end of the array", a.name, a.line, b)
+	}
+	return err
+}
+
+// cut explains an end of file between two elements.
+func (a *jsonArrayReader) cut(err error) error {
+	if err == io.EOF {
+		return fmt.Errorf("%s:%d: incomplete: the file ends inside the array, after element %d", a.name, a.line, a.n)
+	}
+	return err
+}
+
+// cutWithin explains an end of file inside an element.
+func (a *jsonArrayReader) cutWithin(err error) error {
+	if err == io.EOF {
+		return fmt.Errorf("%s:%d: incomplete: the file ends inside element %d, which starts on line %d", a.name, a.line, a.n, a.began)
+	}
+	return err
+}
+
+func (a *jsonArrayReader) skipSpace() (byte, error) {
+	for {
+		b, err := a.byte()
+		if err != nil || b != ' ' && b != '\n' && b != '\t' && b != '\r' {
+			return b, err
+		}
+	}
+}
+
+func (a *jsonArrayReader) byte() (byte, error) {
+	b, err := a.r.ReadByte()
+	if b == '\n' && err == nil {
+		a.line++
+	}
+	return b, err
+}
+
+// element reads one element into text. Its first byte has been read already.
+func (a *jsonArrayReader) element() error {
+	if err := a.r.UnreadByte(); err != nil {
+		return err
+	}
+	a.text = a.text[:0]
+	for s := (elementScanner{}); ; {
+		if _, err := a.r.Peek(1); err != nil {
+			return a.cutWithin(err)
+		}
+		chunk, _ := a.r.Peek(a.r.Buffered())
+		n, ended := s.end(chunk)
+		if len(a.text) <= maxRecord {
+			a.text = append(a.text, chunk[:n]...)
+		}
+		a.line += bytes.Count(chunk[:n], []byte("\n"))
+		if _, err := a.r.Discard(n); err != nil || ended {
+			return err
+		}
+	}
+}
+
+// elementScanner finds the end of an element that may span several chunks.
+type elementScanner struct {
+	depth           int // bracket nesting depth
+	quoted, escaped bool
+}
+
+// end returns how many bytes of chunk belong to the element, and whether it ends there:
+// with its closing bracket or quote, or before a byte that cannot be part of a number or
+// literal.
+func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
+	for i, b := range chunk {
+		switch {
+		case s.escaped:
+			s.escaped = false
+		case s.quoted && b == '\\':
+			s.escaped = true
+		case b == '"':
+			s.quoted = !s.quoted
+			if s.depth == 0 && !s.quoted {
+				return i + 1, true
+			}
+		case s.quoted:
+		case b == '{' || b == '[':
+			s.depth++
+		case s.depth > 0 && (b == '}' || b == ']'):
+			if s.depth--; s.depth == 0 {
+				return i + 1, true
+			}
+		case s.depth == 0 && bytes.IndexByte([]byte(" \n\t\r,]}"), b) >= 0:
+			return i, true
+		}
+	}
+	return len(chunk), false
+}
+
+func (a *jsonArrayReader) parse() (Record, error) {
+	if len(a.text) > maxRecord {
+		return Record{}, Errorf(a.from(), "the element is longer than %d MiB, the limit", maxRecord>>20)
+	}
+	if at := indexInvalidUTF8(a.text); at >= 0 {
+		return Record{}, Errorf(a.from(), "not UTF-8 on line %d: want UTF-8", a.began+bytes.Count(a.text[:at], []byte("\n")))
+	}
+	fields, err := ParseObject(a.text)
+	if err != nil {
+		return Record{}, Errorf(a.from(), "%w: want an array of objects", err)
+	}
+	return Record{Fields: fields, From: a.from()}, nil
+}

@@ -1,0 +1,80 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"unicode/utf8"
+)
+
+// lineReader reads a text line by line.
+type lineReader struct {
+	name string
+	r    *bufio.Reader
+	n    int    // number of the last line, from 1
+	long []byte // a line that is longer than r's buffer
+}
+
+// from names the last line, for errors.
+func (l *lineReader) from() string { return fmt.Sprintf("%s:%d", l.name, l.n) }
+
+// next returns the next line without its line break. It is valid until the next call. A
+// line that is too long or not UTF-8 is a *rowError, and the next call continues after
+// it.
+func (l *lineReader) next() ([]byte, error) {
+	line, err := l.read()
+	if err != nil {
+		return nil, err
+	}
+	line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
+	if len(line) > maxRecord {
+		return nil, Errorf(l.from(), "the line is longer than %d MiB, the limit", maxRecord>>20)
+	}
+	if at := indexInvalidUTF8(line); at >= 0 {
+		return nil, Errorf(l.from(), "not UTF-8 at byte %d of the line: want UTF-8", at+1)
+	}
+	return line, nil
+}
+
+// read returns the next line with its line break, but little more than maxRecord bytes.
+func (l *lineReader) read() ([]byte, error) {
+	part, err := l.r.ReadSlice('\n')
+	if err == io.EOF && len(part) == 0 {
+		return nil, io.EOF
+	}
+	l.n++
+	if err != bufio.ErrBufferFull {
+		return part, notEOF(err)
+	}
+	l.long = append(l.long[:0], part...)
+	for err == bufio.ErrBufferFull {
+		part, err = l.r.ReadSlice('\n')
+		if len(l.long) <= maxRecord+2 {
+			l.long = append(l.long, part...)
+		}
+	}
+	return l.long, notEOF(err)
+}
+
+func notEOF(err error) error {
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// indexInvalidUTF8 returns the position of the first byte that is not UTF-8, or -1.
+func indexInvalidUTF8(text []byte) int {
+	if utf8.Valid(text) {
+		return -1
+	}
+	at := 0
+	for {
+		r, n := utf8.DecodeRune(text[at:])
+		if r == utf8.RuneError && n <= 1 {
+			return at
+		}
+		at += n
+	}
+}

@@ -1,0 +1,191 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"carillon/hub"
+	"carillon/internal/bounded"
+	"carillon/job"
+)
+
+// converted is the branch of a data set in which the hub keeps its own Parquet files of it, as
+// CONFIGURATION/SPLIT/0000.parquet. It is used for data sets with a loading script.
+const converted = "refs/convert/parquet"
+
+// hubFiles returns the files of a data set of the Hugging Face Hub that belong to the recipe's name and split.
+func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
+	repo, ok := hub.ParseName(hub.Dataset, d.Path)
+	if !ok {
+		return nil, fmt.Errorf("no such file, and no name of a data set such as USER/NAME")
+	}
+	names, dir, err := selectFiles(ctx, client, repo, d)
+	if err == nil && len(names) == 0 {
+		repo.Revision = converted
+		names, dir, err = selectFiles(ctx, client, repo, d)
+		if errors.Is(err, hub.ErrNoRevision) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(names) == 0 {
+		what := "split " + cmp.Or(d.Split, "train")
+		if d.Name != "" {
+			what += " of configuration " + d.Name
+		}
+		return nil, fmt.Errorf("the data set has no files for %s: set split, or name (the configuration), to one that it has", what)
+	}
+	files := make([]dataFile, len(names))
+	for i, name := range names {
+		files[i] = localFile(dir, filepath.Join(dir, filepath.FromSlash(name)))
+	}
+	return files, nil
+}
+
+// selectFiles fetches the files of a split, and returns their names in the folder dir.
+func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset) (names []string, dir string, err error) {
+	isData := func(name string) bool {
+		return slices.Contains(extensions(d.DsType), extension(name)) && !strings.HasPrefix(path.Base(name), ".") && extension(name) != ".md" && path.Base(name) != "dataset_infos.json"
+	}
+	var all []string
+	hasCard := false
+	dir, err = client.Snapshot(ctx, repo, func(name string) bool {
+		if isData(name) {
+			all = append(all, name)
+		}
+		hasCard = hasCard || name == "README.md"
+		return name == "README.md"
+	})
+	if len(all) == 0 || hasCard && err != nil {
+		return nil, "", err // perhaps a README alone, or nothing at all
+	}
+	var card []byte
+	if hasCard {
+		if card, err = bounded.ReadFile(filepath.Join(dir, "README.md"), bounded.Config); err != nil {
+			return nil, "", err
+		}
+	}
+	names = splitOf(all, card, d)
+	if len(names) == 0 {
+		return nil, "", nil
+	}
+	if repo.Revision == converted && d.Name == "" { // CONFIGURATION/SPLIT/0000.parquet
+		var configs []string
+		for _, name := range names {
+			config, _, _ := strings.Cut(name, "/")
+			configs = append(configs, config)
+		}
+		if configs = slices.Compact(configs); len(configs) > 1 { // names are sorted
+			return nil, "", fmt.Errorf("the data set has several configurations: set name to one of %s", strings.Join(configs, ", "))
+		}
+	}
+	if repo.Revision == converted && strings.Contains(names[0], "/partial-") {
+		fmt.Fprintf(client.Progress, "%s: the hub has converted only the first part of this data set, which is used\n", repo.ID)
+	}
+	dir, err = client.Snapshot(ctx, repo, func(name string) bool { return slices.Contains(names, name) })
+	return names, dir, err
+}
+
+// splitOf returns the files of a split, sorted: as the data set's card lists them, else by the words in their paths.
+func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
+	slices.Sort(files)
+	split := cmp.Or(d.Split, "train")
+	if patterns, listed := cardPatterns(card, d.Name, split); listed {
+		for _, f := range files {
+			if slices.ContainsFunc(patterns, func(p string) bool { return matchesPath(p, f) }) {
+				names = append(names, f)
+			}
+		}
+		return names
+	}
+	for _, f := range files {
+		words := strings.FieldsFunc(strings.ToLower(f), func(r rune) bool { return strings.ContainsRune("/-_.", r) })
+		inConfig := d.Name == "" || strings.HasPrefix(f, d.Name+"/") || slices.Contains(words, strings.ToLower(d.Name))
+		if inConfig && slices.Contains(words, strings.ToLower(split)) {
+			names = append(names, f)
+		}
+	}
+	if named, other := trainAndOther(baseNames(files)); len(names) == 0 && split == "train" && named == "" && other == "" && d.Name == "" {
+		return files // without splits
+	}
+	return names
+}
+
+func baseNames(files []string) (names []string) {
+	for _, f := range files {
+		names = append(names, path.Base(f))
+	}
+	return names
+}
+
+// cardPatterns returns the patterns that a card has for the files of a split, as YAML at its start: for the
+// configuration name, else for the default or the first. listed is false if the card lists no files.
+func cardPatterns(card []byte, name, split string) (patterns []string, listed bool) {
+	var facts struct {
+		Configs []struct {
+			Name    string    `yaml:"config_name"`
+			Default bool      `yaml:"default"`
+			Files   yaml.Node `yaml:"data_files"`
+		} `yaml:"configs"`
+	}
+	text, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
+	if yaml.Unmarshal([]byte(text), &facts) != nil || len(facts.Configs) == 0 {
+		return nil, false
+	}
+	at := 0
+	for i, c := range facts.Configs {
+		if c.Name == name || name == "" && (c.Default || c.Name == "default") {
+			at = i
+			break
+		}
+		if i == len(facts.Configs)-1 && name != "" {
+			return nil, true
+		}
+	}
+	files := facts.Configs[at].Files
+	var splits []struct {
+		Split string    `yaml:"split"`
+		Path  yaml.Node `yaml:"path"`
+	}
+	if files.Decode(&splits) != nil || len(splits) == 0 || splits[0].Split == "" {
+		return stringsOf(files), split == "train" && len(stringsOf(files)) > 0
+	}
+	for _, s := range splits {
+		if s.Split == split {
+			patterns = append(patterns, stringsOf(s.Path)...)
+		}
+	}
+	return patterns, true
+}
+
+// stringsOf returns a YAML text or list of texts.
+func stringsOf(n yaml.Node) (all []string) {
+	var one string
+	if n.Decode(&one) == nil {
+		return []string{one}
+	}
+	_ = n.Decode(&all) // anything else names no files
+	return all
+}
+
+// matchesPath reports whether a pattern of a card matches a file. ** stands for any folders.
+func matchesPath(pattern, file string) bool {
+	if before, after, ok := strings.Cut(pattern, "**"); ok {
+		after = strings.TrimPrefix(after, "/")
+		rest, found := strings.CutPrefix(file, before)
+		match, _ := path.Match(cmp.Or(after, "*"), path.Base(rest))
+		return found && match
+	}
+	match, _ := path.Match(pattern, file)
+	return match
+}

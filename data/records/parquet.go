@@ -1,0 +1,159 @@
+package records
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"carillon/job"
+
+	"github.com/parquet-go/parquet-go"
+)
+
+// maxDecompressed is the maximum size of a compressed Parquet file after decompression.
+// It is held in memory, because a Parquet file has its index at the end.
+const maxDecompressed = 1 << 30
+
+// parquetReader reads a Parquet file, one row group after the other.
+type parquetReader struct {
+	name    string
+	root    *parquet.Column
+	groups  []parquet.RowGroup // not started
+	rows    parquet.Rows       // the current row group's rows; nil if none
+	batch   []parquet.Row      // read but not returned
+	buffer  []parquet.Row
+	unread  int64 // unread rows of the group
+	size    int64 // the file's size
+	content int64 // size of the rows returned
+	n       int   // rows returned
+}
+
+// openParquet opens a Parquet file. It may be compressed as a whole, if its extension
+// says so.
+func openParquet(name string, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
+	at, size, err := randomAccess(name, in)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := checkParquet(name, at, size); err != nil {
+		return nil, nil, err
+	}
+	defer recoverParquet(name, &err)
+	f, err := parquet.OpenFile(at, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: broken Parquet: %w", name, err)
+	}
+	return &parquetReader{name: name, size: size, root: f.Root(), groups: f.RowGroups(), buffer: make([]parquet.Row, 64)}, io.NopCloser(nil), nil
+}
+
+// randomAccess returns the file itself, or a copy in memory if it is compressed or a
+// pipe.
+func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
+	type file interface {
+		io.ReaderAt
+		Stat() (fs.FileInfo, error)
+	}
+	if _, compression := cutCompression(name); compression == "" {
+		if f, ok := in.(file); ok {
+			if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+				return f, info.Size(), nil
+			}
+		}
+	}
+	r, err := decompress(name, in)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer r.Close()
+	data, err := io.ReadAll(io.LimitReader(r, maxDecompressed+1))
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(data) > maxDecompressed {
+		return nil, 0, fmt.Errorf("%s: longer than %d MiB without its compression, the limit: decompress the file first (Parquet is compressed inside)", name, maxDecompressed>>20)
+	}
+	return bytes.NewReader(data), int64(len(data)), nil
+}
+
+// checkParquet checks the start and the end of the file.
+func checkParquet(name string, in io.ReaderAt, size int64) error {
+	var start, end [8]byte
+	if size == 0 {
+		return fmt.Errorf("%s: empty", name)
+	}
+	if _, err := in.ReadAt(start[:4], 0); err != nil && err != io.EOF {
+		return err
+	}
+	if string(start[:4]) == "PARE" {
+		return fmt.Errorf("%s: encrypted Parquet files are not supported", name)
+	}
+	if string(start[:4]) != "PAR1" {
+		return fmt.Errorf("%s: not a Parquet file: it starts with % x, want PAR1", name, start[:4])
+	}
+	if _, err := in.ReadAt(end[:], max(size-8, 0)); err != nil && err != io.EOF {
+		return err
+	}
+	index := int64(end[0]) | int64(end[1])<<8 | int64(end[2])<<16 | int64(end[3])<<24
+	if size < 12 || string(end[4:]) != "PAR1" || index > size-12 {
+		return fmt.Errorf("%s: incomplete: the file of %d bytes does not end with an index and PAR1", name, size)
+	}
+	return nil
+}
+
+// recoverParquet turns panics of the Parquet library, which broken files can cause, into
+// errors.
+func recoverParquet(name string, err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("%s: broken Parquet: %v", name, p)
+	}
+}
+
+func (p *parquetReader) next() (r Record, err error) {
+	defer recoverParquet(p.name, &err)
+	for len(p.batch) == 0 {
+		if err := p.read(); err != nil {
+			return Record{}, err
+		}
+	}
+	values := p.batch[0]
+	p.batch = p.batch[1:]
+	p.n++
+	for _, v := range values {
+		p.content += 8
+		if kind := v.Kind(); kind == parquet.ByteArray || kind == parquet.FixedLenByteArray {
+			p.content += int64(len(v.ByteArray()))
+		}
+	}
+	if tooExpanded(p.content, p.size) {
+		return Record{}, fmt.Errorf("%s: the rows have more than %d times the size of the file, the limit: if that is right, convert it to JSON Lines", p.name, maxExpansion)
+	}
+	from := fmt.Sprintf("%s, row %d", p.name, p.n)
+	fields, err := assembleRow(p.root, values, from)
+	return Record{Fields: fields, From: from, AllFields: true}, err
+}
+
+// read reads the next rows into batch. The batch may be empty at the end of a row group;
+// the next call starts the next group.
+func (p *parquetReader) read() error {
+	if p.rows == nil {
+		if len(p.groups) == 0 {
+			return io.EOF
+		}
+		p.rows, p.unread = p.groups[0].Rows(), p.groups[0].NumRows()
+		p.groups = p.groups[1:]
+	}
+	n, err := p.rows.ReadRows(p.buffer)
+	p.batch, p.unread = p.buffer[:n], p.unread-int64(n)
+	switch {
+	case err != nil && err != io.EOF:
+		return fmt.Errorf("%s: broken Parquet after row %d: %w", p.name, p.n+n, err)
+	case err == nil && n > 0:
+		return nil
+	case p.unread != 0:
+		return fmt.Errorf("%s: broken Parquet: a row group ends after row %d, but should have %d more", p.name, p.n+n, p.unread)
+	}
+	err = p.rows.Close()
+	p.rows = nil
+	return err
+}

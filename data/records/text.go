@@ -1,0 +1,102 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
+	"carillon/job"
+)
+
+// minTextChunk is the minimum size of a chunk. Longer texts are cut at the next empty
+// line, so that part of a text can be held out.
+const minTextChunk = 16 << 10
+
+// textReader reads a plain text as a series of chunks. Each continues the previous one,
+// without an end of text between them.
+type textReader struct {
+	name, field string
+	r           *bufio.Reader
+	n           int    // chunks read
+	line        int    // lines read
+	text        []byte // read but not returned
+	seen        int    // bytes of text already searched for an empty line
+	end         bool
+}
+
+func newText(name string, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+	switch d.Type {
+	case "", "text", "completion":
+		return &textReader{name: name, field: cmp.Or(d.FieldText, "text"), r: r}, nil
+	}
+	return nil, fmt.Errorf("%s: plain text cannot be of type %q: want type completion, or a file in another format (ds_type)", name, d.Type)
+}
+
+func (t *textReader) next() (Record, error) {
+	n, err := t.fill()
+	if err != nil {
+		return Record{}, err
+	}
+	if n == 0 {
+		return Record{}, io.EOF
+	}
+	chunk := t.text[:n]
+	if at := indexInvalidUTF8(chunk); at >= 0 {
+		return Record{}, fmt.Errorf("%s:%d: not UTF-8: want UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
+	}
+	t.n++
+	t.line += bytes.Count(chunk, []byte("\n"))
+	r := Record{Fields: map[string]any{t.field: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
+	t.text, t.seen = append(t.text[:0], t.text[n:]...), 0
+	r.Continued = len(t.text) > 0 || !t.atEnd()
+	return r, nil
+}
+
+// fill reads until the next chunk is complete, and returns its length.
+func (t *textReader) fill() (int, error) {
+	for {
+		if n := t.findChunk(); n > 0 || t.end {
+			return cmp.Or(n, len(t.text)), nil
+		}
+		if len(t.text) > maxRecord {
+			return t.cutAtLine()
+		}
+		t.text = slices.Grow(t.text, 64<<10)
+		n, err := t.r.Read(t.text[len(t.text):cap(t.text)])
+		t.text = t.text[:len(t.text)+n]
+		if err != nil && err != io.EOF {
+			return 0, err
+		}
+		t.end = err == io.EOF
+	}
+}
+
+// findChunk returns the length of the chunk up to the next empty line, or 0 if there is
+// none yet.
+func (t *textReader) findChunk() int {
+	from := max(minTextChunk, t.seen-1)
+	if from >= len(t.text) {
+		return 0
+	}
+	t.seen = len(t.text)
+	if at := bytes.Index(t.text[from:], []byte("\n\n")); at >= 0 {
+		return from + at + 2
+	}
+	return 0
+}
+
+// cutAtLine cuts a text without empty lines after its last complete line.
+func (t *textReader) cutAtLine() (int, error) {
+	if n := bytes.LastIndexByte(t.text, '\n') + 1; n > 0 {
+		return n, nil
+	}
+	return 0, fmt.Errorf("%s:%d: the line is longer than %d MiB, the limit", t.name, t.line+1, maxRecord>>20)
+}
+
+func (t *textReader) atEnd() bool {
+	_, err := t.r.Peek(1)
+	return err == io.EOF
+}

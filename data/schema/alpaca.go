@@ -1,0 +1,69 @@
+package schema
+
+import (
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/data/records"
+)
+
+// The prompts of type alpaca, as Axolotl writes them. A system message in the row
+// replaces these sentences.
+const (
+	alpacaPlain = "Below is an instruction that describes a task. " +
+		"Write a response that appropriately completes the request."
+	alpacaWithInput = "Below is an instruction that describes a task, paired with an input that provides further context. " +
+		"Write a response that appropriately completes the request."
+)
+
+// alpaca reads an instruction in Alpaca's prompt, and its output.
+func (p *rowParser) alpaca(x *Example) {
+	if turns, _ := p.row.Fields["history"].([]any); len(turns) > 0 {
+		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: want type %s", "history", TypeInstruction)
+	}
+	instruction, input := p.text(keyInstruction), p.optionalText(keyInput)
+	x.Prompt, x.Completion = alpacaPrompt(instruction, input, p.optionalText(keySystem)), p.text(keyOutput)
+	x.given = instructionMessage(instruction, input)
+}
+
+func alpacaPrompt(instruction, input, system string) string {
+	var b strings.Builder
+	switch {
+	case system != "":
+		b.WriteString(system)
+	case input != "":
+		b.WriteString(alpacaWithInput)
+	default:
+		b.WriteString(alpacaPlain)
+	}
+	b.WriteString("\n\n### Instruction:\n" + instruction + "\n\n")
+	if input != "" {
+		b.WriteString("### Input:\n" + input + "\n\n")
+	}
+	b.WriteString("### Response:\n")
+	return b.String()
+}
+
+// instruction reads a row as a conversation, with the earlier turns in its field history, as LLaMA-Factory does.
+func (p *rowParser) instruction(x *Example) {
+	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
+	turns, _ := records.ListOf(p.row.Fields["history"])
+	for _, turn := range append(turns, []any{question, p.text(keyOutput)}) {
+		pair, _ := turn.([]any)
+		if len(pair) != 2 || !isText(pair[0]) || !isText(pair[1]) {
+			p.fail("field %q: want a list of pairs of question and answer", "history")
+			return
+		}
+		x.Messages = append(x.Messages, chat.Message{Role: "user", Content: pair[0].(string)}, chat.Message{Role: "assistant", Content: pair[1].(string)})
+	}
+	x.Type, x.Messages = TypeMessages, p.addSystem(x.Messages)
+	p.finishConversation(x)
+}
+
+// instructionMessage returns the user's message for an instruction and its input.
+func instructionMessage(instruction, input string) string {
+	if input == "" {
+		return instruction
+	}
+	return instruction + "\n" + input
+}

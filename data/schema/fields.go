@@ -1,0 +1,80 @@
+package schema
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/jinja"
+	"carillon/data/records"
+	"carillon/job"
+)
+
+// namedField is a field that the recipe names, and the recipe's key for it.
+type namedField struct{ key, field string }
+
+// fieldsOf returns the keys of a data set that name fields.
+func fieldsOf(d *job.Dataset) map[string]*string {
+	return map[string]*string{
+		keyText: &d.FieldText, keyText2: &d.FieldText2, keyPrompt: &d.FieldPrompt, keyCompletion: &d.FieldCompletion,
+		keyInstruction: &d.FieldInstruction, keyInput: &d.FieldInput, keyOutput: &d.FieldOutput, keySystem: &d.FieldSystem,
+		keyMessages: &d.FieldMessages, keyRole: &d.FieldRole, keyContent: &d.FieldContent, keyLabel: &d.FieldLabel,
+		keySource: &d.FieldSource, keyTarget: &d.FieldTarget, keyTraining: &d.FieldTraining, keyTrainingDetail: &d.FieldTrainingDetail,
+	}
+}
+
+// namedFields returns all fields that the recipe names, sorted by key.
+func namedFields(d job.Dataset) (named []namedField) {
+	fields := fieldsOf(&d)
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		if *fields[key] != "" {
+			named = append(named, namedField{key, *fields[key]})
+		}
+	}
+	return named
+}
+
+// checkNamedFields returns an error if none of the first rows has a named field.
+// datasetType.match checks the fields of messages.
+func checkNamedFields(named []namedField, first []records.Record) error {
+	present := records.FieldNames(first)
+	for _, n := range named {
+		if isMessageKey(n.key) {
+			continue
+		}
+		if hasField(first, n.field) {
+			continue
+		}
+		return fmt.Errorf("%s: no field %q in the first records; the fields are %s", n.key, n.field, records.ListNames(present, n.field))
+	}
+	return nil
+}
+
+// isMessageKey reports whether a key names a field of messages, not of rows.
+func isMessageKey(key string) bool { return strings.HasPrefix(key, "message_") }
+
+// hasField reports whether any row has the field.
+func hasField(rows []records.Record, field string) bool {
+	return slices.ContainsFunc(rows, func(r records.Record) bool { _, ok := records.LookUp(r.Fields, field); return ok })
+}
+
+// fieldNamesFor returns the field names of the first rows, or of their messages if key is
+// about messages.
+func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool {
+	if !isMessageKey(key) {
+		return records.FieldNames(first)
+	}
+	present := map[string]bool{}
+	for _, r := range first {
+		value, _ := records.LookUp(r.Fields, s.fields[keyMessages])
+		messages, _ := records.ListOf(value)
+		for _, m := range messages {
+			object, _ := m.(jinja.Dict)
+			for _, pair := range object {
+				present[pair.Key] = true
+			}
+		}
+	}
+	return present
+}

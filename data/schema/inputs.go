@@ -1,0 +1,99 @@
+package schema
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/data/records"
+	"carillon/hub"
+	"carillon/job"
+)
+
+// Input is a record whose class, number or answer is to be predicted.
+type Input struct {
+	Text, Text2 string // Text2 only for pairs
+	records.Record
+}
+
+// Texts returns an input for each text, with a record that has the one field text.
+func Texts(texts ...string) []Input {
+	inputs := make([]Input, len(texts))
+	for i, text := range texts {
+		inputs[i] = Input{Text: text, Record: records.Record{Fields: map[string]any{"text": text}}}
+	}
+	return inputs
+}
+
+// inputType has the usual names of fields with a text for which something is to be predicted.
+var inputType = datasetType{name: "input", fields: []typeField{
+	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article"}, false},
+	{keyText2, nil, true},
+}}
+
+// ErrNoText is in the chain of ReadInputs' error if it cannot find the field with the text.
+var ErrNoText = errors.New("which field has the text?")
+
+// ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and
+// field_text and field_text2, matter. Without these the texts are in fields with a usual name, or in
+// the only field.
+func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input, error) {
+	var rows []records.Record
+	for r, err := range records.Read(ctx, client, d) {
+		if err != nil {
+			return nil, records.InFile(d.Path, err)
+		}
+		rows = append(rows, r)
+	}
+	if len(rows) == 0 {
+		return nil, fmt.Errorf("%s: there are no records", d.Path)
+	}
+	if present := records.FieldNames(rows); len(present) == 1 && d.FieldText == "" {
+		d.FieldText = slices.Collect(maps.Keys(present))[0]
+	}
+	named := namedFields(job.Dataset{FieldText: d.FieldText, FieldText2: d.FieldText2})
+	s, err := inputType.match(named, rows)
+	if err = cmp.Or(checkNamedFields(named, rows), err); err != nil {
+		return nil, fmt.Errorf("%s: %w %w", d.Path, ErrNoText, err)
+	}
+	inputs := make([]Input, len(rows))
+	for i, r := range rows {
+		p := rowParser{Schema: s, row: r}
+		inputs[i] = Input{p.text(keyText), p.secondText(), r}
+		if p.err != nil {
+			return nil, &records.Error{From: r.From, Err: p.err}
+		}
+	}
+	return inputs, nil
+}
+
+// Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
+// conversation to answer.
+func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
+	input, system := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context")), in.field("system")
+	switch text = in.Text; f.Template {
+	case "":
+		return text, nil
+	case job.AlpacaPrompt:
+		return alpacaPrompt(text, input, system), nil
+	case job.InstructionPrompt:
+		text = instructionMessage(text, input)
+	}
+	return "", chat.WithSystem(system, []chat.Message{{Role: "user", Content: text}})
+}
+
+// field returns the text in a field of the record, or "".
+func (in Input) field(name string) string {
+	text, _ := in.Fields[name].(string)
+	return text
+}
+
+// WithSourcePrefix puts a recipe's source_prefix before a text, unless the text begins with it.
+func WithSourcePrefix(prefix, text string) string {
+	return prefix + strings.TrimPrefix(text, prefix)
+}

@@ -1,0 +1,201 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/data/jinja"
+	"carillon/data/records"
+)
+
+// roles maps the roles in the data to chat template roles. A function call is an
+// answer of the assistant, and has a loss.
+var roles = map[string]string{
+	"system": "system", "developer": "system",
+	"user": "user", "human": "user", "prompter": "user",
+	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant", "function_call": "assistant",
+	"tool": "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool",
+}
+
+// conversation reads the messages of a row, and its tools.
+func (p *rowParser) conversation(x *Example) {
+	value := p.value(keyMessages)
+	turns, ok := records.ListOf(value)
+	if !ok {
+		p.fail("field %q is %s, want %s", p.fields[keyMessages], records.Describe(value), p.expected(keyMessages))
+	}
+	x.Messages = p.addSystem(p.messages(keyMessages, turns))
+	p.finishConversation(x)
+}
+
+// promptAndCompletion reads two texts, or two lists of messages, as TRL has them. Of these
+// only the completion's answers have a loss.
+func (p *rowParser) promptAndCompletion(x *Example) {
+	prompt, isList := p.value(keyPrompt).([]any)
+	completion, isAnswer := p.value(keyCompletion).([]any)
+	if !isList && !isAnswer {
+		x.Prompt, x.Completion = p.textOrEmpty(keyPrompt), p.text(keyCompletion)
+		return
+	}
+	for _, key := range []string{keyPrompt, keyCompletion} {
+		if _, ok := p.value(key).([]any); !ok {
+			p.fail("field %q is %s, but the other one is a list: want two strings or two lists of messages", p.fields[key], records.Describe(p.value(key)))
+		}
+	}
+	x.Type = TypeMessages
+	x.Messages = p.messages(keyPrompt, prompt)
+	for i := range x.Messages {
+		x.Messages[i].Loss = chat.LossInput
+	}
+	x.Messages = append(x.Messages, p.messages(keyCompletion, completion)...)
+	p.finishConversation(x)
+}
+
+// finishConversation reads the tools, and checks that there is something to learn.
+func (p *rowParser) finishConversation(x *Example) {
+	x.Tools = p.tools()
+	if p.err == nil && !slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }) {
+		p.fail("field %q: no answer of the assistant to train on", cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
+	}
+}
+
+// messages parses the messages in the field of a part.
+func (p *rowParser) messages(key string, turns []any) []chat.Message {
+	name := p.fields[key]
+	if len(turns) == 0 {
+		p.fail("field %q is empty: want messages", name)
+	}
+	var messages []chat.Message
+	for i, turn := range turns {
+		m, err := p.message(turn)
+		if err != nil {
+			p.fail("field %q, message %d: %w", name, i+1, err)
+			break
+		}
+		messages = append(messages, m)
+	}
+	return messages
+}
+
+// addSystem inserts the row's system field as the first message.
+func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
+	system := p.optionalText(keySystem)
+	if system == "" {
+		return messages
+	}
+	if len(messages) > 0 && messages[0].Role == "system" {
+		p.fail("field %q: the first message is a system message too; want one of the two", p.fields[keySystem])
+	}
+	return slices.Insert(messages, 0, chat.Message{Role: "system", Content: system})
+}
+
+// message parses one message.
+func (p *rowParser) message(turn any) (chat.Message, error) {
+	object, ok := turn.(jinja.Dict)
+	if !ok {
+		return chat.Message{}, fmt.Errorf("%s, want an object", records.Describe(turn))
+	}
+	fields, roleField := object.Map(), p.messageField(keyRole)
+	value, ok := records.LookUp(fields, roleField)
+	name, isString := value.(string)
+	role, known := roles[name]
+	switch {
+	case !ok:
+		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
+	case !isString:
+		return chat.Message{}, fmt.Errorf("field %q is %s, want a string", roleField, records.Describe(value))
+	case !known:
+		return chat.Message{}, fmt.Errorf("field %q is %s, want one of %s", roleField, quoteValue(name), roleNames())
+	}
+	m := chat.Message{Role: role, Fields: p.otherFields(object)}
+	if err := p.convertCalls(&m); err != nil {
+		return m, err
+	}
+	var err error
+	if m.Content, err = p.content(fields, len(m.Calls()) > 0); err != nil {
+		return m, err
+	}
+	return m, p.markLoss(&m, fields)
+}
+
+// messageField returns the name of a message's field.
+func (p *rowParser) messageField(key string) string {
+	if name := p.fields[key]; name != "" {
+		return name
+	}
+	return map[string]string{keyRole: "role", keyContent: "content"}[key]
+}
+
+// otherFields returns what a chat template may read besides role and content.
+func (p *rowParser) otherFields(message jinja.Dict) jinja.Dict {
+	var others jinja.Dict
+	for _, f := range message {
+		isOwn := f.Key == p.messageField(keyRole) || f.Key == p.messageField(keyContent) || f.Key == "role" || f.Key == "content"
+		if !isOwn && !isEmpty(f.Value) && !p.marksLoss(f.Key) {
+			others = append(others, f)
+		}
+	}
+	return others
+}
+
+// isEmpty reports whether a value is null or empty.
+func isEmpty(value any) bool {
+	switch v := value.(type) {
+	case nil:
+		return true
+	case string:
+		return v == "" || v == "[]"
+	case []any:
+		return len(v) == 0
+	case jinja.Dict:
+		return len(v) == 0
+	}
+	return false
+}
+
+// content returns a message's text: a string, null, or a list of text parts. A call of a tool may have none.
+func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) {
+	name := p.messageField(keyContent)
+	value, ok := records.LookUp(fields, name)
+	switch v := value.(type) {
+	case string:
+		return v, nil
+	case nil:
+		if !ok && !isCall {
+			return "", fmt.Errorf("no field %q; the fields are %s", name, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), name))
+		}
+		return "", nil
+	case []any:
+		return joinParts(name, v)
+	}
+	return "", fmt.Errorf("field %q is %s, want a string, null or a list of parts", name, records.Describe(value))
+}
+
+// joinParts joins the parts of a message's content, which must all be text.
+func joinParts(name string, parts []any) (string, error) {
+	var b strings.Builder
+	for i, p := range parts {
+		object, _ := p.(jinja.Dict)
+		part := object.Map()
+		text, isString := part["text"].(string)
+		if whole, ok := p.(string); ok {
+			text, isString = whole, true
+		} else if typ, _ := part["type"].(string); typ != "text" {
+			return "", fmt.Errorf("field %q, part %d is of type %s, want text", name, i+1, quoteValue(part["type"]))
+		}
+		if !isString {
+			return "", fmt.Errorf("field %q, part %d has no text", name, i+1)
+		}
+		b.WriteString(text)
+	}
+	return b.String(), nil
+}
+
+// roleNames lists the roles that rows may use.
+func roleNames() string {
+	return strings.Join(slices.Sorted(maps.Keys(roles)), ", ")
+}

@@ -1,0 +1,150 @@
+// Package schema turns records into examples. A Schema says which fields hold the parts of an example: the recipe
+// names them, or they have usual names. Errors name the file, the line and the field.
+package schema
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/records"
+	"carillon/job"
+)
+
+// The types of data sets. A recipe may use the aliases in datasetTypes too.
+const (
+	TypeText             = "text"              // text; alias completion
+	TypePromptCompletion = "prompt_completion" // a prompt and the completion to train on
+	TypeAlpaca           = "alpaca"            // instruction, input and output, as a text with Alpaca's prompt
+	TypeInstruction      = "instruction"       // the same as a conversation, for chat models; an example of it is of type messages
+	TypeShareGPT         = "sharegpt"          // conversations with from and value
+	TypeMessages         = "messages"          // conversations with role and content; alias chat_template
+	TypeClassification   = "classification"    // one or two texts and a class
+	TypeRegression       = "regression"        // one or two texts and a number
+	TypeSeq2Seq          = "seq2seq"           // a source and a target text
+)
+
+// Example is an example before tokenization. Type says which of the fields are set.
+type Example struct {
+	Type               string // one of the constants above
+	Text, Text2        string // text, classification, regression; Text2 only for pairs
+	Prompt, Completion string // prompt_completion, alpaca, seq2seq (source and target)
+	Messages           []chat.Message
+	Tools              []any   // what the assistant can call, for the chat template
+	Label              string  // classification: the class name; numbers in their shortest form
+	Value              float64 // regression
+
+	Continued bool   // the next example continues this Text, without an end of text
+	Group     string // the validation split never divides a group; "": a group of equal examples
+	From      string // file and line, for errors
+	HeldOut   bool
+
+	Record records.Record // the example's source record
+	given  string         // Alpaca's instruction and input, without the prompt around them
+}
+
+// Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
+// also returns that answer. ok is false for an example without one, such as a plain text.
+func (x Example) Question() (prompt string, conversation chat.Conversation, answer string, ok bool) {
+	for i, m := range slices.Backward(x.Messages) {
+		if m.HasLoss() && m.Role == "assistant" {
+			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Content, i > 0
+		}
+	}
+	return x.Prompt, conversation, x.Completion, x.Prompt != ""
+}
+
+// Given returns the user's own text of a question, without any template.
+func (x Example) Given() string {
+	if _, c, _, ok := x.Question(); ok && c.Messages != nil {
+		return c.Messages[len(c.Messages)-1].Content
+	}
+	return cmp.Or(x.given, x.Prompt)
+}
+
+// Schema says which fields of a row hold the parts of an example.
+type Schema struct {
+	typ     string            // one of the Type constants
+	fields  map[string]string // from field_ keys of the recipe to fields of the rows
+	guessed bool              // the type is guessed, not set in the recipe
+
+	rolesToTrain []string // roles of chat templates; none: the assistant
+}
+
+// New returns the schema of a data set: the schema of its type, or the only one that fits
+// the first rows.
+func New(d job.Dataset, first []records.Record) (Schema, error) {
+	if len(first) == 0 {
+		return Schema{}, errors.New("no records to guess the type from")
+	}
+	named := namedFields(d)
+	if err := checkNamedFields(named, first); err != nil {
+		return Schema{}, err
+	}
+	s, err := matchSchema(d.Type, named, first)
+	if err != nil {
+		return Schema{}, err
+	}
+	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
+	return s, err
+}
+
+func matchSchema(typ string, named []namedField, first []records.Record) (Schema, error) {
+	if typ == "" {
+		return guessSchema(named, first)
+	}
+	t, err := findType(typ)
+	if err != nil {
+		return Schema{}, err
+	}
+	return t.match(named, first)
+}
+
+// Guessed reports whether the type is guessed, not set in the recipe.
+func (s Schema) Guessed() bool { return s.guessed }
+
+// Dataset returns d with the schema's type and all its fields, and without the keys that only say where the data is.
+func (s Schema) Dataset(d job.Dataset) job.Dataset {
+	named := job.Dataset{Type: s.typ, RolesToTrain: d.RolesToTrain}
+	for key, field := range fieldsOf(&named) {
+		*field = s.fields[key]
+	}
+	return named
+}
+
+// chatRoles maps the names in roles_to_train to chat template roles.
+func (s Schema) chatRoles(names []string) (all []string, err error) {
+	for _, name := range names {
+		role, ok := roles[name]
+		if !ok {
+			return nil, fmt.Errorf("roles_to_train: %q; want one of %s", name, roleNames())
+		}
+		all = append(all, role)
+	}
+	if len(all) > 0 && !slices.Contains([]string{TypeMessages, TypeShareGPT}, s.typ) {
+		return nil, fmt.Errorf("roles_to_train: only conversations have roles, and these records are of type %s", s.typ)
+	}
+	return all, nil
+}
+
+// Example makes an example from a row. All its errors are *rowError.
+func (s Schema) Example(r records.Record) (Example, error) {
+	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
+	p := rowParser{Schema: s, row: r}
+	t, _ := findType(s.typ) // a schema's type exists
+	t.parse(&p, &x)
+	if p.err != nil {
+		return Example{}, &records.Error{From: r.From, Err: p.err}
+	}
+	return x, nil
+}
+
+// secondText returns the second text of a pair, or "" if the data has no pairs.
+func (p *rowParser) secondText() string {
+	if p.fields[keyText2] == "" {
+		return ""
+	}
+	return p.text(keyText2)
+}

@@ -1,0 +1,69 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// Tokens is one example as a language model is evaluated on it.
+type Tokens struct {
+	Rows    []shard.Example // several for a long plain text, and for some conversations
+	Cut     bool            // its end is missing
+	LeftOut string          // why there are no rows
+}
+
+// textRowLength is the length of the rows of a plain text, unless the user has set one.
+const textRowLength = 512
+
+// TokenizeEach tokenizes each example on its own, for the evaluation of a language model. spec has the task, the chat
+// template and the input format. Examples are cut at the format's length, or else at limit tokens. Plain texts are
+// divided into rows instead.
+func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]Tokens, error) {
+	f := spec.Input
+	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs, min(f.MaxTargetLength, limit)
+	spec.SequenceLen, spec.ExcessLengthStrategy, spec.OnBadRow = f.Limit(limit), "truncate", "skip"
+	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
+	if spec.TaskType == job.MaskedLM {
+		spec.SequenceLen, spec.ExcessLengthStrategy, spec.MLMProbability = rowLength, "", f.MLMProbability
+		spec.SetTask(job.MaskedLM)
+	}
+	t, err := newExampleTokenizer(spec, tok, limit, examples)
+	if err != nil {
+		return nil, err
+	}
+	tokenized, err := t.tokenizeAll(ctx, examples, nil)
+	all := make([]Tokens, len(tokenized))
+	for i, x := range tokenized {
+		all[i] = x.forEvaluation(rowLength, spec.SequenceLen)
+		for k := 0; spec.TaskType == job.MaskedLM && k < len(all[i].Rows); k++ {
+			all[i].Rows[k] = masked(all[i].Rows[k], spec.MLMProbability, tok, shard.HeldOutMaskKey(all[i].Rows[k].Tokens))
+		}
+	}
+	return all, err
+}
+
+func (x tokenizedExample) forEvaluation(rowLength, limit int) Tokens {
+	t := Tokens{Rows: x.chunks, Cut: x.outcome == truncated || x.chunksTruncated+x.chunksDropped > 0}
+	switch {
+	case x.outcome == dropped:
+		return Tokens{LeftOut: fmt.Sprintf("the answer begins after the first %d tokens", limit)}
+	case x.outcome == unusable:
+		return Tokens{LeftOut: errors.Unwrap(x.err).Error()}
+	case x.Labels != nil:
+		t.Rows = []shard.Example{x.Example}
+	}
+	for at := 0; x.Labels == nil && at+1 < len(x.Tokens); at += rowLength {
+		t.Rows = append(t.Rows, shard.Example{Tokens: x.Tokens[at:min(at+rowLength, len(x.Tokens))]})
+	}
+	if len(t.Rows) == 0 {
+		t.LeftOut = "no token has a loss"
+	}
+	return t
+}

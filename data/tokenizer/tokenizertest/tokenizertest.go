@@ -1,0 +1,97 @@
+// Package tokenizertest writes small tokenizers for tests.
+package tokenizertest
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// Write writes a byte-level BPE tokenizer into dir, as GPT-2's. It has size tokens: the 256 bytes, merges of the
+// most frequent pairs in text (Sennrich et al., 2016, https://arxiv.org/abs/1508.07909), and the special tokens,
+// of which the first ends a text.
+func Write(dir, text string, size int, special ...string) error {
+	names, words := alphabet(text)
+	merges := [][2]string{}
+	for len(names)+len(special) < size {
+		best, ok := mostFrequentPair(words)
+		if !ok {
+			return fmt.Errorf("the text has pairs for only %d tokens, not %d", len(names)+len(special), size)
+		}
+		merges = append(merges, [2]string{names[best[0]], names[best[1]]})
+		words, names = merge(words, best, len(names)), append(names, names[best[0]]+names[best[1]])
+	}
+	config := map[string]any{"tokenizer_class": "PreTrainedTokenizerFast"}
+	if len(special) > 0 {
+		config["eos_token"] = special[0]
+	}
+	return errors.Join(os.MkdirAll(dir, 0o755), writeJSON(dir, "tokenizer.json", file(names, merges, special)), writeJSON(dir, "tokenizer_config.json", config))
+}
+
+var word = regexp.MustCompile(` ?\pL+| ?\pN+| ?[^\s\pL\pN]+|\s+`)
+
+// alphabet returns GPT-2's names of the bytes, and the words of a text as indexes into them.
+func alphabet(text string) (names []string, words [][]int) {
+	var ids [256]int
+	for _, printable := range []bool{true, false} {
+		for b, next := 0, 256; b < 256; b++ {
+			if is := b > 32 && b < 127 || b > 160 && b != 173; is && printable {
+				ids[b], names = len(names), append(names, string(rune(b)))
+			} else if !is && !printable {
+				ids[b], names, next = len(names), append(names, string(rune(next))), next+1
+			}
+		}
+	}
+	for i, w := range word.FindAllString(text, -1) {
+		words = append(words, nil)
+		for _, b := range []byte(w) {
+			words[i] = append(words[i], ids[b])
+		}
+	}
+	return names, words
+}
+
+func mostFrequentPair(words [][]int) ([2]int, bool) {
+	counts := map[[2]int]int{}
+	for _, w := range words {
+		for i := 1; i < len(w); i++ {
+			counts[[2]int(w[i-1:])]++
+		}
+	}
+	pairs := slices.SortedFunc(maps.Keys(counts), func(a, b [2]int) int { return cmp.Or(counts[b]-counts[a], slices.Compare(a[:], b[:])) })
+	return append(pairs, [2]int{})[0], len(pairs) > 0
+}
+
+func merge(words [][]int, pair [2]int, id int) [][]int {
+	for k := range words {
+		for i := 1; i < len(words[k]); i++ {
+			if [2]int(words[k][i-1:]) == pair {
+				words[k] = slices.Replace(words[k], i-1, i+1, id)
+			}
+		}
+	}
+	return words
+}
+
+func file(names []string, merges [][2]string, special []string) map[string]any {
+	vocab, added := map[string]int{}, []any{}
+	for id, name := range names {
+		vocab[name] = id
+	}
+	for i, text := range special {
+		added = append(added, map[string]any{"id": len(names) + i, "content": text, "special": true, "normalized": false, "single_word": false, "lstrip": false, "rstrip": false})
+	}
+	bytes := map[string]any{"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": true}
+	return map[string]any{"version": "1.0", "added_tokens": added, "pre_tokenizer": bytes, "decoder": bytes, "model": map[string]any{"type": "BPE", "vocab": vocab, "merges": merges}}
+}
+
+func writeJSON(dir, name string, value any) error {
+	text, err := json.Marshal(value)
+	return errors.Join(err, os.WriteFile(filepath.Join(dir, name), text, 0o644))
+}

@@ -1,0 +1,93 @@
+package eval_test
+
+import (
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"carillon/eval"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
+	"carillon/run"
+)
+
+// The root package tests that training, evaluating and predicting agree.
+
+var env = run.Env{Backend: backend.Go, Offline: true}
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
+}
+
+// open opens a random language model, or with labels a classifier on it that always answers the first.
+func open(t *testing.T, labels ...string) *eval.Model {
+	dir, be := t.TempDir(), backendtest.Go(t)
+	must(0, infertest.Base(be, dir))
+	if base := dir; labels != nil {
+		spec := must(job.NewRecipe(base, job.Dataset{}).With("task_type=seq_cls", "labels="+strings.Join(labels, ","))).Spec()
+		dir = filepath.Join(t.TempDir(), "adapter")
+		must(0, infertest.Classifier(be, base, dir, spec))
+	}
+	m := must(eval.Open(t.Context(), env, dir))
+	t.Cleanup(func() { m.Close() })
+	return m
+}
+
+func file(t *testing.T, name, text string) string {
+	path := filepath.Join(t.TempDir(), name)
+	must(0, os.WriteFile(path, []byte(text), 0o644))
+	return path
+}
+
+func TestLossOfARandomModelIsGuessing(t *testing.T) {
+	s := must(open(t).Evaluate(t.Context(), file(t, "long.txt", strings.Repeat("zq xj ", 50)))).Scores()
+	if want := math.Log(infertest.Vocab); math.Abs(s.Values[metrics.Loss]-want) > 0.1 || s.Tokens < 280 || s.Cut > 0 {
+		t.Errorf("%+v; want a loss of %.2f on the whole text, which is several times the context", s, want)
+	}
+}
+
+func TestRightAnswersAreCountedByGroup(t *testing.T) {
+	r := must(open(t, "LABEL_0", "LABEL_1").Evaluate(t.Context(), file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
+	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.LeftOut[`the model has no class "c"`] != 1 {
+		t.Errorf("%+v", s)
+	}
+	groups := must(r.By("land"))
+	if len(groups) != 2 || groups[0].Scores().Values[metrics.Accuracy] != 0.5 || groups[1].Scores().Values[metrics.Accuracy] != 1 {
+		t.Errorf("%+v", groups)
+	}
+	if wrong := r.Mistakes(5); len(wrong) != 1 || wrong[0].Input != "y" {
+		t.Errorf("the mistakes are %+v", wrong)
+	}
+}
+
+func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
+	m := open(t)
+	d := must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\ndog,barks\nbell,tolls\n")}))
+	r := must(m.EvaluateData(t.Context(), d, eval.Options{Answers: eval.AllAnswers, MaxNewTokens: 2}))
+	if s := r.Scores(); s.Examples != 3 || s.Answers != 2 || s.CutAnswers != 2 || len(r.Answered()[0]) != 2 || s.CopyInput == nil {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
+	m := open(t)
+	recipe := must(job.NewRecipe(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
+	_, nothing := m.ReadHeldOut(t.Context(), recipe, "")
+	_, changed := m.ReadHeldOut(t.Context(), recipe, "0123")
+	_, otherTask := m.Evaluate(t.Context(), file(t, "x.csv", "text,label\nx,a\ny,b\n"))
+	_, noBase := m.Base(t.Context())
+	for want, err := range map[string]error{"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask, "which model it was trained from": noBase} {
+		if _, ok := errors.AsType[*job.InputError](err); !ok || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want an InputError with %q", err, want)
+		}
+	}
+}

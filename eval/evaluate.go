@@ -1,0 +1,160 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/infer"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// Options say what Evaluate does besides the loss, for a language model.
+type Options struct {
+	// Answers is the number of prompts to answer, from the first. Records with the same prompt share one answer.
+	Answers int
+	// MaxNewTokens limits an answer. With 0 it is as long as the longest trained one, or else the longest reference.
+	MaxNewTokens int
+	// Shots are examples that are put before each prompt for the loss, as many as fit.
+	Shots []schema.Example
+}
+
+// AllAnswers is the value of Options.Answers that answers every prompt.
+const AllAnswers = math.MaxInt
+
+// Evaluate evaluates the model on all records of a file.
+func (m *Model) Evaluate(ctx context.Context, file string) (*Result, error) {
+	d, err := m.ReadFile(ctx, job.Dataset{Path: file})
+	if err != nil {
+		return nil, err
+	}
+	return m.EvaluateData(ctx, d, Options{})
+}
+
+// EvaluateData returns an outcome for each example. It is an error if none can be measured.
+func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, error) {
+	m, err := m.forData(d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, BadRows: d.BadRows, Outcomes: newOutcomes(d)}
+	if job.IsLabelled(m.Task) {
+		err = m.evaluateLabelled(ctx, r)
+	} else if err = m.evaluateLosses(ctx, r, o.Shots); err == nil && o.Answers > 0 && m.Generates() {
+		err = m.evaluateAnswers(ctx, r, o)
+	}
+	if err == nil && len(r.measured()) == 0 {
+		first := r.Outcomes[0]
+		err = job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
+	}
+	return r, err
+}
+
+// newOutcomes returns an outcome for each example. With eval_examples, the same ones are measured as in training.
+func newOutcomes(d *Data) []Outcome {
+	all := make([]Outcome, len(d.Examples))
+	for k := range all {
+		i := shard.EvalOrder(k, len(all))
+		if all[i].Example = d.Examples[i]; d.spec.EvalExamples > 0 && k >= d.spec.EvalExamples {
+			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.spec.EvalExamples)
+		}
+	}
+	return all
+}
+
+// forData returns the model as the data wants to ask it. It is an error if they are for different tasks.
+func (m *Model) forData(d *Data) (*Model, error) {
+	asked, first := *m, d.Examples[0]
+	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task == job.Seq2SeqLM))
+	if d.spec.TaskType == "" && m.Task == job.MaskedLM && first.Type == schema.TypeText {
+		task = job.MaskedLM
+	}
+	switch {
+	case task != m.Task && m.Whole && d.spec.TaskType != "": // a recipe's base model, before its training
+		untrained, err := m.network.Alone(task, d.spec.Labels)
+		if err != nil {
+			return nil, err
+		}
+		m.loader.env.Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
+		asked.use(untrained)
+	case task != m.Task:
+		return nil, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
+	}
+	asked.Input = d.spec.Input
+	asked.Input.MaxLength, asked.Input.AnswerLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength), m.Input.AnswerLength
+	if !job.IsLabelled(task) {
+		network := *asked.network
+		network.Input, network.ChatTemplate = asked.Input, cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
+		asked.network = &network
+	}
+	return &asked, nil
+}
+
+// evaluateLabelled predicts the classes or numbers.
+func (m *Model) evaluateLabelled(ctx context.Context, r *Result) error {
+	var inputs []schema.Input
+	for _, o := range r.measured() {
+		if o.target = o.Example.Value; m.Task == job.SeqCls {
+			o.target = float64(m.classOf(o.Example.Label))
+		}
+		if m.Task == job.SeqCls && o.target < 0 {
+			o.LeftOut = fmt.Sprintf("the model has no class %q", o.Example.Label)
+			continue
+		}
+		inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: o.Example.Text2, Record: o.Example.Record})
+	}
+	predictions, err := m.classify(ctx, inputs)
+	if err != nil {
+		return err
+	}
+	for i, o := range r.measured() {
+		o.Prediction, o.Loss, o.Tokens = predictions[i], metrics.ExampleLoss(predictions[i].outputs, o.target), 1
+	}
+	return nil
+}
+
+// classOf returns the number of a class, or -1. Case matters only if the model has classes that differ by it.
+func (m *Model) classOf(label string) int {
+	if i := slices.Index(m.Labels, label); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(m.Labels, func(name string) bool { return strings.EqualFold(name, label) })
+}
+
+// evaluateAnswers answers the first prompts.
+func (m *Model) evaluateAnswers(ctx context.Context, r *Result, o Options) error {
+	var requests []infer.Request
+	var askers [][]*Outcome // by request
+	config, numbers := infer.GenerationConfig{}, map[string]int{}
+	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
+	for _, out := range r.measured() {
+		prompt, conversation, reference, ok := out.Example.Question()
+		if _, known := numbers[out.question()]; !ok || !known && len(requests) == o.Answers {
+			continue
+		} else if !known {
+			numbers[out.question()], askers = len(requests), append(askers, nil)
+			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
+		}
+		askers[numbers[out.question()]] = append(askers[numbers[out.question()]], out)
+		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
+	}
+	m.loader.env.Progress("answering", 0, len(requests))
+	predictions, err := answer(ctx, requests, config)
+	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
+		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
+	}
+	for i, p := range predictions {
+		for _, out := range askers[i] {
+			out.Answered, out.Prediction.Answer, out.Prediction.AnswerCut = true, p.Answer, p.AnswerCut
+		}
+	}
+	return err
+}

@@ -1,0 +1,92 @@
+package eval
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"carillon/data/records"
+	"carillon/job"
+	"carillon/run"
+)
+
+// Group is the outcomes whose records have the same value in a field.
+type Group struct {
+	Value string // "(none)" for records that lack the field
+	*Result
+}
+
+// maxGroups is the largest number of values by which results are worth reading.
+const maxGroups = 50
+
+// CheckField returns an error if a result on the data could not be divided by a field.
+func (d *Data) CheckField(field string) error {
+	_, err := (&Result{Outcomes: newOutcomes(d)}).By(field)
+	return err
+}
+
+// By divides the outcomes by the value of a field, sorted.
+func (r *Result) By(field string) (groups []Group, err error) {
+	byValue, all := map[string][]Outcome{}, []records.Record{}
+	for _, o := range r.Outcomes {
+		value, _ := records.LookUp(o.Example.Record.Fields, field)
+		name := cmp.Or(records.Text(value), "(none)")
+		byValue[name], all = append(byValue[name], o), append(all, o.Example.Record)
+	}
+	switch {
+	case len(byValue["(none)"]) == len(all):
+		return nil, job.BadInput(fmt.Errorf("no record has a field %q; the fields are %s", field, records.ListNames(records.FieldNames(all), field)))
+	case len(byValue) > maxGroups:
+		return nil, job.BadInput(fmt.Errorf("field %q has %d values; want a field with at most %d", field, len(byValue), maxGroups))
+	}
+	for _, value := range slices.Sorted(maps.Keys(byValue)) {
+		groups = append(groups, Group{value, &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value]}})
+	}
+	return groups, nil
+}
+
+// Mistakes returns the n worst predictions of a classifier or a regression: the wrong ones with the highest loss.
+func (r *Result) Mistakes(n int) (all []run.Sample) {
+	wrong := slices.DeleteFunc(r.measured(), func(o *Outcome) bool {
+		return !job.IsLabelled(r.Task) || r.Task == job.SeqCls && o.Prediction.Class == r.Labels[int(o.target)]
+	})
+	slices.SortStableFunc(wrong, func(a, b *Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
+	for _, o := range wrong[:min(n, len(wrong))] {
+		x, p := o.Example, o.Prediction
+		s := run.Sample{From: x.From, Input: shorten(strings.TrimSpace(x.Text + "\n" + x.Text2)), Expected: fmt.Sprintf("%.6g", x.Value), Output: fmt.Sprintf("%.6g", p.Value)}
+		if r.Task == job.SeqCls {
+			s.Expected, s.Output = x.Label, fmt.Sprintf("%s (%.2f)", p.Class, slices.Max(p.Probabilities))
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Samples returns the first n answers. An answer that was cut ends with CutMark.
+func (r *Result) Samples(n int) (all []run.Sample) {
+	groups := r.Answered()
+	for _, group := range groups[:min(n, len(groups))] {
+		o := group[0]
+		_, _, reference, _ := o.Example.Question()
+		all = append(all, run.Sample{From: o.Example.From, Input: shorten(o.Example.Given()), Expected: shorten(reference), Output: o.Prediction.MarkedAnswer()})
+	}
+	return all
+}
+
+// CutMark follows an answer that has reached the limit of its length, where people read it.
+const CutMark = " [cut]"
+
+// MarkedAnswer returns the answer for people.
+func (p Prediction) MarkedAnswer() string {
+	if p.AnswerCut {
+		return p.Answer + CutMark
+	}
+	return p.Answer
+}
+
+// shorten keeps a run's record small.
+func shorten(s string) string { return text.Snip(s, 1000, "…") }

@@ -1,0 +1,132 @@
+package eval
+
+import (
+	"context"
+	"fmt"
+	"math/bits"
+	"runtime"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"carillon/data"
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/model"
+	"carillon/shard"
+)
+
+// evaluateLosses computes a language model's loss on each example. Each row runs alone, so an example's loss does not
+// depend on the others.
+func (m *Model) evaluateLosses(ctx context.Context, r *Result, shots []schema.Example) error {
+	outcomes := r.measured()
+	examples := make([]schema.Example, len(outcomes))
+	for i, o := range outcomes {
+		examples[i] = o.Example
+	}
+	tokens, err := m.tokenize(ctx, examples)
+	if err == nil && len(shots) > 0 {
+		r.Shots, err = m.addShots(ctx, tokens, shots)
+	}
+	if err != nil {
+		return job.BadInput(err)
+	}
+	session, err := m.network.Session()
+	if err != nil {
+		return err
+	}
+	return m.measureAll(ctx, session, outcomes, tokens)
+}
+
+func (m *Model) tokenize(ctx context.Context, examples []schema.Example) ([]data.Tokens, error) {
+	examples = slices.Clone(examples)
+	for i, x := range examples {
+		if x.Messages != nil {
+			examples[i].Messages = chat.WithSystem(m.Input.System, x.Messages)
+		}
+	}
+	spec := job.Spec{TaskType: m.Task, ChatTemplate: m.network.ChatTemplate, Input: m.Input}
+	return data.TokenizeEach(ctx, examples, spec, m.network.Tokenizer(), m.network.Context())
+}
+
+// addShots puts as many shots before each row as the model's context has room for, without a loss, and returns their
+// number.
+func (m *Model) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
+	tokens, err := m.tokenize(ctx, shots)
+	room, front := m.network.Context()-longest(all, func(x shard.Example) []int32 { return x.Tokens }), []int32{}
+	for ; n < len(tokens) && len(tokens[n].Rows) == 1 && len(front)+len(tokens[n].Rows[0].Tokens) <= room; n++ {
+		front = append(front, tokens[n].Rows[0].Tokens...)
+	}
+	for _, t := range all {
+		for i, row := range t.Rows {
+			if row.Labels == nil {
+				return 0, err // plain texts have no prompts
+			}
+			t.Rows[i].Tokens, t.Rows[i].Labels = slices.Concat(front, row.Tokens), slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
+		}
+	}
+	return n, err
+}
+
+// longest returns the greatest length of a part of the rows.
+func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
+	for _, t := range all {
+		for _, row := range t.Rows {
+			n = max(n, len(part(row)))
+		}
+	}
+	return n
+}
+
+// measureAll fills in the outcomes, on all cores.
+func (m *Model) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
+	target := min(model.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
+	for i, o := range outcomes {
+		m.loader.env.Progress("evaluating", i, len(outcomes))
+		o.LeftOut, o.Prediction.TextCut = tokens[i].LeftOut, tokens[i].Cut
+		g.Go(func() error { return m.measure(ctx, session, o, tokens[i].Rows, target) })
+	}
+	return g.Wait()
+}
+
+// maxRowsAtOnce limits the memory of activations.
+const maxRowsAtOnce = 4
+
+// measure adds up the loss of an example's rows. target is the length of a decoder's rows.
+func (m *Model) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, target int) error {
+	for _, row := range rows {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		in, predicted := m.batchOf(row, target)
+		loss, _, err := session.Evaluate(in)
+		if err == nil && loss-loss != 0 {
+			err = fmt.Errorf("the loss is %v", loss)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", o.Example.From, err)
+		}
+		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
+		o.Loss, o.Tokens, o.Bytes = o.Loss+float64(loss), o.Tokens+len(predicted), o.Bytes+len(m.network.Tokenizer().DecodeText(predicted))
+	}
+	return nil
+}
+
+// batchOf returns the batch of one row, and a copy of the labels that the model predicts. Lengths are powers of two,
+// because each is compiled.
+func (m *Model) batchOf(row shard.Example, target int) (in model.Input, predicted []int32) {
+	rows, only := []shard.Example{row}, []int{0}
+	in = model.PadRows(rows, only, 1, min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), m.network.Context()))
+	if m.Task == job.Seq2SeqLM {
+		start, _ := m.network.Tokenizer().PAD() // as in training
+		in.SetTargets(rows, only, target, start)
+		return in, slices.Clone(in.Targets)
+	}
+	if in.SetLabels(rows, only); m.Task == job.CausalLM {
+		return in, slices.Clone(in.Labels[1:])
+	}
+	return in, slices.Clone(in.Labels)
+}

@@ -1,0 +1,161 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"carillon/data"
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/feature/words"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/infer"
+	"carillon/run"
+)
+
+// Model is a model that is ready to predict. Only one goroutine may use the models that were opened together at a time.
+type Model struct {
+	Name     string          // as the user has named it
+	Dir      string          // its files
+	Whole    bool            // it is a whole model, not an adapter or a classifier
+	BaseName string          // the model that it was trained from; "": none, or unknown
+	Task     string          // a recipe's task_type
+	Labels   []string        // the names of a classifier's classes
+	Input    job.InputFormat // how the training data became its input
+
+	loader  *loader
+	network *infer.Model // nil for method feature's classifiers and a bag of words
+	head    head         // for classes and numbers
+}
+
+// use makes a network the model.
+func (m *Model) use(network *infer.Model) {
+	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
+	m.head = &tokenHead{network.Tokenizer(), network.Context(), func(in model.Input) ([]float32, error) {
+		session, err := network.Session()
+		if err != nil {
+			return nil, err
+		}
+		_, outputs, err := session.Evaluate(in)
+		return outputs, err
+	}, toFloat64}
+}
+
+// Close frees the model, and all that were opened with it.
+func (m *Model) Close() error { return m.loader.close() }
+
+// Base returns the untuned model that a language model was trained from. It gets its input in the same form.
+func (m *Model) Base(ctx context.Context) (*Model, error) {
+	base, err := m.PlainBase(ctx)
+	if err == nil {
+		base.Input, base.network.Input = m.Input, m.Input
+		base.network.ChatTemplate = cmp.Or(m.network.ChatTemplate, m.network.Tokenizer().ChatTemplate())
+	}
+	return base, err
+}
+
+// PlainBase is Base without the system message, prefix and template of the training.
+func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
+	switch {
+	case job.IsLabelled(m.Task):
+		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with", m.Name, m.Task))
+	case m.BaseName == "":
+		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
+	}
+	b, err := m.loader.openBase(ctx, m.BaseName)
+	if err != nil {
+		return nil, err
+	}
+	alone, err := b.Alone(m.Task, nil)
+	if err != nil {
+		return nil, err
+	}
+	base := &Model{Name: infer.BaseName, Whole: true, loader: m.loader}
+	base.use(alone)
+	return base, nil
+}
+
+// Generates reports whether the model writes text.
+func (m *Model) Generates() bool { return m.Task == job.CausalLM || m.Task == job.Seq2SeqLM }
+
+// Request is a prompt for a model to continue, or a conversation to answer.
+type Request struct {
+	Model    *Model
+	Prompt   string
+	Messages []chat.Message // instead of Prompt
+}
+
+// Generate answers requests, in their order. Requests to one model run as one batch. A bad request is an
+// *infer.PromptError with its number.
+func Generate(ctx context.Context, requests []Request, config infer.GenerationConfig) ([]infer.Answer, error) {
+	all := make([]infer.Request, len(requests))
+	for i, r := range requests {
+		if err := r.Model.CheckGenerates(); err != nil {
+			return nil, err
+		}
+		all[i] = infer.Request{Model: r.Model.network, Prompt: r.Prompt, Conversation: chat.Conversation{Messages: r.Messages}}
+	}
+	return infer.Generate(ctx, all, config)
+}
+
+// ErrNoText is in the chain of CheckGenerates' error.
+var ErrNoText = errors.New("does not generate text")
+
+// CheckGenerates returns an error unless the model writes text.
+func (m *Model) CheckGenerates() error {
+	if m.Generates() {
+		return nil
+	}
+	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
+}
+
+// head computes a logit for each class, or one number, for each input. It reports which texts it has cut.
+type head interface {
+	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
+}
+
+// tokenHead is a head on a model that reads tokens.
+type tokenHead struct {
+	tok     *tokenizer.Tokenizer
+	context int
+	compute func(model.Input) ([]float32, error) // the same number of values for each row
+	finish  func(row []float32) []float64
+}
+
+func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
+	examples, cut, err := data.TokenizeInputs(h.tok, format.Limit(h.context), inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, done := make([][]float64, len(inputs)), 0
+	for batch, in := range model.Batches(examples, h.context, len(inputs)) {
+		env.Progress("predicting", done, len(inputs))
+		flat, err := h.compute(in)
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return nil, nil, err
+		}
+		for r, i := range batch {
+			all[i] = h.finish(flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows])
+		}
+		done += len(batch)
+	}
+	return all, cut, nil
+}
+
+func toFloat64(x []float32) []float64 {
+	y := make([]float64, len(x))
+	for i, v := range x {
+		y[i] = float64(v)
+	}
+	return y
+}
+
+type wordsHead struct{ *words.Classifier }
+
+func (h wordsHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {
+	return h.Scores(inputs), make([]bool, len(inputs)), nil
+}

@@ -1,0 +1,245 @@
+// Package eval opens trained and published models, applies them to new texts, and evaluates them on records with
+// known answers. Training, comparing and all commands get their scores here, so they agree.
+//
+// # How
+//
+// Open finds out what a name is: a run, an adapter, a whole model, a GGUF file, a classifier of method feature, a bag
+// of words, or one of these on the Hugging Face Hub. Evaluate predicts as Predict does, and returns one Outcome for each
+// record. Scores, groups and comparisons are functions of the outcomes.
+//
+// A length that the user set for the training cuts all texts. Otherwise only the model's own limit does. Both are counted.
+//
+// # Failure
+//
+// A model or a file that cannot be used is a *job.InputError. A record that cannot be measured stays in the result,
+// with the reason.
+//
+// # Who decides
+//
+// The model's own files say what it was trained for, the names of its classes, and how a record becomes its input.
+package eval
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/feature"
+	"carillon/feature/words"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/model/export"
+	"carillon/model/infer"
+	"carillon/run"
+)
+
+// Adapter names one of several models that are opened together.
+type Adapter struct {
+	Name string // for the user; may be ""
+	Path string // anything that Open takes
+}
+
+// Open opens a model by its directory, file or name on the hub.
+func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
+	all, err := OpenAll(ctx, env, "", []Adapter{{Path: name}})
+	if err != nil {
+		return nil, err
+	}
+	return all[0], nil
+}
+
+// OpenAll opens adapters that share one copy of their base model: base, or with "" the one that the first adapter
+// names. Without adapters it opens base itself, whatever that is. Closing one of the models closes all.
+func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) (all []*Model, err error) {
+	if err := backend.CheckName(env.Backend); err != nil {
+		return nil, job.BadInput(err)
+	}
+	l := &loader{env: env, base: base, bases: map[string]*infer.Base{}}
+	if len(adapters) == 0 {
+		l.base, adapters = "", []Adapter{{Path: base}}
+	}
+	for _, a := range adapters {
+		m, err := l.open(ctx, a)
+		if err != nil {
+			return nil, errors.Join(err, l.close())
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+// loader holds what models share.
+type loader struct {
+	env     run.Env
+	base    string // of the adapters
+	backend *backend.Backend
+	bases   map[string]*infer.Base // by directory
+	closers []func() error
+}
+
+// kinds are the kinds of directories, each known by a file.
+var kinds = []struct {
+	file string
+	open func(l *loader, ctx context.Context, m *Model) error
+}{
+	{words.File, (*loader).openWords},
+	{feature.InfoFile, (*loader).openClassifier},
+	{"adapter_config.json", (*loader).openAdapter},
+	{"config.json", (*loader).openWhole},
+}
+
+func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
+	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
+	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
+		return nil, err
+	}
+	for _, kind := range kinds {
+		if _, err := os.Stat(filepath.Join(m.Dir, kind.file)); err == nil {
+			return m, kind.open(l, ctx, m)
+		}
+	}
+	return nil, job.BadInput(fmt.Errorf("%s is no run (%s), adapter (adapter_config.json), model (config.json) or classifier", a.Path, run.RecordFile))
+}
+
+// locate returns the directory of a model, or of a run's result.
+func (l *loader) locate(ctx context.Context, name string) (string, error) {
+	if name == "" {
+		return "", job.BadInput(errors.New("no base model is named, and no adapter names its own"))
+	}
+	dir, err := run.ResultIn(name)
+	if err == nil {
+		err = l.env.Locate(ctx, &dir)
+	}
+	return dir, job.BadInput(err)
+}
+
+// openBase loads a whole model, once.
+func (l *loader) openBase(ctx context.Context, name string) (*infer.Base, error) {
+	dir, err := l.locate(ctx, name)
+	if err != nil || l.bases[dir] != nil {
+		return l.bases[dir], err
+	}
+	if err := l.openBackend(ctx); err != nil {
+		return nil, err
+	}
+	b, err := infer.OpenBase(l.backend, dir)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	l.bases[dir], l.closers = b, append(l.closers, b.Close)
+	return b, nil
+}
+
+func (l *loader) openBackend(ctx context.Context) (err error) {
+	if l.backend != nil {
+		return nil
+	}
+	if l.backend, err = backend.Open(ctx, l.env.BackendOptions(0)); err != nil {
+		return err
+	}
+	if l.backend.Choice().Fallback {
+		l.env.Note(l.backend.Why())
+	}
+	l.closers = append(l.closers, func() error { l.backend.Close(); return nil })
+	return nil
+}
+
+func (l *loader) close() (err error) {
+	for _, close := range slices.Backward(l.closers) {
+		err = errors.Join(err, close())
+	}
+	l.closers = nil
+	return err
+}
+
+func (l *loader) openWhole(ctx context.Context, m *Model) error {
+	b, err := l.openBase(ctx, m.Dir)
+	if err != nil {
+		return err
+	}
+	alone, err := b.Alone("", nil)
+	if err == nil {
+		m.use(alone)
+		m.BaseName, err = export.ReadBaseName(m.Dir)
+	}
+	m.Whole = true
+	return job.BadInput(err)
+}
+
+func (l *loader) openAdapter(ctx context.Context, m *Model) error {
+	info, _, err := export.Open(m.Dir)
+	if err != nil {
+		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
+	}
+	b, err := l.baseOf(ctx, m, info.Base)
+	if err != nil {
+		return err
+	}
+	with, err := b.WithAdapter(m.Name, m.Dir)
+	if err != nil {
+		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
+	}
+	m.use(with)
+	return nil
+}
+
+// ErrNoBase is in the chain of the error if the base model that an adapter names cannot be opened.
+var ErrNoBase = errors.New("its base model cannot be opened")
+
+// baseOf opens the base model of an adapter or a classifier, which names one itself.
+func (l *loader) baseOf(ctx context.Context, m *Model, named string) (*infer.Base, error) {
+	given := l.base != ""
+	l.base = cmp.Or(l.base, named)
+	m.BaseName = l.base
+	b, err := l.openBase(ctx, l.base)
+	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {
+		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
+	}
+	return b, err
+}
+
+func (l *loader) openClassifier(ctx context.Context, m *Model) error {
+	c, err := feature.Load(m.Dir)
+	if err != nil {
+		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
+	}
+	b, err := l.baseOf(ctx, m, c.Base)
+	if err != nil {
+		return err
+	}
+	encoder, err := openEncoder(b, c)
+	if err != nil {
+		return job.BadInput(fmt.Errorf("classifier %s on %s: %w", m.Name, m.BaseName, err))
+	}
+	l.closers = append(l.closers, encoder.Close)
+	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
+	m.head = &tokenHead{b.Tokenizer(), b.Weights().Config().Context, encoder.Features, c.Outputs}
+	return nil
+}
+
+func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
+	switch hash, err := b.Weights().Hash(); {
+	case err != nil:
+		return nil, err
+	case hex.EncodeToString(hash[:]) != c.BaseHash:
+		return nil, fmt.Errorf("it is for a base model with hash %.12s…, and this one has %.6x…", c.BaseHash, hash)
+	case c.Width() != b.Weights().Config().Width:
+		return nil, fmt.Errorf("it takes vectors of %d numbers, and the base model gives %d", c.Width(), b.Weights().Config().Width)
+	}
+	return b.Weights().Encoder(c.Pooling)
+}
+
+func (l *loader) openWords(_ context.Context, m *Model) error {
+	c, err := words.Open(m.Dir)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	m.Task, m.Labels, m.Input, m.head = job.SeqCls, c.Labels, c.InputFormat, wordsHead{c}
+	return nil
+}

@@ -1,0 +1,192 @@
+package eval
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// Outcome is what became of one record.
+type Outcome struct {
+	Example    schema.Example // with its record
+	LeftOut    string         // why it was not measured; the fields below are empty then
+	Prediction Prediction
+	Answered   bool    // a language model's Prediction has an answer
+	Loss       float64 // in nats, summed over Tokens; a regression's squared error
+	Tokens     int     // with a loss; 1 for a class or a number
+	Bytes      int     // the text of these tokens
+
+	target float64 // the number of the class, or the number to predict
+}
+
+// question identifies what a language model is asked.
+func (o *Outcome) question() string {
+	prompt, conversation, _, _ := o.Example.Question()
+	return fmt.Sprintf("%q %q", prompt, fmt.Sprint(conversation))
+}
+
+// Result is an evaluation: one outcome for each record, in the order of the data.
+type Result struct {
+	Model    string // its name
+	Task     string
+	Labels   []string
+	Outcomes []Outcome
+	BadRows  int // further records, which could not be read
+	Shots    int // examples before each prompt
+}
+
+// measured returns the outcomes that are not left out.
+func (r *Result) measured() (all []*Outcome) {
+	for i := range r.Outcomes {
+		if r.Outcomes[i].LeftOut == "" {
+			all = append(all, &r.Outcomes[i])
+		}
+	}
+	return all
+}
+
+// Scores computes the metrics of the task.
+func (r *Result) Scores() metrics.Scores {
+	s := metrics.Scores{Task: r.Task, Records: len(r.Outcomes) + r.BadRows, LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{}}
+	r.count(&s)
+	if s.Examples == 0 {
+		return s
+	}
+	loss, margin := r.meanLoss(), metrics.Margin(r.deviations())
+	if s.Values.Set(metrics.Loss, loss); margin > 0 {
+		s.Intervals[metrics.Loss] = [2]float64{max(0, loss-margin), loss + margin}
+	}
+	switch r.Task {
+	case job.SeqCls:
+		r.scoreClasses(&s)
+	case job.Regression:
+		maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
+	default:
+		r.scoreTokens(&s)
+		r.scoreAnswers(&s)
+	}
+	return s
+}
+
+func (r *Result) count(s *metrics.Scores) {
+	for _, o := range r.Outcomes {
+		if o.LeftOut != "" {
+			s.LeftOut[o.LeftOut]++
+			continue
+		}
+		if s.Examples++; o.Prediction.TextCut {
+			s.Cut++
+		}
+	}
+	if r.BadRows > 0 {
+		s.LeftOut["bad record"] = r.BadRows
+	}
+}
+
+// sums adds up the measured outcomes.
+func (r *Result) sums() (all Outcome) {
+	for _, o := range r.measured() {
+		all.Loss, all.Tokens, all.Bytes = all.Loss+o.Loss, all.Tokens+o.Tokens, all.Bytes+o.Bytes
+	}
+	return all
+}
+
+func (r *Result) meanLoss() float64 { return r.sums().Loss / float64(r.sums().Tokens) }
+
+// deviations returns how far each measured example pulls the mean loss up or down: the linearized terms of a ratio of
+// two sums (Cochran, Sampling Techniques, 1977, section 2.11).
+func (r *Result) deviations() (all []float64) {
+	mean, meanTokens := r.meanLoss(), float64(r.sums().Tokens)/float64(len(r.measured()))
+	for _, o := range r.measured() {
+		all = append(all, (o.Loss-mean*float64(o.Tokens))/meanTokens)
+	}
+	return all
+}
+
+// columns returns the targets of the measured outcomes, and another number of each.
+func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) {
+	for _, o := range r.measured() {
+		targets, others = append(targets, o.target), append(others, of(o))
+	}
+	return targets, others
+}
+
+func (r *Result) scoreClasses(s *metrics.Scores) {
+	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(floats.MaxIdx(o.Prediction.outputs)) })
+	c := metrics.NewConfusion(len(r.Labels), truth, predicted)
+	low, high := metrics.Interval(c.Accuracy(), s.Examples)
+	s.Labels, s.Confusion, s.Intervals[metrics.Accuracy] = r.Labels, c, [2]float64{low, high}
+	s.Values.Set(metrics.Accuracy, c.Accuracy())
+	s.Values.Set(metrics.MacroF1, c.MacroF1())
+	s.Values.Set(metrics.Matthews, c.Matthews())
+	if len(r.Labels) == 2 {
+		_, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.outputs[1] - o.Prediction.outputs[0] })
+		isSecond := make([]bool, len(truth))
+		for i, class := range truth {
+			isSecond[i] = class == 1
+		}
+		s.Values.Set(metrics.ROCAUC, metrics.AUC(scores, isSecond))
+	}
+}
+
+func (r *Result) scoreTokens(s *metrics.Scores) {
+	all := r.sums()
+	s.Tokens = all.Tokens
+	s.Values.Set(metrics.Perplexity, math.Exp(r.meanLoss()))
+	if r.Task == job.CausalLM { // other tasks predict no continuous text
+		s.Values.Set(metrics.BitsPerByte, all.Loss/math.Ln2/float64(all.Bytes))
+	}
+}
+
+// Answered returns the outcomes with an answer, grouped by their prompt.
+func (r *Result) Answered() (groups [][]*Outcome) {
+	numbers := map[string]int{}
+	for _, o := range r.measured() {
+		if !o.Answered {
+			continue
+		}
+		i, known := numbers[o.question()]
+		if !known {
+			i, numbers[o.question()], groups = len(groups), len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], o)
+	}
+	return groups
+}
+
+func (r *Result) scoreAnswers(s *metrics.Scores) {
+	var answers, inputs []string
+	var references [][]string
+	for i, group := range r.Answered() {
+		first := group[0]
+		answers, inputs, references = append(answers, first.Prediction.Answer), append(inputs, first.Example.Given()), append(references, nil)
+		for _, o := range group {
+			_, _, reference, _ := o.Example.Question()
+			references[i] = append(references[i], reference)
+		}
+		if first.Prediction.AnswerCut {
+			s.CutAnswers++
+		}
+	}
+	if s.Answers = len(answers); s.Answers > 0 {
+		maps.Copy(s.Values, metrics.OfTexts(answers, references))
+		s.CopyInput = metrics.OfTexts(inputs, references)
+	}
+}
+
+// Margin returns the difference of two mean losses that chance alone exceeds in one of twenty cases. If both results
+// have measured the same records, it compares them record by record.
+func (r *Result) Margin(other *Result) float64 {
+	a, b := r.deviations(), other.deviations()
+	if !slices.EqualFunc(r.measured(), other.measured(), func(x, y *Outcome) bool { return x.Example.From == y.Example.From }) {
+		return math.Hypot(metrics.Margin(a), metrics.Margin(b))
+	}
+	return metrics.Margin(floats.SubTo(a, a, b))
+}

@@ -1,0 +1,182 @@
+package eval
+
+import (
+	"bytes"
+	"encoding/csv"
+	"encoding/json"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// Table is records with what a model says about each.
+type Table struct {
+	records []records.Record
+	added   [][]newField // by record
+}
+
+// newField is a field that a prediction adds to a record.
+type newField struct {
+	name  string
+	value any
+}
+
+// Table returns the records of inputs with their predictions.
+func (m *Model) Table(inputs []schema.Input, predictions []Prediction) (t Table) {
+	for i, in := range inputs {
+		t.records, t.added = append(t.records, in.Record), append(t.added, predictions[i].fields(m.Task, m.Labels))
+	}
+	return t
+}
+
+// Table returns all records with their predictions. A record that was left out has the reason instead.
+func (r *Result) Table() (t Table) {
+	for _, o := range r.Outcomes {
+		t.records, t.added = append(t.records, o.Example.Record), append(t.added, r.fields(o))
+	}
+	return t
+}
+
+func (r *Result) fields(o Outcome) (all []newField) {
+	if o.LeftOut != "" {
+		return []newField{{"left_out", o.LeftOut}}
+	}
+	if o.Answered || job.IsLabelled(r.Task) {
+		all = o.Prediction.fields(r.Task, r.Labels)
+	}
+	if !job.IsLabelled(r.Task) {
+		all = append(all, newField{"loss", rounded(o.Loss / float64(o.Tokens))})
+	}
+	return all
+}
+
+// fields returns what a prediction adds to its record.
+func (p Prediction) fields(task string, labels []string) (all []newField) {
+	switch task {
+	case job.Regression:
+		all = []newField{{"prediction", p.Value}}
+	case job.SeqCls:
+		each := map[string]json.Number{}
+		for i, label := range labels {
+			each[label] = rounded(p.Probabilities[i])
+		}
+		all = []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {jsonOnly, each}}
+	default:
+		all = []newField{{"answer", p.Answer}}
+	}
+	if p.TextCut {
+		all = append(all, newField{"text_cut", true})
+	}
+	if p.AnswerCut {
+		all = append(all, newField{"answer_cut", true})
+	}
+	return all
+}
+
+// jsonOnly is the field that CSV has no cell for.
+const jsonOnly = "probabilities"
+
+// rounded gives a number four decimals.
+func rounded(x float64) json.Number { return json.Number(strconv.FormatFloat(x, 'f', 4, 64)) }
+
+// rows returns each record's fields in order, then the new ones. If a record has a field of a new one's name, the new
+// ones get the prefix model_.
+func (t Table) rows() [][]newField {
+	taken, rows := records.FieldNames(t.records), make([][]newField, len(t.records))
+	for i, r := range t.records {
+		for _, name := range r.Names() {
+			rows[i] = append(rows[i], newField{name, r.Fields[name]})
+		}
+		for _, f := range t.added[i] {
+			for taken[f.name] {
+				f.name = "model_" + f.name
+			}
+			rows[i] = append(rows[i], f)
+		}
+	}
+	return rows
+}
+
+// WriteJSON writes a JSON object for each record, one a line.
+func (t Table) WriteJSON(w io.Writer) error {
+	for _, row := range t.rows() {
+		if err := writeObject(w, row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteCSV writes the records as comma-separated values.
+func (t Table) WriteCSV(w io.Writer) error {
+	rows := t.rows()
+	lines := [][]string{t.header(rows)}
+	for _, row := range rows {
+		cells := make([]string, len(lines[0]))
+		for _, f := range row {
+			if at := slices.Index(lines[0], f.name); at >= 0 {
+				cells[at] = cellOf(f.value)
+			}
+		}
+		lines = append(lines, cells)
+	}
+	return csv.NewWriter(w).WriteAll(lines)
+}
+
+// header returns the names of the records' own fields, then those that predictions add.
+func (t Table) header(rows [][]newField) []string {
+	var own, added []string
+	for i, row := range rows {
+		for k, f := range row {
+			list := &own
+			if k >= len(row)-len(t.added[i]) {
+				list = &added
+			}
+			if !slices.Contains(*list, f.name) && !(list == &added && strings.HasSuffix(f.name, jsonOnly)) {
+				*list = append(*list, f.name)
+			}
+		}
+	}
+	return append(own, added...)
+}
+
+// cellOf returns a value as text: JSON for what is no text and no number.
+func cellOf(value any) string {
+	switch v := value.(type) {
+	case nil:
+		return ""
+	case string:
+		return v
+	case float64:
+		return strconv.FormatFloat(v, 'g', 6, 64)
+	}
+	text, _ := json.Marshal(value) // it came from a file
+	return string(text)
+}
+
+// writeObject writes a JSON object with fields in this order, and a line break.
+func writeObject(w io.Writer, fields []newField) error {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	for i, f := range fields {
+		b.WriteString(map[bool]string{true: "{", false: ","}[i == 0])
+		for k, part := range []any{f.name, f.value} {
+			if err := e.Encode(part); err != nil {
+				return err
+			}
+			b.Truncate(b.Len() - 1) // the line break
+			if k == 0 {
+				b.WriteByte(':')
+			}
+		}
+	}
+	b.WriteString("}\n")
+	_, err := w.Write(b.Bytes())
+	return err
+}

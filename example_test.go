@@ -1,0 +1,78 @@
+package carillon_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+
+	"carillon"
+	"carillon/run"
+)
+
+// Train a classifier, and use it. The program's main function begins with carillon.RunChild().
+func Example() {
+	ctx, env := context.Background(), carillon.Env{Backend: "go"}
+	out, _ := os.MkdirTemp("", "mails")
+	defer os.RemoveAll(out)
+
+	recipe, err := env.NewRecipe(ctx, "demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
+	check(err)
+	recipe, err = recipe.With("max_steps=2", "lanes=2", "val_set_size=10", "output_dir="+out)
+	check(err)
+	plan, err := env.Plan(ctx, recipe)
+	check(err)
+	trained, err := env.Train(ctx, plan, carillon.TrainOptions{})
+	check(err)
+	fmt.Println(trained.State, "after", trained.Steps, "steps; evaluated on", trained.Scores.Examples, "examples")
+
+	model, err := env.Open(ctx, trained.Dir)
+	check(err)
+	defer model.Close()
+	predictions, err := model.Predict(ctx, "Where is my parcel?")
+	check(err)
+	fmt.Println(len(predictions[0].Probabilities), "probabilities, for", model.Labels)
+	// Output:
+	// finished after 2 steps; evaluated on 10 examples
+	// 5 probabilities, for [account billing delivery returns technical]
+}
+
+// Any model is evaluated on any file, also one that was never trained here.
+func ExampleEnv_Open() {
+	ctx := context.Background()
+	model, err := carillon.Env{Backend: "go"}.Open(ctx, "demo/base")
+	check(err)
+	defer model.Close()
+	result, err := model.Evaluate(ctx, "compare/neutral.txt")
+	check(err)
+	scores := result.Scores()
+	fmt.Printf("%d of %d records, %.1f bits per byte\n", scores.Examples, scores.Records, scores.Values["bits_per_byte"])
+	// Output:
+	// 1 of 1 records, 3.0 bits per byte
+}
+
+// A plan has the settings that the recipe leaves to the data. Mistakes show before anything is trained.
+func ExampleEnv_Plan() {
+	env := carillon.Env{OnEvent: func(event carillon.Event) {
+		if note, ok := event.(run.Note); ok {
+			fmt.Println(note.Text)
+		}
+	}}
+	recipe, err := env.NewRecipe(context.Background(), "demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
+	check(err)
+	recipe, err = recipe.With("sequence_len=1000")
+	check(err)
+	if _, err = env.Plan(context.Background(), recipe); errors.As(err, new(*carillon.InputError)) {
+		fmt.Println("bad input:", err)
+	}
+	// Output:
+	// recipes/data/mails.csv: the text is in the field "body", and what to predict in "category"; "from" could be the label, too
+	// bad input: sequence_len: 1000; the base model demo/base takes at most 256 tokens
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,140 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/cluster/client"
+	"carillon/cluster/leader"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/train/roster"
+)
+
+// Cluster gives a job to a running cluster. This machine uploads the data and the base model to the cluster's store,
+// so it needs access to that, too.
+type Cluster struct {
+	Client *client.Client // required
+	// NoWait makes Train return when the job is submitted.
+	NoWait bool
+	// KeepRunning lets the job go on if the context ends. Train then returns ErrStillRunning.
+	KeepRunning bool
+
+	lost func() error // says why the cluster is gone, or is nil
+}
+
+// ErrStillRunning is in the chain of Train's error if a cluster goes on with the job.
+var ErrStillRunning = errors.New("the job is still running")
+
+// ErrJobExists is in the chain of Train's error if a cluster runs a job of the same name, or has it in its queue.
+var ErrJobExists = errors.New("already exists")
+
+func (c Cluster) store(ctx context.Context, spec job.Spec) (string, error) {
+	cluster, err := c.Client.Await(ctx)
+	if err == nil && spec.Store != "" && spec.Store != cluster.Store {
+		err = job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: leave the key out", spec.Store, cluster.Store))
+	}
+	return cluster.Store, err
+}
+
+func (c Cluster) train(ctx context.Context, t *training) error {
+	if err := c.submit(ctx, t); err != nil || c.NoWait {
+		return err
+	}
+	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
+	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchMetrics)
+	defer collected.result()
+	err := w.watch(ctx)
+	if t.inCluster = !hasEnded(w.status.Phase); err != nil {
+		return err
+	}
+	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
+		return err
+	}
+	return w.export(ctx)
+}
+
+func (c Cluster) supervise(leader.Status) error {
+	if c.lost == nil {
+		return nil
+	}
+	return c.lost()
+}
+
+// submit uploads the job's inputs, and adds it to the queue.
+func (c Cluster) submit(ctx context.Context, t *training) error {
+	if err := c.check(ctx, t); err != nil {
+		return err
+	}
+	if err := t.beginWithStore(ctx); err != nil {
+		return err
+	}
+	info, err := t.putInputs(ctx)
+	if err != nil {
+		return err
+	}
+	if info.Model, err = t.putModel(ctx); err != nil {
+		return err
+	}
+	t.inCluster = true // also if the reply is lost
+	return submit(ctx, c.Client, info)
+}
+
+func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
+	if err := c.Submit(ctx, info); err != nil {
+		return fmt.Errorf("submit the job: %w", cmp.Or(context.Cause(ctx), err))
+	}
+	return nil
+}
+
+// check refuses a job that the cluster cannot take, and sets its store and its nodes.
+func (c Cluster) check(ctx context.Context, t *training) (err error) {
+	s := &t.spec
+	if err := checkHasNodes(*s); err != nil {
+		return err
+	}
+	if s.Store, err = c.store(ctx, *s); err != nil {
+		return err
+	}
+	// The job starts with the nodes that are ready ten seconds after the first min_nodes.
+	s.Nodes = max(s.MinNodes, min(cmp.Or(s.MaxNodes, s.Lanes), s.Lanes))
+	t.env.Note(describeLanes(*s))
+	jobs, err := c.Client.Jobs(ctx)
+	for _, j := range jobs {
+		if j.ID == t.run.Job && !hasEnded(j.Phase) {
+			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", j.ID, ErrJobExists, j.Phase))
+		}
+	}
+	return err
+}
+
+// ErrNeedsNoNodes is in the chain of the error if only Local can train with a method.
+var ErrNeedsNoNodes = errors.New("runs on one machine")
+
+func checkHasNodes(s job.Spec) error {
+	if job.MethodNamed(s.Method).Fitted {
+		return job.BadInput(fmt.Errorf("method %s %w", s.Method, ErrNeedsNoNodes))
+	}
+	return nil
+}
+
+// describeLanes says how many nodes a job can keep busy. It only proposes other lanes: they change the
+// result, which must not depend on the number of machines.
+func describeLanes(s job.Spec) string {
+	var even []string
+	for n := 1; n <= s.Lanes; n++ {
+		if s.Lanes%n == 0 {
+			even = append(even, strconv.Itoa(n))
+		}
+	}
+	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
+	if s.MaxNodes > s.Lanes {
+		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which changes the batch size, and so the result", s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
+	}
+	return text
+}

@@ -1,0 +1,77 @@
+package launch
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"carillon/feature"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/objstore/open"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// fit trains with method feature, in this process. The store only caches the base model's vectors.
+func (l Local) fit(ctx context.Context, t *training) error {
+	cache, err := l.checkFit(ctx, t)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	be, err := backend.Open(ctx, t.env.BackendOptions(t.spec.CPUThreads))
+	if err != nil {
+		return err
+	}
+	defer be.Close()
+	if t.env.Note("backend: " + be.Why()); t.spec.Nodes > 1 {
+		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
+	}
+	if err := t.lockDir(); err != nil {
+		return err
+	}
+	if err := t.begin(ctx); err != nil {
+		return err
+	}
+	return t.fitFeature(ctx, be, filepath.Join(cache, "features"))
+}
+
+// checkFit returns the folder of the store.
+func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
+	earlier, err := run.Open(t.run.Dir)
+	switch method := t.spec.Method; {
+	case err == nil && earlier.Method != method:
+		return "", fmt.Errorf("%s holds a run of method %s; choose another output_dir", t.run.Dir, earlier.Method)
+	case len(l.Drills) > 0:
+		return "", fmt.Errorf("method %s has no nodes that a drill could kill", method)
+	case !open.IsLocal(t.spec.Store):
+		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or leave the key out", t.spec.Store, method)
+	}
+	return l.store(ctx, t.spec)
+}
+
+func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache string) error {
+	set, err := shard.Open(t.run.Path(run.DataFile))
+	if err != nil {
+		return err
+	}
+	defer set.Close()
+	r, export := t.run, run.ExportDir(t.spec.Method)
+	fit, err := feature.Train(ctx, be, feature.Job{
+		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Memory: LocalMemory(ctx, be.Kind()).Host, Progress: t.env.Progress,
+	})
+	if err != nil {
+		return err
+	}
+	if fit.Speed == 0 {
+		t.env.Note("the vectors of the base model were in the cache")
+	}
+	t.env.Note(fit.Summary)
+	r.SetExport(export)
+	if job.IsLabelled(r.Task) { // the classifier is no part of the model
+		r.Parameters += fit.Trainable - r.Trainable
+	}
+	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed, time.Since(t.began).Seconds()
+	return nil
+}

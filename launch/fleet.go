@@ -1,0 +1,235 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"carillon/cluster/leader"
+	"carillon/cluster/node"
+	"carillon/internal/subprocess"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/run"
+)
+
+// fleet holds the local processes of a run.
+type fleet struct {
+	t            *training
+	local        Local
+	program      string
+	nodeFlags    []string
+	peers        []string // "NAME=RAFT_ADDRESS=HUB_ADDRESS" of each coordinator
+	hubs         []string
+	coordinators []*process
+	nodes        []*process
+	lastRunning  time.Time // when supervise last saw a running node
+}
+
+func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
+	program, err1 := subprocess.Self()
+	ports, err2 := subprocess.FreePorts(2 * l.coordinators())
+	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
+	for i := range len(ports) / 2 {
+		raft, hub := ports[2*i], ports[2*i+1]
+		f.hubs = append(f.hubs, "nats://"+hub)
+		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raft, hub))
+	}
+	return f, cmp.Or(err1, err2)
+}
+
+// start starts the coordinators, the nodes and the joiners of drills.
+func (f *fleet) start() error {
+	// The ledger of an earlier run is not needed: the new coordinators continue from the store.
+	if err := os.RemoveAll(f.t.run.Path("ledger")); err != nil {
+		return err
+	}
+	for i := range f.peers {
+		if err := f.startCoordinator(i); err != nil {
+			return err
+		}
+	}
+	for _, name := range nodeNames(f.t.spec, f.local.Drills) {
+		p, err := f.startNode(name)
+		if err != nil {
+			return err
+		}
+		f.nodes = append(f.nodes, p)
+	}
+	return nil
+}
+
+func (f *fleet) startCoordinator(i int) error {
+	name := fmt.Sprintf("c%d", i+1)
+	p, err := f.startChild(name, nil, "voter", "--id", name, "--peers", strings.Join(f.peers, ","),
+		"--dir", filepath.Join(f.t.run.Dir, "ledger", name), "--store", f.t.storeAddr, "--out", f.t.run.Dir)
+	if err != nil {
+		return err
+	}
+	if i < len(f.coordinators) {
+		f.coordinators[i] = p
+	} else {
+		f.coordinators = append(f.coordinators, p)
+	}
+	return nil
+}
+
+func (f *fleet) startNode(name string) (*process, error) {
+	args := []string{"--job", string(f.t.run.Job), "--name", name, "--coordinators", strings.Join(f.hubs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache")}
+	for _, d := range f.local.Drills {
+		if d.Target != job.DrillCoordinator {
+			args = append(args, "--drill", d.String())
+		}
+	}
+	return f.startChild(name, backend.MallocEnv(), "trainer", append(args, f.nodeFlags...)...)
+}
+
+func (f *fleet) startChild(name string, env []string, verb string, args ...string) (*process, error) {
+	return startProcess(name, append([]string{f.program, verb}, args...), env, f.t.run.Path(run.LogDir))
+}
+
+// The time that a process gets to end before it is killed.
+const (
+	nodeStopTimeout        = 10 * time.Second
+	coordinatorStopTimeout = 5 * time.Second
+)
+
+// stop ends all processes: nodes first, so that the coordinators get their last heartbeats.
+func (f *fleet) stop() {
+	for _, p := range f.nodes {
+		p.CloseStdin()
+	}
+	for _, p := range f.nodes {
+		p.Stop(nodeStopTimeout)
+	}
+	for _, p := range f.coordinators {
+		p.CloseStdin()
+	}
+	for _, p := range f.coordinators {
+		p.Stop(coordinatorStopTimeout)
+	}
+}
+
+// peakMemory returns the highest peak of all nodes, in bytes; 0 if it is unknown.
+func (f *fleet) peakMemory() (most int64) {
+	for _, p := range f.nodes {
+		most = max(most, p.peakBytes)
+	}
+	return most
+}
+
+const (
+	// endTimeout is how long the coordinators may take to end a job whose nodes have all
+	// ended, unless they say that it is about to end.
+	endTimeout = 3 * time.Second
+	// minUptime is how long a restarted coordinator must run to be restarted again. If it
+	// ends sooner, another restart would not help: its port may be taken, for instance.
+	minUptime = 2 * time.Second
+)
+
+// supervise reports nodes that have ended, unless the job's status has their errors. It starts
+// coordinators again, and nodes that ask for it. It returns an error if the job cannot go on.
+func (f *fleet) supervise(s leader.Status) error {
+	if err := f.superviseNodes(s); err != nil {
+		return err
+	}
+	for i, p := range f.coordinators {
+		switch {
+		case p.Running():
+			continue
+		case p.restarted && time.Since(p.Started) < minUptime:
+			return fmt.Errorf("coordinator %s keeps ending after a restart: %s", p.Name, p.exitReason())
+		}
+		f.t.env.Note(fmt.Sprintf("coordinator %s has ended (%v); restarting it", p.Name, p.Err()))
+		if err := f.startCoordinator(i); err != nil {
+			return err
+		}
+		f.coordinators[i].restarted = true
+	}
+	return nil
+}
+
+func (f *fleet) superviseNodes(s leader.Status) error {
+	running := false
+	for i, p := range f.nodes {
+		if p.Running() {
+			p.sampleMemory()
+			running = true
+			continue
+		}
+		if p.ExitStatus() == node.RestartStatus && !s.Ending {
+			f.t.env.Note(fmt.Sprintf("%s: %s", p.Name, p.exitReason()))
+			next, err := f.startNode(p.Name)
+			if err != nil {
+				return err
+			}
+			next.peakBytes, f.nodes[i], running = p.peakBytes, next, true
+			continue
+		}
+		p.missing++ // reported the second time: the status may be older than its end
+		reported := slices.ContainsFunc(s.Errors, func(e string) bool { return strings.HasPrefix(e, p.Name+"-") })
+		if p.missing == 2 && p.Err() != nil && !reported {
+			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
+		}
+	}
+	if running || s.Ending || f.lastRunning.IsZero() {
+		f.lastRunning = time.Now()
+	}
+	if time.Since(f.lastRunning) > endTimeout {
+		return fmt.Errorf("all nodes have ended%s", f.exitErrors())
+	}
+	return nil
+}
+
+// withQuorum returns a context that is cancelled when no majority of the coordinators is
+// left. Its cause says why one of them ended.
+func (f *fleet) withQuorum(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watchers sync.WaitGroup
+	for _, p := range f.coordinators {
+		watchers.Go(func() {
+			select {
+			case <-p.Done():
+				if f.hasQuorum() {
+					return
+				}
+				cancel(fmt.Errorf("coordinator %s has ended: %s", p.Name, p.exitReason()))
+			case <-ctx.Done():
+			}
+		})
+	}
+	return ctx, func() { cancel(nil); watchers.Wait() }
+}
+
+// hasQuorum reports whether a majority of the coordinators is running.
+func (f *fleet) hasQuorum() bool {
+	running := slices.DeleteFunc(slices.Clone(f.coordinators), func(p *process) bool { return !p.Running() })
+	return 2*len(running) > len(f.coordinators)
+}
+
+// killedBySignal reports whether a signal ended a node.
+func (f *fleet) killedBySignal(name string) bool {
+	for _, p := range f.nodes {
+		if p.Name == name && !p.Running() {
+			return p.Killed()
+		}
+	}
+	return false
+}
+
+// exitErrors lists the processes that ended with an error, and why.
+func (f *fleet) exitErrors() string {
+	var b strings.Builder
+	for _, p := range append(append([]*process{}, f.coordinators...), f.nodes...) {
+		if !p.Running() && p.Err() != nil {
+			fmt.Fprintf(&b, "; %s: %s", p.Name, p.exitReason())
+		}
+	}
+	return b.String()
+}

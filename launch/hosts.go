@@ -1,0 +1,114 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"carillon/cluster/client"
+	"carillon/cluster/ssh"
+	"carillon/cluster/wire"
+	"carillon/job"
+	"carillon/objstore/open"
+	"carillon/run"
+)
+
+// Hosts starts a cluster for one job, over ssh or in a Slurm allocation, and removes it afterwards. The recipe's store
+// must be a bucket, or a folder that all hosts share.
+type Hosts struct {
+	Program string   // the carillon executable that is copied to the hosts; required
+	File    string   // one host per line, as for MPI; "": the hosts of the Slurm allocation
+	SSH     []string // the command that runs commands on a host; nil: ssh
+	Srun    []string // the same in a Slurm allocation; nil: srun
+	Devices string   // of each host; "": all
+	Port    int      // the first one to use; 0: wire.HubPort
+}
+
+// ErrNoStore is in the chain of the error if Hosts has no store.
+var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a folder that all machines see")
+
+func (Hosts) store(_ context.Context, spec job.Spec) (string, error) {
+	if spec.Store == "" {
+		return "", job.BadInput(ErrNoStore)
+	}
+	address, err := open.Absolute(spec.Store)
+	return address, job.BadInput(err)
+}
+
+func (h Hosts) train(ctx context.Context, t *training) error {
+	cfg, err := h.config(ctx, t)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	cluster, err := ssh.Start(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer cluster.Stop()
+	defer func() { t.inCluster = false }()
+	user, err := cluster.Identity()
+	if err != nil {
+		return err
+	}
+	c, err := client.Dial(cluster.Coordinators(), user)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return trainWhileAlive(ctx, t, cluster, c)
+}
+
+// trainWhileAlive trains until the job has ended, or the coordinators have lost their majority.
+func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *client.Client) error {
+	alive, lose := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer lose(nil)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		if err := cluster.Watch(alive); err != nil {
+			lose(fmt.Errorf("no majority of the coordinators is left: %w", err))
+			cancel(context.Cause(alive))
+		}
+	}()
+	err := Cluster{Client: c, lost: func() error { return context.Cause(alive) }}.train(ctx, t)
+	if err != nil {
+		return cmp.Or(context.Cause(alive), err)
+	}
+	return nil
+}
+
+func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err error) {
+	if err := checkHasNodes(t.spec); err != nil {
+		return cfg, err
+	}
+	if t.spec.Store, err = h.store(ctx, t.spec); err != nil {
+		return cfg, err
+	}
+	cfg = ssh.Config{
+		Program: h.Program, Job: t.run.Job, Store: t.spec.Store, Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
+		Env: open.Env, LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
+	}
+	if cfg.Hosts, cfg.Runner, err = h.machines(); err != nil {
+		return cfg, err
+	}
+	return cfg, os.MkdirAll(cfg.LogDir, 0o755)
+}
+
+// machines returns the hosts, and what starts commands on them.
+func (h Hosts) machines() ([]ssh.Host, ssh.Runner, error) {
+	if h.File != "" {
+		hosts, err := ssh.ReadHosts(h.File)
+		return hosts, ssh.SSH{Program: orCommand(h.SSH, "ssh")}, err
+	}
+	hosts, err := ssh.SlurmHosts()
+	return hosts, ssh.Srun{Program: orCommand(h.Srun, "srun")}, err
+}
+
+func orCommand(command []string, usual string) []string {
+	if len(command) == 0 {
+		return []string{usual}
+	}
+	return command
+}

@@ -1,0 +1,113 @@
+package launch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
+	"carillon/cluster/wire"
+	"carillon/internal/diskspace"
+	"carillon/model"
+	"carillon/model/upload"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// dataShard is a job's tokenized data, in a file.
+type dataShard struct {
+	hash           shard.Hash
+	train, heldOut int // rows
+}
+
+func (t *training) writeShard(ctx context.Context, path string) (*dataShard, error) {
+	hash, err := t.plan.WriteShard(ctx, t.env, path)
+	if err != nil {
+		return nil, err
+	}
+	return &dataShard{hash, t.plan.Report().Train, t.plan.Report().HeldOut}, nil
+}
+
+// fetchShard downloads a shard from the store into the run's directory.
+func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, error) {
+	r, object, err := t.store.Get(ctx, checkpoint.ShardKey(hash), 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if err := diskspace.Check(t.run.Dir, object.Size); err != nil {
+		return nil, err
+	}
+	s, err := shard.Receive(t.run.Path(run.DataFile), hash, r)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Close()
+	return &dataShard{s.Hash(), s.Len(), s.HeldOutLen()}, nil
+}
+
+// describeData records what the plan knows about the data that it has read.
+func (t *training) describeData(ctx context.Context) {
+	corpus, _ := t.plan.Corpus(ctx, t.env) // it is read already
+	d := t.plan.Report()
+	t.run.ExamplesSHA256, t.run.Warnings = fmt.Sprintf("%x", corpus.Hash()), append(d.Warnings(), t.run.Warnings...)
+	t.run.Examples = &run.Examples{Train: d.Examples, HeldOut: d.HeldOutExamples, Dropped: d.Removed(), Truncated: d.Truncated}
+}
+
+// putInputs uploads the data and the initial adapter, each under its hash, and returns the submission.
+func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error) {
+	r := t.run
+	info = wire.JobInfo{
+		ID: r.Job, Spec: t.spec.Encode(), Store: t.storeAddr, Steps: t.spec.TotalSteps(t.data.train),
+		Identity: r.Identity, DataHash: r.DataSHA256, BaseHash: r.BaseSHA256,
+	}
+	t.holder = inputs.Holder{Store: t.store, Job: r.Job, Identity: r.Identity, Steps: info.Steps, Note: t.env.Note}
+	if err := t.holder.Hold(ctx, inputs.DataKeys(info.DataHash, t.spec)...); err != nil {
+		return info, err
+	}
+	info.Params, err = json.Marshal(t.plan.Trainables())
+	return info, errors.Join(err, t.putShard(ctx), t.putInitAdapter(ctx))
+}
+
+func (t *training) putShard(ctx context.Context) error {
+	f, err := os.Open(t.run.Path(run.DataFile))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return inputs.Put(ctx, t.store, checkpoint.ShardKey(t.run.DataSHA256), f, info.Size())
+}
+
+func (t *training) putInitAdapter(ctx context.Context) error {
+	a := t.plan.Init
+	if a.File == "" {
+		return nil
+	}
+	return inputs.Put(ctx, t.store, checkpoint.InitKey(a.SHA256), strings.NewReader(a.File), int64(len(a.File)))
+}
+
+// putModel uploads the base model, and returns its name in the store.
+func (t *training) putModel(ctx context.Context) (hash string, err error) {
+	names, err := model.Files(t.spec.BaseModel, model.OptionsOf(t.spec))
+	if err != nil {
+		return "", err
+	}
+	m, err := upload.Read(t.spec.BaseModel, names)
+	if err != nil {
+		return "", err
+	}
+	if err := t.holder.Hold(ctx, m.Keys()...); err != nil {
+		return "", err
+	}
+	return m.Hash(), m.Put(ctx, t.store, func(done, total int64) {
+		t.env.Progress("base model to the store, MB", int(done/1e6), int(total/1e6))
+	})
+}

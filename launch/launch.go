@@ -1,0 +1,181 @@
+// Package launch trains a plan: on this machine, in a running cluster, or on hosts that it reaches by ssh. Wherever
+// that is, the run ends with the same files, scores and report.
+//
+// # How
+//
+// Train writes the run's record, and hands the plan to a Runner. A runner with nodes puts the data into the store,
+// submits the job, and then only watches. It exports the final checkpoint from the store, never from a node's memory.
+// Train evaluates the export with package eval, as a user would.
+//
+// # Failure
+//
+// A local job continues while one node and a majority of the coordinators are running. The children end when this
+// process does, even after SIGKILL. Resume then continues from the checkpoint that HEAD names. A result that cannot be
+// evaluated is still a result; its record says why it has no scores.
+//
+// # Who decides
+//
+// The coordinators. This package makes no decision about a job.
+package launch
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"carillon/checkpoint/inputs"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/plan"
+	"carillon/run"
+)
+
+// Runner is where a plan is trained: Local, Cluster or Hosts.
+type Runner interface {
+	// store returns the absolute address of the store that has the job's checkpoints.
+	store(ctx context.Context, spec job.Spec) (string, error)
+	// train fills in the run's state, and its result if it has one.
+	train(ctx context.Context, t *training) error
+}
+
+// Options say where a plan is trained, and how its result is evaluated. The zero value trains on this machine.
+type Options struct {
+	Runner Runner
+	// Answers is the number of held-out prompts that a language model and its base answer; the answers are scored. With
+	// 0 they give three short answers to look at, and with a negative number none.
+	Answers int
+	// OnResult, unless it is nil, gets the trained model and its evaluation. It replaces the answers and the comparison
+	// with the base model.
+	OnResult func(*eval.Model, *eval.Result) error
+	// ExportAtDeadline makes the last finished step the result if the context's deadline stops the run.
+	ExportAtDeadline bool
+}
+
+func (o Options) runner() Runner {
+	if o.Runner == nil {
+		return Local{}
+	}
+	return o.Runner
+}
+
+// ErrStopped is in the chain of Train's error if the run was stopped before its end. Its last finished step is saved.
+var ErrStopped = errors.New("the job is not finished")
+
+// Train trains a plan. When ctx ends, the job is saved and stopped; a cause other than context.Canceled is shown as
+// the reason. The run is nil if the job was refused before it began.
+func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run, error) {
+	t, err := newTraining(env, p, o)
+	if err != nil {
+		return nil, err
+	}
+	defer t.close(ctx)
+	if err = o.runner().train(ctx, t); !t.begun {
+		return nil, err
+	}
+	if err == nil && t.run.Export != "" {
+		err = t.finish(ctx)
+	}
+	return t.run, t.end(ctx, err)
+}
+
+// training is a run under way.
+type training struct {
+	Options
+	env   run.Env
+	plan  *plan.Plan
+	spec  job.Spec // the plan's, with the runner's nodes and store
+	run   *run.Run
+	began time.Time
+	begun bool // the directory has this run's record
+	lock  *flock.Flock
+
+	storeAddr string
+	store     objstore.Store
+	data      *dataShard    // nil: not written yet
+	holder    inputs.Holder // protects the job's inputs in the store
+	inCluster bool          // a cluster may have the job, and it has not ended
+}
+
+func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
+	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
+	t.spec.Nodes = max(1, t.spec.Nodes)
+	dir, err1 := filepath.Abs(p.Spec.OutputDir)
+	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
+	recipe, err3 := json.Marshal(p.Recipe)
+	t.spec.BaseModel, t.run = base, &run.Run{Dir: dir, Record: run.Record{
+		Job: p.Recipe.Name, State: run.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
+		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), Trainable: p.Base.TrainableSize, Parameters: p.Base.Total,
+	}}
+	return t, cmp.Or(err1, err2, err3)
+}
+
+// lockDir creates the run's directory, and locks it for this process.
+func (t *training) lockDir() error {
+	if err := os.MkdirAll(t.run.Path(run.LogDir), 0o755); err != nil {
+		return err
+	}
+	t.lock = flock.New(t.run.Path("lock"))
+	switch ok, err := t.lock.TryLock(); {
+	case err != nil:
+		return fmt.Errorf("lock the output directory: %w", err)
+	case !ok:
+		return job.BadInput(fmt.Errorf("%s: another carillon is running in this output directory; choose another output_dir, or wait", t.run.Dir))
+	}
+	return nil
+}
+
+// begin writes the data, the recipe and the record. Nothing refuses the job after this.
+func (t *training) begin(ctx context.Context) (err error) {
+	if t.data == nil {
+		if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {
+			return err
+		}
+	}
+	r := t.run
+	r.Identity, r.DataSHA256 = fmt.Sprintf("%x", t.spec.Identity(t.plan.Base.Hash, t.data.hash)), t.data.hash.String()
+	if t.plan.HasData() {
+		t.describeData(ctx)
+	}
+	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err == nil {
+		err = r.Save()
+	}
+	if t.begun = err == nil; t.begun {
+		t.env.Emit(run.Started{Job: r.Job, Dir: r.Dir})
+	}
+	return err
+}
+
+// end writes how the run has ended, and returns Train's error.
+func (t *training) end(ctx context.Context, err error) error {
+	r := t.run
+	switch {
+	case t.inCluster:
+	case r.Export != "":
+		r.State = run.Finished
+	case r.State == run.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
+		r.State, err = run.Stopped, cmp.Or(err, ErrStopped)
+	case err != nil:
+		r.State, r.Error = run.Failed, err.Error()
+	}
+	return cmp.Or(err, r.Save())
+}
+
+// close ends the protection of the job's inputs, unless a cluster may still run the job, and unlocks the directory.
+func (t *training) close(ctx context.Context) {
+	if !t.inCluster {
+		if err := t.holder.Release(context.WithoutCancel(ctx)); err != nil {
+			t.env.Note("pruning the store may keep the inputs of this job: " + err.Error())
+		}
+	}
+	if t.lock != nil {
+		_ = t.lock.Close()
+	}
+}

@@ -1,0 +1,138 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"carillon/cluster/client"
+	"carillon/cluster/node"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/objstore/open"
+	"carillon/plan"
+	"carillon/run"
+)
+
+// Local trains on this machine, with the recipe's number of nodes. Nodes and coordinators are child processes, which
+// work together as they would on several machines.
+type Local struct {
+	Drills       []job.Drill // failures to rehearse
+	Coordinators int         // 1 or 3; 0 is one, or three if there are drills
+	Force        bool        // start even if the job is predicted not to fit into memory
+}
+
+func (l Local) coordinators() int {
+	if len(l.Drills) > 0 {
+		return cmp.Or(l.Coordinators, 3)
+	}
+	return cmp.Or(l.Coordinators, 1)
+}
+
+func (Local) store(_ context.Context, spec job.Spec) (string, error) {
+	address, err := open.Absolute(cmp.Or(spec.Store, filepath.Join(spec.OutputDir, run.StoreDir)))
+	return address, job.BadInput(err)
+}
+
+func (l Local) train(ctx context.Context, t *training) error {
+	if job.MethodNamed(t.spec.Method).Fitted {
+		return l.fit(ctx, t)
+	}
+	flags, err := l.check(ctx, t)
+	if err != nil {
+		return err
+	}
+	f, err := newFleet(t, l, flags)
+	if err != nil {
+		return err
+	}
+	if err := t.beginWithStore(ctx); err != nil {
+		return err
+	}
+	defer f.stop()
+	if err := f.start(); err != nil {
+		return err
+	}
+	return l.trainOn(ctx, t, f)
+}
+
+func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
+	c, err := client.Dial(strings.Join(f.hubs, ","), nil)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	info, err := t.putInputs(ctx)
+	if err != nil {
+		return err
+	}
+	info.Drills = l.Drills
+	withQuorum, stop := f.withQuorum(ctx)
+	err = submit(withQuorum, c, info)
+	if stop(); err != nil {
+		return err
+	}
+	w := &watcher{training: t, client: c, interval: localInterval, supervise: f.supervise}
+	if err := w.watch(ctx); err != nil {
+		return err
+	}
+	if err := w.unfiredDrill(f); err != nil {
+		return err
+	}
+	t.run.PeakBytes = f.peakMemory()
+	return w.export(ctx)
+}
+
+// check refuses what is known to be wrong before anything is written or started. It returns the flags of the nodes.
+func (l Local) check(ctx context.Context, t *training) (flags []string, err error) {
+	if n := l.coordinators(); n != 1 && n != 3 {
+		return nil, job.BadInput(fmt.Errorf("%d coordinators; want 1 or 3", n))
+	}
+	if err := checkDrills(t.spec, l.Drills); err != nil {
+		return nil, job.BadInput(err)
+	}
+	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
+		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost", t.spec.Nodes, t.spec.Lanes, spare))
+	}
+	p, flags, err := l.predict(ctx, t.env, t.plan)
+	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
+		return flags, err
+	}
+	if t.env.Note(p.Table()); l.Force {
+		t.env.Note("started anyway: " + err.Error())
+		return flags, nil
+	}
+	return nil, err
+}
+
+// PredictMemory returns the memory that a plan needs, and the *TooLargeError with which Train would refuse it. It
+// writes and starts nothing.
+func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
+	if job.MethodNamed(p.Spec.Method).Fitted {
+		return Prediction{}, job.BadInput(fmt.Errorf("the memory use of method %s is not predicted", p.Spec.Method))
+	}
+	prediction, _, err := l.predict(ctx, env, p)
+	return prediction, err
+}
+
+// predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes compute
+// activations again, the flags say so.
+func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
+	choice, err := backend.Choose(ctx, env.BackendOptions(p.Spec.CPUThreads))
+	if err != nil {
+		return Prediction{}, nil, err
+	}
+	env.Note("backend: " + choice.Why)
+	machine, flags := LocalMemory(ctx, choice.Kind), choice.Flags()
+	fitted, err := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Kind: choice.Kind}.Fit(ctx, machine)
+	prediction := fitted.Predict()
+	env.Note(prediction.String() + prediction.unchecked(machine))
+	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
+		env.Note("this machine has too little memory to keep all activations for the gradient: nodes compute them again, which is slower and gives the same result")
+		flags = append(flags, "--"+node.RecomputeFlag)
+	}
+	return prediction, flags, err
+}

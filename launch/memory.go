@@ -1,0 +1,236 @@
+package launch
+
+import (
+	"fmt"
+	"math/bits"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/allreduce"
+	"carillon/cluster/node"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/train"
+)
+
+// MemoryItem is one use of a node's memory, in bytes.
+type MemoryItem struct {
+	Name   string
+	Host   int64  // memory of the machine
+	Device int64  // memory of the compute device; with the CPU, that is the machine's too
+	Hint   string // how the user can reduce it
+}
+
+// NodeMemory lists the memory that one node needs.
+type NodeMemory []MemoryItem
+
+// Host is the sum of the machine's memory.
+func (n NodeMemory) Host() (sum int64) {
+	for _, item := range n {
+		sum += item.Host
+	}
+	return sum
+}
+
+// Device is the sum of the compute device's memory.
+func (n NodeMemory) Device() (sum int64) {
+	for _, item := range n {
+		sum += item.Device
+	}
+	return sum
+}
+
+// The memory of a process before it loads a model, measured (docs/memory.md).
+const (
+	nodeBytes        = 330 << 20 // a node with XLA that has compiled its programs
+	goBytes          = 60 << 20  // a node without XLA
+	operationBytes   = 40 << 10  // for each operation of a graph that XLA compiles
+	coordinatorBytes = 60 << 20
+)
+
+// fragmentation is the ratio of the memory that XLA allocates to the most that is in use
+// at once. The rest is gaps, and copies in another layout.
+const fragmentation = 1.15
+
+// nodeMemory predicts the memory of each node, if there are that many.
+func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
+	s, m, flat := j.Spec, j.Base.Memory, 4*int64(j.Base.TrainableSize)
+	lanes := (s.Lanes + nodes - 1) / nodes
+	const smaller = "method lora, or a smaller base_model"
+	n := NodeMemory{
+		{Name: "program", Host: j.programBytes()},
+		{Name: "frozen base weights", Device: m.Frozen, Hint: "a smaller base_model"},
+		{Name: "trained weights", Host: flat, Device: j.deviceWeights(flat), Hint: smaller},
+		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
+		{Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: int64(lanes) * m.Part, Hint: "fewer lanes with a larger micro_batch_size, or method lora"},
+		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
+		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
+		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(lanes), Hint: j.activationsHint()},
+	}
+	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host))})
+}
+
+// programBytes is the memory of a node without its model.
+func (j MemoryPlan) programBytes() int64 {
+	if j.Kind == backend.Go {
+		return goBytes
+	}
+	return nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.Spec.LengthBuckets)))
+}
+
+// deviceWeights is the memory of the device's copy of the trained weights. XLA on the CPU computes
+// with the host's.
+func (j MemoryPlan) deviceWeights(flat int64) int64 {
+	if j.Kind == backend.CPU {
+		return 0
+	}
+	return flat
+}
+
+// activationBytes is the memory of activations. If the gradient is computed in parts, all lanes keep
+// theirs until the last part.
+func (j MemoryPlan) activationBytes(lanes int) int64 {
+	m, others := j.Base.Memory, int64(0)
+	if m.Parts > 1 {
+		others = int64(lanes-1) * m.Kept
+	}
+	if j.Kind == backend.Go {
+		return m.Unfused + others
+	}
+	return int64(fragmentation * float64(m.Activations+others))
+}
+
+// sumBytes is the memory of gradient sums: one part of this step's, converted from integers to
+// floats in place; those of the last steps, packed, for nodes that missed them; and messages.
+func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
+	partial := int64(32) // bits of a value in an unfinished sum
+	if q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes); err == nil {
+		partial = min(32, int64(q.Bits()+bits.Len(uint(j.Spec.Lanes-1))))
+	}
+	finished := partial
+	if j.Spec.Compression == string(allreduce.Q8) {
+		finished = 10 // bits; some blocks need more than eight
+	}
+	sum := part + int64(train.KeptSums(j.Base.TrainableSize)+1)*flat*finished/32
+	if nodes > 1 {
+		sum += 2 * part * partial / 32 // one message sent, one received
+	}
+	return sum
+}
+
+func (j MemoryPlan) activationsHint() string {
+	hint := "a smaller micro_batch_size or sequence_len"
+	if !j.Spec.GradientCheckpointing {
+		hint += ", or gradient_checkpointing: true"
+	}
+	return hint
+}
+
+// garbageFactor is the ratio of the most garbage to that of node.GCPercent: the collector starts at
+// that bound, and more garbage is made while it runs.
+const garbageFactor = 1.5
+
+// MemoryPlan holds the facts of a job that decide how much memory it needs.
+type MemoryPlan struct {
+	Spec         job.Spec // resolved
+	Base         model.Facts
+	Coordinators int
+	Drills       []job.Drill
+	Kind         string // of backend
+}
+
+// Prediction is the predicted memory of a job on one machine.
+type Prediction struct {
+	Nodes          int // processes, including the joiners of drills
+	Coordinators   int
+	NodesLeft      int        // after two are lost
+	SeparateDevice bool       // the compute device has its own memory
+	Node           NodeMemory // of each node
+	Lost           NodeMemory // of each remaining node, after two are lost
+}
+
+// Predict predicts the job's memory from the plan alone.
+func (j MemoryPlan) Predict() Prediction {
+	nodes := max(1, j.Spec.Nodes)
+	left := max(1, nodes-2, min(j.Spec.MinNodes, nodes))
+	joiners := 0
+	for _, d := range j.Drills {
+		if d.Kind == job.DrillJoin {
+			joiners++
+		}
+	}
+	return Prediction{
+		Nodes: nodes + joiners, Coordinators: j.Coordinators, NodesLeft: left,
+		SeparateDevice: j.Kind == backend.CUDA || j.Kind == backend.TPU,
+		Node:           j.nodeMemory(nodes), Lost: j.nodeMemory(left),
+	}
+}
+
+// Host is the machine's memory that all processes need together: with all nodes, and after
+// two are lost.
+func (p Prediction) Host() (all, lost int64) {
+	others := int64(p.Coordinators+1) * coordinatorBytes // the one more is this process
+	return int64(p.Nodes)*p.nodeHostBytes(p.Node) + others, int64(p.NodesLeft)*p.nodeHostBytes(p.Lost) + others
+}
+
+// Device is the same for the compute device's memory, or 0 if it has none of its own.
+func (p Prediction) Device() (all, lost int64) {
+	if !p.SeparateDevice {
+		return 0, 0
+	}
+	return int64(p.Nodes) * p.Node.Device(), int64(p.NodesLeft) * p.Lost.Device()
+}
+
+// nodeHostBytes is the machine's memory that one node needs.
+func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
+	if p.SeparateDevice {
+		return n.Host()
+	}
+	return n.Host() + n.Device()
+}
+
+// String sums up the prediction in one line.
+func (p Prediction) String() string {
+	all, _ := p.Host()
+	line := "memory: about " + formatBytes(all)
+	if p.Nodes > 1 {
+		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
+	}
+	if p.NodesLeft < p.Nodes {
+		line += fmt.Sprintf("; with two lost, %s each", formatBytes(p.nodeHostBytes(p.Lost)))
+	}
+	if d, _ := p.Device(); p.SeparateDevice {
+		line += fmt.Sprintf("; device memory: %s", formatBytes(d))
+	}
+	return line
+}
+
+// Table lists a node's items, one per line: their size now, and after two nodes are lost.
+func (p Prediction) Table() string {
+	var b strings.Builder
+	p.row(&b, "memory of a node", "now", "two lost")
+	for i, item := range p.Node {
+		p.row(&b, item.Name, formatBytes(item.Host+item.Device), formatBytes(p.Lost[i].Host+p.Lost[i].Device))
+	}
+	all, lost := p.Host()
+	p.row(&b, "a node", formatBytes(p.nodeHostBytes(p.Node)), formatBytes(p.nodeHostBytes(p.Lost)))
+	p.row(&b, fmt.Sprintf("%s, %s", english.Plural(p.Nodes, "node", ""), english.Plural(p.Coordinators, "coordinator", "")), formatBytes(all), formatBytes(lost))
+	if p.SeparateDevice {
+		all, lost := p.Device()
+		p.row(&b, "device memory", formatBytes(all), formatBytes(lost))
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+func (p Prediction) row(b *strings.Builder, name, now, lost string) {
+	fmt.Fprintf(b, "%-38s %10s", name, now)
+	if p.NodesLeft < p.Nodes {
+		fmt.Fprintf(b, " %10s", lost)
+	}
+	b.WriteByte('\n')
+}
+
+func formatBytes(n int64) string { return humanize.Bytes(uint64(n)) }

@@ -1,0 +1,154 @@
+package launch_test
+
+import (
+	"strings"
+	"testing"
+
+	"carillon/job"
+	"carillon/launch"
+	"carillon/model"
+	"carillon/model/backend"
+)
+
+const (
+	mb = 1 << 20
+	gb = 1 << 30
+)
+
+// plan returns a job with 3 nodes, 9 lanes and a base model of 100 MB, of which trained MB
+// are trained.
+func plan(trained int64) launch.MemoryPlan {
+	return launch.MemoryPlan{
+		Spec: job.Spec{Nodes: 3, MinNodes: 1, Lanes: 9, MicroBatchSize: 2, SequenceLen: 64, Compression: "q8", MaxSteps: 100, SaveSteps: 10, LengthBuckets: []int{64}},
+		Base: model.Facts{TrainableSize: int(trained * mb / 4), Memory: model.Memory{Frozen: (100 - trained) * mb, Activations: 100 * mb, Parts: 1, Part: trained * mb, Operations: 0}},
+		Kind: backend.CPU, Coordinators: 3,
+	}
+}
+
+// memoryItem returns the size of one item, in MB.
+func memoryItem(t *testing.T, n launch.NodeMemory, name string) (host, device int64) {
+	t.Helper()
+	for _, item := range n {
+		if strings.HasPrefix(item.Name, name) {
+			return item.Host / mb, item.Device / mb
+		}
+	}
+	t.Fatalf("no item %q in %v", name, n)
+	return 0, 0
+}
+
+func TestPredictedMemoryOfANode(t *testing.T) {
+	full, tenth := plan(100).Predict(), plan(10)
+	tenth.Spec.Nodes, tenth.Spec.SaveSteps, tenth.Base.Memory.Activations = 1, 0, 0
+	few := tenth.Predict()
+	for _, tt := range []struct {
+		what         string
+		memory       launch.NodeMemory
+		item         string
+		host, device int64
+	}{
+		{"full", full.Node, "frozen", 0, 0},
+		{"full", full.Node, "trained", 100, 0},
+		{"full", full.Node, "optimizer", 200, 0},
+		{"full", full.Node, "gradients of 3 lanes", 300, 0},
+		{"full, two lost", full.Lost, "gradients of 9 lanes", 900, 0},
+		{"full", full.Node, "gradient sums", 100 + 2*100*10/32 + 2*100*12/32, 0}, // the sum; the last and the next one, packed; messages of 8 + 4 bits a value
+		{"full, two lost", full.Lost, "gradient sums", 100 + 2*100*10/32, 0},     // one node sends no messages
+		{"full", full.Node, "copies", 600, 0},
+		{"full", full.Node, "activations of 2 x 64 tokens", 0, 114},
+		{"a tenth", few.Node, "frozen", 0, 90},
+		{"a tenth", few.Node, "gradients of 9 lanes", 90, 0},
+		{"a tenth", few.Node, "gradient sums", 10 + 7*10*10/32, 0}, // sums of the last six steps are kept
+		{"a tenth, saved once", few.Node, "copies", 30, 0},
+	} {
+		if host, device := memoryItem(t, tt.memory, tt.item); host != tt.host || device != tt.device {
+			t.Errorf("%s: %s: %d and %d MB, want %d and %d", tt.what, tt.item, host, device, tt.host, tt.device)
+		}
+	}
+	if full.NodesLeft != 1 || few.NodesLeft != 1 {
+		t.Errorf("%d and %d nodes are left, want 1 and 1", full.NodesLeft, few.NodesLeft)
+	}
+}
+
+// What a GPU holds does not count as the machine's memory; what the CPU computes with does.
+func TestDeviceMemoryIsSeparate(t *testing.T) {
+	onCPU, j := plan(100).Predict(), plan(100)
+	j.Kind = backend.CUDA
+	onCUDA := j.Predict()
+	cpu, _ := onCPU.Host()
+	cuda, _ := onCUDA.Host()
+	device, lost := onCUDA.Device()
+	const weights = 3 * 100 * mb // the CPU computes with the host's
+	if cpu-cuda != device-weights || device/mb != 644 || lost/mb != 214 {
+		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 644 (214)", cpu/mb, cuda/mb, device/mb, lost/mb)
+	}
+	j.Kind = backend.Go
+	j.Base.Memory.Unfused = 300 * mb
+	if program, _ := memoryItem(t, j.Predict().Node, "program"); program != 60 {
+		t.Errorf("program without XLA: %d MB, want 60", program)
+	}
+	if _, held := memoryItem(t, j.Predict().Node, "activations"); held != 300 {
+		t.Errorf("activations on the Go backend: %d MB, want 300", held)
+	}
+	if none, _ := onCPU.Device(); none != 0 {
+		t.Errorf("%d bytes of device memory with the CPU", none)
+	}
+}
+
+func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(*launch.MemoryPlan)
+		have   launch.MachineMemory
+		want   []string // nil: it fits
+	}{
+		"large enough":      {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 16 * gb}, nil},
+		"memory is unknown": {func(*launch.MemoryPlan) {}, launch.MachineMemory{}, nil},
+		"two nodes fit":     {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 6 * gb}, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"}},
+		"no number fits":    {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 2 * gb}, []string{"copies for checkpoints", "method lora"}},
+		"many lanes": {func(p *launch.MemoryPlan) { p.Spec.Lanes = 900 }, launch.MachineMemory{Host: 20 * gb},
+			[]string{"gradients of 300 lanes", "fewer lanes with a larger micro_batch_size"}},
+		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, launch.MachineMemory{Host: 20 * gb},
+			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
+		"long rows, checkpointed": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, launch.MachineMemory{Host: 20 * gb},
+			[]string{"use a smaller micro_batch_size or sequence_len"}},
+		"a large base": {func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, launch.MachineMemory{Host: 20 * gb}, []string{"frozen base weights", "a smaller base_model"}},
+		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.Spec.Nodes = backend.CUDA, 1 }, launch.MachineMemory{Host: 20 * gb, Device: 200 * mb},
+			[]string{"225 MB of the device's memory, which has 210 MB", "activations"}},
+		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, launch.MachineMemory{Host: 20 * gb}, nil},
+		"a tiny machine":           {func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, launch.MachineMemory{Host: 100 * mb}, []string{"program", "use a larger machine"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := plan(100)
+			tt.change(&p)
+			err := p.Check(tt.have)
+			if err == nil && len(tt.want) == 0 {
+				return
+			}
+			if err == nil || len(tt.want) == 0 || strings.Contains(err.Error(), "\n") {
+				t.Fatalf("%v, want one line with %q", err, tt.want)
+			}
+			for _, want := range tt.want {
+				if !strings.Contains(err.Error(), want) {
+					t.Errorf("%v, want %q", err, want)
+				}
+			}
+		})
+	}
+}
+
+func TestTableHasALineForEachItem(t *testing.T) {
+	p := plan(100).Predict()
+	lines := strings.Split(strings.TrimSpace(p.Table()), "\n")
+	if len(lines) != 1+len(p.Node)+2 || !strings.HasSuffix(lines[0], "two lost") {
+		t.Errorf("table:\n%s", p.Table())
+	}
+	j := plan(100)
+	j.Spec.Nodes, j.Kind = 1, backend.CUDA
+	p = j.Predict()
+	if table := p.Table(); strings.Contains(table, "two lost") || !strings.Contains(table, "device memory") {
+		t.Errorf("table of one node with a device:\n%s", table)
+	}
+	if line := p.String(); strings.Contains(line, "lost") || !strings.Contains(line, "device memory: 225 MB") {
+		t.Errorf("line: %s", line)
+	}
+}

@@ -1,0 +1,48 @@
+package launch_test
+
+import (
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"carillon/job"
+	"carillon/launch"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
+)
+
+// A job that does not fit otherwise computes its activations again, but only on the CPU, where that
+// gives the same bits.
+func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
+	base := filepath.Join(t.TempDir(), "base")
+	if err := infertest.Base(backendtest.Go(t), base); err != nil {
+		t.Fatal(err)
+	}
+	spec := job.Spec{BaseModel: base, Method: "full", Lanes: 1, MicroBatchSize: 512, SequenceLen: 64, Nodes: 1}
+	facts, err := model.Inspect(t.Context(), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan := launch.MemoryPlan{Spec: spec, Base: facts, Coordinators: 1, Kind: backend.CPU}
+	all, _ := plan.Predict().Host()
+	for name, tt := range map[string]struct {
+		kind     string
+		have     int64
+		again    bool
+		tooLarge bool
+	}{
+		"it fits":       {backend.CPU, all, false, false},
+		"nearly":        {backend.CPU, all - 1, true, false},
+		"on a GPU":      {backend.CUDA, 1 << 20, false, true},
+		"far too large": {backend.CPU, 1 << 20, false, true},
+	} {
+		plan.Kind = tt.kind
+		got, err := plan.Fit(t.Context(), launch.MachineMemory{Host: tt.have})
+		var tooLarge *launch.TooLargeError
+		if got.Spec.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
+			t.Errorf("%s: computed again: %v, %v", name, got.Spec.GradientCheckpointing, err)
+		}
+	}
+}

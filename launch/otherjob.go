@@ -1,0 +1,90 @@
+package launch
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/run"
+)
+
+// checkSameJob returns an error if a checkpoint is of another job than the one that is resumed.
+func (t *training) checkSameJob(m checkpoint.Manifest) error {
+	saved, err := job.DecodeSpec(m.Spec)
+	if err != nil {
+		return err
+	}
+	if diff := differences(t.spec, saved); len(diff) > 0 {
+		return t.withLongerAdvice(diff, fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
+	}
+	if want := t.run.BaseSHA256; m.BaseHash != want {
+		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s", t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
+	}
+	if err := checkFormat(t.spec, m); err != nil {
+		return fmt.Errorf("%s: %w; or choose another %s and train anew", t.location(), err, t.locationKey())
+	}
+	return nil
+}
+
+// differences returns why two specs are different jobs, without what only follows from setting max_steps:
+// batch and evaluations are not chosen then.
+func differences(spec, saved job.Spec) []string {
+	if spec.MaxSteps > 0 && saved.MaxSteps == 0 {
+		spec.MicroBatchSize, spec.EvalSteps = saved.MicroBatchSize, saved.EvalSteps
+	}
+	return spec.IdentityDiff(saved)
+}
+
+// checkFormat refuses a job of this recipe, base model and data that another version of this program
+// has begun, if the two versions compute other bits.
+func checkFormat(s job.Spec, m checkpoint.Manifest) error {
+	base, err1 := hex.DecodeString(m.BaseHash)
+	data, err2 := hex.DecodeString(m.DataHash)
+	if err := errors.Join(err1, err2); err != nil || len(base) != 32 || len(data) != 32 {
+		return fmt.Errorf("the manifest has hashes %q and %q; want 64 hex digits each", m.BaseHash, m.DataHash)
+	}
+	if id := s.Identity([32]byte(base), [32]byte(data)); hex.EncodeToString(id[:]) != m.Identity {
+		return errors.New("this job was begun by another version of carillon, which computes other bits: finish it with that version")
+	}
+	return nil
+}
+
+// LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that
+// number, so the same run cannot just go on.
+type LongerError struct {
+	Err error
+	Run *run.Run // the finished one: its directory, job and recipe
+	Set []string // changes of its recipe for a run that starts from its result
+}
+
+func (e *LongerError) Error() string {
+	return e.Err.Error() + ". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. To train longer, start another run from its result"
+}
+
+// withLongerAdvice returns a *LongerError if only the number of steps differs, and else err.
+func (t *training) withLongerAdvice(diff []string, err error) error {
+	if slices.ContainsFunc(diff, func(d string) bool {
+		return !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ")
+	}) {
+		return err
+	}
+	e := &LongerError{Err: err, Run: t.run}
+	e.Run.Files.Recipe = run.RecipeFile(t.run.Job)
+	set := func(applies bool, key string, value any) {
+		if applies {
+			e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
+		}
+	}
+	s, whole, result := t.spec, job.MethodNamed(t.spec.Method).WholeModel, t.run.Path(run.ExportDir(t.spec.Method))
+	set(whole, "base_model", result)
+	set(!whole, "init_from", result)
+	set(s.MaxSteps > 0, "max_steps", s.MaxSteps)
+	set(s.MaxSteps == 0, "num_epochs", s.NumEpochs)
+	set(s.InitSHA256 != "", "init_sha256", "") // of the adapter that this run began with
+	set(s.ReinitWeights, "reinit_weights", false)
+	return e
+}

@@ -1,0 +1,77 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"carillon/model/export"
+	"carillon/run"
+	"carillon/train"
+)
+
+// export sums up a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
+// unfinished adapter must not be taken for the result.
+func (w *watcher) export(ctx context.Context) error {
+	r, end := w.run, w.status.End
+	r.Steps, r.NotReproducible = end.Step, w.status.Mixed
+	if err := w.addMetrics(); err != nil {
+		return err
+	}
+	if end.Stopped != "" && !(w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0) {
+		r.State, r.Seconds = run.Stopped, time.Since(w.began).Seconds()
+		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
+			return errors.New(why)
+		}
+		return nil
+	}
+	name := run.ExportDir(w.spec.Method)
+	e, err := export.FromStore(afterStop(ctx), w.store, export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps}, r.Path(name), w.spec.BaseModel)
+	if err != nil {
+		return fmt.Errorf("export: %w", err)
+	}
+	r.SetExport(name)
+	r.AdapterSHA256, r.Digest, r.Seconds = e.SHA256, e.Newest.Digest, time.Since(w.began).Seconds()
+	if eval := e.Newest.Eval; eval != nil {
+		r.HeldOutLoss = new(train.MeanLoss(eval.Counters))
+	}
+	if v := e.Newest.BestSoFar; v != nil {
+		r.BestStep, r.HeldOutLoss, r.EarlyStopped = e.Step, new(train.MeanLoss(v.Best.Counters)), w.spec.StopsEarly(v.Since)
+	}
+	return nil
+}
+
+// afterStop returns ctx, or if its end has stopped the job a context that goes on.
+func afterStop(ctx context.Context) context.Context {
+	if ctx.Err() != nil {
+		return context.WithoutCancel(ctx)
+	}
+	return ctx
+}
+
+// addMetrics adds up metrics.jsonl.
+func (w *watcher) addMetrics() error {
+	r := w.run
+	steps, err := r.Curve()
+	var seconds, tokens, bytes float64
+	for _, m := range steps {
+		seconds, tokens, bytes = seconds+m.Seconds, tokens+float64(m.Tokens), bytes+float64(m.BytesSent)
+		r.Loss, r.Files.Metrics = &m.Loss, run.MetricsFile
+	}
+	if seconds > 0 {
+		r.TokensPerSecond, r.BytesPerStep = tokens/seconds, bytes/float64(len(steps))
+	}
+	if missing := int(r.Steps) - len(steps); w.status.MetricsError != "" {
+		w.keepWarning(w.status.MetricsError)
+	} else if err == nil && missing > 0 {
+		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine", run.MetricsFile, missing, r.Steps))
+	}
+	return err
+}
+
+// keepWarning emits a warning, and records it.
+func (t *training) keepWarning(text string) {
+	t.run.Warnings = append(t.run.Warnings, text)
+	t.env.Emit(run.Warning{Text: text})
+}

@@ -1,0 +1,199 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/objstore/open"
+	"carillon/plan"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// ErrNoRun is in the chain of Resume's error if the job never had a store.
+var ErrNoRun = errors.New("there is no run to resume here")
+
+// Resume makes the plan of a job that continues from its newest checkpoint, or from the start if it has none. A nil
+// runner is Local.
+func Resume(ctx context.Context, env run.Env, recipe job.Recipe, runner Runner) (*plan.Plan, error) {
+	saved, err := savedSpec(ctx, recipe, Options{Runner: runner}.runner())
+	if err == nil {
+		return plan.Continue(ctx, env, recipe, saved)
+	}
+	if !errors.Is(err, objstore.ErrNotExist) {
+		return nil, err
+	}
+	p, err := plan.Make(ctx, env, recipe)
+	if err == nil {
+		p.Resume = true
+	}
+	return p, err
+}
+
+// savedSpec returns the spec of a job's newest checkpoint.
+func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec, error) {
+	spec := recipe.Spec()
+	address, err := runner.store(ctx, spec)
+	if err != nil {
+		return spec, err
+	}
+	if _, isLocal := runner.(Local); isLocal && spec.Store == "" && !exists(address) {
+		return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
+	}
+	store, err := open.Interactive(ctx, address)
+	if err != nil {
+		return spec, err
+	}
+	m, err := newestManifest(ctx, store, cmp.Or(recipe.Name, "job"))
+	if err != nil {
+		return spec, err
+	}
+	return job.DecodeSpec(m.Spec)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// newestManifest returns the newest manifest that can be read. All manifests of a job have the
+// same spec and hashes.
+func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (checkpoint.Manifest, error) {
+	m, err := checkpoint.Latest(ctx, store, id)
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		if all, _ := checkpoint.List(ctx, store, id); len(all) > 0 {
+			return all[len(all)-1], nil
+		}
+		return m, fmt.Errorf("no checkpoint of job %s can be read, so it cannot be resumed; start it under another name or in another store: %w", id, err)
+	}
+	return m, err
+}
+
+// beginWithStore is begin for a job with checkpoints. It refuses a store that cannot keep them, or has those of
+// another job.
+func (t *training) beginWithStore(ctx context.Context) (err error) {
+	if t.storeAddr, err = t.runner().store(ctx, t.spec); err != nil {
+		return err
+	}
+	if err := t.lockDir(); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{t.openStore, t.compareWithStore, t.begin} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ErrBadStore is in the chain of the error if a store lacks something that checkpoints need.
+var ErrBadStore = errors.New("cannot keep checkpoints")
+
+func (t *training) openStore(ctx context.Context) (err error) {
+	if t.store, err = open.Interactive(ctx, t.storeAddr); err != nil {
+		return err
+	}
+	switch err := objstore.Broken(objstore.Probe(ctx, t.store)); {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err == nil || errors.Is(err, objstore.ErrTemporary):
+		return err
+	default:
+		return fmt.Errorf("the store %s %w: %w", t.storeAddr, ErrBadStore, err)
+	}
+}
+
+// ErrHasCheckpoint is in the chain of the error if a job that is not resumed has been trained before.
+var ErrHasCheckpoint = errors.New("already holds a checkpoint")
+
+// compareWithStore checks that the store holds this job, if it is resumed, or no job otherwise.
+func (t *training) compareWithStore(ctx context.Context) error {
+	m, err := newestManifest(ctx, t.store, t.run.Job)
+	switch {
+	case errors.Is(err, objstore.ErrNotExist):
+		if t.plan.Resume {
+			t.env.Note("no checkpoint yet: starting from step 0")
+		}
+		return t.removeMetrics()
+	case err != nil:
+		return err
+	case !t.plan.Resume:
+		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s", t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
+	}
+	if err := t.checkSameJob(m); err != nil {
+		return job.BadInput(err)
+	}
+	if m, err = t.recoverCheckpoint(ctx, m); err != nil {
+		return err
+	}
+	return t.loadStoredData(ctx, m)
+}
+
+// recoverCheckpoint goes back to the newest complete checkpoint, or to the start, if the newest is damaged.
+func (t *training) recoverCheckpoint(ctx context.Context, m checkpoint.Manifest) (checkpoint.Manifest, error) {
+	back, err := checkpoint.Recover(ctx, t.store, t.run.Job)
+	if err != nil {
+		return m, fmt.Errorf("the newest checkpoint: %w", err)
+	}
+	if back == nil {
+		return m, nil
+	}
+	t.env.Note(back.String())
+	if back.To == "" {
+		m.Step = 0
+		return m, nil // the start has the same data
+	}
+	return checkpoint.Latest(ctx, t.store, t.run.Job)
+}
+
+// location says in messages where the job is kept, and locationKey how to choose another place.
+func (t *training) location() string { return cmp.Or(t.spec.Store, t.run.Dir) }
+
+func (t *training) locationKey() string {
+	switch _, isLocal := t.runner().(Local); {
+	case !isLocal: // a cluster has one store
+		return "name"
+	case t.spec.Store != "":
+		return "store"
+	}
+	return "output_dir"
+}
+
+// loadStoredData loads the data from the store, because a resumed job does not train on its source.
+func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (err error) {
+	t.data, err = t.fetchShard(ctx, m.DataHash)
+	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
+		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(m.DataHash), err) // so that it is replaced; else a node reports it
+		t.env.Note(fmt.Sprintf("the store has lost the job's data set (%v): reading its source again, which must not have changed", err))
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("load the job's data set from the store: %w", err)
+	}
+	switch steps := t.spec.TotalSteps(t.data.train); {
+	case m.Step > steps:
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", t.location(), m.Step, steps))
+	case m.Step == steps && !m.EvalDue:
+		t.env.Note(fmt.Sprintf("all %d steps are done already", m.Step))
+	default:
+		t.env.Note(fmt.Sprintf("resuming from step %d", m.Step))
+	}
+	return nil
+}
+
+// removeMetrics removes the metrics of a run that left no checkpoint.
+func (t *training) removeMetrics() error {
+	if err := os.Remove(t.run.Path(run.MetricsFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/cluster/client"
+	"carillon/cluster/leader"
+	"carillon/run"
+	"carillon/train"
+)
+
+// watcher follows a job that was submitted.
+type watcher struct {
+	*training
+	client      *client.Client
+	interval    time.Duration
+	keepRunning bool                      // the end of the context ends only the watching
+	supervise   func(leader.Status) error // looks after the job's processes; an error means that the job cannot go on
+
+	status     leader.Status // the last one
+	since      time.Time
+	unanswered time.Duration   // since the last answer, without the time that this machine slept
+	told       map[string]bool // notes that were emitted
+	joined     map[string]bool // names of all nodes that were in a roster
+	health     run.Health
+}
+
+const (
+	// localInterval is the time between requests for the status of a local job.
+	localInterval = 100 * time.Millisecond
+	// remoteInterval is the same for a cluster's job.
+	remoteInterval = 500 * time.Millisecond
+	// statusTimeout limits one request for the status.
+	statusTimeout = time.Second
+	// leaderTimeout is how long the coordinators may be without a leader.
+	leaderTimeout = time.Minute
+)
+
+// watch returns when the job has ended, with its error.
+func (w *watcher) watch(ctx context.Context) error {
+	w.since, w.told, w.joined = time.Now(), map[string]bool{}, map[string]bool{}
+	detach := ctx.Done()
+	if !w.keepRunning {
+		detach = nil
+		defer w.stopWithContext(ctx)()
+	}
+	for tick := time.Tick(w.interval); ; {
+		if ended, err := w.poll(context.WithoutCancel(ctx)); ended || err != nil {
+			return err
+		}
+		select {
+		case <-tick:
+		case <-detach:
+			return ErrStillRunning
+		}
+	}
+}
+
+// poll asks for the job's status once.
+func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
+	if err := w.supervise(w.status); err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	began := time.Now()
+	s, err := w.client.Status(ctx, w.run.Job)
+	if w.noteAnswer(err == nil, w.interval+time.Since(began)); w.unanswered > leaderTimeout {
+		return false, fmt.Errorf("no coordinator has answered for %v: %w", leaderTimeout, err)
+	}
+	if err == nil {
+		w.update(s)
+	}
+	if s.Phase == leader.PhaseFailed {
+		return true, errors.New(s.End.Error)
+	}
+	return hasEnded(s.Phase), nil
+}
+
+func hasEnded(phase string) bool { return phase == leader.PhaseEnded || phase == leader.PhaseFailed }
+
+// noteAnswer adds a request for the status, and the time that it took. More than twice its timeout
+// means that this process was paused, and says nothing about the coordinators.
+func (w *watcher) noteAnswer(answered bool, took time.Duration) {
+	if w.unanswered += min(took, 2*statusTimeout); answered {
+		w.unanswered = 0
+	}
+}
+
+// stopWithContext asks the leader to stop the job when ctx ends. It works beside the loop, which waits if a listener
+// does, until end is called.
+func (w *watcher) stopWithContext(ctx context.Context) (end func()) {
+	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	done := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		defer close(done)
+		reason := "requested by the user"
+		if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+			reason = cause.Error()
+		}
+		if w.requestStop(asking, reason) {
+			w.env.Emit(run.Stopping{Reason: reason})
+		}
+	})
+	return func() {
+		if cancel(); !unregister() {
+			<-done
+		}
+	}
+}
+
+// requestStop repeats the request until the leader has answered, or ctx ends.
+func (w *watcher) requestStop(ctx context.Context, reason string) bool {
+	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
+		limited, cancel := context.WithTimeout(ctx, statusTimeout)
+		err := w.client.Stop(limited, leader.StopRequest{Job: w.run.Job, Reason: reason})
+		if cancel(); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// patience is how long a job may wait for nodes before the user is told.
+const patience = 30 * time.Second
+
+// update emits what is new in a status.
+func (w *watcher) update(s leader.Status) {
+	if w.run.FirstStep == 0 && s.Step > 0 {
+		w.run.FirstStep = time.Since(w.began).Seconds()
+	}
+	w.updateRosters(s)
+	for _, e := range s.Errors {
+		if slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead
+			w.tellOnce(e)
+		}
+	}
+	if w.tellOnce(s.Advice); s.Phase == leader.PhaseWaiting && len(s.Nodes) == 0 && time.Since(w.since) > patience {
+		w.tellOnce("no machine has joined the job yet: " + s.Waiting)
+	}
+	if s.SavedStep > w.status.SavedStep {
+		w.env.Emit(run.Saved{Step: s.SavedStep})
+	}
+	w.status = s
+	w.env.Emit(w.statusEvent(s))
+}
+
+func (w *watcher) tellOnce(text string) {
+	if text != "" && !w.told[text] {
+		w.told[text] = true
+		w.env.Note(text)
+	}
+}
+
+func (w *watcher) updateRosters(s leader.Status) {
+	for _, c := range s.Rosters {
+		if line := fmt.Sprintf("roster %v: %s", c.Number, c.Reason); !slices.Contains(w.run.Rosters, line) {
+			w.run.Rosters = append(w.run.Rosters, line)
+			w.env.Emit(run.RosterChanged{Number: c.Number, Nodes: c.Nodes, Reason: c.Reason})
+		}
+	}
+	for _, m := range s.Roster.Members {
+		w.joined[m.Name] = true
+	}
+}
+
+// statusEvent converts a status, and warns if the training goes wrong.
+func (w *watcher) statusEvent(s leader.Status) run.Status {
+	e := run.Status{Steps: s.Steps}
+	for _, m := range s.Roster.Members {
+		e.Members = append(e.Members, m.Name)
+	}
+	for _, n := range s.Nodes {
+		e.Nodes = append(e.Nodes, n.Name+" "+n.State)
+	}
+	if s.Record != nil {
+		e.Step, e.Unit = new(train.NewMetrics(*s.Record)), s.Record.Unit()
+		w.warn(w.health.SeeStep(*e.Step, s.Steps))
+	}
+	if s.Evaluated != nil {
+		m := train.NewMetrics(*s.Evaluated)
+		e.HeldOutLoss = m.EvalLoss
+		w.warn(w.health.SeeHeldOut(m))
+	}
+	return e
+}
+
+func (w *watcher) warn(text string) {
+	if text != "" {
+		w.env.Emit(run.Warning{Text: text})
+	}
+}

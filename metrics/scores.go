@@ -1,0 +1,73 @@
+package metrics
+
+import (
+	"math"
+
+	"gonum.org/v1/gonum/floats"
+)
+
+// The names of metrics.
+const (
+	Loss        = "loss" // nats per token or example; for a regression, the mean squared error
+	Perplexity  = "perplexity"
+	BitsPerByte = "bits_per_byte" // comparable between tokenizers
+
+	Accuracy = "accuracy"
+	MacroF1  = "macro_f1"
+	Matthews = "matthews"
+	ROCAUC   = "auc" // two classes only
+
+	MSE      = "mean_squared_error"
+	MAE      = "mean_absolute_error"
+	R2       = "r2"
+	Pearson  = "pearson"
+	Spearman = "spearman"
+
+	ExactMatch = "exact_match"
+	TokenF1    = "token_f1"
+	Rouge1     = "rouge1"
+	Rouge2     = "rouge2"
+	RougeL     = "rougeL"
+	BLEU       = "bleu"
+)
+
+// Values are metrics by name. One that is not defined is missing.
+type Values map[string]float64
+
+// Set adds a metric, unless it is NaN or infinite.
+func (v Values) Set(name string, x float64) {
+	if !math.IsNaN(x) && !math.IsInf(x, 0) {
+		v[name] = x
+	}
+}
+
+// Scores says how good a model is on some records. Records is the sum of Examples and all counts in LeftOut.
+type Scores struct {
+	Task     string         `json:"task_type"`
+	Records  int            `json:"records"`
+	Examples int            `json:"examples"`           // records that were measured
+	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason
+	Cut      int            `json:"cut,omitempty"`      // examples that were too long, and lost their end
+
+	Values    Values                `json:"metrics"`
+	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
+
+	// A classifier has these.
+	Labels    []string  `json:"labels,omitempty"`
+	Confusion Confusion `json:"confusion,omitempty"`
+
+	// A language model has these.
+	Tokens     int    `json:"tokens,omitempty"`      // tokens with a loss
+	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
+	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the limit of their length
+	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
+}
+
+// ExampleLoss returns the loss of one example: the cross-entropy of a classifier's logits for the class target, in
+// nats, or the squared error of a regression's only output.
+func ExampleLoss(outputs []float64, target float64) float64 {
+	if len(outputs) == 1 {
+		return (outputs[0] - target) * (outputs[0] - target)
+	}
+	return floats.LogSumExp(outputs) - outputs[int(target)]
+}

@@ -1,0 +1,66 @@
+package export
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"text/template"
+
+	"carillon/data/chat"
+	"carillon/data/tokenizer"
+)
+
+// Ollama runs a Modelfile's template with these fields, and llama.cpp adds the first token. The model must read what its
+// own chat template writes.
+func TestModelfile(t *testing.T) {
+	type turn struct{ Role, Content string }
+	for _, name := range []string{"llama3", "qwen2"} {
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, os.DirFS("../../data/tokenizer/testdata/"+name)); err != nil {
+			t.Fatal(err)
+		}
+		chatTemplate, err := os.ReadFile("../../data/chat/templates/" + name + ".jinja")
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, "chat_template.jinja"), chatTemplate, 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		tok, err := tokenizer.Open(dir, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		file, err := modelfileOf("m.gguf", tok, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, text, _ := strings.Cut(file, `TEMPLATE """`)
+		text, _, _ = strings.Cut(text, `"""`)
+		ollama, err := template.New("").Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		own, err := chat.Open("", tok)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, talk := range [][]turn{{{"user", "Q1"}}, {{"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}}, {{"system", "S"}, {"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}}} {
+			var got strings.Builder
+			system, messages := "", []chat.Message{}
+			for _, m := range talk {
+				messages = append(messages, chat.Message{Role: m.Role, Content: m.Content})
+				if m.Role == "system" {
+					system = m.Content
+				}
+			}
+			if err := ollama.Execute(&got, map[string]any{"System": system, "Messages": talk}); err != nil {
+				t.Fatal(err)
+			}
+			ids, err := own.Prompt(chat.Conversation{Messages: messages})
+			if want := strings.TrimPrefix(tok.Decode(ids), "<|begin_of_text|>"); err != nil || got.String() != want {
+				t.Errorf("%s:\ngot  %q\nwant %q (%v)", name, got.String(), want, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package infer
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"carillon/checkpoint"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/export"
+)
+
+// WithAdapter returns the model with the adapter in dir, which must be for this base. name is for messages.
+func (b *Base) WithAdapter(name, dir string) (*Model, error) {
+	info, tensors, err := export.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.checkBase(info); err != nil {
+		return nil, err
+	}
+	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels}.WithMethod(info.Spec)
+	slot, err := b.slotFor(spec)
+	if err != nil {
+		return nil, err
+	}
+	a := &Model{Base: b, name: name, slot: slot, Input: info.Spec.Input, ChatTemplate: info.Spec.ChatTemplate}
+	a.trainables, err = a.flatten(tensors)
+	return a, err
+}
+
+// Alone returns the model without an adapter. Without a task it has the task that it was made for. A head that it
+// lacks for another task, or for other labels, is random.
+func (b *Base) Alone(task string, labels []string) (*Model, error) {
+	slot, err := b.slotFor(job.Spec{TaskType: task, Labels: labels})
+	if err != nil {
+		return nil, err
+	}
+	input, err := export.ReadInputFormat(b.dir)
+	return &Model{Base: b, name: BaseName, slot: slot, Input: input}, err
+}
+
+// checkBase returns an error if an adapter is for another base model, according to the
+// hash that it has of its base, else to the hash of the directory that it names. If it
+// has neither, checkBase returns nil: the tensors' shapes are checked later.
+func (b *Base) checkBase(info export.AdapterInfo) error {
+	if info.BaseSHA256 != "" {
+		ours, err := b.model.Hash()
+		if err != nil {
+			return err
+		}
+		return info.CheckBase(b.dir, ours)
+	}
+	if err := info.CheckBase(b.dir, [32]byte{}); err != nil {
+		return err
+	}
+	theirConfig, err := os.Stat(filepath.Join(info.Base, "config.json"))
+	ourConfig, _ := os.Stat(filepath.Join(b.dir, "config.json"))
+	if err != nil || info.Base == "" || os.SameFile(ourConfig, theirConfig) {
+		return nil
+	}
+	hash, err := model.HashDir(info.Base, model.Options{})
+	if err != nil {
+		return err
+	}
+	ours, err := b.model.Hash()
+	if err == nil && hash != ours {
+		err = fmt.Errorf("it is for the base model %s with hash %.6x…, and %s has %.6x…", info.Base, hash, b.dir, ours)
+	}
+	return err
+}
+
+// flatten copies tensors into the session's flat order.
+func (a *Model) flatten(tensors []safetensors.Tensor) ([]float32, error) {
+	params, offsets := []checkpoint.Param(nil), map[string]int{}
+	for _, p := range a.session().Params() {
+		params = append(params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
+		offsets[p.Name] = p.Offset
+	}
+	if err := export.CheckFit(tensors, params); err != nil {
+		return nil, fmt.Errorf("the tensors do not fit %s: %w", a.dir, err)
+	}
+	flat := make([]float32, a.session().Size())
+	for _, t := range tensors {
+		copy(flat[offsets[t.Name]:], t.Data)
+	}
+	return flat, nil
+}

@@ -1,0 +1,117 @@
+package plan
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"carillon/data"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/export"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// readData reads the data, and fills in the task and the classes.
+func (p *Plan) readData(ctx context.Context, env run.Env) error {
+	encoderDecoder, err := model.EncoderDecoder(p.Spec.BaseModel) // a missing model shows before the data is read
+	if err != nil {
+		return err
+	}
+	if p.Spec, err = export.InheritSection(p.Spec); err != nil {
+		return err
+	}
+	if p.corpus, err = data.Load(ctx, p.Spec, env); err != nil {
+		return err
+	}
+	p.Spec, err = resolveTask(p.corpus, p.Spec, encoderDecoder)
+	return err
+}
+
+// resolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of
+// that classifier if they include all classes of the data. Otherwise data that lacks a class would need a new head.
+func resolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
+	resolved, err := r.Resolve(spec, encoderDecoder)
+	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
+	if err != nil || resolved.TaskType != job.SeqCls || len(spec.Labels) > 0 || weighted {
+		return resolved, err
+	}
+	known := labelsAtStart(spec)
+	if !slices.ContainsFunc(resolved.Labels, func(label string) bool { return !slices.Contains(known, label) }) {
+		resolved.Labels = known
+	}
+	return resolved, nil
+}
+
+// labelsAtStart returns the labels of the head that a job starts from, or nil.
+func labelsAtStart(spec job.Spec) []string {
+	if spec.ReinitWeights {
+		return nil
+	}
+	if spec.InitFrom == "" {
+		return model.Classes(spec.BaseModel)
+	}
+	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
+	return info.Spec.Labels
+}
+
+// choose chooses the automatic settings.
+func (p *Plan) choose(ctx context.Context, env run.Env) (err error) {
+	var m data.Model
+	if m.Tokenizer, err = model.OpenTokenizer(p.Spec.BaseModel); err != nil {
+		return err
+	}
+	m.ContextLength, m.Width = model.Shape(p.Spec.BaseModel)
+	p.Spec, err = p.corpus.Choose(ctx, p.Spec, m, env)
+	return err
+}
+
+func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
+	tok, err := model.OpenTokenizerFor(p.Spec.BaseModel, p.Base.Config)
+	if err != nil {
+		return err
+	}
+	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}, env)
+	if err == nil && p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0 {
+		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
+	}
+	return err
+}
+
+// HasData reports whether the data was read. A plan that continues a checkpoint reads it only when it is asked for.
+func (p *Plan) HasData() bool { return p.tokenized != nil }
+
+// Report describes the data. It needs HasData.
+func (p *Plan) Report() data.Report { return p.tokenized.Report }
+
+// Preview returns the first n rows as the model will see them; the last one is held out, if any is. It needs HasData.
+func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
+
+// Corpus returns the examples.
+func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
+	if p.corpus != nil {
+		return p.corpus, nil
+	}
+	corpus, err := data.Load(ctx, p.Spec, env)
+	if err == nil {
+		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType == job.Seq2SeqLM)
+	}
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	p.corpus = corpus
+	return corpus, nil
+}
+
+// WriteShard writes the tokenized data to path, and returns its hash.
+func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.Hash, error) {
+	_, err := p.Corpus(ctx, env)
+	if err == nil && !p.HasData() {
+		err = job.BadInput(p.tokenize(ctx, env))
+	}
+	if err != nil {
+		return shard.Hash{}, err
+	}
+	return p.tokenized.Write(path)
+}

@@ -1,0 +1,78 @@
+package plan
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"text/template"
+
+	"carillon/data/schema"
+	"carillon/hub"
+	"carillon/job"
+	"carillon/run"
+)
+
+// Suggest returns a recipe for a file of data, with all settings left to Make. It finds the type of the records, and
+// the fields that d does not name.
+func Suggest(ctx context.Context, env run.Env, base string, d job.Dataset) (job.Recipe, error) {
+	d, others, err := schema.Suggest(ctx, env.Hub(), d)
+	if err != nil {
+		return job.Recipe{}, job.BadInput(err)
+	}
+	if d.FieldText != "" {
+		env.Note(describeFields(d, others))
+	}
+	return job.NewRecipe(base, d), nil
+}
+
+// describeFields says which fields of the data are used. others could be predicted, too.
+func describeFields(d job.Dataset, others []string) string {
+	text := fmt.Sprintf("%s: the text is in the field %q", d.Path, d.FieldText)
+	if d.FieldLabel != "" {
+		text += fmt.Sprintf(", and what to predict in %q", d.FieldLabel)
+	}
+	if len(others) > 0 {
+		text += fmt.Sprintf("; %q could be the label, too", others[0])
+	}
+	return text
+}
+
+// Commented returns a short recipe of a plan with one data set: its chosen settings, each with a comment.
+func (p *Plan) Commented() ([]byte, error) {
+	var b bytes.Buffer
+	spec := p.Spec
+	spec.BaseModel = hub.Portable(spec.BaseModel)
+	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Data": spec.Datasets[0], "Examples": p.corpus.Len(), "Trains": !job.MethodNamed(spec.Method).Fitted})
+	return b.Bytes(), err
+}
+
+var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap{
+	"quote": strconv.Quote,
+	"short": func(x float64) string { return strconv.FormatFloat(x, 'g', 2, 64) },
+	"list":  func(all []int) string { return strings.ReplaceAll(fmt.Sprint(all), " ", ", ") },
+}).Parse(`# All keys: docs/recipe.md
+base_model: {{quote .Spec.BaseModel}}
+datasets:
+  - path: {{quote .Data.Path}}
+    type: {{.Data.Type}}
+{{- with .Data.FieldText}}
+    field_text: {{quote .}} # the text
+{{- end}}
+{{- with .Data.FieldLabel}}
+    field_label: {{quote .}} # what to predict
+{{- end}}
+val_set_size: {{.Spec.ValSetSize}} # this part of the {{.Examples}} examples only measures how good the model is
+method: {{.Spec.Method}}
+# sequence_len: {{.Spec.SequenceLen}} # tokens, chosen from the data; if you set it, it also cuts new texts
+# length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the next of these
+{{- if .Trains}}
+learning_rate: {{short .Spec.LearningRate}} # of all settings this one matters most; it suits the method and the model's size
+warmup_ratio: {{.Spec.WarmupRatio}}
+num_epochs: {{.Spec.NumEpochs}} # more for little data
+micro_batch_size: {{.Spec.MicroBatchSize}} # a step has {{.Spec.Lanes}} times as many examples
+eval_steps: {{.Spec.EvalSteps}} # steps between two measurements of the held-out loss
+{{- end}}
+output_dir: {{quote .Spec.OutputDir}}
+`))

@@ -1,0 +1,167 @@
+package report
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+
+	"carillon/data"
+	"carillon/job"
+)
+
+// Preview is some training examples as the model will see them, and a report on all.
+type Preview struct {
+	Spec   job.Spec
+	Rows   []data.PreviewRow
+	Report data.Report
+}
+
+// WriteText writes the preview for people. Tokens with a loss are green with colours, else between ⟦ and ⟧.
+func (p Preview) WriteText(w io.Writer, colours bool) error {
+	paint, spec := bracketed, p.Spec
+	if colours {
+		paint = coloured
+	}
+	var b strings.Builder
+	for i, row := range p.Rows {
+		fmt.Fprintf(&b, "%s\n%s\n", paint.head(fmt.Sprintf("%d. %s", i+1, rowHead(spec, row))), paint.row(spec, row))
+	}
+	fmt.Fprintln(&b, p.Report)
+	for _, text := range p.Report.Warnings() {
+		fmt.Fprintln(&b, "warning:", text)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// rowHead returns a row's heading: its source, its length and its label.
+func rowHead(spec job.Spec, row data.PreviewRow) string {
+	from := row.From[0]
+	if n := len(row.From); n > 1 {
+		from = fmt.Sprintf("pack of %d examples", n)
+	}
+	if row.HeldOut {
+		from += " (held out)"
+	}
+	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + rowFacts(spec, row)
+}
+
+// rowFacts describes a row's label, target, or tokens with a loss.
+func rowFacts(spec job.Spec, row data.PreviewRow) string {
+	switch spec.TaskType {
+	case job.SeqCls:
+		return fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
+	case job.Regression:
+		return fmt.Sprintf(", value %g", float32(row.Value))
+	case job.Seq2SeqLM:
+		return fmt.Sprintf(", target of %d tokens", len(row.Labels))
+	}
+	return fmt.Sprintf(", %d with loss", row.TrainedTokens())
+}
+
+// WriteJSON writes the preview as one object.
+func (p Preview) WriteJSON(w io.Writer) error {
+	spec, rows, report := p.Spec, p.Rows, p.Report
+	examples := make([]map[string]any, len(rows))
+	for i, row := range rows {
+		x := map[string]any{"from": row.From, "held_out": row.HeldOut, "tokens": row.Tokens, "parts": row.Segments}
+		switch spec.TaskType {
+		case job.SeqCls:
+			x["class"], x["label"] = row.Labels[0], row.Label
+		case job.Regression:
+			x["value"] = row.Value
+		case job.Seq2SeqLM, job.MaskedLM:
+			x["target"], x["labels"] = row.Target, row.Labels
+		default:
+			x["labels"] = row.Labels
+		}
+		examples[i] = x
+	}
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e.Encode(map[string]any{
+		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples, "warnings": append([]string{}, report.Warnings()...),
+		"training_examples": report.Examples, "held_out_examples": report.HeldOutExamples, "training_rows": report.Train, "held_out_rows": report.HeldOut,
+		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
+		"duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
+	})
+}
+
+// palette has the marks that a preview puts before and after a stretch of tokens: tokens
+// with a loss, tokens without, special tokens, and headings. Texts without a loss per token
+// (to be classified, for example) are not marked.
+type palette struct {
+	trained, ignored, special, heading [2]string
+}
+
+// coloured is for terminals: green, dim, reverse and bold.
+var coloured = palette{
+	trained: [2]string{"\x1b[32m", "\x1b[0m"},
+	ignored: [2]string{"\x1b[2m", "\x1b[0m"},
+	special: [2]string{"\x1b[7m", "\x1b[27m"},
+	heading: [2]string{"\x1b[1m", "\x1b[0m"},
+}
+
+// bracketed is for everything else.
+var bracketed = palette{trained: [2]string{"⟦", "⟧"}}
+
+func (p palette) head(text string) string { return p.heading[0] + text + p.heading[1] }
+
+// row returns the segments of a row as text, each with a heading if there are several.
+func (p palette) row(spec job.Spec, row data.PreviewRow) string {
+	var b strings.Builder
+	for i, segment := range row.Segments {
+		switch {
+		case len(row.From) > 1:
+			fmt.Fprintln(&b, p.head(fmt.Sprintf("part %d, %s", i+1, row.From[i])))
+		case len(row.Segments) > 1:
+			fmt.Fprintln(&b, p.head(fmt.Sprintf("text %d", i+1)))
+		}
+		b.WriteString(p.text(segment, spec.TaskType == job.CausalLM || spec.TaskType == job.MaskedLM))
+	}
+	if row.Target != nil {
+		name := "target"
+		if spec.TaskType == job.MaskedLM {
+			name = "original text"
+		}
+		fmt.Fprintf(&b, "%s\n%s", p.head(name), p.text(row.Target, true))
+	}
+	return b.String()
+}
+
+// text returns a segment as text. marked says that its tokens may have a loss. Neighbours
+// that both have one, special or not, share one pair of marks.
+func (p palette) text(segment data.Segment, marked bool) string {
+	var b strings.Builder
+	for i := 0; i < len(segment); {
+		mark := p.ignored
+		if segment[i].Trained {
+			mark = p.trained
+		}
+		if !marked {
+			mark = [2]string{}
+		}
+		b.WriteString(mark[0])
+		for trained := segment[i].Trained; i < len(segment) && segment[i].Trained == trained; i++ {
+			text := visible(segment[i].Text)
+			if segment[i].Special {
+				text = p.special[0] + text + p.special[1]
+			}
+			b.WriteString(text)
+		}
+		b.WriteString(mark[1])
+	}
+	return b.String() + "\n"
+}
+
+// visible replaces control characters, which a terminal would obey, and marks line breaks.
+func visible(text string) string {
+	text = strings.Map(func(r rune) rune {
+		if r < ' ' && r != '\n' && r != '\t' {
+			return '␀' + r
+		}
+		return r
+	}, text)
+	return strings.ReplaceAll(text, "\n", "↵\n")
+}

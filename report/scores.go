@@ -1,0 +1,198 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/run"
+)
+
+// shownMetric is a metric as people read it.
+type shownMetric struct{ key, name, format string }
+
+// The metrics that follow the loss and the accuracy, in the order in which they are shown.
+var (
+	tokenMetrics = []shownMetric{{metrics.Perplexity, "perplexity", "%.2f"}, {metrics.BitsPerByte, "bits per byte", "%.4f"}}
+	classMetrics = []shownMetric{{metrics.MacroF1, "macro F1", "%.4f"}, {metrics.Matthews, "Matthews", "%.4f"}, {metrics.ROCAUC, "AUC", "%.4f"}}
+
+	numberMetrics = []shownMetric{{metrics.MAE, "mean absolute error", "%.6g"}, {metrics.R2, "R2", "%.4f"}, {metrics.Pearson, "Pearson", "%.4f"}, {metrics.Spearman, "Spearman", "%.4f"}}
+	answerMetrics = []shownMetric{
+		{metrics.ExactMatch, "exact match", "%.4f"}, {metrics.TokenF1, "F1 of words", "%.4f"},
+		{metrics.Rouge1, "ROUGE-1", "%.4f"}, {metrics.Rouge2, "ROUGE-2", "%.4f"}, {metrics.RougeL, "ROUGE-L", "%.4f"}, {metrics.BLEU, "BLEU", "%.2f"},
+	}
+)
+
+// list writes the metrics that are defined.
+func list(shown []shownMetric, values metrics.Values) string {
+	var all []string
+	for _, m := range shown {
+		if x, ok := values[m.key]; ok {
+			all = append(all, m.name+" "+fmt.Sprintf(m.format, x))
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// Headline returns the main scores in one line.
+func Headline(s metrics.Scores) string {
+	switch loss := s.Values[metrics.Loss]; {
+	case s.Examples == 0:
+		return "no record was measured"
+	case s.Task == job.SeqCls:
+		return fmt.Sprintf("held-out loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
+	case s.Task == job.Regression:
+		return fmt.Sprintf("mean squared error %.6g (%d held-out examples)", loss, s.Examples)
+	default:
+		return fmt.Sprintf("held-out loss %.4f nats per token, %s (%d examples, %d tokens with loss)", loss, list(tokenMetrics, s.Values), s.Examples, s.Tokens)
+	}
+}
+
+// details returns lines with the other scores, beside those of the simplest answer.
+func details(s metrics.Scores) (lines []string) {
+	if s.Task == job.SeqCls {
+		accuracy := s.Intervals[metrics.Accuracy]
+		return []string{fmt.Sprintf("95 %% interval of the accuracy %.3f to %.3f; %s; %s", accuracy[0], accuracy[1], majority(s), list(classMetrics, s.Values))}
+	}
+	if s.Task == job.Regression {
+		lines = append(lines, list(numberMetrics, s.Values)+" (R2 0: no better than the mean)")
+	}
+	if loss, ok := s.Intervals[metrics.Loss]; ok {
+		lines = append(lines, fmt.Sprintf("95 %% interval of the loss %.4g to %.4g", loss[0], loss[1]))
+	}
+	return append(lines, answerLines(s)...)
+}
+
+func majority(s metrics.Scores) string {
+	class, share := s.Confusion.Majority()
+	return fmt.Sprintf("always answering %q gives %.4f", s.Labels[class], share)
+}
+
+func answerLines(s metrics.Scores) []string {
+	if s.Answers == 0 {
+		return nil
+	}
+	return []string{english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values), "copying the input: " + list(answerMetrics, s.CopyInput)}
+}
+
+// accounting returns a line for each way in which records were not measured whole.
+func accounting(s metrics.Scores) (lines []string) {
+	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
+		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
+	}
+	if s.Cut > 0 {
+		lines = append(lines, fmt.Sprintf("%d of %d texts were too long, and were cut", s.Cut, s.Examples))
+	}
+	if s.CutAnswers > 0 {
+		lines = append(lines, fmt.Sprintf("%d of %d answers reached the limit of their length, and were cut", s.CutAnswers, s.Answers))
+	}
+	return lines
+}
+
+// Evaluation returns the lines of an evaluation: all scores if it is the only one, else those to compare.
+func Evaluation(s metrics.Scores, only bool) []string {
+	lines := append([]string{Headline(s)}, accounting(s)...)
+	switch {
+	case !only:
+		return append(lines, answerLines(s)...)
+	case s.Task == job.SeqCls:
+		return append(append(lines, details(s)...), classTable(s))
+	}
+	return append(lines, details(s)...)
+}
+
+// Groups returns a line for each value of a field.
+func Groups(field string, byValue map[string]metrics.Scores) (lines []string) {
+	values, width := slices.Sorted(maps.Keys(byValue)), 0
+	for _, value := range values {
+		width = max(width, len(value))
+	}
+	for _, value := range values {
+		line := fmt.Sprintf("  %s %-*s  %s", field, width, value, Headline(byValue[value]))
+		if s := byValue[value]; s.Answers > 0 {
+			line += "; " + answerLines(s)[0]
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// maxColumns is the largest number of classes whose confusion is shown on a terminal.
+const maxColumns = 12
+
+// classTable returns a row for each class: how well it is predicted, and as what.
+func classTable(s metrics.Scores) string {
+	out := table.NewWriter()
+	out.SetStyle(table.StyleLight)
+	out.Style().Format.Header = text.FormatDefault
+	head := table.Row{"class", "examples", "precision", "recall", "F1"}
+	for _, c := range classes(s, maxColumns) {
+		row := table.Row{c.Name, c.Support, c.Precision, c.Recall, c.F1}
+		for _, as := range c.As {
+			row = append(row, as.Count)
+		}
+		if out.AppendRow(row); c.As != nil {
+			head = append(head, "as "+c.Name)
+		}
+	}
+	out.AppendHeader(head)
+	return out.Render()
+}
+
+// class is a row of a table of classes.
+type class struct {
+	Name                  string
+	Support               int
+	Precision, Recall, F1 string
+	As                    []cell
+}
+
+// cell is how often a class was predicted as another one.
+type cell struct {
+	Count int
+	Share float64 // of the class's examples, 0 to 1
+	Right bool
+}
+
+// classes returns how well each class is predicted, and as what if there are at most maxColumns.
+func classes(s metrics.Scores, maxColumns int) (all []class) {
+	for i, name := range s.Labels {
+		score := s.Confusion.Class(i)
+		row := class{Name: name, Support: score.Support, Precision: share(score.Precision), Recall: share(score.Recall), F1: share(score.F1)}
+		for j, n := range s.Confusion[i] {
+			if len(s.Labels) <= maxColumns {
+				row.As = append(row.As, cell{n, float64(n) / float64(max(1, score.Support)), i == j})
+			}
+		}
+		all = append(all, row)
+	}
+	return all
+}
+
+func share(x float64) string {
+	if math.IsNaN(x) {
+		return "-"
+	}
+	return fmt.Sprintf("%.3f", x)
+}
+
+// Answers returns samples for a terminal.
+func Answers(samples []run.Sample) string {
+	const width = 200
+	var b strings.Builder
+	for _, s := range samples {
+		fmt.Fprintf(&b, "\n  %s\n    expected: %s\n    answer:   %s\n", text.Trim(OneLine(s.Input), width), OneLine(s.Expected), OneLine(s.Output))
+	}
+	return b.String()
+}
+
+// OneLine joins the words of a text with spaces.
+func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }

@@ -1,0 +1,125 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/train"
+
+	"gonum.org/v1/gonum/stat"
+)
+
+// Curve is the steps of a run, in order.
+type Curve []train.Metrics
+
+// meanLoss returns the mean loss between two shares of the steps, and of one step at least.
+func (c Curve) meanLoss(from, to float64) (sum float64) {
+	first := min(int(from*float64(len(c))), len(c)-1)
+	part := c[first:max(first+1, int(to*float64(len(c))))]
+	for _, m := range part {
+		sum += m.Loss
+	}
+	return sum / float64(len(part))
+}
+
+// Ends returns the mean loss of the first and of the last tenth of the steps; 0 without steps.
+func (c Curve) Ends() (first, last float64) {
+	if len(c) == 0 {
+		return 0, 0
+	}
+	return c.meanLoss(0, 0.1), c.meanLoss(0.9, 1)
+}
+
+// HasRisen reports whether the model is much worse at the end than at its start.
+func (c Curve) HasRisen() bool {
+	first, last := c.Ends()
+	return last > muchHigher*first
+}
+
+// IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the steps,
+// or it had hardly any.
+func (c Curve) IsStillFalling() bool {
+	return len(c) > 0 && (len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8))
+}
+
+// Warnings returns what Health says about all steps of a job with so many.
+func (c Curve) Warnings(steps uint64) (all []string) {
+	var h Health
+	for _, m := range c {
+		if all = append(all, h.SeeStep(m, steps)); m.EvalLoss != nil {
+			all = append(all, h.SeeHeldOut(m))
+		}
+	}
+	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
+}
+
+// Health notices when a training goes wrong. Each warning comes once.
+type Health struct {
+	from, step          uint64    // the first and the last one seen
+	recent              []float64 // losses of the last steps seen
+	first, lowest       float64   // mean of recent
+	jumped, checkedFlat bool
+
+	evaluated uint64  // step of the last evaluation seen
+	best      float64 // lowest held-out loss
+	bestStep  uint64  // 0: there was none
+	rising    int     // evaluations since then that were clearly worse
+}
+
+const (
+	healthWindow  = 20   // steps whose mean loss is compared
+	muchHigher    = 1.3  // times the first loss: the model is worse than at its start
+	jump          = 0.6  // times the first loss, above the lowest: most of what was learned is lost
+	hardlyLower   = 0.95 // times the first loss
+	clearlyWorse  = 1.1  // times the lowest held-out loss
+	risingTooLong = 3    // evaluations
+)
+
+// SeeStep takes the metrics of one of a job's steps, and returns a warning or "".
+func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
+	if m.Step <= h.step {
+		return ""
+	}
+	h.from, h.step = cmp.Or(h.from, m.Step), m.Step
+	if h.recent = append(h.recent, m.Loss); len(h.recent) < healthWindow {
+		return ""
+	}
+	mean := stat.Mean(h.recent, nil)
+	h.recent, h.first, h.lowest = h.recent[1:], cmp.Or(h.first, mean), min(cmp.Or(h.lowest, mean), mean)
+	return h.judge(mean, steps)
+}
+
+// judge returns a warning about the mean loss of the last steps, or "".
+func (h *Health) judge(mean float64, steps uint64) string {
+	switch {
+	case h.jumped, h.from > healthWindow: // a resumed run has no first loss to compare with
+	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
+		h.jumped = true
+		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
+	case !h.checkedFlat && h.step >= max(steps*2/3, 3*healthWindow):
+		h.checkedFlat = true // once, for noise would sooner or later look flat
+		if mean < hardlyLower*h.first {
+			return ""
+		}
+		return fmt.Sprintf("the loss is flat (%.4f at first, %.4f now): try other learning rates", h.first, mean)
+	}
+	return ""
+}
+
+// SeeHeldOut is SeeStep for a step with an evaluation.
+func (h *Health) SeeHeldOut(m train.Metrics) string {
+	if m.Step <= h.evaluated || h.rising == risingTooLong {
+		return ""
+	}
+	switch h.evaluated = m.Step; {
+	case h.bestStep == 0 || *m.EvalLoss < h.best:
+		h.best, h.bestStep, h.rising = *m.EvalLoss, m.Step, 0
+	case *m.EvalLoss > clearlyWorse*h.best:
+		h.rising++
+	}
+	if h.rising < risingTooLong {
+		return ""
+	}
+	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; load_best_model_at_end: true keeps the best state", h.bestStep, h.best, *m.EvalLoss)
+}

@@ -1,0 +1,44 @@
+package run
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/train"
+)
+
+func TestHealth(t *testing.T) {
+	for name, tt := range map[string]struct {
+		loss, heldOut func(step float64) float64
+		want          string
+	}{
+		"learns":           {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return 3 / step }, ""},
+		"diverges":         {func(step float64) float64 { return 1 + step/20 }, nil, "the loss has risen from 1.5250 to"},
+		"overfits":         {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return max(2-step/10, step/20) }, "lowest after step 10 (1.0000) and is 2.5000 now"},
+		"is only unsteady": {func(step float64) float64 { return 1 - step/100 + float64(int(step)%2)/2 }, func(step float64) float64 { return 1 + step/1000 }, ""},
+		"is flat":          {func(step float64) float64 { return 0.7 - step/1e4 }, nil, "the loss is flat"},
+		"jumps back":       {func(step float64) float64 { return []float64{1, 0.1, 1, 1}[int(step)/20] }, nil, "the loss has risen from 0.1000 to"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var h Health
+			var got []string
+			for step := uint64(1); step <= 60; step++ {
+				m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: tt.loss(float64(step))}
+				if tt.heldOut != nil && step%10 == 0 {
+					m.EvalLoss = new(tt.heldOut(float64(step)))
+				}
+				for range 2 { // a status may be seen twice
+					got = append(got, h.SeeStep(m, 60))
+					if m.EvalLoss != nil {
+						got = append(got, h.SeeHeldOut(m))
+					}
+				}
+			}
+			got = slices.DeleteFunc(got, func(warning string) bool { return warning == "" })
+			if all := strings.Join(got, "\n"); len(got) > 1 || (tt.want == "") != (all == "") || !strings.Contains(all, tt.want) {
+				t.Errorf("%q, want one with %q", got, tt.want)
+			}
+		})
+	}
+}

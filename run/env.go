@@ -1,0 +1,65 @@
+package run
+
+import (
+	"context"
+	"strings"
+
+	"carillon/hub"
+	"carillon/internal/subprocess"
+	"carillon/model/backend"
+)
+
+// Env is what a program tells Carillon about its surroundings. The zero value works, and prints nothing.
+type Env struct {
+	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. "" takes the best one that works.
+	Backend string
+	// Offline uses only the models, data sets and XLA plugins that are on this machine.
+	Offline bool
+	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
+	OnEvent func(Event)
+}
+
+// Emit passes an event to OnEvent.
+func (e Env) Emit(event Event) {
+	if e.OnEvent != nil {
+		e.OnEvent(event)
+	}
+}
+
+// Note emits a Note.
+func (e Env) Note(text string) { e.Emit(Note{text}) }
+
+// Progress emits a Progress.
+func (e Env) Progress(what string, done, total int) { e.Emit(Progress{what, done, total}) }
+
+// Write emits a Note, for packages that write their messages line by line.
+func (e Env) Write(line []byte) (int, error) {
+	e.Note(strings.TrimSuffix(string(line), "\n"))
+	return len(line), nil
+}
+
+// Hub returns the client of the Hugging Face Hub, with the settings of Python's libraries.
+func (e Env) Hub() hub.Client {
+	client := hub.New(e)
+	client.Offline = client.Offline || e.Offline
+	return client
+}
+
+// Locate replaces each name of a model by the folder of its files, which it fetches or unpacks. "" and folders stay.
+func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
+	for _, name := range names {
+		if *name != "" && err == nil {
+			*name, err = e.Hub().Locate(ctx, *name)
+		}
+	}
+	return err
+}
+
+// BackendOptions returns the options for a backend with so many threads; 0 is the default.
+func (e Env) BackendOptions(threads int) backend.Options {
+	o := backend.Options{Name: e.Backend, Threads: threads, Offline: e.Offline, Progress: e}
+	if self, err := subprocess.Self(); err == nil { // else no GPU or TPU is tried, and the backend says so
+		o.Prober = []string{self, "probe"}
+	}
+	return o
+}

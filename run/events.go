@@ -1,0 +1,59 @@
+package run
+
+import (
+	"carillon/job"
+	"carillon/train"
+)
+
+// Event is news about a plan, a run or an evaluation: one of the types in this file.
+type Event interface{ isEvent() }
+
+// Note is a message for people: a line, or a table.
+type Note struct{ Text string }
+
+// Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
+type Warning struct{ Text string }
+
+// Progress says how far a long task is. Total is 0 if it is unknown.
+type Progress struct {
+	What        string
+	Done, Total int
+}
+
+// Started says that a run has its directory, and begins.
+type Started struct {
+	Job job.ID
+	Dir string
+}
+
+// Status is the state of a run on nodes. It comes several times a second, also if nothing has changed.
+type Status struct {
+	Steps       uint64         // of the whole job
+	Step        *train.Metrics // the newest step; nil before the first
+	HeldOutLoss *float64       // of the newest evaluation
+	Unit        string         // what Step counts as tokens: "tokens", or "examples" if each has one label
+	Members     []string       // the nodes that train
+	Nodes       []string       // all nodes, each with its state
+}
+
+// Saved says that a checkpoint is complete.
+type Saved struct{ Step uint64 }
+
+// RosterChanged says why other nodes train from now on.
+type RosterChanged struct {
+	Number job.RosterNumber
+	Nodes  int
+	Reason string
+}
+
+// Stopping says that the run drops its step, and saves the last finished one.
+type Stopping struct{ Reason string }
+
+func (Note) isEvent()          {}
+func (Warning) isEvent()       {}
+func (Progress) isEvent()      {}
+func (Started) isEvent()       {}
+func (Status) isEvent()        {}
+func (Saved) isEvent()         {}
+func (RosterChanged) isEvent() {}
+func (Stopping) isEvent()      {}

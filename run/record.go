@@ -1,0 +1,101 @@
+package run
+
+import (
+	"encoding/json"
+	"time"
+
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// State says whether a run has a result.
+type State string
+
+// The states of a run.
+const (
+	Running  State = "running" // or its process was killed; a job in a cluster goes on without it
+	Stopped  State = "stopped" // on request; its last finished step is saved
+	Finished State = "finished"
+	Failed   State = "failed"
+)
+
+// Record is the content of run.json, for all methods (docs/format.md#runjson-version-1). What does not apply, or is not
+// known yet, is left out.
+type Record struct {
+	Version int             `json:"version"`
+	Job     job.ID          `json:"job"`
+	State   State           `json:"state"`
+	Error   string          `json:"error,omitempty"` // why it has failed
+	Task    string          `json:"task_type"`
+	Method  string          `json:"method"`
+	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
+
+	// All hashes are SHA-256, in hex.
+	Identity        string `json:"identity"`
+	BaseSHA256      string `json:"base_sha256"`
+	DataSHA256      string `json:"data_sha256"`                // the tokenized data
+	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the texts, and which are held out
+	AdapterSHA256   string `json:"adapter_sha256,omitempty"`   // the exported weights
+	Digest          string `json:"digest,omitempty"`           // the final training state
+	NotReproducible bool   `json:"not_reproducible,omitempty"` // backends that compute different bits have trained it
+
+	Examples   *Examples `json:"examples,omitempty"`
+	Trainable  int       `json:"trainable_parameters"`
+	Parameters int       `json:"parameters"` // trained or not
+
+	Steps        uint64   `json:"steps"`                   // done and saved
+	EarlyStopped bool     `json:"early_stopped,omitempty"` // the held-out loss stopped improving
+	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
+	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
+	// HeldOutLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
+	HeldOutLoss *float64 `json:"held_out_loss,omitempty"`
+
+	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the held-out examples
+	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base of a language model
+	NotEvaluated string          `json:"not_evaluated,omitempty"` // why held-out examples have no Scores
+	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
+	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
+	Advice       *Advice         `json:"advice,omitempty"`        // if the model has not learned
+	Warnings     []string        `json:"warnings,omitempty"`
+
+	Ended           time.Time `json:"ended,omitzero"`
+	Seconds         float64   `json:"seconds"` // from the start to the export
+	FirstStep       float64   `json:"first_step_seconds,omitempty"`
+	TokensPerSecond float64   `json:"tokens_per_second,omitempty"` // examples, if each has one label
+	BytesPerStep    float64   `json:"bytes_per_step,omitempty"`    // sent by one node, on average
+	PeakBytes       int64     `json:"peak_bytes,omitempty"`        // highest peak memory of a node
+	Rosters         []string  `json:"rosters,omitempty"`           // why each was formed
+
+	Files Files `json:"files"`
+}
+
+// Examples counts the data of a run.
+type Examples struct {
+	Train     int `json:"train"`
+	HeldOut   int `json:"held_out"`
+	Dropped   int `json:"dropped"`   // for whatever reason
+	Truncated int `json:"truncated"` // among Train and HeldOut
+}
+
+// Sample is a held-out example, and what the model makes of it.
+type Sample struct {
+	From     string `json:"from"` // file and line
+	Input    string `json:"input"`
+	Expected string `json:"expected"`
+	Output   string `json:"output"`
+	Base     string `json:"base_output,omitempty"`
+}
+
+// Advice says what is wrong with a result, and what to try.
+type Advice struct {
+	Text string   `json:"text"`
+	Set  []string `json:"set"` // changes of the recipe: key=value
+}
+
+// Files names a run's files, relative to its directory.
+type Files struct {
+	Recipe  string `json:"recipe"`           // with all settings
+	Export  string `json:"export,omitempty"` // the adapter or the model
+	Metrics string `json:"metrics,omitempty"`
+	Report  string `json:"report,omitempty"`
+}

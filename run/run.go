@@ -1,0 +1,196 @@
+// Package run is the directory of a training run: its files, its record (run.json), and the events on the way.
+//
+// # How
+//
+// Package launch writes the record when a run begins and when it ends. Everything else learns about a run from it, and
+// guesses nothing from the names of files.
+//
+// # Failure
+//
+// A directory without run.json is no run. The file is replaced whole.
+//
+// # Who decides
+//
+// Nothing is decided here, except what a loss curve says about the training.
+package run
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/hub"
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/train"
+)
+
+// Folders and files of a run's directory.
+const (
+	RecordFile  = "run.json"
+	MetricsFile = "metrics.jsonl"
+	DataFile    = "data.shard" // the tokenized data
+	StoreDir    = "store"
+	LogDir      = "logs"
+)
+
+// version is the version of run.json.
+const version = 1
+
+// Run is a run and its directory.
+type Run struct {
+	Dir    string `json:"output_dir"`
+	Export string `json:"export,omitempty"` // the directory of the result; "": there is none
+	Record
+}
+
+// ExportDir returns the name of the folder for a method's result.
+func ExportDir(method string) string {
+	if job.MethodNamed(method).WholeModel {
+		return "model"
+	}
+	return "adapter"
+}
+
+// Is reports whether dir is the directory of a run.
+func Is(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, RecordFile))
+	return dir != "" && err == nil
+}
+
+// Open reads the record of the run in dir.
+func Open(dir string) (*Run, error) {
+	r := &Run{Dir: dir}
+	text, err := bounded.ReadFile(r.Path(RecordFile), bounded.Config)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%s is not the directory of a run: it has no %s", dir, RecordFile)
+	} else if err = cmp.Or(err, r.parse(text)); err != nil {
+		err = fmt.Errorf("%s: %w", r.Path(RecordFile), err)
+	}
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	r.SetExport(r.Files.Export)
+	return r, nil
+}
+
+func (r *Run) parse(text []byte) error {
+	switch err := json.Unmarshal(text, &r.Record); {
+	case err != nil:
+		return err
+	case r.Version != version:
+		return fmt.Errorf("version %d; this program reads %d", r.Version, version)
+	case !filepath.IsLocal(r.Files.Recipe) || !filepath.IsLocal(cmp.Or(r.Files.Export, ".")):
+		return fmt.Errorf("files: %q and %q; want names inside the directory", r.Files.Recipe, r.Files.Export)
+	}
+	return nil
+}
+
+// Save writes the record.
+func (r *Run) Save() error {
+	r.Version = version
+	text, err := json.MarshalIndent(r.Record, "", "  ")
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(r.Path(RecordFile), append(text, '\n'), 0o644)
+}
+
+// Path returns the path of a file in the run's directory.
+func (r *Run) Path(name string) string { return filepath.Join(r.Dir, name) }
+
+// SetExport names the folder of the result, or none.
+func (r *Run) SetExport(name string) {
+	if r.Files.Export, r.Export = name, ""; name != "" {
+		r.Export = r.Path(name)
+	}
+}
+
+// RecordExport makes dir the result of the run that it is in, if there is one. The scores of other weights are removed.
+func RecordExport(dir, sha256 string) error {
+	if !Is(filepath.Dir(dir)) {
+		return nil
+	}
+	r, err := Open(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	if r.SetExport(filepath.Base(dir)); r.AdapterSHA256 != sha256 {
+		r.AdapterSHA256, r.Digest, r.HeldOutLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = sha256, "", nil, nil, nil, nil, nil
+	}
+	return r.Save()
+}
+
+// Result returns the directory of the adapter or the model. It is an error if the run has none.
+func (r *Run) Result() (string, error) {
+	if r.Export == "" {
+		return "", job.BadInput(fmt.Errorf("%s: %w: its state is %q", r.Dir, ErrNoResult, r.State))
+	}
+	return r.Export, nil
+}
+
+// ErrNoResult is in the chain of Result's error.
+var ErrNoResult = errors.New("the run has no result")
+
+// ResultIn returns the result of the run in dir, and any other name unchanged.
+func ResultIn(dir string) (string, error) {
+	if !Is(dir) {
+		return dir, nil
+	}
+	r, err := Open(dir)
+	if err != nil {
+		return "", err
+	}
+	return r.Result()
+}
+
+// Settings returns the run's recipe with all settings. It trains into the run's directory, wherever that is now.
+func (r *Run) Settings() (job.Recipe, error) {
+	recipe, err := job.LoadRecipe(r.Path(r.Files.Recipe))
+	if err != nil {
+		return recipe, err
+	}
+	return recipe.With("output_dir=" + r.Dir)
+}
+
+// Curve returns the steps in metrics.jsonl; none if there is no such file.
+func (r *Run) Curve() (Curve, error) {
+	steps, err := train.ReadMetrics(r.Path(MetricsFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return steps, err
+}
+
+// RecipeFile returns the name of a job's recipe in its directory.
+func RecipeFile(id job.ID) string { return string(id) + ".yaml" }
+
+// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. Its paths work from any
+// directory.
+func WriteRecipe(dir string, id job.ID, spec job.Spec) (name string, err error) {
+	spec.BaseModel, spec.InitFrom = hub.Portable(spec.BaseModel), hub.Portable(spec.InitFrom)
+	spec.Datasets, spec.TestDatasets = withAbsolutePaths(spec.Datasets), withAbsolutePaths(spec.TestDatasets)
+	text, err := spec.YAML()
+	if err != nil {
+		return "", err
+	}
+	name, head := RecipeFile(id), fmt.Sprintf("# The recipe of job %s, with all settings.\n", id)
+	return name, durable.WriteFile(filepath.Join(dir, name), append([]byte(head), text...), 0o644)
+}
+
+func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
+	datasets = slices.Clone(datasets)
+	for i, d := range datasets {
+		matches, _ := filepath.Glob(d.Path) // without any, it is a name on the hub
+		if path, err := filepath.Abs(d.Path); err == nil && len(matches) > 0 {
+			datasets[i].Path = path
+		}
+	}
+	return datasets
+}

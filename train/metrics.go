@@ -1,0 +1,66 @@
+package train
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+
+	"carillon/allreduce"
+)
+
+// Metrics is a line of metrics.jsonl: one finished step.
+type Metrics struct {
+	StepInfo
+	Loss            float64  `json:"loss"` // mean over the step's tokens with loss
+	GradNorm        float64  `json:"grad_norm"`
+	Tokens          int64    `json:"tokens"` // tokens with loss
+	TokensPerSecond float64  `json:"tokens_per_second"`
+	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the held-out tokens with loss
+}
+
+// NewMetrics turns the sums of a record into means.
+func NewMetrics(r Record) Metrics {
+	m := Metrics{StepInfo: r.StepInfo, Loss: MeanLoss(r.Counters), GradNorm: r.Norm, Tokens: r.Counters[allreduce.Tokens]}
+	if r.Seconds > 0 {
+		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
+	}
+	if r.EvalCounters != nil {
+		loss := MeanLoss(*r.EvalCounters)
+		m.EvalLoss = &loss
+	}
+	return m
+}
+
+// MeanLoss returns the loss per token from summed counters; 0 if there are no tokens.
+func MeanLoss(sums allreduce.Counters) float64 {
+	if sums[allreduce.Tokens] == 0 {
+		return 0
+	}
+	return float64(sums[allreduce.Loss]) / (1 << 20) / float64(sums[allreduce.Tokens])
+}
+
+// ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a
+// killed leader may leave.
+func ReadMetrics(path string) (out []Metrics, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	for line := range bytes.Lines(data[:bytes.LastIndexByte(data, '\n')+1]) {
+		var m Metrics
+		if err := json.Unmarshal(line, &m); err != nil {
+			return nil, fmt.Errorf("%s:%d: %w", path, len(out)+1, err)
+		}
+		out = append(out, m)
+	}
+	return out, nil
+}
+
+// Unit returns what the step counts as tokens: "examples" if each has one label, a class or a number, else "tokens".
+func (r Record) Unit() string {
+	if r.Counters[allreduce.Tokens] == r.Counters[allreduce.Examples] {
+		return "examples"
+	}
+	return "tokens"
+}

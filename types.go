@@ -1,0 +1,99 @@
+package carillon
+
+import (
+	"carillon/data/chat"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/launch"
+	"carillon/model/infer"
+	"carillon/plan"
+	"carillon/run"
+)
+
+// What is trained.
+type (
+	// Recipe is what a user has written; keys that were left out stay unset. Its method With changes keys.
+	Recipe = job.Recipe
+	// Dataset names a file or a data set on the hub, and the fields of its records.
+	Dataset = job.Dataset
+	// Plan is a job that is ready to train.
+	Plan = plan.Plan
+)
+
+// Where it is trained.
+type (
+	// TrainOptions name the Runner, and how a language model is evaluated.
+	TrainOptions = launch.Options
+	// Runner is Local, Cluster or Hosts. All give the same bits, scores and files.
+	Runner = launch.Runner
+	// Local trains on this machine.
+	Local = launch.Local
+	// Cluster trains in a running cluster, which package cluster/client connects to.
+	Cluster = launch.Cluster
+	// Hosts trains on machines that it reaches by ssh, or in a Slurm allocation.
+	Hosts = launch.Hosts
+	// Memory is the predicted memory of a job, item by item.
+	Memory = launch.Prediction
+	// Run is a run's directory and its record: state, hashes, scores and warnings.
+	Run = run.Run
+	// Event is news for Env.OnEvent. Package run has its types.
+	Event = run.Event
+)
+
+// How a model is used.
+type (
+	// Model evaluates and predicts.
+	Model = eval.Model
+	// Adapter names one of several models for OpenAll.
+	Adapter = eval.Adapter
+	// Data is records with known answers, as Model.ReadFile and Model.ReadHeldOut return them.
+	Data = eval.Data
+	// EvalOptions say how many prompts a language model answers in an evaluation.
+	EvalOptions = eval.Options
+	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
+	Result = eval.Result
+	// Prediction is a class, a number or an answer.
+	Prediction = eval.Prediction
+	// PredictOptions say how a language model answers.
+	PredictOptions = eval.PredictOptions
+	// Table is records with their predictions, for a CSV or JSON file.
+	Table = eval.Table
+
+	// Request is a prompt or a conversation for a model.
+	Request = eval.Request
+	// Message is a turn of a conversation.
+	Message = chat.Message
+	// GenerationConfig says how long answers are, and how their tokens are chosen.
+	GenerationConfig = infer.GenerationConfig
+	// Answer is a generated text.
+	Answer = infer.Answer
+)
+
+// AllAnswers is the number of answers that answers every prompt.
+const AllAnswers = eval.AllAnswers
+
+// Errors to look for with errors.As.
+type (
+	// InputError says that a recipe, data or a model is wrong or missing.
+	InputError = job.InputError
+	// PromptError says what is wrong with one request of several.
+	PromptError = infer.PromptError
+	// TooLargeError says that a job needs more memory than this machine has.
+	TooLargeError = launch.TooLargeError
+	// LongerError refuses to resume a job with more steps, and says how to train its result further.
+	LongerError = launch.LongerError
+)
+
+// Errors to look for with errors.Is.
+var (
+	ErrStopped       = launch.ErrStopped       // the run was stopped and saved; Resume continues it
+	ErrStillRunning  = launch.ErrStillRunning  // a cluster goes on with the job
+	ErrHasCheckpoint = launch.ErrHasCheckpoint // the job was trained before, and is not resumed
+	ErrNoRun         = launch.ErrNoRun         // there is nothing to resume
+	ErrJobExists     = launch.ErrJobExists     // the cluster has a job of this name
+	ErrNeedsNoNodes  = launch.ErrNeedsNoNodes  // only Local trains with this method
+	ErrNoStore       = launch.ErrNoStore       // Hosts needs a store
+	ErrBadStore      = launch.ErrBadStore      // the store cannot keep checkpoints
+	ErrNoBase        = eval.ErrNoBase          // an adapter's base model is not where it says
+	ErrNoText        = eval.ErrNoText          // the model predicts classes or numbers
+)
