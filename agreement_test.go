@@ -249,7 +249,13 @@ func TestBadInputHasItsType(t *testing.T) {
 	_, file := carillon.LoadRecipe("none.yaml")
 	_, model := env.Open(t.Context(), t.TempDir())
 	_, noRun := env.Resume(t.Context(), recipe, nil)
-	for i, err := range []error{zero, key, long, file, model, noRun} {
+	_, noPlan := env.Train(t.Context(), &carillon.Plan{}, carillon.TrainOptions{})
+	_, noClient := env.Train(t.Context(), must(env.Plan(t.Context(), recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
+	_, noModel := carillon.Generate(t.Context(), []carillon.Request{{}}, carillon.GenerationConfig{})
+	m := must(env.Open(t.Context(), recipe.Spec().BaseModel))
+	must(0, m.Close())
+	_, closed := m.Predict(t.Context(), "the bell")
+	for i, err := range []error{zero, key, long, file, model, noRun, noPlan, noClient, noModel, closed} {
 		if !isInputError(err) {
 			t.Errorf("%d: %v is no InputError", i, err)
 		}

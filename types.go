@@ -89,6 +89,7 @@ var (
 	ErrStopped       = launch.ErrStopped       // the run was stopped and saved; Resume continues it
 	ErrStillRunning  = launch.ErrStillRunning  // a cluster goes on with the job
 	ErrHasCheckpoint = launch.ErrHasCheckpoint // the job was trained before, and is not resumed
+	ErrDirInUse      = launch.ErrDirInUse      // the output directory has another run
 	ErrNoRun         = launch.ErrNoRun         // there is nothing to resume
 	ErrJobExists     = launch.ErrJobExists     // the cluster has a job of this name
 	ErrNeedsNoNodes  = launch.ErrNeedsNoNodes  // only Local trains with this method

@@ -20,7 +20,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, env Env) ([]sc
 		if err == nil {
 			err = c.add(r)
 		} else {
-			err = c.handleRowError(err)
+			err = c.handleRowError(r, err)
 		}
 		if err != nil {
 			return nil, c.source, err
@@ -48,7 +48,7 @@ type collector struct {
 // add takes a record. The first records are kept until the schema is known.
 func (c *collector) add(r records.Record) error {
 	if c.detected {
-		return c.handleRowError(c.addExample(r))
+		return c.handleRowError(r, c.addExample(r))
 	}
 	c.firstRows = append(c.firstRows, r)
 	if len(c.firstRows) < schema.GuessRecords {
@@ -69,7 +69,7 @@ func (c *collector) detectSchema() error {
 	c.detected = true
 	c.source.Dataset, c.source.Guessed = c.schema.Dataset(c.d), c.schema.Guessed()
 	for _, r := range c.firstRows {
-		if err := c.handleRowError(c.addExample(r)); err != nil {
+		if err := c.handleRowError(r, c.addExample(r)); err != nil {
 			return err
 		}
 	}
@@ -98,12 +98,13 @@ func (c *collector) addExample(r records.Record) error {
 
 // handleRowError counts the error of a bad record and returns nil, if such records are
 // skipped. It returns all other errors.
-func (c *collector) handleRowError(err error) error {
+func (c *collector) handleRowError(r records.Record, err error) error {
 	var rowErr *records.Error
 	if !c.skipBadRows || !errors.As(err, &rowErr) {
 		return err
 	}
-	c.source.BadRows++
+	r.From = rowErr.From
+	c.source.BadRows, c.source.Skipped = c.source.BadRows+1, append(c.source.Skipped, r)
 	if len(c.source.BadRowErrors) < maxBadRowErrors {
 		c.source.BadRowErrors = append(c.source.BadRowErrors, err.Error())
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"carillon/data/records"
+
 	"github.com/dustin/go-humanize/english"
 
 	"carillon/job"
@@ -61,12 +63,13 @@ type LabelCount struct {
 
 // Source is one data set of the recipe.
 type Source struct {
-	job.Dataset           // with its type, and the fields that are used
-	Guessed      bool     // the type is guessed, not set in the recipe
-	Examples     int      // all examples read
-	HeldOut      int      // examples of test_datasets
-	BadRows      int      // skipped
-	BadRowErrors []string // the first few errors
+	job.Dataset                   // with its type, and the fields that are used
+	Guessed      bool             // the type is guessed, not set in the recipe
+	Examples     int              // all examples read
+	HeldOut      int              // examples of test_datasets
+	BadRows      int              // skipped
+	BadRowErrors []string         // the first few errors
+	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
 }
 
 // Fill returns the share of the training rows' tokens that are not padding, if each row

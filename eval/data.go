@@ -16,7 +16,7 @@ import (
 // Data is records with known answers.
 type Data struct {
 	Examples []schema.Example
-	BadRows  int // records that could not be read, and were skipped
+	Skipped  []records.Record // that could not be read, with on_bad_row: skip
 
 	// spec says how the examples become an input: Input and ChatTemplate, which replace the model's, and EvalExamples.
 	// It has the task and the labels if the data is a recipe's.
@@ -30,7 +30,7 @@ var ErrNothingHeldOut = errors.New("nothing is held out: set val_set_size or tes
 func HeldOut(c *data.Corpus, spec job.Spec) (*Data, error) {
 	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return !x.HeldOut })}
 	for _, s := range c.Sources()[len(spec.Datasets):] {
-		d.BadRows += s.BadRows
+		d.Skipped = append(d.Skipped, s.Skipped...)
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(ErrNothingHeldOut)
@@ -81,7 +81,7 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 	if spec.Input = m.Input; !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}
-	return &Data{Examples: c.Examples(), BadRows: c.Sources()[0].BadRows, spec: spec}, nil
+	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, spec: spec}, nil
 }
 
 // readAsTrained reads a spec's only data set with the first of the model's readings that its records fit.

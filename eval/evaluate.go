@@ -41,14 +41,20 @@ func (m *Model) Evaluate(ctx context.Context, file string) (*Result, error) {
 
 // EvaluateData returns an outcome for each example. It is an error if none can be measured.
 func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, error) {
+	if d == nil || len(d.Examples) == 0 {
+		return nil, job.BadInput(errors.New("there are no records to evaluate on"))
+	}
 	m, err := m.forData(d)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, BadRows: d.BadRows, Outcomes: newOutcomes(d)}
+	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d)}
 	if job.IsLabelled(m.Task) {
 		err = m.evaluateLabelled(ctx, r)
-	} else if err = m.evaluateLosses(ctx, r, o.Shots); err == nil && o.Answers > 0 && m.Generates() {
+	} else {
+		err = m.evaluateLosses(ctx, r, o.Shots)
+	}
+	if d.dropCut(r); err == nil && o.Answers > 0 && m.Generates() {
 		err = m.evaluateAnswers(ctx, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
@@ -67,11 +73,27 @@ func newOutcomes(d *Data) []Outcome {
 			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.spec.EvalExamples)
 		}
 	}
+	for _, r := range d.Skipped {
+		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "bad record"})
+	}
 	return all
+}
+
+// dropCut leaves out the held-out examples that were cut, if their recipe drops long examples: the nodes have not
+// measured them either.
+func (d *Data) dropCut(r *Result) {
+	for _, o := range r.measured() {
+		if o.Prediction.TextCut && d.spec.ExcessLengthStrategy == "drop" && d.spec.TaskType != "" {
+			*o = Outcome{Example: o.Example, LeftOut: "too long, and excess_length_strategy is drop"}
+		}
+	}
 }
 
 // forData returns the model as the data wants to ask it. It is an error if they are for different tasks.
 func (m *Model) forData(d *Data) (*Model, error) {
+	if err := m.checkOpen(); err != nil {
+		return nil, err
+	}
 	asked, first := *m, d.Examples[0]
 	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task == job.Seq2SeqLM))
 	if d.spec.TaskType == "" && m.Task == job.MaskedLM && first.Type == schema.TypeText {

@@ -48,6 +48,13 @@ func (m *Model) use(network *infer.Model) {
 // Close frees the model, and all that were opened with it.
 func (m *Model) Close() error { return m.loader.close() }
 
+func (m *Model) checkOpen() error {
+	if m == nil || m.loader == nil || m.loader.closed {
+		return job.BadInput(errors.New("the model is not open"))
+	}
+	return nil
+}
+
 // Base returns the untuned model that a language model was trained from. It gets its input in the same form.
 func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.PlainBase(ctx)
@@ -60,7 +67,9 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 
 // PlainBase is Base without the system message, prefix and template of the training.
 func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
-	switch {
+	switch err := m.checkOpen(); {
+	case err != nil:
+		return nil, err
 	case job.IsLabelled(m.Task):
 		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with", m.Name, m.Task))
 	case m.BaseName == "":
@@ -107,8 +116,8 @@ var ErrNoText = errors.New("does not generate text")
 
 // CheckGenerates returns an error unless the model writes text.
 func (m *Model) CheckGenerates() error {
-	if m.Generates() {
-		return nil
+	if err := m.checkOpen(); err != nil || m.Generates() {
+		return err
 	}
 	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
 }

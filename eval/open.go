@@ -81,6 +81,7 @@ type loader struct {
 	backend *backend.Backend
 	bases   map[string]*infer.Base // by directory
 	closers []func() error
+	closed  bool
 }
 
 // kinds are the kinds of directories, each known by a file.
@@ -98,6 +99,11 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
 		return nil, err
+	}
+	if r, err := run.Open(a.Path); err == nil { // it finds a base model that has moved with it
+		if recipe, err := r.Settings(); err == nil {
+			m.BaseName = recipe.Spec().BaseModel
+		}
 	}
 	for _, kind := range kinds {
 		if _, err := os.Stat(filepath.Join(m.Dir, kind.file)); err == nil {
@@ -154,7 +160,7 @@ func (l *loader) close() (err error) {
 	for _, close := range slices.Backward(l.closers) {
 		err = errors.Join(err, close())
 	}
-	l.closers = nil
+	l.closers, l.closed = nil, true
 	return err
 }
 
@@ -166,6 +172,8 @@ func (l *loader) openWhole(ctx context.Context, m *Model) error {
 	alone, err := b.Alone("", nil)
 	if err == nil {
 		m.use(alone)
+	}
+	if err == nil && m.BaseName == "" {
 		m.BaseName, err = export.ReadBaseName(m.Dir)
 	}
 	m.Whole = true
@@ -195,7 +203,7 @@ var ErrNoBase = errors.New("its base model cannot be opened")
 // baseOf opens the base model of an adapter or a classifier, which names one itself.
 func (l *loader) baseOf(ctx context.Context, m *Model, named string) (*infer.Base, error) {
 	given := l.base != ""
-	l.base = cmp.Or(l.base, named)
+	l.base = cmp.Or(l.base, m.BaseName, named)
 	m.BaseName = l.base
 	b, err := l.openBase(ctx, l.base)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"gonum.org/v1/gonum/floats"
 
@@ -21,8 +22,9 @@ type Prediction struct {
 	Value         float64   // a regression's number
 	Answer        string    // a language model's text
 
-	TextCut   bool // the text was too long, and lost its end
-	AnswerCut bool // the answer has reached the limit of its length
+	LeftOut   string // why there is no prediction: the text is empty, for instance; the other fields are empty then
+	TextCut   bool   // the text was too long, and lost its end
+	AnswerCut bool   // the answer has reached the limit of its length
 
 	outputs []float64
 }
@@ -55,27 +57,70 @@ func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 	return inputs, job.BadInput(err)
 }
 
-// PredictInputs returns a prediction for each input. A prompt that is too long for a language model is an error.
+// PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is an
+// error if all are.
 func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	switch {
-	case job.IsLabelled(m.Task):
-		return m.classify(ctx, inputs)
-	case m.Task == job.MaskedLM:
-		return nil, job.BadInput(fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task))
+	if err := cmp.Or(m.checkOpen(), m.checkPredicts()); err != nil || len(inputs) == 0 {
+		return nil, err
 	}
-	requests, format := make([]infer.Request, len(inputs)), m.Input
+	all, usable := make([]Prediction, len(inputs)), []schema.Input{}
+	for i, in := range inputs {
+		if all[i].LeftOut = m.problem(in, o); all[i].LeftOut == "" {
+			usable = append(usable, in)
+		}
+	}
+	if len(usable) == 0 {
+		return nil, job.BadInput(fmt.Errorf("%s: %s", cmp.Or(inputs[0].From, "text 1"), all[0].LeftOut))
+	}
+	made, err := m.predict(ctx, usable, o)
+	for i := 0; i < len(all) && err == nil; i++ {
+		if all[i].LeftOut == "" {
+			all[i], made = made[0], made[1:]
+		}
+	}
+	return all, err
+}
+
+func (m *Model) checkPredicts() error {
+	if m.Task == job.MaskedLM {
+		return job.BadInput(fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task))
+	}
+	return nil
+}
+
+// problem says why the model cannot take an input, or is "".
+func (m *Model) problem(in schema.Input, o PredictOptions) string {
+	if in.Problem == "" && strings.TrimSpace(in.Text) == "" {
+		return "the text is empty"
+	}
+	if in.Problem != "" || !m.Generates() {
+		return in.Problem
+	}
+	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig)); ok {
+		return "the text " + bad.Reason
+	}
+	return ""
+}
+
+// request asks a language model as it was asked in training.
+func (m *Model) request(in schema.Input, o PredictOptions) infer.Request {
+	r, format := infer.Request{Model: m.network}, m.Input
 	if o.Chat && !format.IsChat() {
 		format.Template = job.ChatPrompt
 	}
+	r.Prompt, r.Messages = in.Prompt(format)
+	return r
+}
+
+func (m *Model) predict(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
+	if job.IsLabelled(m.Task) {
+		return m.classify(ctx, inputs)
+	}
+	requests := make([]infer.Request, len(inputs))
 	for i, in := range inputs {
-		requests[i].Model = m.network
-		requests[i].Prompt, requests[i].Messages = in.Prompt(format)
+		requests[i] = m.request(in, o)
 	}
-	all, err := answer(ctx, requests, o.GenerationConfig)
-	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
-		return nil, job.BadInput(fmt.Errorf("%s: the text %s", cmp.Or(inputs[bad.Prompt].From, fmt.Sprint("text ", bad.Prompt+1)), bad.Reason))
-	}
-	return all, err
+	return answer(ctx, requests, o.GenerationConfig)
 }
 
 func answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {

@@ -32,13 +32,12 @@ func (o *Outcome) question() string {
 	return fmt.Sprintf("%q %q", prompt, fmt.Sprint(conversation))
 }
 
-// Result is an evaluation: one outcome for each record, in the order of the data.
+// Result is an evaluation: one outcome for each record, in the order of the data, and then the bad records.
 type Result struct {
 	Model    string // its name
 	Task     string
 	Labels   []string
 	Outcomes []Outcome
-	BadRows  int // further records, which could not be read
 	Shots    int // examples before each prompt
 }
 
@@ -54,7 +53,7 @@ func (r *Result) measured() (all []*Outcome) {
 
 // Scores computes the metrics of the task.
 func (r *Result) Scores() metrics.Scores {
-	s := metrics.Scores{Task: r.Task, Records: len(r.Outcomes) + r.BadRows, LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{}}
+	s := metrics.Scores{Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{}}
 	r.count(&s)
 	if s.Examples == 0 {
 		return s
@@ -84,9 +83,6 @@ func (r *Result) count(s *metrics.Scores) {
 		if s.Examples++; o.Prediction.TextCut {
 			s.Cut++
 		}
-	}
-	if r.BadRows > 0 {
-		s.LeftOut["bad record"] = r.BadRows
 	}
 }
 

@@ -44,10 +44,13 @@ func (r *Result) Table() (t Table) {
 
 func (r *Result) fields(o Outcome) (all []newField) {
 	if o.LeftOut != "" {
-		return []newField{{"left_out", o.LeftOut}}
+		return []newField{{"left_out", o.LeftOut}, {"left_out_at", o.Example.From}}
 	}
 	if o.Answered || job.IsLabelled(r.Task) {
 		all = o.Prediction.fields(r.Task, r.Labels)
+	}
+	if r.Task == job.SeqCls { // the record may have the class's number, or its name in other letters
+		all = append(all, newField{"correct", o.Prediction.Class == r.Labels[int(o.target)]})
 	}
 	if !job.IsLabelled(r.Task) {
 		all = append(all, newField{"loss", rounded(o.Loss / float64(o.Tokens))})
@@ -57,6 +60,9 @@ func (r *Result) fields(o Outcome) (all []newField) {
 
 // fields returns what a prediction adds to its record.
 func (p Prediction) fields(task string, labels []string) (all []newField) {
+	if p.LeftOut != "" {
+		return []newField{{"left_out", p.LeftOut}}
+	}
 	switch task {
 	case job.Regression:
 		all = []newField{{"prediction", p.Value}}

@@ -35,6 +35,9 @@ var ErrStillRunning = errors.New("the job is still running")
 var ErrJobExists = errors.New("already exists")
 
 func (c Cluster) store(ctx context.Context, spec job.Spec) (string, error) {
+	if c.Client == nil {
+		return "", job.BadInput(errors.New("the cluster has no Client"))
+	}
 	cluster, err := c.Client.Await(ctx)
 	if err == nil && spec.Store != "" && spec.Store != cluster.Store {
 		err = job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: leave the key out", spec.Store, cluster.Store))

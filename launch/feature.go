@@ -39,10 +39,15 @@ func (l Local) fit(ctx context.Context, t *training) error {
 
 // checkFit returns the folder of the store.
 func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
-	earlier, err := run.Open(t.run.Dir)
+	corpus, err := t.plan.Corpus(ctx, t.env)
+	if err == nil { // the same examples may be fitted again with other settings, from the cache
+		err = t.checkDir(func(r *run.Run) bool {
+			return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
+		})
+	}
 	switch method := t.spec.Method; {
-	case err == nil && earlier.Method != method:
-		return "", fmt.Errorf("%s holds a run of method %s; choose another output_dir", t.run.Dir, earlier.Method)
+	case err != nil:
+		return "", err
 	case len(l.Drills) > 0:
 		return "", fmt.Errorf("method %s has no nodes that a drill could kill", method)
 	case !open.IsLocal(t.spec.Store):

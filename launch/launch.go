@@ -105,6 +105,9 @@ type training struct {
 }
 
 func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
+	if p == nil || p.Spec.BaseModel == "" {
+		return nil, job.BadInput(errors.New("the plan is empty: make one of a recipe"))
+	}
 	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
 	t.spec.Nodes = max(1, t.spec.Nodes)
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)
@@ -131,6 +134,24 @@ func (t *training) lockDir() error {
 	}
 	return nil
 }
+
+// checkDir refuses a directory with the run of another job, or with a result that this run would replace. isSame
+// reports whether an earlier result may be replaced.
+func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
+	earlier, err := run.Open(t.run.Dir)
+	switch {
+	case err != nil: // there is no run
+		return nil
+	case earlier.Job != t.run.Job && (earlier.Export != "" || earlier.Steps > 0), earlier.Export != "" && !isSame(earlier):
+		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it", t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
+	case t.plan.Resume: // the recipe beside it has all keys
+		t.run.Recipe = earlier.Recipe
+	}
+	return nil
+}
+
+// ErrDirInUse is in the chain of Train's error if the output directory has another run.
+var ErrDirInUse = errors.New("holds another run")
 
 // begin writes the data, the recipe and the record. Nothing refuses the job after this.
 func (t *training) begin(ctx context.Context) (err error) {

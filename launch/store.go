@@ -118,6 +118,9 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 // compareWithStore checks that the store holds this job, if it is resumed, or no job otherwise.
 func (t *training) compareWithStore(ctx context.Context) error {
 	m, err := newestManifest(ctx, t.store, t.run.Job)
+	if err := t.checkDir(func(*run.Run) bool { return !errors.Is(err, objstore.ErrNotExist) }); err != nil { // a checkpoint is compared below
+		return err
+	}
 	switch {
 	case errors.Is(err, objstore.ErrNotExist):
 		if t.plan.Resume {
@@ -179,6 +182,7 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	if err != nil {
 		return fmt.Errorf("load the job's data set from the store: %w", err)
 	}
+	t.run.Steps = m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", t.location(), m.Step, steps))

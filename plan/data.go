@@ -3,9 +3,11 @@ package plan
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"carillon/data"
+	"carillon/feature/linear"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/export"
@@ -73,10 +75,15 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return err
 	}
 	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}, env)
-	if err == nil && p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0 {
+	switch {
+	case err != nil:
+		return err
+	case p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0:
 		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
+	case job.MethodNamed(p.Spec.Method).Fitted && job.IsLabelled(p.Spec.TaskType) && p.Report().Train < linear.Folds:
+		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
 	}
-	return err
+	return nil
 }
 
 // HasData reports whether the data was read. A plan that continues a checkpoint reads it only when it is asked for.

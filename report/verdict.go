@@ -153,7 +153,7 @@ func (t Training) missedClass() (label string, missed bool) {
 // job.MinSteps.
 func (t Training) wasTooShort() bool {
 	usual := t.Spec.LearningRate < 2.5*t.defaultRate() // with little data the default is doubled
-	return !t.rateIsFarTooLow() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
+	return !t.rateIsFarTooLow() && !t.Curve.HasRisen() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
 }
 
 func (t Training) defaultRate() float64 { return t.Spec.DefaultLearningRate(t.Width) }

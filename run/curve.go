@@ -121,5 +121,5 @@ func (h *Health) SeeHeldOut(m train.Metrics) string {
 	if h.rising < risingTooLong {
 		return ""
 	}
-	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; load_best_model_at_end: true keeps the best state", h.bestStep, h.best, *m.EvalLoss)
+	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
 }

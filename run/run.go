@@ -129,10 +129,15 @@ func RecordExport(dir, sha256 string) error {
 
 // Result returns the directory of the adapter or the model. It is an error if the run has none.
 func (r *Run) Result() (string, error) {
-	if r.Export == "" {
-		return "", job.BadInput(fmt.Errorf("%s: %w: its state is %q", r.Dir, ErrNoResult, r.State))
+	switch {
+	case r.Export != "":
+		return r.Export, nil
+	case r.State == Failed:
+		return "", job.BadInput(fmt.Errorf("%s: the run has failed: %s", r.Dir, r.Error))
+	case r.State == Running:
+		return "", job.BadInput(fmt.Errorf("%s: %w: it is still running, or was killed", r.Dir, ErrNoResult))
 	}
-	return r.Export, nil
+	return "", job.BadInput(fmt.Errorf("%s: %w: it was stopped after step %d", r.Dir, ErrNoResult, r.Steps))
 }
 
 // ErrNoResult is in the chain of Result's error.
@@ -156,7 +161,32 @@ func (r *Run) Settings() (job.Recipe, error) {
 	if err != nil {
 		return recipe, err
 	}
-	return recipe.With("output_dir=" + r.Dir)
+	return recipe.With(append(r.movedPaths(recipe.Spec()), "output_dir="+r.Dir)...)
+}
+
+// movedPaths returns changes that put the paths as the user wrote them in the place of those that are gone, as they
+// are when a project's folder has moved.
+func (r *Run) movedPaths(saved job.Spec) (changes []string) {
+	var written struct {
+		Base  string          `json:"base_model"`
+		Train json.RawMessage `json:"datasets"`
+		Test  json.RawMessage `json:"test_datasets"`
+	}
+	_ = json.Unmarshal(r.Recipe, &written) // without it nothing changes
+	add := func(key, value string, saved ...job.Dataset) {
+		if value != "" && slices.ContainsFunc(saved, isGone) {
+			changes = append(changes, key+"="+value)
+		}
+	}
+	add("base_model", written.Base, job.Dataset{Path: saved.BaseModel})
+	add("datasets", string(written.Train), saved.Datasets...)
+	add("test_datasets", string(written.Test), saved.TestDatasets...)
+	return changes
+}
+
+func isGone(d job.Dataset) bool {
+	matches, _ := filepath.Glob(d.Path)
+	return filepath.IsAbs(d.Path) && len(matches) == 0
 }
 
 // Curve returns the steps in metrics.jsonl; none if there is no such file.

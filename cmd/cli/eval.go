@@ -117,17 +117,21 @@ type reader func(*carillon.Model) (*carillon.Data, error)
 
 // source returns the reader of eval's argument, and fills in the model if no flag names one.
 func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
-	if info, err := os.Stat(arg); err == nil && info.IsDir() && (run.Is(arg) || f.isEmpty()) {
-		return f.sourceOfRun(cmd, arg)
-	}
+	info, err := os.Stat(arg)
+	isRun := err == nil && info.IsDir() && (run.Is(arg) || f.isEmpty())
 	recipe, err := carillon.LoadRecipe(arg)
-	if ext := filepath.Ext(arg); err != nil && ext != ".yaml" && ext != ".yml" {
+	if ext := filepath.Ext(arg); !isRun && err != nil && ext != ".yaml" && ext != ".yml" {
 		if f.data.Path = arg; f.isEmpty() {
 			return nil, fmt.Errorf("%s is data, not a recipe: add --adapter or --base to name the model to evaluate", arg)
 		}
 		return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadFile(cmd.Context(), f.data, f.set...) }, nil
 	}
-	if err == nil {
+	switch {
+	case f.data.FieldText+f.data.FieldLabel != "":
+		return nil, usage(cmd, "--text and --label are for a file of data, and %s names its own fields", arg)
+	case isRun:
+		return f.sourceOfRun(cmd, arg)
+	case err == nil:
 		recipe, err = withSet(recipe, f.set)
 	}
 	if spec := recipe.Spec(); f.isEmpty() && spec.InitFrom != "" {

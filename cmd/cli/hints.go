@@ -21,7 +21,8 @@ var hints = []struct {
 	is   func(error) bool
 	text string
 }{
-	{is(carillon.ErrHasCheckpoint), "--resume continues it, and --out, --store or --name starts another"},
+	{is(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{is(carillon.ErrDirInUse), "--out names another"},
 	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
 	{is(carillon.ErrStillRunning), "carillon status shows its progress, and carillon cancel ends it"},
 	{is(carillon.ErrJobExists), "--name gives another name, and carillon cancel ends a job"},
@@ -41,6 +42,7 @@ var hints = []struct {
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
+	{says(`"messages" is a list`), "carillon generate --prompts and carillon eval --predictions answer conversations"},
 	// The errors of a job come from a coordinator, as text.
 	{says("mixed: true"), "--set mixed=true does that"},
 	{says("resume the job, which goes back"), "run the same command with --resume"},

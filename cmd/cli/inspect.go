@@ -2,10 +2,14 @@ package cli
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"carillon/model/inspect"
+	"carillon/report"
+	"carillon/run"
 )
 
 func inspectCommand() *cobra.Command {
@@ -22,10 +26,7 @@ the problem.`,
 		Example: `  carillon inspect out/demo/three/adapter`,
 		Args:    arguments(1, 1, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := locate(cmd, &args[0]); err != nil {
-				return err
-			}
-			r, err := inspect.Open(cmd.Context(), args[0])
+			r, err := inspectDir(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -37,4 +38,17 @@ the problem.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON object, which lists every tensor")
 	return cmd
+}
+
+// inspectDir describes a directory; of a run whose checkpoints are elsewhere, its result.
+func inspectDir(cmd *cobra.Command, dir string) (inspect.Report, error) {
+	if r, err := run.Open(dir); err == nil && r.NotReproducible {
+		cmd.PrintErrln(report.NotReproducible)
+	}
+	if _, err := os.Stat(filepath.Join(dir, run.StoreDir)); err != nil {
+		if err := locateResult(cmd, &dir); err != nil {
+			return inspect.Report{}, err
+		}
+	}
+	return inspect.Open(cmd.Context(), dir)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -44,6 +45,9 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	info, _, err := export.Open(f.adapter)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is no adapter: a whole model needs no merging, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -122,9 +122,7 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []strin
 	all, err := io.ReadAll(cmd.InOrStdin())
 	var texts []string
 	for line := range strings.Lines(string(all)) {
-		if text := strings.TrimSpace(line); text != "" {
-			texts = append(texts, text)
-		}
+		texts = append(texts, strings.TrimSpace(line))
 	}
 	if err == nil && texts == nil {
 		err = errors.New("standard input has no text")
@@ -156,25 +154,34 @@ func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []sche
 }
 
 func predictionLine(task string, p carillon.Prediction, text string) string {
-	switch task {
-	case job.SeqCls:
+	switch {
+	case p.LeftOut != "":
+		return "[left out: " + p.LeftOut + "]"
+	case task == job.SeqCls:
 		return fmt.Sprintf("%s (%.4f)\t%s", p.Class, slices.Max(p.Probabilities), text)
-	case job.Regression:
+	case task == job.Regression:
 		return fmt.Sprintf("%.6g\t%s", p.Value, text)
 	}
 	return p.MarkedAnswer()
 }
 
-// reportCuts says how many texts and answers were cut.
+// reportCuts says how many texts were left out, and how many texts and answers were cut.
 func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
 	var texts, answers int
-	for _, p := range all {
+	var leftOut []string
+	for i, p := range all {
+		if p.LeftOut != "" {
+			leftOut = append(leftOut, fmt.Sprintf("number %d: %s", i+1, p.LeftOut))
+		}
 		if p.TextCut {
 			texts++
 		}
 		if p.AnswerCut {
 			answers++
 		}
+	}
+	if leftOut != nil {
+		cmd.PrintErrf("%d of %d records left out; the first is %s\n", len(leftOut), len(all), leftOut[0])
 	}
 	if texts > 0 {
 		cmd.PrintErrf("%d of %d texts were too long, and were cut\n", texts, len(all))

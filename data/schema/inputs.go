@@ -18,6 +18,7 @@ import (
 // Input is a record whose class, number or answer is to be predicted.
 type Input struct {
 	Text, Text2 string // Text2 only for pairs
+	Problem     string // why the record has no usable text; "": it has
 	records.Record
 }
 
@@ -64,9 +65,8 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 	inputs := make([]Input, len(rows))
 	for i, r := range rows {
 		p := rowParser{Schema: s, row: r}
-		inputs[i] = Input{p.text(keyText), p.secondText(), r}
-		if p.err != nil {
-			return nil, &records.Error{From: r.From, Err: p.err}
+		if inputs[i] = (Input{Text: p.text(keyText), Text2: p.secondText(), Record: r}); p.err != nil {
+			inputs[i].Problem = p.err.Error()
 		}
 	}
 	return inputs, nil

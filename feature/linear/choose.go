@@ -43,8 +43,8 @@ func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squ
 
 // choose returns the weights for all rows with the C that has the least error.
 func choose(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
-	if rows.Len() < numFolds {
-		return nil, 0, 0, fmt.Errorf("%d rows; want at least %d for cross-validation", rows.Len(), numFolds)
+	if rows.Len() < Folds {
+		return nil, 0, 0, fmt.Errorf("%d rows; want at least %d for cross-validation", rows.Len(), Folds)
 	}
 	v := newValidation(rows, y, seed)
 	best, worse := 0, 0

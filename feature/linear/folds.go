@@ -11,8 +11,8 @@ import (
 	"carillon/job"
 )
 
-// numFolds is the number of folds in a cross-validation.
-const numFolds = 5
+// Folds is the number of folds in a cross-validation.
+const Folds = 5
 
 // FoldKey returns the key with which a seed draws folds.
 func FoldKey(seed uint64) job.RandomKey {
@@ -77,9 +77,9 @@ func CrossValidate(labels []int, weights Weights, key job.RandomKey, fit func(tr
 
 // foldsOf draws a fold for each row, and leaves out empty folds.
 func foldsOf(rows int, key job.RandomKey) [][]int {
-	folds := make([][]int, numFolds)
+	folds := make([][]int, Folds)
 	for i := range rows {
-		fold := key.Uint32(uint64(i)) % numFolds
+		fold := key.Uint32(uint64(i)) % Folds
 		folds[fold] = append(folds[fold], i)
 	}
 	return slices.DeleteFunc(folds, func(at []int) bool { return len(at) == 0 })

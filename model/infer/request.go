@@ -35,6 +35,18 @@ func Generate(ctx context.Context, requests []Request, config GenerationConfig) 
 	return answers, nil
 }
 
+// Check returns a PromptError if a request does not fit the chat template, or leaves no room for its answer.
+func (r Request) Check(config GenerationConfig) error {
+	p, err := r.prompt(0, config.ChatTemplate)
+	if err != nil || r.Model.isSeq2Seq() {
+		return err
+	}
+	if room := r.Model.answerLength(p, config); len(p.tokens)+room > r.Model.Context() {
+		return &PromptError{Reason: fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d", len(p.tokens), room, r.Model.Context())}
+	}
+	return nil
+}
+
 // group is the requests, by number, for one model and one length of answers.
 type group struct {
 	model        *Model

@@ -100,6 +100,7 @@ func Open(ctx context.Context, dir string) (Report, error) {
 		describe func(context.Context, *Report) error
 	}{
 		{"adapter_config.json", describeAdapter}, {"feature.json", describeClassifier}, {"config.json", describeModel}, {"store", describeRun},
+		{"words.json", func(_ context.Context, r *Report) error { r.Kind, r.Method = Classifier, "bag of words"; return nil }},
 	} {
 		r := Report{Dir: dir}
 		if !r.has(known.file) {
