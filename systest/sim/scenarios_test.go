@@ -245,13 +245,13 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 		w.cancel("a")
 		w.awaitEnd("a", stopTime)
 		m.losePower()
-		w.judge.excuse("a", "mixed=true")
-		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !strings.Contains(end.Error, "--set mixed=true") {
+		w.judge.excuse("a", "mixed: true")
+		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !strings.Contains(end.Error, "mixed: true") {
 			w.errorf("on a laptop it ends with %+v", end)
 		}
 		w.addMachine(otherBackend)
 		w.mustSubmit("a", plain, "")
-		w.mustFail("a", "--set mixed=true")
+		w.mustFail("a", "mixed: true")
 		w.mustSubmit("a", plain, "mixed: true\n")
 		if end := w.awaitEnd("a", time.Minute); *end != (ledger.End{Step: 20}) || !w.bucket.latest("a").Mixed {
 			w.errorf("with mixed it ends with %+v; its checkpoint says so: %v", end, w.bucket.latest("a").Mixed)
