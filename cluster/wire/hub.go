@@ -64,7 +64,7 @@ func Serve(cfg HubConfig) (*Hub, error) {
 }
 
 func (h *Hub) connect() (err error) {
-	own := []nats.Option{nats.InProcessServer(h.srv), ignoreErrors, nats.NoReconnect(), nats.FlusherTimeout(writeTimeout)}
+	own := []nats.Option{nats.InProcessServer(h.srv), nats.Timeout(startTimeout), ignoreErrors, nats.NoReconnect(), nats.FlusherTimeout(writeTimeout)}
 	if h.nc, err = nats.Connect("", append(own, nats.Token(h.auth.secret))...); err != nil {
 		return err
 	}

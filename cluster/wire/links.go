@@ -94,7 +94,7 @@ func (l *Links) listen() (err error) {
 	if l.srv, err = startServer(l.cfg.Listen, l.auth, l.cfg.Log, nil); err != nil {
 		return err
 	}
-	l.nc, err = nats.Connect("", nats.InProcessServer(l.srv), nats.Token(l.auth.secret), ignoreErrors, nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
+	l.nc, err = nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors, nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
 	if err != nil {
 		stopServer(l.srv)
 		return fmt.Errorf("connect to this process's server: %w", err)

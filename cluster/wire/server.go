@@ -23,6 +23,9 @@ const (
 	// writeTimeout is how long a write may block because the other process does not
 	// read, on both sides of a connection.
 	writeTimeout = 2 * time.Second
+	// startTimeout is how long this process's own server may take to start and to accept it. Only a very busy
+	// machine needs more than a moment.
+	startTimeout = 30 * time.Second
 )
 
 // startServer runs a NATS server in this process, which listens on addr ("127.0.0.1:0":
@@ -44,7 +47,7 @@ func startServer(addr string, auth *authenticator, log *slog.Logger, adjust func
 	auth.srv.Store(srv)
 	srv.SetLoggerV2(l, false, false, false)
 	srv.Start()
-	if srv.Addr() == nil || !srv.ReadyForConnections(writeTimeout) {
+	if srv.Addr() == nil || !srv.ReadyForConnections(startTimeout) {
 		srv.Shutdown()
 		srv.WaitForShutdown()
 		return nil, fmt.Errorf("listen on %s: %w", addr, l.startError())
