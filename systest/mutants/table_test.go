@@ -15,7 +15,7 @@ var mutants = []mutant{
 		"return syncCatchUp, nil", "return syncWait, nil",
 		[]string{"train TestMissedSumIsFetched", lives}},
 	{"v4-publish-only-applied-rosters", "a roster is published before raft has applied it", "cluster/leader/leader.go",
-		"\tif d.entry == nil || !l.propose(", "\tif d.entry != nil && d.entry.Roster != nil {\n\t\t_ = l.cfg.Hub.PublishRoster(j.ID, *d.entry.Roster)\n\t}\n\tif d.entry == nil || !l.propose(",
+		"\tif d.entry.Generation = ", "\tif d.entry.Roster != nil {\n\t\t_ = l.cfg.Hub.PublishRoster(j.ID, *d.entry.Roster)\n\t}\n\tif d.entry.Generation = ",
 		[]string{lives}},
 	{"v4-publish-only-applied-rosters", "a roster that was decided on an older one is applied", "cluster/ledger/state.go",
 		"case r.Number != want || r.Base != j.Roster.Number && !replaces:", "case false && replaces:",
