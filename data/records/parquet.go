@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"unicode/utf8"
 
 	"carillon/job"
 
@@ -44,7 +45,23 @@ func openParquet(name string, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Cl
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: broken Parquet: %w", name, err)
 	}
+	if bad := firstBadName(f.Root()); bad != "" {
+		return nil, nil, fmt.Errorf("%s: broken Parquet: the name of the column %q is not UTF-8", name, bad)
+	}
 	return &parquetReader{name: name, size: size, root: f.Root(), groups: f.RowGroups(), buffer: make([]parquet.Row, 64)}, io.NopCloser(nil), nil
+}
+
+// firstBadName returns the name of a column inside c that is not UTF-8, or "".
+func firstBadName(c *parquet.Column) string {
+	for _, inner := range c.Columns() {
+		if !utf8.ValidString(inner.Name()) {
+			return inner.Name()
+		}
+		if bad := firstBadName(inner); bad != "" {
+			return bad
+		}
+	}
+	return ""
 }
 
 // randomAccess returns the file itself, or a copy in memory if it is compressed or a
