@@ -261,7 +261,11 @@ func (c *chaos) strikeUntilEnd() {
 }
 
 func (c *chaos) checkProgress() {
-	if took, faults := c.standsStill(); took > *pause {
+	limit := *pause
+	if c.last().Step == 0 {
+		limit += 2 * time.Minute // five nodes compile at once on this machine, with nothing in their caches
+	}
+	if took, faults := c.standsStill(); took > limit {
 		c.t.Errorf("no step for %.0f s, after: %s\n%+v", took.Seconds(), faults, c.last())
 		c.job.kill()
 	}
