@@ -50,9 +50,13 @@ func cancelAndResume(c *chaos, _ []string) func() {
 // checkSaved checks that stop saves the steps that are finished now. It leaves the job excused.
 func (c *chaos) checkSaved(stop func()) {
 	c.excuse(true)
-	step := c.cluster.status().Step
+	before := c.cluster.status()
 	stop()
-	if now := c.cluster.status(); now.SavedStep < step {
-		c.t.Errorf("step %d was finished, and step %d is saved: %+v", step, now.SavedStep, now)
+	isHeld := false // after all nodes were killed, none has the steps until there is a new roster
+	for _, n := range before.Nodes {
+		isHeld = isHeld || n.Rank >= 0 && n.PID != 0 && n.Silent < 1
+	}
+	if now := c.cluster.status(); isHeld && now.SavedStep < before.Step {
+		c.t.Errorf("step %d was finished, and step %d is saved: %+v", before.Step, now.SavedStep, now)
 	}
 }
