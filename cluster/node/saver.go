@@ -126,6 +126,7 @@ func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
 	c := &stateCopy{state: *st, started: map[int]bool{}, whole: wire.StoredChunk{
 		Chunk:      checkpoint.Chunk{Index: wire.WholeState, Size: checkpoint.StateSize(len(st.W))},
 		Generation: s.generation, Step: st.Step, Digest: hex.EncodeToString(st.Digest[:]),
+		Eval: st.Eval, EvalDue: st.EvalDue, // a heartbeat may report the copy at once
 	}}
 	if s.copying {
 		c.data = checkpoint.EncodeState(memory[:0], st.W, st.M, st.V, st.Updates)

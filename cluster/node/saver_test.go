@@ -35,6 +35,19 @@ func stateAt(step uint64, w float32) *train.State {
 	return &train.State{Step: step, Updates: step, W: []float32{w}, M: []float32{0}, V: []float32{0}}
 }
 
+// The leader believes the first report that has no evaluation due, and that may come before Save returns.
+func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
+	s := newSaver("j", &objstore.Mem{}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+	s.prefaulted.Wait()
+	evaluated, due := stateAt(3, 1), stateAt(4, 1)
+	evaluated.Eval, due.EvalDue = &checkpoint.Eval{Step: 3}, true
+	s.copyOf(evaluated, true)
+	s.copyOf(due, true)
+	if got := s.chunks(); len(got) != 2 || got[0].Eval == nil || !got[1].EvalDue {
+		t.Errorf("the heartbeat has %+v; want the evaluation of step 3, and that of step 4 due", got)
+	}
+}
+
 func TestFullStoreEndsTheJob(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
