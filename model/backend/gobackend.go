@@ -5,10 +5,15 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"sync"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/gobackend"
 )
+
+// ballast raises the size of the heap at which garbage is collected. The Go backend allocates for each operation, so
+// with a small model the collector would take a third of the time. Its pages are never touched, and take no memory.
+var ballast = sync.OnceValue(func() []byte { return make([]byte, 32<<20) })
 
 // openGo opens GoMLX's Go backend with an unlimited pool of workers.
 //
@@ -16,6 +21,7 @@ import (
 // matrix product waits for another one while all are taken. The results do not depend on
 // the limit.
 func openGo(o Options, why string) (*Backend, error) {
+	ballast()
 	openMu.Lock()
 	defer openMu.Unlock()
 	if err := setEnvironment(settings(o.Threads, os.Environ()), o.Log); err != nil {
