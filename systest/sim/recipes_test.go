@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -58,6 +59,7 @@ var (
 const heldOutBatches = 12
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(800)        // the heap is small, and most of it is garbage
 	checkpoint.ChunkSize = 2 << 10 // the toy's state has four chunks
 	var err error
 	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
