@@ -261,3 +261,20 @@ func TestBadInputHasItsType(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlanWithoutWeightsIsNotTrained(t *testing.T) {
+	t.Parallel()
+	recipe, looking := classes.recipe(t, classes.file(t, 100, 4, "")), env
+	looking.WeightsOptional = true
+	with := must(looking.Plan(t.Context(), recipe))
+	must(0, os.Remove(filepath.Join(recipe.Spec().BaseModel, "model.safetensors")))
+	without := must(looking.Plan(t.Context(), recipe))
+	if !reflect.DeepEqual(with.Spec, without.Spec) || !reflect.DeepEqual(with.Report(), without.Report()) {
+		t.Errorf("the plan is %+v, and without weights %+v", with.Spec, without.Spec)
+	}
+	_, planned := env.Plan(t.Context(), recipe)
+	_, trained := looking.Train(t.Context(), without, carillon.TrainOptions{})
+	if !isInputError(planned) || !isInputError(trained) || planned.Error() != trained.Error() {
+		t.Errorf("planning: %v; training: %v; want one error", planned, trained)
+	}
+}

@@ -108,6 +108,9 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if p == nil || p.Spec.BaseModel == "" {
 		return nil, job.BadInput(errors.New("the plan is empty: make one of a recipe"))
 	}
+	if err := p.CheckWeights(); err != nil {
+		return nil, err
+	}
 	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
 	t.spec.Nodes = max(1, t.spec.Nodes)
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)

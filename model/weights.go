@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -163,6 +164,9 @@ func (m *Model) buffer(name string, dtype dtypes.DType) compute.Buffer {
 	return m.buffers[bufferKey{name, dtype}]
 }
 
+// ErrNoWeights is in the chain of the error of a model whose directory lacks a file of weights.
+var ErrNoWeights = errors.New("it has no weights")
+
 // minLayerTensors is less than the number of tensors in a layer of any family.
 const minLayerTensors = 4
 
@@ -173,6 +177,9 @@ func (m *Model) checkDepth() error {
 		return nil
 	}
 	files, err := safetensors.OpenDir(m.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w (%w)", ErrNoWeights, err)
+	}
 	if err != nil {
 		return err
 	}

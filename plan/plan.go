@@ -18,6 +18,7 @@ package plan
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -40,6 +41,7 @@ type Plan struct {
 	Init   export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
 	Resume bool               // the job may have checkpoints, and continues from the newest one
 
+	noWeights error        // see CheckWeights
 	corpus    *data.Corpus // nil: not read yet
 	tokenized *data.Tokenized
 }
@@ -50,7 +52,7 @@ func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspect, p.loadInit, p.tokenize} {
+	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
 		if err := step(ctx, env); err != nil {
 			return nil, job.BadInput(err)
 		}
@@ -110,12 +112,28 @@ func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) 
 	return p, env.Locate(ctx, &p.Spec.BaseModel)
 }
 
+// inspectNew is inspect for a new job, whose base model may lack its weights if env allows that.
+func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
+	err := p.inspect(ctx, env)
+	if !env.WeightsOptional || !errors.Is(err, model.ErrNoWeights) {
+		return err
+	}
+	p.noWeights = err
+	env.Emit(run.Warning{Text: err.Error() + "; training needs them"})
+	return p.inspect(ctx, env)
+}
+
+// CheckWeights returns an error if the plan cannot be trained, because it was made without the base model's weights
+// (run.Env.WeightsOptional).
+func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
+
 // inspect checks the method and the lengths against the base model.
 func (p *Plan) inspect(ctx context.Context, _ run.Env) (err error) {
 	s := p.Spec
 	if err := s.Validate(); err != nil { // some keys depend on the task
 		return err
 	}
+	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
 	switch p.Base, err = model.Inspect(ctx, s); {
 	case err != nil:
 		return err
@@ -129,6 +147,9 @@ func (p *Plan) inspect(ctx context.Context, _ run.Env) (err error) {
 
 // loadInit reads the adapter that init_from names, if any, and makes its hash a part of the job.
 func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
+	if p.noWeights != nil { // an adapter names its base model by the hash of the weights
+		return nil
+	}
 	p.Init, err = export.LoadInitWeights(p.Spec, p.Base.Hash, p.Trainables())
 	if p.Spec.InitSHA256 = p.Init.SHA256; p.Init.Note != "" {
 		env.Note("init_from: " + p.Init.Note)

@@ -15,6 +15,9 @@ type Env struct {
 	Backend string
 	// Offline uses only the models, data sets and XLA plugins that are on this machine.
 	Offline bool
+	// WeightsOptional makes it a warning, not an error, if the base model of a new plan has no weights. Such a plan shows
+	// the data and the settings, but cannot be trained.
+	WeightsOptional bool
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
 	OnEvent func(Event)
 }

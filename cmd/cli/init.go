@@ -57,6 +57,7 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	env, v := envFlags{}.env(cmd)
 	defer v.end()
+	env.WeightsOptional = true
 	f.set = keysOf("method", f.method)
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {

@@ -27,7 +27,8 @@ model is trained on (those with a loss) are green on a terminal, and between ⟦
 elsewhere. ↵ marks a line break. The last example is a held-out one, if there are any. A
 report on all the data follows.
 
-It checks everything that training checks, so a recipe that it shows can be trained.`,
+It checks everything that training checks, so a recipe that it shows can be trained. Only the
+base model's weights may be missing, which is a warning.`,
 		Example: `  carillon preview recipes/demo.yaml -n 3 --set sample_packing=true`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -49,6 +50,7 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return usage(cmd, "--number %d: want a number from 1", f.n)
 	}
 	env, v := envFlags{}.env(cmd)
+	env.WeightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
 	if v.end(); err != nil {
 		return err
