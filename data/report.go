@@ -53,6 +53,8 @@ type Report struct {
 	OverlapDropped               bool
 	Labels                       []LabelCount // for seq_cls, in the order of class ids
 	MinValue, MaxValue, ValueSum float64      // for regression, of the training values
+
+	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 }
 
 // LabelCount is the number of examples of a class.

@@ -10,7 +10,7 @@ import (
 
 // Warnings returns what a user should know before training, one sentence each.
 func (r Report) Warnings() []string {
-	var out []string
+	out := slices.Clone(r.ModelWarnings)
 	warn := func(condition bool, format string, args ...any) {
 		if condition {
 			out = append(out, fmt.Sprintf(format, args...))

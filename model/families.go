@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/data/tokenizer"
 	"carillon/internal/bounded"
@@ -20,8 +21,8 @@ import (
 // Family holds a model family's names in transformers, and its graph.
 type Family struct {
 	Class string // prefix of its class names
-	// Heads are the ends of the supported class names. The first has the head of a
-	// language model.
+	// Heads are the ends of the class names whose heads are computed. The first has the
+	// head of a language model. Its other classes are loaded without their heads.
 	Heads []string
 	// Root is the prefix of all parameters outside the heads, "" if they have none in
 	// common. Files of a model without a head leave it out.
@@ -76,19 +77,19 @@ func parseConfig(config []byte) (modelType string, arch architecture, err error)
 		return "", nil, fmt.Errorf("model_type %q is not known; known are %q", head.ModelType, slices.Sorted(maps.Keys(Families)))
 	}
 	if arch, err = f.parse(config); err == nil {
-		err = f.checkClasses(head.ModelType, head.Architectures)
+		err = f.checkClasses(head.ModelType, head.Architectures, arch.Describe().OtherHead != "")
 	}
 	return head.ModelType, arch, err
 }
 
-// checkClasses returns an error if the family does not support one of the classes.
-func (f Family) checkClasses(modelType string, classes []string) error {
+// checkClasses returns an error if one of the classes is not of the family. otherHead: the model's head is left out.
+func (f Family) checkClasses(modelType string, classes []string, otherHead bool) error {
 	var known []string
 	for _, head := range f.Heads {
 		known = append(known, f.Class+head)
 	}
 	for _, class := range classes {
-		if !slices.Contains(known, class) {
+		if !slices.Contains(known, class) && !(otherHead && strings.HasPrefix(class, f.Class)) {
 			return fmt.Errorf("architecture %q is not known for %s; known are %q", class, modelType, known)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 
 func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 	for class, config := range map[string]string{
-		"BertForQuestionAnswering": maskedConfigs["bert"],
-		"BertForMaskedLM":          maskedConfigs["roberta"],
+		"RobertaForQuestionAnswering": maskedConfigs["bert"],
+		"BertForMaskedLM":             maskedConfigs["roberta"],
 	} {
 		config := regexp.MustCompile(`\["\w+"\]`).ReplaceAllString(config, `["`+class+`"]`)
 		modelType, _, err := parseConfig([]byte(config + "}"))

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"carillon/data/tokenizer"
+	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/methods"
@@ -23,6 +24,8 @@ type Facts struct {
 	Total         int               // elements of all parameters, trained or not, with those that method and head add
 	VirtualTokens int               // positions of the context that the method takes
 	Memory        Memory            // needed for a gradient
+	HeadNote      string            // for people: what becomes of the base model's head; "" if it has none, or a language model's
+	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
 }
 
 // EncoderDecoder reports whether the model in dir has an encoder and a decoder
@@ -72,13 +75,19 @@ func Classes(dir string) []string {
 	return nil
 }
 
+// IsTuned reports whether the model in dir has another head than a language model's.
+func IsTuned(dir string) bool {
+	arch, _ := architectureIn(dir)
+	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")
+}
+
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
 // tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
 // sessions do.
 func Inspect(ctx context.Context, spec job.Spec) (f Facts, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("base model %s: %w", spec.BaseModel, err)
+			err = fmt.Errorf("base model %s: %w", hub.Portable(spec.BaseModel), err)
 		}
 	}()
 	// The Go backend is always available. It only builds graphs here.
@@ -118,6 +127,7 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 	if err != nil {
 		return err
 	}
+	f.HeadNote, f.NewPooler = task.headNote(m.arch, job.MethodNamed(spec.Method)), m.lacksPooler(o.decls)
 	s := m.newSession(method, task, o)
 	f.Trainables, f.TrainableSize = s.params, s.size
 	for _, d := range o.decls {

@@ -42,6 +42,7 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/model/backend"
@@ -102,7 +103,7 @@ type Model struct {
 func Load(be *backend.Backend, dir string, opts Options) (*Model, error) {
 	m, err := open(be.Compute(), dir, opts)
 	if err != nil {
-		return nil, fmt.Errorf("base model %s: %w", dir, err)
+		return nil, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
 	m.backendKind, m.engine = be.Kind(), be
 	return m, nil

@@ -2,7 +2,6 @@ package model
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	. "github.com/gomlx/gomlx/core/graph"
@@ -23,6 +22,7 @@ type task struct {
 	recompute  bool      // gradient checkpointing: each block is recomputed in the backward pass
 	hasDecoder bool      // the model has an encoder and a decoder
 	segmentIDs bool      // the mask holds segment numbers even without packing (token types)
+	baseHead   headUse   // what becomes of the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
@@ -62,6 +62,9 @@ func (t task) forArchitecture(arch architecture) task {
 func taskOf(spec job.Spec, arch architecture) (task, error) {
 	own := ownTask(arch)
 	t := own
+	if other := arch.Describe().OtherHead; other != "" && spec.TaskType == "" {
+		return t, fmt.Errorf("the model's head (%s) is not supported; the model can be the base of a training", other)
+	}
 	if spec.TaskType != "" {
 		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels)}
 	}
@@ -80,7 +83,8 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 	if err := t.check(arch); err != nil || spec.ReinitWeights && t.outputs > 0 {
 		return t, err
 	}
-	return t, t.checkBase(own)
+	t.baseHead = t.useOfHead(arch)
+	return t, t.checkOrder(own)
 }
 
 // check returns an error if the task is invalid or does not fit the architecture.
@@ -114,20 +118,6 @@ func (t task) checkArchitecture(arch architecture) error {
 		return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder, for %s, %s or %s; to train it on texts, set task_type: %s", t.name, job.SeqCls, job.Regression, own, own)
 	}
 	return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s, %s or %s", t.name, own, job.SeqCls, job.Regression)
-}
-
-// checkBase returns an error if the base model has a classification head for another
-// task, own.
-func (t task) checkBase(own task) error {
-	switch {
-	case own.outputs == 0: // no such head: the session adds one
-		return nil
-	case t.outputs != own.outputs:
-		return fmt.Errorf("the base model is %v, and the job's task is %v", own, t)
-	case !slices.Equal(t.labels, own.labels) && slices.Equal(slices.Sorted(slices.Values(t.labels)), slices.Sorted(slices.Values(own.labels))):
-		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; give the recipe's labels the base model's order", own, t)
-	}
-	return nil
 }
 
 // String names the task in an error: "seq_cls with 2 labels (bad, good)".

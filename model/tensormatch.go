@@ -37,7 +37,7 @@ func fileParamsOf(be compute.Backend, arch architecture) (p fileParams, err erro
 		}
 		return decls
 	}
-	p.required = declared(own, arch.Describe().Bare)
+	p.required = declared(own, arch.Describe().Bare || arch.Describe().OtherHead != "")
 	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
 	if _, ok := arch.(classifier); ok {
 		two, three := declared(classifierTask(2, arch), false), declared(classifierTask(3, arch), false)
@@ -128,7 +128,7 @@ func (m *tensorMatch) refuse(format string, args ...any) {
 // useCopy looks for a missing parameter among its copies, the head left out: files may hold only one
 // of them.
 func (m *tensorMatch) useCopy(d nn.Decl, tensors []safetensors.Info) bool {
-	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool { return m.traits.Copies[t.Name] == d.Name })
+	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool { return m.traits.Copies[m.traits.ParamName(t.Name)] == d.Name })
 	if i < 0 {
 		return false
 	}

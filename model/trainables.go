@@ -43,15 +43,15 @@ func (s *Session) readInitial(flat []float32) error {
 		for i, d := range s.decls {
 			dst := flat[s.params[i].Offset:][:d.Size()]
 			key := job.NewRandomKey(s.seed, job.ForInit, job.HashName(d.Key))
-			switch {
+			switch kept := s.fromBase(d, dst); {
 			case d.InitFromBase != nil:
 				if err := d.InitFromBase(baseValues{s.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
 				}
-			case d.Added || !s.model.has(d.Name):
+			case kept == nil:
 				d.Init(key, dst)
 			default:
-				if err := r.value(d, dst); err != nil {
+				if err := r.value(d, kept); err != nil {
 					return err
 				}
 			}

@@ -6,12 +6,14 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/dtypes/bfloat16"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/nn"
@@ -45,6 +47,10 @@ func (m *Model) read(decls []nn.Decl, fn func(reader) error) error {
 // value fills dst with the initial value of a base parameter.
 func (r reader) value(d nn.Decl, dst []float32) error {
 	tensor := r.model.tensors[d.Name]
+	if tensor == "" && !r.model.options.ReinitWeights && strings.HasPrefix(d.Name, r.model.arch.Describe().Pooler+".") {
+		NeutralPooler(d.Shape, dst)
+		return nil
+	}
 	if tensor == "" { // ReinitWeights, or a new head
 		d.Init(job.NewRandomKey(r.model.options.Seed, job.ForInit, job.HashName(d.Name)), dst)
 		return nil
@@ -54,7 +60,7 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 	}
 	for i, x := range dst {
 		if x-x != 0 { // NaN or infinite
-			return fmt.Errorf("base model %s: tensor %s: element %d is %v; want a finite number", r.model.dir, tensor, i, x)
+			return fmt.Errorf("base model %s: tensor %s: element %d is %v; want a finite number", hub.Portable(r.model.dir), tensor, i, x)
 		}
 	}
 	return nil

@@ -22,10 +22,34 @@ func (h Head) classifies() bool {
 	return slices.ContainsFunc(h.Architectures, func(class string) bool { return strings.HasSuffix(class, "ForSequenceClassification") })
 }
 
+// problemFits reports whether problem_type is one that a task computes, with this number of labels.
+func (h Head) problemFits() bool {
+	n := h.count()
+	return h.ProblemType == "" || h.ProblemType == "regression" && n == 1 || h.ProblemType == "single_label_classification" && n > 1
+}
+
+// computedHeads are the heads that a task computes, by what follows "For" in the name of their class.
+var computedHeads = []string{"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification"}
+
+// Other describes a head that no task computes, such as that of BertForQuestionAnswering. It is "" for all other models.
+// A job can start from such a model, and leaves the head out.
+func (h Head) Other() string {
+	for _, class := range h.Architectures {
+		_, purpose, ok := strings.Cut(class, "For")
+		switch {
+		case ok && !slices.Contains(computedHeads, purpose), strings.HasSuffix(class, "DoubleHeadsModel"):
+			return class
+		case h.classifies() && !h.problemFits():
+			return fmt.Sprintf("%s with %d labels", h.ProblemType, h.count())
+		}
+	}
+	return ""
+}
+
 // Classes returns the names of a classifier's classes by number: one name for a
 // regression, none for other models. Missing names are Hugging Face's LABEL_0 and so on.
 func (h Head) Classes() []string {
-	if !h.classifies() {
+	if !h.classifies() || h.Other() != "" {
 		return nil
 	}
 	names := make([]string, h.count())
@@ -52,13 +76,15 @@ func (h Head) Bare() bool {
 	return len(h.Architectures) == 1 && strings.HasSuffix(h.Architectures[0], "Model") && !strings.HasSuffix(h.Architectures[0], "LMHeadModel")
 }
 
-// Check refuses a classifier's head that is not supported.
+// problemTypes are the values of problem_type in transformers.
+var problemTypes = []string{"regression", "single_label_classification", "multi_label_classification"}
+
+// Check refuses a classifier's head that transformers could not have made.
 func (h Head) Check(wrong *ConfigCheck) {
 	if !h.classifies() {
 		return
 	}
 	n := h.count()
 	wrong.Size("the number of labels", n, 1, 1<<16)
-	known := h.ProblemType == "" || h.ProblemType == "regression" && n == 1 || h.ProblemType == "single_label_classification" && n > 1
-	wrong.Refuse(!known, "problem_type is %q with %d labels; want regression with one or single_label_classification with more", h.ProblemType, n)
+	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType), "problem_type is %q with %d labels; want one of %q", h.ProblemType, n, problemTypes)
 }

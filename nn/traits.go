@@ -15,6 +15,9 @@ type Traits struct {
 	Causal       bool  // a token attends only to those before it, so that the model can continue a text
 	Bare         bool  // config.json describes a model without a head
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
+
+	OtherHead string // see Head.Other
+	Pooler    string // a layer [Width, Width] outside the head that only classifiers use, so that files may lack it; "": none
 	Tokens
 	Names
 }
@@ -27,7 +30,17 @@ func (t Traits) TiedTo(tensor string) string {
 	if t.Tied && tensor == t.LMHead+".weight" {
 		return t.Table + ".weight"
 	}
-	return t.Copies[tensor]
+	return t.Copies[t.ParamName(tensor)]
+}
+
+// UnusedReason returns why no graph needs a tensor, or "".
+func (t Traits) UnusedReason(tensor string) string {
+	top := func(name string) string { return strings.Split(name, ".")[0] }
+	known := []string{top(t.Table), top(t.LMHead), "encoder", "decoder"}
+	if t.OtherHead != "" && !slices.Contains(known, top(t.ParamName(tensor))) {
+		return "the head of " + t.OtherHead + ", which no task computes"
+	}
+	return t.Names.UnusedReason(tensor)
 }
 
 // Tokens is a table of token embeddings, and a language model's head over it.
@@ -79,6 +92,8 @@ type Names struct {
 	Below  []string          // modules in Root. Files of a model without a head begin with them
 	Copies map[string]string // tensors that files may hold as well, and the parameter that each repeats
 	Unused []UnusedTensors
+
+	OtherRoot string // what some classes call Root; "": none does
 }
 
 // UnusedTensors are tensors that no graph needs.
@@ -92,6 +107,9 @@ var oldNames = strings.NewReplacer(".LayerNorm.gamma", ".LayerNorm.weight", ".La
 
 // ParamName returns the parameter that a tensor holds.
 func (n Names) ParamName(tensor string) string {
+	if n.OtherRoot != "" {
+		tensor = strings.TrimPrefix(tensor, n.OtherRoot+".")
+	}
 	if first, _, _ := strings.Cut(tensor, "."); slices.Contains(n.Below, first) {
 		tensor = n.Root + "." + tensor
 	}

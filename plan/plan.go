@@ -58,6 +58,7 @@ func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
 		}
 	}
 	p.Spec.Input.AnswerLength = p.Report().LongestAnswer
+	p.announceBase(env)
 	if chosen := p.Spec.Chosen(); chosen != "" {
 		env.Note("settings for this data and model: " + chosen)
 	}
@@ -133,14 +134,13 @@ func (p *Plan) inspect(ctx context.Context, _ run.Env) (err error) {
 	if err := s.Validate(); err != nil { // some keys depend on the task
 		return err
 	}
-	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
-	switch p.Base, err = model.Inspect(ctx, s); {
+	switch err = p.inspectBase(ctx); {
 	case err != nil:
 		return err
 	case s.SequenceLen > p.Base.Context-p.Base.VirtualTokens && p.Base.VirtualTokens > 0:
-		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d", s.SequenceLen, s.BaseModel, p.Base.Context, s.Method, p.Base.VirtualTokens)
+		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d", s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context, s.Method, p.Base.VirtualTokens)
 	case s.SequenceLen > p.Base.Context:
-		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens", s.SequenceLen, s.BaseModel, p.Base.Context)
+		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens", s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context)
 	}
 	return nil
 }

@@ -11,8 +11,9 @@
 // that is Hugging Face's.
 //
 // The graph asks for its parameters; the package has no list of them. A configuration
-// with an unsupported feature (relative positions, a decoder, multi-label classification,
-// an unknown activation) is refused, and the error names the field.
+// with an unsupported feature (relative positions, a decoder, an unknown activation) is
+// refused, and the error names the field. DistilBERT's sinusoidal_pos_embds only says how
+// the table of positions in the file began.
 package bert
 
 import (
@@ -39,7 +40,7 @@ func (m Model) traits() nn.Traits {
 	}
 	return nn.Traits{
 		Context: m.MaxPositionEmbeddings - m.firstPosition(), Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads,
-		Bare: len(m.Architectures) == 0 || m.Head.Bare(), Tokens: words, Names: names,
+		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), Pooler: f.pooler, Tokens: words, Names: names,
 	}
 }
 

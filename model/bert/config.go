@@ -27,7 +27,6 @@ type Config struct {
 	IsDecoder             bool             `json:"is_decoder"`
 	IsEncoderDecoder      bool             `json:"is_encoder_decoder"`
 	AddCrossAttention     bool             `json:"add_cross_attention"`
-	SinusoidalPosEmbds    bool             `json:"sinusoidal_pos_embds"`
 	PrunedHeads           map[string][]int `json:"pruned_heads"`
 	nn.Head
 }
@@ -106,7 +105,6 @@ func (m Model) check() error {
 	wrong.Refuse(m.IsDecoder, "is_decoder is true; only encoders of this family are supported")
 	wrong.Refuse(m.IsEncoderDecoder, "is_encoder_decoder is true; only encoders of this family are supported")
 	wrong.Refuse(m.AddCrossAttention, "add_cross_attention is true; cross-attention is not supported")
-	wrong.Refuse(m.SinusoidalPosEmbds, "sinusoidal_pos_embds is true; only trained position embeddings are supported")
 	wrong.Refuse(len(m.PrunedHeads) > 0, "pruned_heads is not empty; pruned layers are not supported")
 	m.Head.Check(&wrong)
 	return wrong.Err()

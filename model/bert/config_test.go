@@ -29,7 +29,6 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{"bert", `"is_decoder": true`, "is_decoder is true"},
 		{"roberta", `"add_cross_attention": true`, "add_cross_attention is true"},
 		{"bert", `"is_encoder_decoder": true`, "is_encoder_decoder is true"},
-		{"distilbert", `"sinusoidal_pos_embds": true`, "sinusoidal_pos_embds is true"},
 		{"bert", `"pruned_heads": {"0": [1]}`, "pruned_heads is not empty"},
 		{"bert", `"layer_norm_eps": 0`, "layer_norm_eps is 0"},
 		{"bert", `"type_vocab_size": 0`, "type_vocab_size is 0"},
@@ -38,7 +37,7 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{"distilbert", `"hidden_dim": -1`, "hidden_dim is -1"},
 		{"roberta", `"max_position_embeddings": 2`, "max_position_embeddings is 2; it must be between 3"},
 		{"roberta", `"pad_token_id": 10`, "pad_token_id 10 is not in the vocabulary of 10"},
-		{"bert", `"architectures": ["BertForSequenceClassification"], "problem_type": "multi_label_classification"`, "problem_type"},
+		{"bert", `"architectures": ["BertForSequenceClassification"], "problem_type": "ranking"`, "problem_type"},
 		{"electra", "", `model_type "electra"`},
 	} {
 		if _, err := parse(tt.kind, tt.more); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -93,7 +93,15 @@ func className(config map[string]json.RawMessage, purpose string) (string, error
 // setTask adapts a base model's configuration to a task, as transformers reads it: the class
 // and, for a classifier, labels by number, numbers by label, and the kind of loss.
 func setTask(config map[string]json.RawMessage, spec job.Spec) error {
+	var modelType string
+	_ = json.Unmarshal(config["model_type"], &modelType) // className returns the error
 	purpose, values := "ForMaskedLM", map[string]any{}
+	if family, ok := model.Families[modelType]; ok {
+		purpose = family.Heads[0]
+	}
+	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head
+		delete(config, key)
+	}
 	if isHead(spec.TaskType) {
 		purpose = "ForSequenceClassification"
 		labels, problem := spec.Labels, "single_label_classification"
@@ -105,7 +113,6 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 			names[strconv.Itoa(i)], numbers[label] = label, i
 		}
 		values["id2label"], values["label2id"], values["problem_type"] = names, numbers, problem
-		delete(config, "num_labels") // id2label has them
 	}
 	architecture, err := className(config, purpose)
 	if err != nil {

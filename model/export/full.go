@@ -148,7 +148,7 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if isHead(spec.TaskType) || spec.TaskType == job.MaskedLM {
+	if isHead(spec.TaskType) || spec.TaskType == job.MaskedLM || spec.TaskType != "" && model.IsTuned(baseDir) {
 		if err := setTask(config, spec); err != nil {
 			return nil, err
 		}

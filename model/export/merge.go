@@ -53,6 +53,7 @@ type merger struct {
 	used        map[string]bool // keys of trained that were merged
 	untied      string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
 	untiedScale float64         // what the base multiplies its input by
+	task        string          // the job's task_type; "": unknown
 }
 
 // mergeWeights merges what a job trained into its base model's weights: by the method's
@@ -98,7 +99,7 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 	if err != nil {
 		return nil, nil, err
 	}
-	m.fanInFanOut = info.FanInFanOut
+	m.fanInFanOut, m.task = info.FanInFanOut, spec.TaskType
 	for _, t := range trained {
 		m.trained[t.Name] = t
 	}
@@ -112,12 +113,15 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 	if err != nil {
 		return nil, err
 	}
+	if names.OtherHead != "" && m.task == "" {
+		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", names.OtherHead)
+	}
 	holds := func(name string) bool {
 		return slices.ContainsFunc(m.base.Tensors(), func(t safetensors.Info) bool { return names.ParamName(t.Name) == name })
 	}
 	for _, t := range m.base.Tensors() {
 		name, original := names.ParamName(t.Name), names.TiedTo(t.Name)
-		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || original != "" && (holds(original) || m.tensors[original] != "") {
+		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) || original != "" && (holds(original) || m.tensors[original] != "") {
 			continue
 		}
 		name = cmp.Or(original, name) // files may hold only a copy
@@ -132,6 +136,9 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
+	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && isHead(m.task) && m.tensors[weight] == "" {
+		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType}, safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
+	}
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {
 		name := strings.TrimPrefix(key, peftPrefix)
 		if m.tensors[name] == "" && methods.InHead(name) {
@@ -144,6 +151,13 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		}
 	}
 	return infos, nil
+}
+
+// inOldHead reports whether a parameter of the base model belongs to a head that the job has replaced by one of
+// another shape, or has not used.
+func (m *merger) inOldHead(name string, shape []int) bool {
+	trained, ok := m.replacement(name)
+	return m.task != "" && methods.InHead(name) && !(ok && slices.Equal(trained.Shape, shape))
 }
 
 // traits returns the traits of the model in a directory.
@@ -189,6 +203,8 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 		}
 		m.used[whole.Name] = true
 		copy(dst, whole.Data)
+	} else if m.tensors[t.Name] == "" {
+		model.NeutralPooler(t.Shape, dst)
 	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
 		return err
 	}

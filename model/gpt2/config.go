@@ -4,8 +4,8 @@
 // its files.
 //
 // The graph asks for its parameters; the package has no list of them. A configuration
-// with an unsupported feature (cross-attention, multi-label classification, an unknown
-// activation) is refused, and the error names the field.
+// with an unsupported feature (cross-attention, an unknown activation) is refused, and the
+// error names the field.
 package gpt2
 
 import (

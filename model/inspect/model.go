@@ -38,7 +38,7 @@ func describeModel(ctx context.Context, r *Report) error {
 // readModel adds what package model finds in the configuration and the tensors. A
 // directory without weights is taken for one to start from random weights.
 func (r *Report) readModel(ctx context.Context) {
-	spec := job.Spec{BaseModel: r.Dir, Method: "full", ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}
+	spec := job.Spec{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}
 	f, err := model.Inspect(ctx, spec)
 	if err != nil {
 		r.setProblem(err)

@@ -40,7 +40,7 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{fields{"num_attention_heads": 5}, "num_attention_heads 5"},
 		{fields{"head_dim": 7}, "head_dim is 7"},
 		{fields{"rms_norm_eps": 0}, "rms_norm_eps is 0"},
-		{fields{"architectures": []string{"LlamaForSequenceClassification"}, "problem_type": "multi_label_classification"}, "problem_type"},
+		{fields{"architectures": []string{"LlamaForSequenceClassification"}, "problem_type": "ranking"}, "problem_type"},
 		{fields{"pretraining_tp": 2}, "pretraining_tp is 2"},
 		{fields{"partial_rotary_factor": 0.5}, "partial_rotary_factor is 0.5"},
 		{fields{"quantization_config": fields{"bits": 4}}, "quantization_config"},

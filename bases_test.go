@@ -1,0 +1,75 @@
+package carillon_test
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"carillon"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// These tests start from base models that were made for something else.
+
+// planAndNotes returns a plan, and the notes and warnings that come with it.
+func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string) {
+	var mu sync.Mutex
+	var notes []string
+	listening := env
+	listening.OnEvent = func(e carillon.Event) {
+		mu.Lock()
+		defer mu.Unlock()
+		if n, ok := e.(run.Note); ok {
+			notes = append(notes, n.Text)
+		}
+	}
+	p := must(listening.Plan(t.Context(), recipe))
+	return p, strings.Join(slices.Concat(notes, p.Report().Warnings()), "\n")
+}
+
+// The nodes, the adapter and the merged model compute the same, although the base has another head or no pooler.
+func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
+	threeClasses := strings.Replace(gpt2, "{", `{"architectures": ["GPT2ForSequenceClassification"], "num_labels": 3, `, 1)
+	for _, tt := range []struct {
+		task
+		config, method, said string
+	}{
+		{classes, threeClasses, "lora", "is replaced by a new one for seq_cls with 2 labels"},
+		{answers, threeClasses, "lora", "is not used"},
+		{classes, bert, "ia3", "the base model has no pooler"},
+	} {
+		t.Run(tt.said, func(t *testing.T) {
+			t.Parallel()
+			tt.task.config = tt.config
+			test := tt.file(t, 100, 4, "")
+			p, said := planAndNotes(t, tt.recipe(t, test, "method="+tt.method, "max_steps=1", "length_buckets=[16]", "sequence_len=16"))
+			if !strings.Contains(said, tt.said) {
+				t.Errorf("the plan says:\n%s", said)
+			}
+			r := must(env.Train(t.Context(), p, carillon.TrainOptions{Answers: -1}))
+			checkNodesAgree(t, r)
+			merged := filepath.Join(t.TempDir(), "merged")
+			must(export.Merge(merged, p.Spec.BaseModel, r.Export))
+			m := must(env.Open(t.Context(), merged))
+			defer m.Close()
+			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name || !(max(got-*r.HeldOutLoss, *r.HeldOutLoss-got) < 1e-4) {
+				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.HeldOutLoss)
+			}
+		})
+	}
+}
+
+// PEFT would make a random pooler, so LoRA trains and saves it.
+func TestLoRASavesAPoolerThatTheBaseLacks(t *testing.T) {
+	t.Parallel()
+	k := task{job.SeqCls, bert, classes.record, nil}
+	p, said := planAndNotes(t, k.recipe(t, k.file(t, 100, 4, "")))
+	if !slices.Equal(p.Spec.LoRA.ModulesToSave, []string{"pooler"}) || strings.Contains(said, "pooler") {
+		t.Errorf("modules_to_save is %q, and the plan says:\n%s", p.Spec.LoRA.ModulesToSave, said)
+	}
+}

@@ -1,0 +1,107 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/job"
+	"carillon/methods"
+	"carillon/nn"
+)
+
+// headUse says what a task does with the head of a base model that was already tuned for classes, numbers or
+// anything else but language modelling.
+type headUse uint8
+
+const (
+	noHead       headUse = iota // the base model has none
+	keptHead                    // the task starts from it
+	widenedHead                 // its only output becomes the logit of class 1, and that of class 0 starts at zero
+	replacedHead                // the task has a new head, or that of a language model
+)
+
+// useOfHead decides what becomes of the base model's head.
+func (t task) useOfHead(arch architecture) headUse {
+	switch own := ownTask(arch); {
+	case arch.Describe().OtherHead != "":
+		return replacedHead
+	case own.outputs == 0:
+		return noHead
+	case t.name == own.name && t.outputs == own.outputs && standFor(own.labels, t.labels):
+		return keptHead
+	case own.name == job.Regression && t.name == job.SeqCls && slices.Equal(t.labels, []string{"0", "1"}):
+		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
+	}
+	return replacedHead
+}
+
+// standFor reports whether two lists of one length can name the same classes: the names are equal but for upper and
+// lower case, or one list has only numbers.
+func standFor(a, b []string) bool {
+	return slices.EqualFunc(a, b, strings.EqualFold) || numbered(a) || numbered(b)
+}
+
+// numbered reports whether labels are 0, 1, … or LABEL_0, LABEL_1, ….
+func numbered(labels []string) bool {
+	for i, label := range labels {
+		if strings.TrimPrefix(label, "LABEL_") != strconv.Itoa(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// checkOrder returns an error if only the order of the labels keeps the task from using the head of the base
+// model, whose task is own.
+func (t task) checkOrder(own task) error {
+	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
+	if t.name == own.name && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
+		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; give the recipe's labels the base model's order", own, t)
+	}
+	return nil
+}
+
+// headNote tells people what becomes of the base model's head. It is "" if there is none.
+func (t task) headNote(arch architecture, method job.Method) string {
+	head := "the base model's head for " + cmp.Or(arch.Describe().OtherHead, ownTask(arch).String())
+	switch {
+	case t.baseHead == noHead:
+		return ""
+	case t.outputs == 0 || method.Fitted:
+		return head + " is not used"
+	case t.baseHead == keptHead:
+		return fmt.Sprintf("%s is kept, and trained further for %v", head, t)
+	case t.baseHead == widenedHead:
+		return head + " is kept: its output becomes the logit of class 1"
+	}
+	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
+}
+
+// fromBase returns the part of a trainable parameter that starts with the base model's values: all of dst, nothing,
+// or in a widened head the last row.
+func (s *Session) fromBase(d nn.Decl, dst []float32) []float32 {
+	i := slices.IndexFunc(s.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
+	if d.Added || i < 0 || s.task.baseHead == replacedHead && methods.InHead(d.Name) {
+		return nil
+	}
+	return dst[len(dst)-s.model.params[i].Size():]
+}
+
+// lacksPooler reports whether a graph with these parameters has a pooler that the files lack, as those of a BERT for
+// questions do.
+func (m *Model) lacksPooler(decls []nn.Decl) bool {
+	weight := m.arch.Describe().Pooler + ".weight"
+	return !m.options.ReinitWeights && !m.has(weight) && slices.ContainsFunc(decls, func(d nn.Decl) bool { return d.Name == weight })
+}
+
+// NeutralPooler fills dst with the weight [d, d] or the bias [d] of a frozen pooler that the base model's files lack:
+// the identity, and zeros. No adapter holds a frozen pooler, so it must not depend on a job's seed.
+func NeutralPooler(shape []int, dst []float32) {
+	clear(dst)
+	for i := 0; len(shape) == 2 && i < len(dst); i += shape[1] + 1 {
+		dst[i] = 1
+	}
+}

@@ -1,0 +1,115 @@
+package model
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/model/backend/backendtest"
+)
+
+// withHead copies a classifier of testdata with another class, more keys in its config.json, and one layer with n
+// outputs instead of its head and pooler.
+func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
+	t.Helper()
+	out := copyModel(t, dir, func(all []safetensors.Tensor) []safetensors.Tensor {
+		old := regexp.MustCompile(`classifier|score|pooler`)
+		all = slices.DeleteFunc(all, func(x safetensors.Tensor) bool { return old.MatchString(x.Name) })
+		return append(all, safetensors.Tensor{Name: layer + ".weight", Shape: []int{n, 32}, Data: slices.Repeat([]float32{0.5}, n*32)})
+	})
+	config := strings.TrimSuffix(strings.TrimSpace(readFile(t, filepath.Join(out, "config.json"))), "}") + `, "architectures": ["` + class + `"]` + keys + "}"
+	if err := os.WriteFile(filepath.Join(out, "config.json"), []byte(config), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func TestAnyHeadCanBeLeftOut(t *testing.T) {
+	classes := job.Spec{TaskType: job.SeqCls, Labels: []string{"a", "b"}}
+	for _, tt := range []struct {
+		dir, class, keys, layer string
+		spec                    job.Spec
+		note                    string
+	}{
+		{"bert-cls", "BertForQuestionAnswering", "", "qa_outputs", classes, "BertForQuestionAnswering is replaced by a new one for seq_cls with 2 labels (a, b)"},
+		{"bert-cls", "BertForRanking", "", "ranker.out", classes, "BertForRanking is replaced"},
+		{"roberta-cls", "RobertaForMultipleChoice", "", "classifier", classes, "is replaced"},
+		{"distilbert-cls", "DistilBertForQuestionAnswering", `, "sinusoidal_pos_embds": true`, "qa_outputs", classes, "is replaced"},
+		{"gpt2-cls", "GPT2ForTokenClassification", "", "classifier", classes, "is replaced"},
+		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
+		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: job.CausalLM}, "is not used"},
+		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: job.Seq2SeqLM}, "is not used"},
+	} {
+		tt.spec.Method, tt.spec.BaseModel = "full", withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
+		if f, err := Inspect(t.Context(), tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
+			t.Errorf("%s: %q, new pooler %v, %v; want %q", tt.class, f.HeadNote, f.NewPooler, err, tt.note)
+		}
+	}
+	spec := job.Spec{Method: "full", BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)}
+	if _, err := Inspect(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
+		t.Errorf("as it is: %v", err)
+	}
+	spec.BaseModel, spec.TaskType = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2), job.CausalLM
+	if _, err := Inspect(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
+		t.Errorf("a tensor outside the head: %v", err)
+	}
+}
+
+func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
+	one := withHead(t, "gpt2-cls", "GPT2ForSequenceClassification", `, "num_labels": 1, "problem_type": null`, "score", 1)
+	three := withHead(t, "gpt2-cls", "GPT2ForSequenceClassification", "", "score", 3) // negative, neutral, positive
+	for _, tt := range []struct {
+		dir, labels string
+		rows        []float32 // the value in each row of the head; nil: it is new
+		note        string
+	}{
+		{three, "Negative Neutral Positive", []float32{0.5, 0.5, 0.5}, "(negative, neutral, positive) is kept"},
+		{three, "0 1 2", []float32{0.5, 0.5, 0.5}, "is kept, and trained further for seq_cls with 3 labels (0, 1, 2)"},
+		{three, "Positive Neutral Negative", nil, "is replaced"},
+		{three, "x y z", nil, "is replaced"},
+		{three, "0 1", nil, "is replaced"},
+		{three, "", nil, "is replaced by a new one for regression"},
+		{one, "", []float32{0.5}, "is kept"},
+		{one, "0 1", []float32{0, 0.5}, "the logit of class 1"},
+		{one, "ham spam", nil, "is replaced"},
+	} {
+		spec := job.Spec{Method: "bitfit", BaseModel: tt.dir, TaskType: job.SeqCls, Labels: strings.Fields(tt.labels)}
+		if tt.labels == "" {
+			spec.TaskType = job.Regression
+		}
+		f, err := Inspect(t.Context(), spec)
+		if err != nil || !strings.Contains(f.HeadNote, tt.note) {
+			t.Fatalf("%q: %q, %v; want %q", tt.labels, f.HeadNote, err, tt.note)
+		}
+		head := initialHead(t, spec)
+		var want []float32
+		for _, x := range tt.rows {
+			want = append(want, slices.Repeat([]float32{x}, 32)...)
+		}
+		if isNew := largest(head) < 0.1 && largest(head) > 0; tt.rows == nil && !isNew || tt.rows != nil && !slices.Equal(head, want) {
+			t.Errorf("%q: the head starts as %v", tt.labels, head)
+		}
+	}
+}
+
+// initialHead returns the initial values of a GPT-2's score.weight.
+func initialHead(t *testing.T, spec job.Spec) []float32 {
+	t.Helper()
+	m, err := Load(backendtest.Go(t), spec.BaseModel, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	s, err := m.NewSession(spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	p := s.Params()[slices.IndexFunc(s.Params(), func(p Param) bool { return p.Name == "score.weight" })]
+	return s.Initial()[p.Offset:][:elements(p.Shape)]
+}

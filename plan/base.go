@@ -1,0 +1,45 @@
+package plan
+
+import (
+	"context"
+	"slices"
+
+	"carillon/job"
+	"carillon/model"
+	"carillon/run"
+)
+
+// inspectBase reads the facts of the base model, and fills in the method's settings that depend on its files.
+func (p *Plan) inspectBase(ctx context.Context) (err error) {
+	s := p.Spec
+	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
+	if p.Base, err = model.Inspect(ctx, s); err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
+		return err
+	}
+	lora := *s.LoRA // other plans may share the section
+	lora.ModulesToSave = append(slices.Clone(lora.ModulesToSave), pooler)
+	p.Spec.LoRA = &lora
+	return p.inspectBase(ctx)
+}
+
+// pooler is the name of BERT's pooler in modules_to_save.
+const pooler = "pooler"
+
+func (p *Plan) savesPooler() bool {
+	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, pooler)
+}
+
+// announceBase says what the job leaves out of the base model, and what it adds.
+func (p *Plan) announceBase(env run.Env) {
+	if takesHead := p.Init.File != "" && p.Init.Note == "" && job.IsLabelled(p.Spec.TaskType); p.Base.HeadNote != "" && !takesHead {
+		env.Note(p.Base.HeadNote)
+	}
+	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.WholeModel && !m.Fitted && !p.savesPooler() {
+		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon computes this adapter right; for other programs take method lora or full")
+	}
+}
+
+// warn adds a warning to the report of a plan that HasData.
+func (p *Plan) warn(text string) {
+	p.tokenized.Report.ModelWarnings = append(p.tokenized.Report.ModelWarnings, text)
+}
