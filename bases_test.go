@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/hub/hubtest"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -71,5 +72,15 @@ func TestLoRASavesAPoolerThatTheBaseLacks(t *testing.T) {
 	p, said := planAndNotes(t, k.recipe(t, k.file(t, 100, 4, "")))
 	if !slices.Equal(p.Spec.LoRA.ModulesToSave, []string{"pooler"}) || strings.Contains(said, "pooler") {
 		t.Errorf("modules_to_save is %q, and the plan says:\n%s", p.Spec.LoRA.ModulesToSave, said)
+	}
+}
+
+func TestAnUnsupportedModelIsNotFetched(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("me/bart", map[string][]byte{"config.json": []byte(`{"model_type": "bart"}`), "model.safetensors": []byte("weights")})
+	recipe := must(classes.recipe(t, "unread.jsonl").With("base_model=me/bart"))
+	_, err := carillon.Env{}.Plan(t.Context(), recipe)
+	if asked := strings.Join(s.Requests(), " "); !isInputError(err) || !strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
+		t.Errorf("%v, after %s", err, asked)
 	}
 }

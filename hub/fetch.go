@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -16,10 +17,29 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/gofrs/flock"
 
+	"carillon/internal/bounded"
 	"carillon/internal/diskspace"
 	"carillon/internal/download"
 	"carillon/internal/safetensors"
 )
+
+// checkConfig fetches the config.json of a whole model, and passes it to CheckConfig.
+func (c Client) checkConfig(ctx context.Context, r Repo, commit string, files []file) error {
+	i := slices.IndexFunc(files, func(f file) bool { return f.Path == "config.json" })
+	if c.CheckConfig == nil || i < 0 || slices.ContainsFunc(files, func(f file) bool { return slices.Contains(adapterWeights, f.Path) }) {
+		return nil
+	}
+	c.Progress = io.Discard // the other files follow at once
+	if err := c.fetch(ctx, r, commit, files[i:i+1]); err != nil {
+		return err
+	}
+	sum, _ := files[i].sum()
+	config, err := bounded.ReadFile(filepath.Join(c.folder(r), "blobs", sum), bounded.Config)
+	if err != nil {
+		return err
+	}
+	return c.CheckConfig(config)
+}
 
 // dropUnusedWeights returns a model's files without the weights that nothing reads, such as copies in another
 // precision. If the weights have an index, it fetches the index for that.

@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -34,6 +35,9 @@ type Client struct {
 	Cache    string // folder
 	Offline  bool   // use only the cache
 	Progress io.Writer
+
+	// CheckConfig, unless it is nil, gets a model's config.json before the other files are fetched. Its error ends the fetch.
+	CheckConfig func(config []byte) error
 }
 
 // New returns the client that the environment describes. progress gets messages for people.
@@ -86,9 +90,21 @@ func SplitRevision(name string) (id, revision string) {
 	return id, revision
 }
 
-// folder is the repository's folder in the cache.
+// folder is the repository's folder in the cache. Python's libraries name it as they were asked, so a model may be there
+// under its short name alone.
 func (c Client) folder(r Repo) string {
-	return filepath.Join(c.Cache, string(r.Kind)+"--"+strings.ReplaceAll(r.ID, "/", "--"))
+	named := func(id string) string {
+		return filepath.Join(c.Cache, string(r.Kind)+"--"+strings.ReplaceAll(id, "/", "--"))
+	}
+	if short := path.Base(r.ID); r.Kind == Model && withOwner(short) == r.ID && !exists(named(r.ID)) && exists(named(short)) {
+		return named(short)
+	}
+	return named(r.ID)
+}
+
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
 }
 
 // Portable returns NAME@COMMIT for the folder of a model in the cache, and any other path unchanged. Results name their base
@@ -98,7 +114,7 @@ func Portable(dir string) string {
 	parts := strings.Split(filepath.ToSlash(absolute), "/")
 	if n := len(parts); err == nil && n >= 3 && parts[n-2] == "snapshots" {
 		if name, ok := strings.CutPrefix(parts[n-3], string(Model)+"--"); ok {
-			return strings.ReplaceAll(name, "--", "/") + "@" + parts[n-1]
+			return withOwner(strings.ReplaceAll(name, "--", "/")) + "@" + parts[n-1]
 		}
 	}
 	return dir

@@ -17,7 +17,7 @@ import (
 )
 
 // Locate returns the folder of a model or an adapter: name itself if there is such a folder, the contents of a GGUF file,
-// or a snapshot of the hub's repository of that name.
+// or a snapshot of the hub's repository of that name, which may be an old short one such as bert-base-uncased.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	if info, err := os.Stat(name); err == nil {
 		if !info.IsDir() && path.Ext(name) == ".gguf" {
@@ -25,7 +25,7 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		}
 		return name, nil
 	}
-	repo, ok := ParseName(Model, name)
+	repo, ok := ParseName(Model, withOwner(name))
 	if !ok {
 		return "", fmt.Errorf("there is no directory %s; on the Hugging Face Hub, names look like openai-community/gpt2", name)
 	}

@@ -92,6 +92,9 @@ func (c Client) fetchUsed(ctx context.Context, r Repo, commit string, files []fi
 		return nil, err
 	}
 	if r.Kind == Model {
+		if err := c.checkConfig(ctx, r, commit, files); err != nil {
+			return nil, err
+		}
 		if files, err = c.dropUnusedWeights(ctx, r, commit, files); err != nil {
 			return nil, err
 		}

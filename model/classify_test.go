@@ -186,15 +186,17 @@ func TestClassifiersCannotGenerate(t *testing.T) {
 }
 
 func TestEncoderDecoder(t *testing.T) {
-	for config, want := range map[string]bool{"{}": false, `{"is_encoder_decoder": true}`: true, `{"is_encoder_decoder": false}`: false} {
-		if got, err := EncoderDecoder(withConfig(t, "testdata/gpt2", config)); err != nil || got != want {
-			t.Errorf("%s: %v, %v", config, got, err)
+	for dir, want := range map[string]bool{"gpt2": false, "bert-cls": false, "t5": true} {
+		if got, err := EncoderDecoder("testdata/" + dir); err != nil || got != want {
+			t.Errorf("%s: %v, %v", dir, got, err)
 		}
 	}
 	for config, want := range map[string]string{
-		"[]": "config.json: a JSON array, want an object", `{"is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, want true or false",
+		"[]": "config.json: a JSON array, want an object", `{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, want true or false",
+		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: model_type "bart" is not known`,
+		`{"model_type": "t5", "architectures": ["T5EncoderModel"]}`: "T5EncoderModel has no decoder",
 	} {
-		if _, err := EncoderDecoder(withConfig(t, "testdata/gpt2", config)); err == nil || !strings.HasSuffix(err.Error(), want) {
+		if _, err := EncoderDecoder(withConfig(t, "testdata/gpt2", config)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: err = %v; want %q", config, err, want)
 		}
 	}

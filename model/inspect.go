@@ -3,7 +3,6 @@ package model
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 
@@ -28,33 +27,36 @@ type Facts struct {
 	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
 }
 
-// EncoderDecoder reports whether the model in dir has an encoder and a decoder
-// (is_encoder_decoder in its config.json). The format of the training data depends on it.
+// EncoderDecoder reports whether the model in dir has an encoder and a decoder. The format of the training data
+// depends on it. A model that is not supported is an error.
 func EncoderDecoder(dir string) (bool, error) {
-	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
+	arch, err := architectureIn(dir)
 	if err != nil {
-		return false, fmt.Errorf("base model %s: %w", dir, err)
+		return false, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
-	var config struct {
-		Is bool `json:"is_encoder_decoder"`
-	}
-	if err := json.Unmarshal(data, &config); err != nil {
-		return false, fmt.Errorf("base model %s: %w", dir, configError(err))
-	}
-	return config.Is, nil
+	_, is := arch.(seq2seq)
+	return is, nil
 }
 
-// architectureIn returns the architecture of the model in dir, or nil if its type is unknown. It is an error
-// only if config.json cannot be read.
+// CheckConfig returns an error if the model that a config.json describes is not supported.
+func CheckConfig(config []byte) error {
+	if _, _, err := parseConfig(config); err != nil {
+		return configError(err)
+	}
+	return nil
+}
+
+// architectureIn returns the architecture of the model in dir, or nil and why it is not supported.
 func architectureIn(dir string) (architecture, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
 		return nil, err
 	}
-	if _, arch, unknown := parseConfig(data); unknown == nil {
-		return arch, nil
+	_, arch, err := parseConfig(data)
+	if err != nil {
+		return nil, configError(err)
 	}
-	return nil, nil
+	return arch, nil
 }
 
 // Shape returns the longest sequence of the model in dir, in tokens, and the width of its hidden states:

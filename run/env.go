@@ -6,6 +6,7 @@ import (
 
 	"carillon/hub"
 	"carillon/internal/subprocess"
+	"carillon/model"
 	"carillon/model/backend"
 )
 
@@ -41,10 +42,11 @@ func (e Env) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Hub returns the client of the Hugging Face Hub, with the settings of Python's libraries.
+// Hub returns the client of the Hugging Face Hub, with the settings of Python's libraries. It fetches no model that
+// is not supported.
 func (e Env) Hub() hub.Client {
 	client := hub.New(e)
-	client.Offline = client.Offline || e.Offline
+	client.Offline, client.CheckConfig = client.Offline || e.Offline, model.CheckConfig
 	return client
 }
 
