@@ -1,6 +1,7 @@
 package carillon_test
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"carillon"
 	"carillon/hub/hubtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -82,5 +84,21 @@ func TestAnUnsupportedModelIsNotFetched(t *testing.T) {
 	_, err := carillon.Env{}.Plan(t.Context(), recipe)
 	if asked := strings.Join(s.Requests(), " "); !isInputError(err) || !strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
 		t.Errorf("%v, after %s", err, asked)
+	}
+}
+
+func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
+	s := hubtest.Start(t)
+	recipe := classes.recipe(t, classes.file(t, 100, 4, ""), "method=feature")
+	files := map[string][]byte{"1_Pooling/config.json": []byte(`{"pooling_mode_lasttoken": true}`)}
+	for _, name := range testtool.NamesIn(t, recipe.Spec().BaseModel) {
+		files[name] = must(os.ReadFile(filepath.Join(recipe.Spec().BaseModel, name)))
+	}
+	s.Add("me/embedder", files)
+	for set, want := range map[string]string{"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder feature.pooling=mean": "mean"} {
+		p := must(carillon.Env{}.Plan(t.Context(), must(recipe.With(strings.Fields(set)...))))
+		if got := p.Spec.Feature.Pooling; got != want {
+			t.Errorf("%s: %s; want %s", set, got, want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 		t.Fatal(err)
 	}
 	spec := must(job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n", base, path, keys)))
+	spec.Feature.Pooling = cmp.Or(spec.Feature.Pooling, "mean") // as package plan does
 	corpus := must(data.Load(t.Context(), spec, nil))
 	spec = must(corpus.Resolve(spec, must(model.EncoderDecoder(base))))
 	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}, nil))

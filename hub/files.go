@@ -17,6 +17,7 @@ var limits = map[string]int64{
 	"config.json":            bounded.Config,
 	"generation_config.json": bounded.Config,
 	safetensors.IndexFile:    bounded.Config,
+	PoolingFile:              bounded.Config,
 
 	"added_tokens.json":       bounded.Config,
 	"chat_template.jinja":     bounded.Config,
@@ -42,6 +43,8 @@ var adapterWeights = []string{"adapter_model.safetensors", "adapter.safetensors"
 
 const (
 	weightsExt = ".safetensors"
+	// PoolingFile says how an embedding model of sentence-transformers makes one vector of a text.
+	PoolingFile = "1_Pooling/config.json"
 	// cardFile describes a repository. A data set's card is read, because it lists the splits.
 	cardFile = "README.md"
 )

@@ -90,7 +90,7 @@ var Methods = []Method{
 	{
 		Name: "feature", Summary: "the model stays frozen; a small classifier is trained on its embeddings", Use: "quick tasks, few resources",
 		Fitted: true, LearningRate: 1, // the rate is not used
-		section: "feature", settings: &Feature{Pooling: "mean"},
+		section: "feature", settings: &Feature{},
 	},
 }
 

@@ -84,7 +84,7 @@ func TestParseMethodSections(t *testing.T) {
 		{"method: prefix\nprefix: {prefix_projection: true}", Spec{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}, LearningRate: 5e-5}},
 		{"method: ia3", Spec{IA3: &IA3{}, LearningRate: 1e-3}},
 		{"method: bitfit", Spec{LearningRate: 5e-4}},
-		{"method: feature", Spec{Feature: &Feature{Pooling: "mean"}, LearningRate: 1}},
+		{"method: feature", Spec{Feature: &Feature{}, LearningRate: 1}},
 		{"method: feature\nfeature: {pooling: cls}", Spec{Feature: &Feature{Pooling: "cls"}, LearningRate: 1}},
 	} {
 		s, err := Parse("r.yaml", []byte("base_model: b\ndatasets: {path: x}\n"+tt.text+"\n"))
@@ -199,7 +199,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "prompt: {num_virtual_tokens: 3}\n", "r.yaml:4: prompt: configures method prompt, but method is lora"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: prompt\nprompt: {prompt_tuning_init: text}\n", "prompt.prompt_tuning_init_text: missing"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: prefix\nprefix: {encoder_hidden_size: 3}\n", "prefix.encoder_hidden_size: set without prefix_projection"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {pooling: max}\n", "feature.pooling: \"max\" is unknown; want mean, cls or last"},
+		{"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {pooling: min}\n", "feature.pooling: \"min\" is unknown; want mean, max, cls, last, weightedmean or mean_sqrt_len"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: feature\ntask_type: masked_lm\n", "want task_type seq_cls, regression, causal_lm or seq2seq_lm, or method lora or prefix"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {architecture: bn}\n", `bottleneck.architecture: "bn" is unknown; want seq_bn, double_seq_bn or par_bn`},
 		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {bottleneck_size: 8, reduction_factor: 2}\n", "bottleneck.bottleneck_size: 8 together with reduction_factor 2"},

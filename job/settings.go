@@ -262,8 +262,10 @@ func (*IA3) check(Spec) *keyError { return nil }
 
 // Feature configures method feature.
 type Feature struct {
-	// Pooling says how to make one embedding of a text: mean (of all its tokens), cls (its
-	// first token) or last (its last token). Default: mean.
+	// Pooling says how to make one embedding of a text: mean or max (of all its tokens), cls (its
+	// first token), last (its last token), weightedmean (later tokens count more) or
+	// mean_sqrt_len (the sum divided by the root of the length). Default: what the base
+	// model's 1_Pooling/config.json says, and without that file mean.
 	Pooling string `json:"pooling" yaml:"pooling"`
 }
 
@@ -273,6 +275,8 @@ func (f *Feature) check(s Spec) *keyError {
 		return &keyError{"method", fmt.Sprintf("feature with task_type %s; want task_type %s, %s, %s or %s, or method lora or prefix", s.TaskType, SeqCls, Regression, CausalLM, Seq2SeqLM)}
 	case s.Balance == "sampling":
 		return &keyError{"balance", "sampling; method feature uses all examples in each step: want balance: weights"}
+	case f.Pooling == "": // the base model decides
+		return nil
 	}
-	return oneOf("feature.pooling", f.Pooling, "mean", "cls", "last")
+	return oneOf("feature.pooling", f.Pooling, "mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len")
 }

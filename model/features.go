@@ -2,30 +2,13 @@ package model
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
-	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/nn"
 )
-
-// poolings reduce hidden states x [B, T, d] to one vector for each text [B, d].
-var poolings = map[programKind]func(x, mask *Node) *Node{
-	pooledMean:  meanOfTokens,
-	pooledFirst: func(x, _ *Node) *Node { return Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1) },
-	pooledLast:  func(x, mask *Node) *Node { return nn.PickRows(x, nn.LastTokens(mask)) },
-}
-
-// poolingNames are their names in a recipe.
-var poolingNames = map[string]programKind{"mean": pooledMean, "cls": pooledFirst, "last": pooledLast}
-
-// meanOfTokens returns the mean over the tokens that are not padding; 0 for a row without
-// tokens.
-func meanOfTokens(x, mask *Node) *Node {
-	token := ConvertDType(MinScalar(mask, int32(1)), dtypes.Float32)            // [B, T]
-	sum := ReduceSum(Mul(x, ExpandDims(token, -1)), 1)                          // [B, d]
-	return Div(sum, ExpandDims(MaxScalar(ReduceSum(token, 1), float32(1)), -1)) // [B, d]
-}
 
 // Encoder computes embedding vectors of texts with an unchanged base model. It is safe
 // for concurrent use.
@@ -34,13 +17,12 @@ type Encoder struct {
 	pooling programKind
 }
 
-// Encoder returns an encoder that reduces the hidden states of a text to one vector:
-// their mean (mean), the first (cls) or the last one (last). Of a model with a decoder it
-// runs only the encoder.
+// Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
+// recipe's feature.pooling says. Of a model with a decoder it runs only the encoder.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
 	kind, ok := poolingNames[pooling]
 	if !ok {
-		return nil, fmt.Errorf("pooling %q is unknown; want mean, cls or last", pooling)
+		return nil, fmt.Errorf("pooling %q is unknown; want one of %q", pooling, slices.Sorted(maps.Keys(poolingNames)))
 	}
 	s, err := m.frozenSession()
 	return &Encoder{s, kind}, err

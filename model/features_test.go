@@ -92,8 +92,8 @@ func TestMeanIgnoresPadding(t *testing.T) {
 
 func TestBadEncoderInputsAreRefused(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
-	if _, err := m.Encoder("max"); err == nil {
-		t.Error("pooling max: no error")
+	if _, err := m.Encoder("min"); err == nil {
+		t.Error("pooling min: no error")
 	}
 	e, err := m.Encoder("mean")
 	if err != nil {

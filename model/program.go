@@ -23,6 +23,9 @@ const (
 	pooledMean                         // [B, d]: see poolings
 	pooledFirst                        //
 	pooledLast                         //
+	pooledMax                          //
+	pooledWeighted                     //
+	pooledRoot                         //
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
 	headGradients                      // for hidden states [n, d] and labels: the loss, and the gradient of each pack

@@ -1,15 +1,33 @@
 package plan
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"carillon/hub"
 	"carillon/job"
 	"carillon/model"
 	"carillon/run"
 )
 
-// inspectBase reads the facts of the base model, and fills in the method's settings that depend on its files.
+// choosePooling fills in feature.pooling, if the recipe leaves it to the base model.
+func (p *Plan) choosePooling(env run.Env) (err error) {
+	if p.Spec.Feature == nil || p.Spec.Feature.Pooling != "" {
+		return nil
+	}
+	var own string
+	if job.IsLabelled(p.Spec.TaskType) { // a language model has a vector for each token
+		own, err = model.PoolingOf(p.Spec.BaseModel)
+	}
+	if own != "" {
+		env.Note("feature.pooling is " + own + ", as the base model's " + hub.PoolingFile + " says")
+	}
+	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
+	return err
+}
+
+// inspectBase reads the facts of the base model. It lets LoRA train and save a pooler that the base model lacks.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := p.Spec
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes

@@ -129,7 +129,10 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
 // inspect checks the method and the lengths against the base model.
-func (p *Plan) inspect(ctx context.Context, _ run.Env) (err error) {
+func (p *Plan) inspect(ctx context.Context, env run.Env) (err error) {
+	if err := p.choosePooling(env); err != nil {
+		return err
+	}
 	s := p.Spec
 	if err := s.Validate(); err != nil { // some keys depend on the task
 		return err
