@@ -14,6 +14,7 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
+	"carillon/plan"
 	"carillon/run"
 )
 
@@ -100,5 +101,20 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 		if got := p.Spec.Feature.Pooling; got != want {
 			t.Errorf("%s: %s; want %s", set, got, want)
 		}
+	}
+}
+
+func TestAChatTemplateWithoutItsTokenIsMendedAlikeOnResume(t *testing.T) {
+	t.Parallel()
+	k := task{job.CausalLM, gpt2, func(_ int, text string) map[string]any {
+		return map[string]any{"messages": []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}}
+	}, []string{"chat_template=chatml"}}
+	recipe := k.recipe(t, k.file(t, 100, 4, ""))
+	p, said := planAndNotes(t, recipe)
+	if !strings.Contains(said, "its end of text, <|endoftext|>, is used instead") || !strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
+		t.Errorf("the template is %q, and the plan says:\n%s", p.Spec.ChatTemplate, said)
+	}
+	if diff := must(plan.Continue(t.Context(), run.Env(env), recipe, p.Spec)).Spec.IdentityDiff(p.Spec); diff != nil {
+		t.Error(diff)
 	}
 }

@@ -9,8 +9,12 @@ import (
 )
 
 // Choose fills in a resolved recipe's unset keys: learning rate, batch, steps and lengths. The same data and
-// base model give the same settings.
+// base model give the same settings. It also mends a chat template whose answers would not end (chat.Template.WithEnd).
 func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env) (job.Spec, error) {
+	spec, err := c.endTurns(spec, base.Tokenizer)
+	if err != nil {
+		return spec, err
+	}
 	heldOut := countHeldOut(c.examples)
 	facts := job.Facts{Width: base.Width, Examples: c.Len() - heldOut}
 	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
+	"carillon/data/chat"
 	"carillon/hub"
 	"carillon/job"
 	"carillon/model"
@@ -47,6 +49,26 @@ func (p *Plan) savesPooler() bool {
 	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, pooler)
 }
 
+// templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
+// that had to be mended.
+func (p *Plan) templateAsSaved() (template string, err error) {
+	if template = p.Spec.ChatTemplate; strings.HasSuffix(template, ".jinja") {
+		if template, err = chat.TemplateText(template); err != nil {
+			return "", err
+		}
+	}
+	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
+	if err != nil || template == "" && tok.ChatTemplate() == "" {
+		return template, err
+	}
+	t, err := chat.Open(template, tok)
+	if err != nil {
+		return "", err
+	}
+	mended, _ := t.WithEnd()
+	return cmp.Or(mended, template), nil
+}
+
 // announceBase says what the job leaves out of the base model, and what it adds.
 func (p *Plan) announceBase(env run.Env) {
 	if takesHead := p.Init.File != "" && p.Init.Note == "" && job.IsLabelled(p.Spec.TaskType); p.Base.HeadNote != "" && !takesHead {
@@ -59,5 +81,5 @@ func (p *Plan) announceBase(env run.Env) {
 
 // warn adds a warning to the report of a plan that HasData.
 func (p *Plan) warn(text string) {
-	p.tokenized.Report.ModelWarnings = append(p.tokenized.Report.ModelWarnings, text)
+	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
 }

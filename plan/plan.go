@@ -24,7 +24,6 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/data"
-	"carillon/data/chat"
 	"carillon/hub"
 	"carillon/job"
 	"carillon/model"
@@ -72,8 +71,8 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 		return nil, job.BadInput(err)
 	}
 	p.Spec, p.Resume = p.Spec.WithResolved(saved), true
-	if name := p.Spec.ChatTemplate; name != saved.ChatTemplate && strings.HasSuffix(name, ".jinja") { // a saved job has the text
-		p.Spec.ChatTemplate, err = chat.TemplateText(name)
+	if p.Spec.ChatTemplate != saved.ChatTemplate {
+		p.Spec.ChatTemplate, err = p.templateAsSaved()
 	}
 	return p, job.BadInput(cmp.Or(err, p.inspect(ctx, env)))
 }

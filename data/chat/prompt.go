@@ -18,16 +18,22 @@ func (c *Template) Prompt(x Conversation) ([]int32, error) {
 // EndOfTurn returns the special token that the template writes after an answer of the
 // assistant. ok is false if plain text ends the turn.
 func (c *Template) EndOfTurn() (token int32, ok bool) {
-	const answer = "carillon"
-	text, err := c.render([]Message{{Role: "user", Content: "bells"}, {Role: "assistant", Content: answer}}, nil, false)
-	at := strings.LastIndex(text, answer)
-	if err != nil || at < 0 {
-		return 0, false
-	}
-	for _, id := range c.tok.Encode(text[at+len(answer):], nil) {
+	after, _ := c.afterAnswer()
+	for _, id := range c.tok.Encode(after, nil) {
 		if c.tok.IsSpecial(id) {
 			return id, true
 		}
 	}
 	return 0, false
+}
+
+// afterAnswer returns what the template writes after an answer. ok is false if it writes no answer to a plain question.
+func (c *Template) afterAnswer() (after string, ok bool) {
+	const answer = "carillon"
+	text, err := c.render([]Message{{Role: "user", Content: "bells"}, {Role: "assistant", Content: answer}}, nil, false)
+	at := strings.LastIndex(text, answer)
+	if err != nil || at < 0 {
+		return "", false
+	}
+	return text[at+len(answer):], true
 }

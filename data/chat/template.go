@@ -24,6 +24,7 @@ var templates embed.FS
 // use.
 type Template struct {
 	name     string // for errors
+	text     string
 	tok      *tokenizer.Tokenizer
 	template *jinja.Template
 	special  map[string]any // the tokenizer's special tokens, such as bos_token
@@ -37,11 +38,11 @@ type Template struct {
 // anything else is the text of a template.
 func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	c := &Template{name: template, tok: tok, special: map[string]any{}}
-	source, err := c.source(tok)
-	if err != nil {
+	var err error
+	if c.text, err = c.source(tok); err != nil {
 		return nil, err
 	}
-	if c.template, err = jinja.Parse(source); err != nil {
+	if c.template, err = jinja.Parse(c.text); err != nil {
 		return nil, fmt.Errorf("chat template %s: %w", c.name, err)
 	}
 	for _, role := range []string{"bos", "eos", "unk", "sep", "pad", "cls", "mask"} {

@@ -1,0 +1,44 @@
+package chat
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// mark matches what is meant to be a special token, such as <|im_end|>, <end_of_turn> or </s>, at the start of a text.
+// Other closing tags, such as </answer>, are text.
+var mark = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
+
+// endAnswers goes before a template, and appends the end of text to each answer. Calls of tools follow the content,
+// so their messages stay as they are.
+const endAnswers = `{%- set ended = namespace(all=[]) -%}
+{%- for m in messages -%}
+{%- set ended.all = ended.all + [dict(m, content=m.content + eos_token) if m.role == 'assistant' and not m.tool_calls else m] -%}
+{%- endfor -%}
+{%- set messages = ended.all -%}
+`
+
+// WithEnd mends a template that does not end an answer with a special token of the tokenizer, so that a model would
+// never learn to stop. It returns the text of a template that uses the end of text instead, and a sentence that says so.
+// Both are "" if nothing is wrong. If nothing helps, there is only the sentence.
+func (c *Template) WithEnd() (text, warning string) {
+	after, ok := c.afterAnswer()
+	end, eos := mark.FindString(strings.TrimSpace(after)), c.tok.SpecialText("eos_token")
+	_, ends := c.EndOfTurn()
+	switch isLacking := end != "" && !c.isSpecial(end); {
+	case !ok || ends && !isLacking:
+		return "", ""
+	case eos == "":
+		return "", fmt.Sprintf("chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
+	case isLacking && strings.Contains(c.text, end):
+		return strings.ReplaceAll(c.text, end, eos), fmt.Sprintf("chat template %s ends a turn with %s, which is no special token of the base model: its end of text, %s, is used instead, also in the result's template", c.name, end, eos)
+	}
+	return endAnswers + c.text, fmt.Sprintf("chat template %s ends an answer with no special token: the base model's end of text, %s, is added, also in the result's template", c.name, eos)
+}
+
+// isSpecial reports whether the tokenizer makes a special token of text.
+func (c *Template) isSpecial(text string) bool {
+	id, ok := c.tok.ID(text)
+	return ok && c.tok.IsSpecial(id)
+}

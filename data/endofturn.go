@@ -1,0 +1,29 @@
+package data
+
+import (
+	"cmp"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
+)
+
+// endTurns gives a job on conversations a chat template whose answers end with a special token, and warns if it had
+// none.
+func (c *Corpus) endTurns(spec job.Spec, tok *tokenizer.Tokenizer) (job.Spec, error) {
+	if !slices.ContainsFunc(c.examples, func(x schema.Example) bool { return len(x.Messages) > 0 }) {
+		return spec, nil
+	}
+	template, err := chat.Open(spec.ChatTemplate, tok)
+	if err != nil {
+		return spec, err
+	}
+	text, warning := template.WithEnd()
+	if warning != "" {
+		c.report.ModelWarnings = []string{warning}
+	}
+	spec.ChatTemplate = cmp.Or(text, spec.ChatTemplate)
+	return spec, nil
+}
