@@ -54,6 +54,7 @@ type Report struct {
 	Labels                       []LabelCount // for seq_cls, in the order of class ids
 	MinValue, MaxValue, ValueSum float64      // for regression, of the training values
 
+	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 }
 

@@ -35,10 +35,26 @@ overlap     1 training example with an input that is held out too, kept
 rows        25.0 % of the computed tokens are text, the rest is padding
 warning: only 50 examples; method lora should have 100 or more: watch the held-out loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
-warning: 20.0 % of the examples are longer than sequence_len 32: raise it, or set excess_length_strategy
+warning: 20.0 % of the examples are longer than sequence_len 32, and are cut: raise it, or set excess_length_strategy
 warning: more than half of the computed tokens are padding: consider length_buckets`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
+	for _, tt := range []struct {
+		dropped, truncated, context int
+		want                        string
+	}{
+		{1, 0, 0, ""}, {0, 4, 0, ""},
+		{4, 0, 1024, "4.0 % of the examples are longer than sequence_len 512, and are dropped: raise it"},
+		{1, 9, 512, "dropped or cut: the base model takes no more"},
+	} {
+		r := Report{Examples: 90 - tt.dropped, HeldOut: 10, HeldOutExamples: 10, SequenceLen: 512, ContextLength: tt.context, Dropped: tt.dropped, Truncated: tt.truncated}
+		if got := strings.Join(r.Warnings(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
+			t.Errorf("%+v: %q", tt, got)
+		}
 	}
 }
 
@@ -50,13 +66,14 @@ unusable  2 examples dropped; the first: x:1: why
 rows      2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
 warning: only 5 examples; method full should have 1000 or more: watch the held-out loss
 warning: 1 completion without text: the model learns to answer nothing
-warning: nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets`
+warning: nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets
+warning: 28.6 % of the records are left out for other reasons than their length: the report on the data says which`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated = job.Seq2SeqLM, 7, 3, 3, 5
 	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") || !strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
-		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3: raise it") {
+		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are cut: raise it") {
 		t.Errorf("got\n%s", got)
 	}
 	r.Task, r.MinValue, r.MaxValue, r.ValueSum = job.Regression, -1, 4, 10

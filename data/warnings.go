@@ -27,8 +27,9 @@ func (r Report) Warnings() []string {
 		r.MLMProbability)
 	warn(r.HeldOut == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.HeldOutExamples+r.Dropped
-	warn(20*tooLong > all, "%s of the examples are longer than %s: raise it, or set excess_length_strategy",
-		percent(tooLong, all), r.limits())
+	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
+	others := r.Removed() - r.Dropped
+	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which", percent(others, all+others))
 	warn(r.Fill() < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out
 }
@@ -41,6 +42,23 @@ func (r Report) extremes() (few, many LabelCount) {
 	}
 	bySize := func(a, b LabelCount) int { return cmp.Compare(a.Train, b.Train) }
 	return slices.MinFunc(present, bySize), slices.MaxFunc(present, bySize)
+}
+
+func (r Report) droppedOrCut() string {
+	switch {
+	case r.Truncated == 0:
+		return "dropped"
+	case r.Dropped == 0:
+		return "cut"
+	}
+	return "dropped or cut"
+}
+
+func (r Report) lessTooLong() string {
+	if r.SequenceLen == r.ContextLength {
+		return "the base model takes no more, so shorten or divide them, or take another"
+	}
+	return "raise it, or set excess_length_strategy"
 }
 
 func (r Report) lessPadding() string {

@@ -1,0 +1,113 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// unknownTokens counts the tokens that stand for text which the tokenizer cannot write.
+type unknownTokens struct {
+	tok *tokenizer.Tokenizer
+	id  int32
+
+	examples, tokens int // all; tokens of the inputs
+	inInputs         int // unknown tokens
+	unreadable       int // examples whose input is half unknown, or more
+	targets          int // examples with an unknown token in what the model learns to write
+	characters       []rune
+	tried            map[rune]bool
+}
+
+const (
+	// unknownShare is the share of unknown tokens, or of unreadable examples, above which the inputs get a warning.
+	unknownShare = 0.02
+	// shownCharacters is how many unknown characters a warning has.
+	shownCharacters = 8
+)
+
+// unknownWarnings warns of any unknown token in a target, and of many in the inputs. all has an entry for each example.
+func (t *exampleTokenizer) unknownWarnings(examples []schema.Example, all []tokenizedExample) []string {
+	id, ok := t.tok.UNK()
+	if !ok || id == t.eos { // GPT-2 names its end of text, and can write any text
+		return nil
+	}
+	u := &unknownTokens{tok: t.tok, id: id, tried: map[rune]bool{}}
+	for i, x := range all {
+		if x.outcome == kept || x.outcome == truncated {
+			u.add(t.spec.TaskType, examples[i], append([]shard.Example{x.Example}, x.chunks...))
+		}
+	}
+	return u.warnings()
+}
+
+// add counts the rows of an example.
+func (u *unknownTokens) add(task string, x schema.Example, rows []shard.Example) {
+	var tokens, inInput, inTarget int
+	for _, row := range rows {
+		n, unknown := u.count(row.Tokens)
+		tokens, inInput = tokens+n, inInput+unknown
+		if task == job.CausalLM && row.Labels == nil { // a plain text is its own target
+			row.Labels = row.Tokens
+		}
+		if task == job.CausalLM || task == job.Seq2SeqLM {
+			_, unknown = u.count(row.Labels)
+			inTarget += unknown
+		}
+	}
+	u.examples, u.tokens = u.examples+1, u.tokens+tokens
+	if inInput+inTarget == 0 || !u.search(x) {
+		return
+	}
+	u.inInputs, u.targets = u.inInputs+inInput, u.targets+min(1, inTarget)
+	if inInput > 0 && 2*inInput >= tokens {
+		u.unreadable++
+	}
+}
+
+// count returns the number of tokens that stand for text, and how many of them are unknown.
+func (u *unknownTokens) count(ids []int32) (tokens, unknown int) {
+	for _, id := range ids {
+		if id == u.id {
+			unknown++
+		} else if !u.tok.IsSpecial(id) {
+			tokens++
+		}
+	}
+	return tokens + unknown, unknown
+}
+
+// search notes an example's unknown characters. It returns false if the text itself has the token, as WikiText does.
+func (u *unknownTokens) search(x schema.Example) bool {
+	text := x.Completion + x.Prompt + x.Text + x.Text2
+	for _, m := range x.Messages {
+		text += m.Content
+	}
+	for _, c := range text {
+		if len(u.characters) < shownCharacters && !u.tried[c] && slices.Contains(u.tok.Encode(string(c), nil), u.id) {
+			u.characters = append(u.characters, c)
+		}
+		u.tried[c] = true
+	}
+	return !strings.Contains(text, u.tok.Token(u.id))
+}
+
+func (u *unknownTokens) warnings() (all []string) {
+	advice := "take a base model whose tokenizer has this text"
+	if len(u.characters) > 0 {
+		advice = fmt.Sprintf("the tokenizer lacks characters such as %q: replace them, or take another base model", string(u.characters))
+	}
+	name := u.tok.Token(u.id)
+	if u.targets > 0 {
+		all = append(all, fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to write; %s", u.targets, u.examples, name, advice))
+	}
+	if float64(u.inInputs) > unknownShare*float64(u.tokens) || float64(u.unreadable) > unknownShare*float64(u.examples) {
+		all = append(all, fmt.Sprintf("%s of the input is the unknown token %s, and in %s half or more; %s", percent(u.inInputs, u.tokens), name, plural(u.unreadable, "example"), advice))
+	}
+	return all
+}

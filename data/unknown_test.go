@@ -1,0 +1,43 @@
+package data
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
+)
+
+func TestUnknownTokensGetAWarning(t *testing.T) {
+	class := func(text string) schema.Example {
+		return schema.Example{Type: schema.TypeClassification, Text: text, Label: "a"}
+	}
+	const long = "the sun is in the sky and the sky is over the sea and the sea is under the sun"
+	for _, tt := range []struct {
+		tokenizer, task string
+		usual, odd      schema.Example // 19 and 1
+		want            string
+	}{
+		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"), `1 of 20 targets have the unknown token <unk>, which the model would learn to write; the tokenizer lacks characters such as "☃☂"`},
+		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},
+		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a <unk>"), ""},
+		{"t5", job.CausalLM, text(long), text(long + " ☃"), "1 of 20 targets"},
+		{"bert-uncased", job.SeqCls, class(long), class("😡"), `is the unknown token [UNK], and in 1 example half or more; the tokenizer lacks characters such as "😡"`},
+		{"bert-uncased", job.SeqCls, class(long + " 😡 😡 😡"), class(long), "in 0 examples half or more"},
+		{"bert-uncased", job.SeqCls, class(long), class(long + " 😡"), ""},
+		{"small-gpt2", job.CausalLM, text(long), text("😡"), ""},
+	} {
+		tok, err := tokenizer.Open("tokenizer/testdata/"+tt.tokenizer, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &Corpus{examples: append(slices.Repeat([]schema.Example{tt.usual}, 19), tt.odd)}
+		spec := job.Spec{TaskType: tt.task, SequenceLen: 128, Labels: []string{"a"}}
+		_, r, err := c.tokenizeRows(t.Context(), spec, tok, 0, nil)
+		if got := strings.Join(r.ModelWarnings, "\n"); err != nil || (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
+			t.Errorf("%s, %+v: %q, %v; want %q", tt.tokenizer, tt.odd, got, err, tt.want)
+		}
+	}
+}
