@@ -49,6 +49,11 @@ func Open(dir, class string) (*Tokenizer, error) {
 	return t, c.name(t)
 }
 
+// VocabularyFiles returns the names of the files of which a tokenizer needs one.
+func VocabularyFiles() []string {
+	return append([]string{FileName, bertVocab, bpeMerges}, sentencePieceNames...)
+}
+
 // find returns the content of a directory's tokenizer.json. If there is none, it converts the
 // SentencePiece model and also returns the model's special tokens by role.
 func find(dir, class string) (path string, data []byte, names map[string]string, err error) {

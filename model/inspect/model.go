@@ -59,7 +59,7 @@ func (r *Report) pickled() bool {
 
 // readTokenizer adds the facts about the tokenizer, if the model has one.
 func (r *Report) readTokenizer() {
-	if !slices.ContainsFunc([]string{tokenizer.FileName, "tokenizer.model", "spiece.model"}, r.has) {
+	if !slices.ContainsFunc(tokenizer.VocabularyFiles(), r.has) {
 		return
 	}
 	tok, err := model.OpenTokenizer(r.Dir)
