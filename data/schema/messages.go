@@ -10,16 +10,8 @@ import (
 	"carillon/data/chat"
 	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/job"
 )
-
-// roles maps the roles in the data to chat template roles. A function call is an
-// answer of the assistant, and has a loss.
-var roles = map[string]string{
-	"system": "system", "developer": "system",
-	"user": "user", "human": "user", "prompter": "user",
-	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant", "function_call": "assistant",
-	"tool": "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool",
-}
 
 // conversation reads the messages of a row, and its tools.
 func (p *rowParser) conversation(x *Example) {
@@ -102,7 +94,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	fields, roleField := object.Map(), p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
 	name, isString := value.(string)
-	role, known := roles[name]
+	role, known := job.Roles[name]
 	switch {
 	case !ok:
 		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
@@ -197,5 +189,5 @@ func joinParts(name string, parts []any) (string, error) {
 
 // roleNames lists the roles that rows may use.
 func roleNames() string {
-	return strings.Join(slices.Sorted(maps.Keys(roles)), ", ")
+	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
 }

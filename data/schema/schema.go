@@ -117,7 +117,7 @@ func (s Schema) Dataset(d job.Dataset) job.Dataset {
 // chatRoles maps the names in roles_to_train to chat template roles.
 func (s Schema) chatRoles(names []string) (all []string, err error) {
 	for _, name := range names {
-		role, ok := roles[name]
+		role, ok := job.Roles[name]
 		if !ok {
 			return nil, fmt.Errorf("roles_to_train: %q; want one of %s", name, roleNames())
 		}

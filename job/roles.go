@@ -1,0 +1,10 @@
+package job
+
+// Roles maps the roles in data and in roles_to_train to those of chat templates. A function call is an
+// answer of the assistant, and has a loss.
+var Roles = map[string]string{
+	"system": "system", "developer": "system",
+	"user": "user", "human": "user", "prompter": "user",
+	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant", "function_call": "assistant",
+	"tool": "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool",
+}
