@@ -19,8 +19,9 @@ func importCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import RECIPE",
 		Short: "Converts a recipe of Axolotl or LLaMA-Factory",
-		Long: `Writes a recipe with the same meaning, and prints what became of each key: its name here, why
-it has no effect, or what is missing.`,
+		Long: `Writes a recipe with the same objective and the same data, or fails and names the keys that stand in
+the way. The other program's defaults are written down. It prints what became of each key; MISSING marks
+a feature that changes only the way of training, such as quantization.`,
 		Example: `  carillon import axolotl.yaml`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return importRecipe(cmd, args[0], out) },
@@ -38,7 +39,7 @@ func importRecipe(cmd *cobra.Command, path, out string) error {
 	if err != nil {
 		return err
 	}
-	cmd.PrintErrln(notesTable(notes))
+	cmd.PrintErrln(describeNotes(notes))
 	out = cmp.Or(out, strings.TrimSuffix(path, filepath.Ext(path))+"-carillon.yaml")
 	if out == "-" {
 		_, err = cmd.OutOrStdout().Write(recipe)
@@ -57,28 +58,32 @@ func importRecipe(cmd *cobra.Command, path, out string) error {
 	return nil
 }
 
-// notesTable shows what became of each key: first what is missing, then what is here, then what has no effect.
-func notesTable(notes []translate.Note) string {
+// describeNotes shows what became of each key: a row for what is missing or has changed, and only the names of the others.
+func describeNotes(notes []translate.Note) string {
 	t := table.NewWriter()
 	t.SetStyle(table.StyleLight)
 	t.AppendHeader(table.Row{"there", "here", ""})
-	for _, want := range []func(translate.Note) bool{
-		func(n translate.Note) bool { return n.Missing },
-		func(n translate.Note) bool { return n.Here != "" },
-		func(n translate.Note) bool { return !n.Missing && n.Here == "" },
-	} {
-		for _, n := range notes {
-			here := n.Here
-			switch {
-			case n.Missing:
-				here = "MISSING"
-			case here == "":
-				here = "no effect"
-			}
-			if want(n) {
-				t.AppendRow(table.Row{n.Key + ": " + n.Value, here, n.Why})
-			}
+	var missing, changed []table.Row
+	var same, harmless []string
+	for _, n := range notes {
+		switch {
+		case n.Fate == translate.Missing:
+			missing = append(missing, table.Row{n.Key + ": " + n.Value, "MISSING", n.Why})
+		case n.Fate == translate.Harmless:
+			harmless = append(harmless, n.Key)
+		case n.Fate == translate.Kept && n.Key == n.Here && n.Why == "":
+			same = append(same, n.Key)
+		default:
+			changed = append(changed, table.Row{n.Key + ": " + n.Value, n.Here, n.Why})
 		}
 	}
-	return t.Render()
+	t.AppendRows(append(missing, changed...))
+	return t.Render() + keysLine("kept", same) + keysLine("not needed here", harmless)
+}
+
+func keysLine(title string, keys []string) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	return "\n" + title + ": " + strings.Join(keys, ", ")
 }

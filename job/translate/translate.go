@@ -1,15 +1,13 @@
-// Package translate converts Axolotl and LLaMA-Factory configs to recipes.
+// Package translate converts recipes of Axolotl and LLaMA-Factory to Carillon's.
 //
-// Many keys have the same names here. The tables say what becomes of the others: another key, nothing because they change
-// nothing here, or nothing because the feature is missing. Recipe returns a note about each, so that nothing is lost in silence.
+// The result has the same objective and the same data, or there is none. One table says what becomes of each key, also of
+// those inside data sets. A key that is not in the table is refused, because nobody knows what it changes. Where the other
+// program has another default than Carillon, the result has that value.
 package translate
 
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -17,44 +15,122 @@ import (
 	"carillon/job"
 )
 
+// Fate is what became of a key.
+type Fate int
+
+// The fates of keys.
+const (
+	Kept     Fate = iota // the result has its meaning
+	Assumed              // it was left out, and the result has the other program's default
+	Harmless             // the result is the same without it
+	Missing              // objective and data are the same, but the way of training differs, as without quantization
+	Refused              // it changes the objective or the data, or may, and cannot be translated
+)
+
 // Note says what became of a key.
 type Note struct {
-	Key, Value string
-	Here       string // the key here, or "" if there is none
-	Why        string // if Here is "" or means something else
-	Missing    bool   // the result differs, because the feature is missing here
+	Key   string // its path, such as datasets[0].split
+	Value string // shortened
+	Line  int    // in the recipe; 0 if Assumed
+	Fate  Fate
+	Here  string // the key of the result, if Kept or Assumed
+	Why   string // "" if there is nothing to add
 }
 
-// recipe is a recipe in the making.
+// program is a set of other programs.
+type program int
+
+const (
+	axolotl program = 1 << iota
+	llamaFactory
+	both = axolotl | llamaFactory
+)
+
+func (p program) String() string {
+	return map[program]string{axolotl: "Axolotl", llamaFactory: "LLaMA-Factory"}[p]
+}
+
+// recipe is a translation in the making.
 type recipe struct {
-	folder string // the source config's folder
-	from   map[string]any
-	to     map[string]any
-	notes  []Note
+	program program
+	path    string
+	lines   map[string]int // of keys, by their paths
+	top     *section
+	notes   []Note
 }
 
-// keep records a key's translation.
-func (r *recipe) keep(key, here string, value any, why string) {
-	r.to[here] = value
-	r.notes = append(r.notes, Note{key, short(r.from[key]), here, why, false})
+// Recipe translates the text of a recipe in the file at path. It returns a note for each key that has a value, and for each
+// default that it writes. If keys are Refused there is no result, and the error has a line for each. Whether the values in
+// the result are valid is for job.Parse to find.
+func Recipe(path string, text []byte) (result []byte, notes []Note, err error) {
+	r, err := read(path, text)
+	if err != nil {
+		return nil, nil, job.BadInput(fmt.Errorf("%s: %w", path, err))
+	}
+	r.top.translate()
+	if err := r.refusals(); err != nil {
+		return nil, r.notes, job.BadInput(err)
+	}
+	r.assumeDefaults()
+	result, err = r.write()
+	return result, r.notes, err
 }
 
-// assume writes a key that the other recipe leaves out, if the default there is not the one here.
-func (r *recipe) assume(key, here string, value any) {
-	if r.to[here] == nil && r.from[key] == nil {
-		r.to[here] = value
-		r.notes = append(r.notes, Note{key, "", here, fmt.Sprintf("%v, the default there", value), false})
+func read(path string, text []byte) (r *recipe, err error) {
+	var doc yaml.Node
+	var from values
+	if err = yaml.Unmarshal(text, &doc); err == nil {
+		err = yaml.Unmarshal(text, &from)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("not YAML with keys: %w", err)
+	}
+	r = &recipe{path: path, lines: map[string]int{}}
+	r.top = &section{recipe: r, from: from, to: values{}}
+	r.findLines("", &doc)
+	r.program, err = programOf(from)
+	return r, err
+}
+
+// programOf tells the programs apart by their keys for the base model.
+func programOf(from values) (program, error) {
+	switch {
+	case from["model_name_or_path"] != nil && from["dataset"] == nil:
+		return 0, errors.New("no key dataset; want a recipe for training, not for chatting, merging or evaluating")
+	case from["model_name_or_path"] != nil:
+		return llamaFactory, nil
+	case from["base_model"] != nil:
+		return axolotl, nil
+	case from["model"] != nil && from["train_dataset"] != nil:
+		return 0, errors.New("the keys model and train_dataset are of LLaMA-Factory's format v1, which is not read; want the format with model_name_or_path and dataset")
+	}
+	return 0, errors.New("no key base_model or model_name_or_path; want a recipe of Axolotl or LLaMA-Factory")
+}
+
+func (r *recipe) findLines(path string, n *yaml.Node) {
+	for i, child := range n.Content {
+		switch {
+		case n.Kind == yaml.DocumentNode:
+			r.findLines(path, child)
+		case n.Kind == yaml.SequenceNode:
+			r.findLines(fmt.Sprintf("%s[%d]", path, i), child)
+		case i%2 == 1:
+			name := n.Content[i-1]
+			r.lines[join(path, name.Value)] = name.Line
+			r.findLines(join(path, name.Value), child)
+		}
 	}
 }
 
-// drop records a key that has no effect here.
-func (r *recipe) drop(key, why string) {
-	r.notes = append(r.notes, Note{key, short(r.from[key]), "", why, false})
-}
-
-// miss records a feature that is missing.
-func (r *recipe) miss(key, why string) {
-	r.notes = append(r.notes, Note{key, short(r.from[key]), "", why, true})
+// refusals returns an error with a line for each refused key, or nil.
+func (r *recipe) refusals() error {
+	var all []error
+	for _, n := range r.notes {
+		if n.Fate == Refused {
+			all = append(all, fmt.Errorf("%s:%d: %s: %s; %s", r.path, n.Line, n.Key, n.Value, n.Why))
+		}
+	}
+	return errors.Join(all...)
 }
 
 // short returns a value as text of at most 40 characters.
@@ -65,118 +141,4 @@ func short(v any) string {
 		return fmt.Sprintf("%.37s...", line)
 	}
 	return line
-}
-
-// Recipe translates the text of a recipe in the file at path. What is wrong with the result is for job.Parse to find.
-func Recipe(path string, text []byte) (result []byte, notes []Note, err error) {
-	r := recipe{folder: filepath.Dir(path), from: map[string]any{}, to: map[string]any{}}
-	if err := yaml.Unmarshal(text, &r.from); err != nil {
-		return nil, nil, fmt.Errorf("%s: not YAML: %w", path, err)
-	}
-	if len(r.from) == 0 {
-		return nil, nil, fmt.Errorf("%s: no keys; want a recipe of Axolotl or LLaMA-Factory", path)
-	}
-	keys, defaults := axolotl, axolotlDefaults
-	if r.from["model_name_or_path"] != nil {
-		keys, defaults = llamaFactory, llamaFactoryDefaults
-	}
-	for _, key := range slices.Sorted(maps.Keys(r.from)) {
-		r.translate(keys, key)
-	}
-	defaults(&r)
-	r.finish()
-	result, err = r.write()
-	return result, r.notes, err
-}
-
-// translate translates one key.
-func (r *recipe) translate(keys map[string]rule, key string) {
-	value := r.from[key]
-	do, ok := keys[key]
-	if !ok {
-		do, ok = common[key]
-	}
-	if !ok {
-		do = foreign(key)
-		ok = do != nil
-	}
-	switch {
-	case value == nil:
-	case ok:
-		do(r, key, value)
-	case job.IsKey(key):
-		r.keep(key, key, value, "")
-	case isOff(value):
-		r.drop(key, "it is off")
-	default:
-		r.miss(key, "unknown here")
-	}
-}
-
-// isOff reports whether a value turns a feature off.
-func isOff(value any) bool {
-	switch v := value.(type) {
-	case bool:
-		return !v
-	case int:
-		return v == 0
-	case float64:
-		return v == 0
-	case string:
-		return v == "" || v == "no" || v == "none"
-	case []any:
-		return len(v) == 0
-	case map[string]any:
-		return len(v) == 0
-	}
-	return value == nil
-}
-
-// finish sets what follows from several keys.
-func (r *recipe) finish() {
-	if r.to["method"] == nil {
-		r.to["method"] = "full"
-	}
-	if r.to["method"] == "lora" {
-		if r.to["lora_target_modules"] == nil {
-			r.to["lora_target_modules"] = "all-linear"
-		}
-		return
-	}
-	for i, n := range r.notes {
-		if strings.HasPrefix(n.Here, "lora_") {
-			delete(r.to, n.Here)
-			r.notes[i].Here, r.notes[i].Why = "", fmt.Sprintf("method %v has no such key", r.to["method"])
-		}
-	}
-}
-
-// order lists the first keys of the result; the others follow by name.
-var order = []string{"base_model", "datasets", "test_datasets", "val_set_size", "chat_template", "sequence_len", "sample_packing", "method"}
-
-func (r *recipe) write() ([]byte, error) {
-	root := yaml.Node{Kind: yaml.MappingNode}
-	add := func(key string) error {
-		var value yaml.Node
-		if err := value.Encode(r.to[key]); err != nil {
-			return err
-		}
-		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, &value)
-		return nil
-	}
-	var errs []error
-	for _, key := range order {
-		if r.to[key] != nil {
-			errs = append(errs, add(key))
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(r.to)) {
-		if !slices.Contains(order, key) {
-			errs = append(errs, add(key))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
-	}
-	return yaml.Marshal(&root)
 }

@@ -1,158 +1,205 @@
 package translate
 
 import (
+	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
+	"testing/fstest"
 
+	"go.yaml.in/yaml/v4"
+
+	"carillon/data/jinja"
 	"carillon/job"
 )
 
-const axolotlRecipe = `base_model: meta-llama/Llama-3.2-1B
-revision_of_model: v1
-model_type: LlamaForCausalLM
-load_in_8bit: false
-load_in_4bit: true
-strict: false
-datasets:
-  - path: user/chats
-    type: chat_template
-    split: train[:10%]
-    message_property_mappings: {role: who, content: says}
-    roles_to_train: ["assistant"]
-  - {path: qa.jsonl, type: alpaca_chat.load_qa}
-val_set_size: 0.05
-sequence_len: 256
-sample_packing: true
-adapter: qlora
-lora_r: 32
-lora_target_linear: true
-wandb_project:
-gradient_accumulation_steps: 4
-micro_batch_size: 2
-num_epochs: 4
-optimizer: adamw_bnb_8bit
-lr_scheduler: constant_with_warmup
-learning_rate: 0.0002
-bf16: auto
-flash_attention: true
-special_tokens: {pad_token: <|end_of_text|>}
-some_new_key: 3
-`
+const info = `{
+	"plain": {"file_name": "plain.json"},
+	"talks": {"file_name": "talks.json", "formatting": "sharegpt", "columns": {"messages": "turns", "tools": "tools"}, "tags": {"role_tag": "who", "content_tag": "says", "user_tag": "user"}},
+	"web": {"hf_hub_url": "me/web", "ms_hub_url": "me/web", "subset": "en", "split": "test", "columns": {"prompt": "body"}},
+	"turns": {"file_name": "turns.json", "columns": {"history": "history"}},
+	"unnamed": {"file_name": "turns.json"},
+	"past": {"file_name": "a.json", "columns": {"history": "past"}},
+	"kto": {"file_name": "a.json", "formatting": "sharegpt", "columns": {"kto_tag": "label"}},
+	"pairs": {"file_name": "a.json", "ranking": true},
+	"pictures": {"file_name": "a.json", "columns": {"images": "images"}},
+	"drawn": {"file_name": "a.json", "num_samples": 5},
+	"swapped": {"file_name": "a.json", "formatting": "sharegpt", "tags": {"user_tag": "gpt"}},
+	"script": {"script_url": "a"}
+}`
 
-const llamaFactoryRecipe = `model_name_or_path: llama
-stage: sft
-finetuning_type: lora
-lora_rank: 8
-lora_target: q_proj,v_proj
-dataset: identity, talks
-template: llama3
-cutoff_len: 2048
-per_device_train_batch_size: 1
-gradient_accumulation_steps: 8
-num_train_epochs: 3.0
-lr_scheduler_type: cosine
-bf16: true
-`
-
-func translate(t *testing.T, text, dir string) (job.Spec, []Note) {
-	t.Helper()
-	result, notes, err := Recipe(filepath.Join(dir, "other.yaml"), []byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	spec, err := job.Parse("ours.yaml", result)
-	if err != nil {
-		t.Fatalf("%v in\n%s", err, result)
-	}
-	return spec, notes
-}
-
-// noted returns the keys of some notes.
-func noted(notes []Note, is func(Note) bool) (keys []string) {
-	for _, n := range notes {
-		if is(n) {
-			keys = append(keys, n.Key)
-		}
-	}
-	return keys
-}
-
-func TestAxolotl(t *testing.T) {
-	spec, notes := translate(t, axolotlRecipe, t.TempDir())
-	d := spec.Datasets[0]
-	if spec.BaseModel != "meta-llama/Llama-3.2-1B@v1" || spec.Method != "lora" || spec.LoRA.R != 32 || !slices.Equal(spec.LoRA.TargetModules, []string{"all-linear"}) || spec.Lanes != 4 || spec.MicroBatchSize != 2 ||
-		spec.LRScheduler != "constant" || d.Type != "messages" || d.FieldRole != "who" || d.FieldContent != "says" || !slices.Equal(d.RolesToTrain, []string{"assistant"}) || spec.Datasets[1].Type != "" {
-		t.Errorf("%+v", spec)
-	}
-	if got, want := noted(notes, func(n Note) bool { return n.Missing }), []string{"load_in_4bit", "some_new_key"}; !slices.Equal(got, want) {
-		t.Errorf("missing %q; want %q", got, want)
-	}
-	// Every key that has a value is accounted for.
-	for _, line := range strings.Split(axolotlRecipe, "\n") {
-		key, value, ok := strings.Cut(line, ":")
-		if ok && !strings.HasPrefix(key, " ") && (value != "" || key == "datasets") && !slices.Contains(noted(notes, func(Note) bool { return true }), key) {
-			t.Errorf("%s is lost", key)
-		}
-	}
-}
-
-func TestLLaMAFactory(t *testing.T) {
+// inProject changes to a folder with LLaMA-Factory's data.
+func inProject(t testing.TB) {
 	dir := t.TempDir()
-	info := `{"identity": {"file_name": "identity.json"}, "talks": {"file_name": "talks.json", "formatting": "sharegpt", "columns": {"messages": "turns"}, "tags": {"role_tag": "who", "content_tag": "says"}}}`
-	if err := os.Mkdir(filepath.Join(dir, "data"), 0o755); err != nil {
+	t.Chdir(dir)
+	if err := os.CopyFS(dir, fstest.MapFS{
+		"data/dataset_info.json":  {Data: []byte(info)},
+		"other/dataset_info.json": {Data: []byte(info)},
+		"data/plain.json":         {Data: []byte(`[{"instruction": "a", "input": "b", "output": "c"}]`)},
+		"data/turns.json":         {Data: []byte(`[{"instruction": "a", "output": "b", "history": [["c", "d"]]}]`)},
+	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "data", "dataset_info.json"), []byte(info), 0o644); err != nil {
+}
+
+func parse(t testing.TB, text string) (all values) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(text), &all); err != nil {
+		t.Fatalf("%v in\n%s", err, text)
+	}
+	return all
+}
+
+// The smallest recipes. Keys in the tests replace theirs.
+const (
+	ax = "{base_model: b, datasets: [{path: a, type: chat_template}]}"
+	lf = "{model_name_or_path: b, dataset: plain}"
+)
+
+func imported(t testing.TB, from values) (result string, notes []Note, err error) {
+	t.Helper()
+	text, err := yaml.Marshal(from)
+	if err != nil {
 		t.Fatal(err)
 	}
-	spec, _ := translate(t, llamaFactoryRecipe, dir)
-	want := []job.Dataset{
-		{Path: filepath.Join(dir, "data", "identity.json"), Type: "instruction"},
-		{Path: filepath.Join(dir, "data", "talks.json"), Type: "sharegpt", FieldMessages: "turns", FieldRole: "who", FieldContent: "says"},
+	text, notes, err = Recipe("r.yaml", text)
+	return string(text), notes, err
+}
+
+func with(t testing.TB, recipe, keys string) values {
+	all := parse(t, recipe)
+	for name, value := range parse(t, "{"+keys+"}") {
+		all[name] = value
 	}
-	if spec.BaseModel != "llama" || spec.LoRA.R != 8 || !slices.Equal(spec.LoRA.TargetModules, []string{"q_proj", "v_proj"}) || spec.SequenceLen != 2048 || spec.ChatTemplate != "llama3" || spec.NumEpochs != 3 || spec.Lanes != 8 {
-		t.Errorf("%+v", spec)
-	}
-	for i, d := range spec.Datasets {
-		if d.Path != want[i].Path || d.Type != want[i].Type || d.FieldMessages != want[i].FieldMessages || d.FieldRole != want[i].FieldRole || d.FieldContent != want[i].FieldContent {
-			t.Errorf("data set %+v; want %+v", d, want[i])
+	return all
+}
+
+func TestMeaningIsKept(t *testing.T) {
+	inProject(t)
+	for _, tt := range []struct{ recipe, keys, want string }{ // null: the result lacks the key
+		{ax, "", "method: full, num_epochs: 1, lanes: 1, micro_batch_size: 1, val_set_size: 0, warmup_ratio: 0.03, sequence_len: 512, lora: null, datasets: [{path: a, type: messages}]"},
+		{ax, "revision_of_model: v1, lora_r: 4", "base_model: b@v1, lora: null"},
+		{ax, "num_epochs: 2, max_steps: 10000, eval_steps: 0.25", "max_steps: 10000, num_epochs: null, eval_steps: 2500, warmup_ratio: 0.01"},
+		{ax, "num_epochs: 2, max_steps: -1", "max_steps: null, num_epochs: 2"},
+		{ax, "warmup_steps: 0.1", "warmup_ratio: 0.1, warmup_steps: null"},
+		{ax, "warmup_steps: 5, warmup_ratio: 0.1", "warmup_ratio: null, warmup_steps: 5"},
+		{ax, "lr_scheduler: constant, warmup_steps: 5", "warmup_ratio: 0, warmup_steps: null"},
+		{ax, "lr_scheduler: constant_with_warmup, warmup_steps: 5, optimizer: paged_adamw_8bit", "lr_scheduler: constant, warmup_steps: 5, optimizer: adamw"},
+		{ax, "batch_size: 8, micro_batch_size: 2", "lanes: 4"},
+		{ax, "early_stopping_patience: 2, val_set_size: 0.1", "load_best_model_at_end: true"},
+		{ax, "eval_steps: 5, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: true"},
+		{ax, "eval_steps: 4, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: null"},
+		{ax, "adapter: qlora, lora_r: 4, lora_target_linear: true, lora_target_modules: [q_proj]", "method: lora, lora: {r: 4, target_modules: all-linear}"},
+		{ax, "adapter: lora, lora_target_linear: true, lora_target_modules: [embed_tokens]", "lora: {target_modules: [q_proj, k_proj, v_proj, o_proj, gate_proj, up_proj, down_proj, embed_tokens]}"},
+		{ax, "adapter: lora, lora_model_dir: old, lora_r: 4", "init_from: old, lora: null"},
+		{ax, "datasets: [{path: me/a, revision: v1, split: 'train[:1%]', type: completion, field: body}]", "datasets: [{path: me/a@v1, split: 'train[:1%]', type: completion, field_text: body}]"},
+		{ax, "datasets: [{path: data, data_files: [data/a, data/b], type: alpaca}], chat_template: phi_3", "datasets: [{path: data/a, type: alpaca}, {path: data/b, type: alpaca}], chat_template: null"},
+		{ax, "datasets: [{path: a, type: chat_template, chat_template: llama3, message_property_mappings: {role: who}, roles: {user: [human]}}], chat_template: chatml",
+			"chat_template: llama3, datasets: [{path: a, type: messages, message_field_role: who}]"},
+		{ax, "chat_template: jinja, chat_template_jinja: '{{ messages }}'", "chat_template: '{{ messages }}'"},
+		{ax, "base_model: Qwen/Qwen3-0.6B, chat_template: qwen3", "chat_template: null"},
+		{ax, "datasets: [{path: a, type: {field_instruction: q, field_output: r}}]", "datasets: [{path: a, type: prompt_completion, template: '{q} ', output: r}]"},
+		{ax, "datasets: [{path: a, type: {field_instruction: input, field_input: instruction, system_prompt: 'Say {x}.', system_format: '<{system}>', format: '{{{instruction}}} {input}:'}}]",
+			"datasets: [{path: a, type: prompt_completion, template: '<Say {{x}}.>{{{input}}} {instruction}:', output: output}]"},
+
+		{lf, "", "method: lora, lora: {r: 8, lora_alpha: 16}, lanes: 1, micro_batch_size: 8, sequence_len: 2048, excess_length_strategy: truncate, learning_rate: 0.00005, " +
+			"lr_scheduler: linear, num_epochs: 3, warmup_ratio: 0, datasets: [{path: data/plain.json, type: instruction}]"},
+		{lf, "lora_rank: 16, use_dora: true, use_rslora: true, additional_target: embed_tokens, lora_target: 'q_proj, v_proj'",
+			"lora: {r: 16, lora_alpha: 32, use_dora: true, use_rslora: true, modules_to_save: [embed_tokens], target_modules: [q_proj, v_proj]}"},
+		{lf, "dataset: 'turns, talks', eval_dataset: plain, max_samples: 9", "test_datasets: [{path: data/plain.json, type: instruction, limit: 9}], datasets: [{path: data/turns.json, type: instruction, limit: 9}, " +
+			"{path: data/talks.json, type: sharegpt, field_messages: turns, message_field_role: who, message_field_content: says, limit: 9}]"},
+		{lf, "stage: pt, dataset: web, template: llama3", "datasets: [{path: me/web, name: en, split: test, type: completion, field_text: body}], chat_template: null, sample_packing: true, packing_strategy: wrapped"},
+		{lf, "packing: false, neat_packing: true, template: qwen3_nothink", "sample_packing: true, chat_template: chatml"},
+	} {
+		result, _, err := imported(t, with(t, tt.recipe, tt.keys))
+		if err == nil {
+			_, err = job.Parse("result", []byte(result))
+		}
+		if err != nil {
+			t.Errorf("%s: %v", tt.keys, err)
+			continue
+		}
+		for name, want := range parse(t, "{"+tt.want+"}") {
+			if got := parse(t, result)[name]; !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: %s is %v; want %v", tt.keys, name, got, want)
+			}
 		}
 	}
 }
 
-// What a recipe leaves out has the value that it has in the other program.
-func TestDefaultsOfOtherPrograms(t *testing.T) {
-	s, notes := translate(t, "model_name_or_path: x\ndataset: a\nlora_rank: 16\n", t.TempDir())
-	if s.Method != "lora" || s.LoRA.R != 16 || s.LoRA.LoraAlpha != 32 || s.Lanes != 1 || s.MicroBatchSize != 8 || s.SequenceLen != 2048 || s.ExcessLengthStrategy != "truncate" || s.LearningRate != 5e-5 || s.LRScheduler != "linear" || s.NumEpochs != 3 {
-		t.Errorf("LLaMA-Factory: %+v", s)
-	}
-	if !slices.Contains(noted(notes, func(n Note) bool { return strings.Contains(n.Why, "the default there") }), "finetuning_type") {
-		t.Errorf("no note about the method: %v", notes)
-	}
-	s, notes = translate(t, "base_model: x\nadapter:\nlora_r: 8\ndatasets: [{path: a, type: completion, field: body, split: 'train[:10%]'}]\n", t.TempDir())
-	if d := s.Datasets[0]; s.Method != "full" || s.Lanes != 1 || s.MicroBatchSize != 1 || s.WarmupRatio != 0.03 || d.FieldText != "body" || d.Split != "train" {
-		t.Errorf("Axolotl: %+v", s)
-	}
-	if !slices.Contains(noted(notes, func(n Note) bool { return n.Here == "" }), "lora_r") {
-		t.Errorf("lora_r is said to have an effect: %v", notes)
-	}
-	_, notes = translate(t, "base_model: x\nsaves_per_epoch: 1\ndatasets: [{path: a, train_on_eos: turn, some_key: 1}]\n", t.TempDir())
-	if !slices.Contains(noted(notes, func(n Note) bool { return n.Missing }), "saves_per_epoch") || !slices.ContainsFunc(notes, func(n Note) bool { return strings.Contains(n.Why, "some_key is unknown here") }) {
-		t.Errorf("keys of data sets: %v", notes)
-	}
-	s, _ = translate(t, "base_model: x\nadapter: lora\nlora_target_linear: true\nlora_target_modules: [q_proj]\ndatasets: [{path: a}]\n", t.TempDir())
-	if !slices.Equal(s.LoRA.TargetModules, []string{"all-linear"}) {
-		t.Errorf("target modules %q", s.LoRA.TargetModules)
+func TestAnotherMeaningIsRefused(t *testing.T) {
+	inProject(t)
+	for _, tt := range []struct{ recipe, keys, key string }{
+		{ax, "rl: dpo", "rl"},
+		{ax, "reward_model: true", "reward_model"},
+		{ax, "processor_type: AutoProcessor", "processor_type"},
+		{ax, "plugins: [axolotl.integrations.liger.LigerPlugin, axolotl.integrations.kd.KDPlugin]", "plugins"},
+		{ax, "label_smoothing_factor: 0.1", "label_smoothing_factor"},
+		{ax, "new_key: 3", "new_key"},
+		{ax, "lanes: 2, gradient_accumulation_steps: 4", "lanes"},
+		{ax, "special_tokens: {pad_token: a, eos_token: b}", "special_tokens.eos_token"},
+		{ax, "chat_template: qwen3", "chat_template"},
+		{ax, "resume_from_checkpoint: out/checkpoint-5", "resume_from_checkpoint"},
+		{ax, "test_datasets: [{path: a, type: chat_template, chat_template: llama3}]", "test_datasets[0].chat_template"},
+		{ax, "datasets: [{path: a, type: 'alpaca:chat'}]", "datasets[0].type"},
+		{ax, "datasets: [{path: a, type: {format: '{question}'}}]", "datasets[0].type"},
+		{ax, "datasets: [{path: a, type: {format: '{instruction}: {input}', no_input_format: '{instruction}'}}]", "datasets[0].type.no_input_format"},
+		{ax, "datasets: [{path: a}, {path: a, drop_system_message: true}]", "datasets[1].drop_system_message"},
+		{ax, "datasets: [{path: a, train_on_eos: last}]", "datasets[0].train_on_eos"},
+		{ax, "datasets: [{path: a, shards: 10}]", "datasets[0].shards"},
+		{ax, "datasets: [{path: a, split: train+test}]", "datasets[0].split"},
+		{ax, "datasets: [{path: me/a, data_files: a.json}]", "datasets[0].data_files"},
+		{ax, "datasets: [{path: data, data_files: [a, b], split: 'train[:5]'}]", "datasets[0].data_files"},
+		{lf, "stage: kto", "stage"},
+		{lf, "finetuning_type: freeze", "finetuning_type"},
+		{lf, "template: qwen2_vl", "template"},
+		{lf, "use_dft_loss: true", "use_dft_loss"},
+		{lf, "dataset: nowhere", "dataset"},
+		{lf, "dataset: kto", "dataset[kto].columns.kto_tag"},
+		{lf, "dataset: pairs", "dataset[pairs].ranking"},
+		{lf, "dataset: pictures", "dataset[pictures].columns.images"},
+		{lf, "dataset: past", "dataset[past].columns.history"},
+		{lf, "dataset: unnamed", "dataset[unnamed].file_name"},
+		{lf, "dataset: drawn", "dataset[drawn].num_samples"},
+		{lf, "dataset: swapped", "dataset[swapped].tags.user_tag"},
+		{lf, "dataset: script", "dataset[script].script_url"},
+	} {
+		result, _, err := imported(t, with(t, tt.recipe, tt.keys))
+		if result != "" || err == nil || !strings.Contains(err.Error(), ": "+tt.key+": ") || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: error %v; want one, about %s", tt.keys, err, tt.key)
+		}
 	}
 }
 
-func TestWhatIsNoRecipe(t *testing.T) {
-	for text, want := range map[string]string{"": "no keys; want a recipe of Axolotl", "a: [": "not YAML", "- a": "not YAML"} {
-		if _, _, err := Recipe("x.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+func TestErrors(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "no key base_model", "a: [": "not YAML", "- a": "not YAML",
+		"model_name_or_path: b":                                "want a recipe for training",
+		"{model: b, train_dataset: a}":                         "format v1",
+		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; want a slice",
+	} {
+		if _, _, err := Recipe("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v; want %q", text, err, want)
+		}
+	}
+}
+
+func TestTemplatesThatAreWrittenOut(t *testing.T) {
+	inProject(t)
+	talk := []any{jinja.Dict{{Key: "role", Value: "user"}, {Key: "content", Value: "Q"}}, jinja.Dict{{Key: "role", Value: "assistant"}, {Key: "content", Value: "A"}}}
+	for name, want := range map[string]string{
+		"default": "Human: Q</s>\nAssistant:A</s>\n",
+		"zephyr":  "<|system|>\nYou are Zephyr, a helpful assistant.</s><|user|>\nQ</s><|assistant|>\nA</s>",
+		"qwen":    "<|im_start|>system\nYou are Qwen, created by Alibaba Cloud. You are a helpful assistant.<|im_end|>\n<|im_start|>user\nQ<|im_end|>\n<|im_start|>assistant\nA<|im_end|>\n",
+	} {
+		result, _, _ := imported(t, with(t, lf, "template: "+name))
+		template, err := jinja.Parse(fmt.Sprint(parse(t, result)["chat_template"]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := template.Render(map[string]any{"messages": talk, "eos_token": "</s>"}); got != want {
+			t.Errorf("%s: %q, %v; want %q", name, got, err, want)
 		}
 	}
 }

@@ -1,0 +1,114 @@
+package translate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// chatTemplate is a chat template that the other program knows by name.
+type chatTemplate struct {
+	of     program
+	names  string // separated by spaces
+	family string // base models with this in their name have the template themselves
+	here   string // for other base models: a name or the text of a template; "": none
+}
+
+var chatTemplates = []chatTemplate{
+	{both, "chatml qwen3_nothink", "", "chatml"},
+	{both, "llama3", "", "llama3"},
+	{both, "gemma", "", "gemma"},
+	{both, "alpaca", "", "alpaca"},
+	{both, "qwen3", "qwen3", ""},
+	{both, "qwen qwen_25", "qwen2.5", turns("<|im_start|>system\n%s<|im_end|>\n", "<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n",
+		"You are Qwen, created by Alibaba Cloud. You are a helpful assistant.")},
+	{axolotl, "mistral_v1", "", "mistral"},
+	{both, "mistral mistral_v2v3 mistral_v3_tekken", "mistral", ""},
+	{llamaFactory, "llama2", "", "llama2"},
+	{llamaFactory, "default", "", turns("System: %s"+eos+"\n", "Human: %s"+eos+"\nAssistant:", "%s"+eos+"\n", "")},
+	{llamaFactory, "zephyr", "", turns("<|system|>\n%s"+eos, "<|user|>\n%s"+eos+"<|assistant|>\n", "%s"+eos, "You are Zephyr, a helpful assistant.")},
+}
+
+// eos stands for the tokenizer's end of text in the formats of turns.
+const eos = "\x00"
+
+// turns returns a Jinja template that writes each message in the format of its role, where %s is its text.
+// usualSystem is the system message of conversations without one.
+func turns(system, user, assistant, usualSystem string) string {
+	write := func(format, text string) string {
+		return "{{ '" + strings.NewReplacer("\n", `\n`, eos, "' + eos_token + '", "%s", "' + "+text+" + '").Replace(format) + "' }}"
+	}
+	start := ""
+	if usualSystem != "" {
+		start = "{% if messages[0].role != 'system' %}" + write(system, "'"+usualSystem+"'") + "{% endif %}"
+	}
+	return start + "{% for m in messages %}{% if m.role == 'system' %}" + write(system, "m.content") +
+		"{% elif m.role == 'user' %}" + write(user, "m.content") + "{% elif m.role == 'assistant' %}" + write(assistant, "m.content") +
+		"{% else %}{{ raise_exception('this template has no role ' + m.role) }}{% endif %}{% endfor %}"
+}
+
+var ownTemplate = harmless("the base model's own is used")
+
+// keepTemplate translates the name of a chat template.
+func (k key) keepTemplate(name string) Note {
+	var t chatTemplate
+	if i := slices.IndexFunc(chatTemplates, func(t chatTemplate) bool {
+		return t.of&k.program != 0 && slices.Contains(strings.Fields(t.names), name)
+	}); i >= 0 {
+		t = chatTemplates[i]
+	}
+	base := cmp.Or(textOf(k.top.from["model_name_or_path"]), textOf(k.top.from["base_model"]))
+	switch {
+	case strings.HasPrefix(name, "tokenizer_default"), t.family != "" && strings.Contains(strings.ToLower(base), t.family):
+		return ownTemplate
+	case t.here == "":
+		return refused("this chat template is not known here; remove the key to use the base model's own")
+	}
+	return k.top.keep("chat_template", t.here, "")
+}
+
+// choice is what some keys of Axolotl say about the chat template. Without a name, they say nothing.
+type choice struct{ name, jinja string }
+
+func choiceOf(from values) choice {
+	c := choice{textOf(from["chat_template"]), textOf(from["chat_template_jinja"])}
+	if c.name == "jinja" || c.name == "" && c.jinja != "" {
+		return choice{"jinja", c.jinja}
+	}
+	return choice{name: c.name}
+}
+
+// hasChats reports whether a data set of Axolotl may have conversations.
+func hasChats(d values) bool { return d["type"] == "chat_template" || d["type"] == nil }
+
+// chatChoices returns the different chat templates of Axolotl's data sets, and whether one takes that of the recipe.
+func (r *recipe) chatChoices() (all map[choice]bool, inherited bool) {
+	all = map[choice]bool{}
+	for _, item := range slices.Concat(listOf(r.top.from["datasets"]), listOf(r.top.from["test_datasets"])) {
+		if d, _ := item.(values); hasChats(d) {
+			all[cmp.Or(choiceOf(d), choiceOf(r.top.from), choice{name: "tokenizer_default"})] = true
+			inherited = inherited || choiceOf(d).name == ""
+		}
+	}
+	return all, inherited
+}
+
+// axolotlTemplate translates chat_template and chat_template_jinja, of the recipe or of a data set.
+func axolotlTemplate(k key) Note {
+	all, inherited := k.chatChoices()
+	c, isTop := choiceOf(k.from), k.section == k.top
+	switch {
+	case c.name == "" || c.name == "jinja" && c.jinja == "":
+		return refused("want the name of a chat template, or its text in chat_template_jinja")
+	case isTop && !inherited, !isTop && !hasChats(k.from):
+		return harmless("no conversation is written with it")
+	case len(all) > 1:
+		return refused("the data sets have %d chat templates; want one for all", len(all))
+	case c.name == "jinja":
+		return k.top.keep("chat_template", c.jinja, "")
+	case k.name == "chat_template_jinja":
+		return harmless(fmt.Sprintf("chat_template is %s, not jinja", c.name))
+	}
+	return k.keepTemplate(c.name)
+}

@@ -1,0 +1,179 @@
+package translate
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// pretrains reports whether LLaMA-Factory trains on plain texts.
+func (r *recipe) pretrains() bool { return r.top.from["stage"] == "pt" }
+
+func stage(k key) Note {
+	switch {
+	case k.pretrains():
+		return partOf("datasets[0].type")(k)
+	case k.value == "sft":
+		return harmless("it is the default")
+	}
+	return refused("%s; want sft or pt", supervised)
+}
+
+func notInPretraining(do rule) rule {
+	return func(k key) Note {
+		if k.pretrains() {
+			return harmless("plain texts are no conversations")
+		}
+		return do(k)
+	}
+}
+
+func packing(k key) Note {
+	if k.pretrains() || isOff(k.value) {
+		return k.keep("sample_packing", k.value, "")
+	}
+	return k.keep("sample_packing", k.value, "as with neat_packing, the examples of a row do not see each other")
+}
+
+// dataDir returns the folder of dataset_info.json: beside the recipe, or else in the working directory, as in LLaMA-Factory.
+func (r *recipe) dataDir() string {
+	dir := cmp.Or(textOf(r.top.from["dataset_dir"]), "data")
+	if beside := filepath.Join(filepath.Dir(r.path), dir); !filepath.IsAbs(dir) && exists(filepath.Join(beside, infoFile)) {
+		return beside
+	}
+	return dir
+}
+
+const infoFile = "dataset_info.json"
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// readInfo returns the entries of a dataset_info.json by their names.
+func readInfo(path string) (entries map[string]values, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &entries); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return entries, nil
+}
+
+// listed translates the names of data sets, with their entries in dataset_info.json.
+func listed(here string) rule {
+	return func(k key) Note {
+		path := filepath.Join(k.dataDir(), infoFile)
+		entries, err := readInfo(path)
+		if err != nil {
+			return refused("%v; want dataset_dir to be the folder of %s", err, infoFile)
+		}
+		var all []values
+		for i, name := range namesOf(k.value) {
+			if entries[name] == nil {
+				return refused("%s does not list %s", path, name)
+			}
+			all = append(all, k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name]).translateEntry())
+		}
+		return k.keep(here, all, "")
+	}
+}
+
+// formats are the types of data sets, by LLaMA-Factory's formatting.
+var formats = map[string]string{"alpaca": "instruction", "sharegpt": "sharegpt", "openai": "messages"}
+
+// translateEntry returns the data set of an entry of dataset_info.json.
+func (s *section) translateEntry() values {
+	s.to["type"] = formats[cmp.Or(textOf(s.from["formatting"]), "alpaca")]
+	if s.pretrains() {
+		s.to["type"] = "completion"
+	}
+	if limit := s.top.from["max_samples"]; !isOff(limit) {
+		s.to["limit"] = limit
+	}
+	s.translate()
+	if s.pretrains() && s.to["field_text"] == nil {
+		s.to["field_text"] = "instruction" // the default of the column prompt
+	}
+	return s.to
+}
+
+func formatting(k key) Note {
+	if k.pretrains() {
+		return only("alpaca", "stage pt trains on plain texts")(k)
+	}
+	return oneOf("type", formats, "the formatting is unknown")(k)
+}
+
+func otherSource(k key) Note {
+	if k.name != "folder" && k.from["hf_hub_url"] != nil {
+		return harmless("hf_hub_url decides")
+	}
+	return refused("data comes from files, or is a whole data set of the Hugging Face Hub; download it, and name it in file_name")
+}
+
+// column translates the name of a column to the key for the data set's type.
+func column(byType map[string]string) rule {
+	return ifOn(func(k key) Note {
+		if here := byType[textOf(k.to["type"])]; here != "" {
+			return k.keep(here, k.value, "")
+		}
+		return harmless("this kind of data has no such column")
+	})
+}
+
+// fixedColumn accepts a column whose name no key of a recipe changes.
+func fixedColumn(k key) Note {
+	return notInPretraining(only(k.name, "this column has a fixed name here, so rename it in the data"))(k)
+}
+
+// usualColumns are the fields that Carillon reads whenever records have them, and the columns that make LLaMA-Factory do so.
+var usualColumns = []struct{ field, column, onlyType string }{
+	{"input", "query", "instruction"}, {"context", "query", "instruction"}, {"history", "history", "instruction"}, {"system", "system", ""}, {"tools", "tools", ""},
+}
+
+// fileName translates the file of an entry. It refuses one with a field that only Carillon would train on.
+func fileName(k key) Note {
+	path := filepath.Join(k.dataDir(), k.text())
+	if filepath.IsAbs(k.text()) {
+		path = k.text()
+	}
+	record := firstRecord(path)
+	columns, named := k.from["columns"].(values)
+	if !named && record["input"] != nil {
+		columns = values{"query": "input"} // a default only if no column is named
+	}
+	for _, c := range usualColumns {
+		if record[c.field] != nil && columns[c.column] == nil && !k.pretrains() && (c.onlyType == "" || k.to["type"] == c.onlyType) {
+			return refused("its field %s is used here, but not there; add \"%s\": \"%[1]s\" to the columns in %[3]s, or remove the field", c.field, c.column, infoFile)
+		}
+	}
+	return k.keep("path", path, "")
+}
+
+// maxRecord is how many bytes of a file firstRecord reads.
+const maxRecord = 16 << 20
+
+// firstRecord returns the first object of a JSON array or of JSON lines, or nil. What is wrong with a file shows when it is read.
+func firstRecord(path string) (record values) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	in := bufio.NewReader(io.LimitReader(f, maxRecord))
+	if _, err := in.ReadSlice('{'); err != nil || in.UnreadByte() != nil || json.NewDecoder(in).Decode(&record) != nil {
+		return nil
+	}
+	return record
+}

@@ -1,0 +1,128 @@
+package translate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// partOf is for keys that the rule of another key reads.
+func partOf(here string) rule {
+	return func(k key) Note { return Note{Fate: Kept, Here: join(k.here, here)} }
+}
+
+// withRevision returns a name on the hub, with its revision if it has one.
+func withRevision(name, revision any) any {
+	if revision == nil {
+		return name
+	}
+	return fmt.Sprintf("%v@%v", name, revision)
+}
+
+func baseModel(revision string) rule {
+	return func(k key) Note { return k.keep("base_model", withRevision(k.value, k.from[revision]), "") }
+}
+
+func sameAsBase(k key) Note {
+	return only(fmt.Sprint(k.from["base_model"]), "configuration and tokenizer are those of the base model")(k)
+}
+
+func resumed(k key) Note {
+	if k.value == true || isOff(k.value) {
+		return harmless("a job is resumed on request")
+	}
+	return refused("checkpoints of %s are not read; remove the key to start anew, or name the checkpoint as the adapter or the base model", k.program)
+}
+
+// fasterPlugins are the packages of Axolotl's plugins that change only speed and logs.
+var fasterPlugins = []string{"cut_cross_entropy", "liger", "kernels", "expert_parallel", "swanlab", "lm_eval"}
+
+func plugins(k key) Note {
+	for _, name := range namesOf(k.value) {
+		if !slices.ContainsFunc(fasterPlugins, func(p string) bool { return strings.HasPrefix(name, "axolotl.integrations."+p+".") }) {
+			return refused("%s may change what is trained; remove it to train without it", name)
+		}
+	}
+	return harmless("they change only speed and logs")
+}
+
+// isLoRA reports whether the other program trains with LoRA.
+func (r *recipe) isLoRA() bool {
+	if r.program == axolotl {
+		return !isOff(r.top.from["adapter"])
+	}
+	return r.top.from["finetuning_type"] != "full"
+}
+
+// continues reports whether an earlier adapter is trained further.
+func (r *recipe) continues() bool {
+	return !isOff(r.top.from["lora_model_dir"]) || !isOff(r.top.from["adapter_name_or_path"])
+}
+
+// ofLoRA applies a rule if a new adapter is made.
+func ofLoRA(do rule) rule {
+	return func(k key) Note {
+		switch {
+		case !k.isLoRA():
+			return harmless("all weights are trained")
+		case k.continues():
+			return harmless("the earlier adapter has its own")
+		}
+		return do(k)
+	}
+}
+
+// loraPlus is no setting of an adapter there, but it is here.
+func loraPlus(k key) Note {
+	if k.isLoRA() && k.continues() {
+		return miss("an earlier adapter is trained with its own settings")(k)
+	}
+	return ofLoRA(as("lora.loraplus_lr_ratio"))(k)
+}
+
+func earlierAdapter(k key) Note {
+	if len(namesOf(k.value)) > 1 {
+		return refused("want one adapter; merge the others into the base model first")
+	}
+	return k.keep("init_from", k.value, "")
+}
+
+func asNames(here string) rule { return func(k key) Note { return k.keep(here, namesOf(k.value), "") } }
+
+const targetModules, allLinear = "lora.target_modules", "all-linear"
+
+func loraTarget(k key) Note {
+	if k.value == "all" {
+		return k.keep(targetModules, allLinear, "")
+	}
+	return k.keep(targetModules, namesOf(k.value), "")
+}
+
+// linearLayers are the linear layers of the families that have embed_tokens: Llama, Mistral and Qwen.
+var linearLayers = []string{"q_proj", "k_proj", "v_proj", "o_proj", "gate_proj", "up_proj", "down_proj"}
+
+// otherTargets returns the names in lora_target_modules that are not of linear layers.
+func (k key) otherTargets() []string {
+	return slices.DeleteFunc(namesOf(k.from["lora_target_modules"]), func(name string) bool { return slices.Contains(linearLayers, name) })
+}
+
+// linearTargets translates lora_target_linear, to which Axolotl adds lora_target_modules.
+func linearTargets(k key) Note {
+	if others := k.otherTargets(); len(others) > 0 {
+		return k.keep(targetModules, slices.Concat(linearLayers, others), "the linear layers of Llama, Mistral and Qwen")
+	}
+	return k.keep(targetModules, allLinear, "")
+}
+
+func listedTargets(k key) Note {
+	others := k.otherTargets()
+	switch {
+	case isOff(k.from["lora_target_linear"]):
+		return k.keep(targetModules, k.value, "")
+	case len(others) == 0:
+		return harmless("lora_target_linear has them all")
+	case slices.ContainsFunc(others, func(name string) bool { return name != "embed_tokens" && name != "lm_head" }):
+		return refused("only embed_tokens and lm_head can be added to lora_target_linear; want all modules in this list, and that key removed")
+	}
+	return partOf(targetModules)(k)
+}
