@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon/internal/bounded"
+	"carillon/internal/gguf"
 	"carillon/internal/safetensors"
 )
 
@@ -52,13 +53,18 @@ const (
 // isModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
 // Many repositories have other files too, and the same weights in other formats.
 func isModelFile(file string) bool {
-	return limits[file] > 0 || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+	return limits[file] > 0 || isNamedTemplate(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
+}
+
+// isNamedTemplate reports whether a file is a chat template other than the default. Exports keep those.
+func isNamedTemplate(file string) bool {
+	return path.Dir(file) == gguf.TemplatesDir && path.Ext(file) == ".jinja"
 }
 
 // limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
 func limitOf(kind Kind, file string) int64 {
 	switch {
-	case file == cardFile:
+	case file == cardFile || isNamedTemplate(file):
 		return bounded.Config
 	case kind == Model:
 		return limits[file]

@@ -245,3 +245,12 @@ func TestPythonSharesTheCache(t *testing.T) {
 		t.Errorf("Python's upload has %d files", len(got))
 	}
 }
+
+func TestNamedChatTemplatesAreFetched(t *testing.T) {
+	files := model()
+	files["additional_chat_templates/tool_use.jinja"] = []byte("T")
+	hubtest.Start(t).Add("me/bell", files)
+	if text, err := os.ReadFile(filepath.Join(locate(t, "me/bell"), "additional_chat_templates", "tool_use.jinja")); string(text) != "T" {
+		t.Errorf("%q, %v", text, err)
+	}
+}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -68,7 +69,11 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err := locate(cmd, &f.base); err != nil {
 		return err
 	}
-	r, err := export.FromStore(cmd.Context(), store, export.Job{ID: m.Job, Identity: m.Identity}, out, f.base)
+	j := export.Job{ID: m.Job, Identity: m.Identity}
+	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
+	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
+		r, err = export.FromStore(cmd.Context(), store, j, out, f.base)
+	}
 	if err != nil {
 		return err
 	}
@@ -84,6 +89,17 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		cmd.PrintErrln(report.NotReproducible)
 	}
 	return writeGGUF(cmd, out, f.gguf)
+}
+
+// findBase sets the base model to the one that the run names. A checkpoint names a folder, which may have been in a cache.
+func (f *exportFlags) findBase(cmd *cobra.Command) (found bool) {
+	r, err := run.Open(f.run)
+	if f.run == "" || err != nil {
+		return false
+	}
+	recipe, err := r.Settings()
+	f.base = recipe.Spec().BaseModel
+	return err == nil && locate(cmd, &f.base) == nil
 }
 
 // checkJob returns an error if the checkpoint is of another job than the flags name.

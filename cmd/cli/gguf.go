@@ -30,7 +30,10 @@ func writeGGUF(cmd *cobra.Command, dir, weights string) error {
 	if weights == "" {
 		return nil
 	}
-	path, err := export.GGUF(dir, weights)
+	path, note, err := export.GGUF(dir, weights)
+	if note != "" {
+		cmd.PrintErrln("warning:", note)
+	}
 	if err == nil {
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\nuse it: llama-cli -m %[1]s, or ollama create NAME -f %s\n", path, filepath.Join(dir, export.Modelfile))
 	}

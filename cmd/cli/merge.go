@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +54,7 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 	if err := locateResult(cmd, &f.base); err != nil {
 		return err
 	}
-	if f.gguf != "" && filepath.Ext(f.base) != ".gguf" {
+	if f.gguf != "" {
 		if err := gguf.Check(f.base); err != nil {
 			return err
 		}

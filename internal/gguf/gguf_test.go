@@ -109,7 +109,7 @@ func TestRoundTrip(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := makeModel(t, tt.model, tt.tokenizer, tt.change)
 			file, back := filepath.Join(t.TempDir(), "model.gguf"), filepath.Join(t.TempDir(), "back")
-			if err := Write(dir, file, tt.weights); err != nil {
+			if _, err := Write(dir, file, Options{Weights: tt.weights}); err != nil {
 				t.Fatal(err)
 			}
 			note, err := Unpack(file, back)
@@ -178,7 +178,7 @@ func compareWeights(t *testing.T, dir, back string, within float64) {
 func TestBrokenFiles(t *testing.T) {
 	dir := makeModel(t, "qwen3", "qwen2", nil)
 	path := filepath.Join(t.TempDir(), "model.gguf")
-	if err := Write(dir, path, "f16"); err != nil {
+	if _, err := Write(dir, path, Options{Weights: "f16"}); err != nil {
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(path)
@@ -207,7 +207,7 @@ func TestBrokenFiles(t *testing.T) {
 			t.Errorf("%s: %v is left", tt.name, left)
 		}
 	}
-	if err := Write(filepath.Join("../../model/testdata", "gpt2"), path, "f16"); err == nil || !strings.Contains(err.Error(), "of the families llama, mistral, qwen2 and qwen3, not gpt2") {
+	if _, err := Write(filepath.Join("../../model/testdata", "gpt2"), path, Options{Weights: "f16"}); err == nil || !strings.Contains(err.Error(), "of the families llama, mistral, qwen2 and qwen3, not gpt2") {
 		t.Errorf("GPT-2: %v", err)
 	}
 }

@@ -104,7 +104,7 @@ func TestRopeParameters(t *testing.T) {
 		c["rope_parameters"] = map[string]any{"rope_type": "llama3", "rope_theta": 500000.0, "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}
 	})
 	path := filepath.Join(t.TempDir(), "model.gguf")
-	if err := Write(dir, path, "f16"); err != nil {
+	if _, err := Write(dir, path, Options{Weights: "f16"}); err != nil {
 		t.Fatal(err)
 	}
 	f, err := open(path)
@@ -131,7 +131,7 @@ func TestHostileConfigurationsAreNotWritten(t *testing.T) {
 		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
 	} {
 		dir := makeModel(t, "llama", "llama3", func(c map[string]any) { c[tt.key] = tt.value })
-		if err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), "f16"); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"}); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %d: error %v; want %q", tt.key, tt.value, err, tt.want)
 		}
 	}

@@ -43,7 +43,8 @@ type tensor struct {
 	name  string
 	shape []int // as at Hugging Face: rows first
 	kind  kind
-	at    int64 // in the file
+	in    *os.File
+	at    int64 // in that file
 }
 
 func (t tensor) size() int {
@@ -54,9 +55,9 @@ func (t tensor) size() int {
 	return n
 }
 
-// file is an opened GGUF file.
+// file is an opened GGUF file, which may be in several parts.
 type file struct {
-	*os.File
+	parts   []*os.File
 	values  map[string]any // numbers as float64, arrays as []float64 or []string
 	tensors []tensor
 }
@@ -78,7 +79,7 @@ func open(path string) (*file, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	out := &file{File: f, values: map[string]any{}}
+	out := &file{parts: []*os.File{f}, values: map[string]any{}}
 	r := &reader{in: bufio.NewReaderSize(f, 1<<20), left: info.Size()}
 	out.parse(r)
 	for left, i := info.Size(), 0; i < len(out.tensors) && r.err == nil; i++ {
@@ -100,8 +101,8 @@ func open(path string) (*file, error) {
 }
 
 func (f *file) parse(r *reader) {
-	if magic := string(r.bytes(4)); r.err == nil && magic != "GGUF" {
-		r.fail("it starts with %q; want GGUF", magic)
+	if start := string(r.bytes(4)); r.err == nil && start != magic {
+		r.fail("it starts with %q; want %s", start, magic)
 		return
 	}
 	if version := r.uint32(); r.err == nil && version != 2 && version != 3 {
@@ -121,6 +122,7 @@ func (f *file) parse(r *reader) {
 	}
 	start := (r.at + align - 1) / align * align
 	for i := range f.tensors {
+		f.tensors[i].in = f.parts[0]
 		f.tensors[i].at += start
 	}
 }

@@ -23,9 +23,10 @@ type source struct {
 	arch string
 }
 
-// Unpack makes dir the Hugging Face directory of a GGUF file. It returns a sentence for people if the weights had fewer bits.
+// Unpack makes dir the Hugging Face directory of a GGUF file, or of all its Parts. It returns a sentence for people if the
+// weights had fewer bits.
 func Unpack(path, dir string) (note string, err error) {
-	f, err := open(path)
+	f, err := openAll(path)
 	if err != nil {
 		return "", err
 	}
@@ -110,6 +111,9 @@ func (s source) byName() (map[string]tensor, error) {
 			continue // in the configuration
 		}
 		name, err := rename(t.name, 0)
+		if _, twice := all[name]; twice && err == nil {
+			err = fmt.Errorf("it has two tensors %s; want one", t.name)
+		}
 		errs = append(errs, err)
 		all[name] = t
 	}
@@ -180,7 +184,7 @@ func sizesOf(infos []safetensors.Info) (sizes []int64) {
 func (s source) read(t tensor, dst []float32) error {
 	k := blocks[t.kind] // open refuses others
 	data := make([]byte, len(dst)/k.numbers*k.bytes)
-	if _, err := s.ReadAt(data, t.at); err != nil {
+	if _, err := t.in.ReadAt(data, t.at); err != nil {
 		return err
 	}
 	return read(t.kind, dst, data)

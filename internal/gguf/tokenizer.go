@@ -83,10 +83,8 @@ func (s source) writeTokenizer(dir string) error {
 	if pre := s.text("tokenizer.ggml.pre"); config["add_bos_token"] == nil && slices.Contains([]string{"llama-bpe", "llama3", "llama-v3"}, pre) {
 		config["add_bos_token"] = true // llama.cpp's default for these
 	}
-	if template := s.text("tokenizer.chat_template"); template != "" {
-		if err := durable.WriteFile(filepath.Join(dir, "chat_template.jinja"), []byte(template), 0o644); err != nil {
-			return err
-		}
+	if err := s.writeTemplates(dir, config); err != nil {
+		return err
 	}
 	var err error
 	switch kind := s.text("tokenizer.ggml.model"); kind {

@@ -28,6 +28,7 @@ const alignment = 32
 type metadata struct {
 	data  []byte
 	count uint64
+	note  string // what the values cannot say
 }
 
 func (m *metadata) key(name string, t uint32) {
@@ -122,8 +123,21 @@ func describeModel(dir string) (c modelConfig, arch string, err error) {
 	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
 }
 
-// Write makes path the GGUF file of a Hugging Face directory. Matrices get the type weights, one of Types, and all else float32.
-func Write(dir, path, weights string) error {
+// Options say how a file is written.
+type Options struct {
+	Weights string // the type of the matrices, one of Types; all else is float32
+	Chat    bool   // the model is for conversations: their tokens matter more than those of plain texts
+}
+
+// Write makes path the GGUF file of a Hugging Face directory. It returns a sentence for people if llama.cpp will give
+// some texts other tokens than the directory's tokenizer.
+func Write(dir, path string, o Options) (note string, err error) {
+	var m metadata
+	err = write(&m, dir, path, o)
+	return m.note, err
+}
+
+func write(m *metadata, dir, path string, o Options) error {
 	c, arch, err := describeModel(dir)
 	if err != nil {
 		return err
@@ -133,17 +147,16 @@ func Write(dir, path, weights string) error {
 		return err
 	}
 	defer base.Close()
-	tensors, err := c.tensors(arch, base, map[string]kind{"f16": f16, "q8_0": q8_0}[weights])
+	tensors, err := c.tensors(arch, base, map[string]kind{"f16": f16, "q8_0": q8_0}[o.Weights])
 	if err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	var m metadata
 	m.add("general.architecture", arch)
 	m.add("general.name", filepath.Base(filepath.Clean(dir)))
-	m.add("general.file_type", map[string]int{"f16": 1, "q8_0": 7}[weights])
+	m.add("general.file_type", map[string]int{"f16": 1, "q8_0": 7}[o.Weights])
 	m.add("general.quantization_version", 2)
-	c.describe(&m, arch)
-	if err := describeTokenizer(&m, dir, c.Vocab); err != nil {
+	c.describe(m, arch)
+	if err := describeTokenizer(m, dir, c.Vocab, o.Chat); err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	out, err := durable.Create(path, 0o644)
@@ -152,7 +165,7 @@ func Write(dir, path, weights string) error {
 	}
 	defer out.Cleanup()
 	w := bufio.NewWriterSize(out, 1<<20)
-	err = writeFile(w, m, tensors, func(t outgoing, x []float32) ([]float32, error) {
+	err = writeFile(w, *m, tensors, func(t outgoing, x []float32) ([]float32, error) {
 		if t.from == "" {
 			return t.values, nil
 		}
@@ -218,7 +231,7 @@ func (c modelConfig) tensors(arch string, base *safetensors.Dir, matrices kind) 
 
 // writeFile writes a whole file. value returns a tensor's numbers; it may use x.
 func writeFile(w io.Writer, m metadata, tensors []outgoing, value func(t outgoing, x []float32) ([]float32, error)) error {
-	head := []byte("GGUF")
+	head := []byte(magic)
 	head = binary.LittleEndian.AppendUint32(head, 3) // the version
 	head = binary.LittleEndian.AppendUint64(head, uint64(len(tensors)))
 	head = append(binary.LittleEndian.AppendUint64(head, m.count), m.data...)

@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-
-	"carillon/internal/bounded"
 )
 
 // tokenizerFile is the part of a tokenizer.json that a GGUF file has, too.
@@ -32,7 +29,7 @@ type tokenizerFile struct {
 }
 
 // describeTokenizer adds the tokenizer and the chat template. size is the model's vocab_size, which may be larger.
-func describeTokenizer(m *metadata, dir string, size int) error {
+func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
 	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
 		return err
@@ -79,7 +76,7 @@ func describeTokenizer(m *metadata, dir string, size int) error {
 	if f.Model.ByteFallback {
 		m.add("tokenizer.ggml.model", "llama")
 		m.add("tokenizer.ggml.scores", scoresOf(tokens, merges))
-		m.add("tokenizer.ggml.add_space_prefix", strings.Contains(string(f.Normalizer), `"Prepend"`) || strings.Contains(string(f.PreTokenizer), `"Metaspace"`) && !strings.Contains(string(f.PreTokenizer), `"never"`))
+		f.describeSpace(m, chat)
 	} else {
 		pre, err := preTokenizerName(f.PreTokenizer)
 		errs = append(errs, err)
@@ -90,6 +87,20 @@ func describeTokenizer(m *metadata, dir string, size int) error {
 	m.add("tokenizer.ggml.tokens", tokens)
 	m.add("tokenizer.ggml.token_type", types)
 	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
+}
+
+// describeSpace says whether SentencePiece's space comes before a text. llama.cpp then adds one after each special token
+// too, and so cannot follow a tokenizer that adds only the first (transformers' legacy: false).
+func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
+	has := func(word string) bool { return strings.Contains(string(f.PreTokenizer), `"`+word+`"`) }
+	space := strings.Contains(string(f.Normalizer), `"Prepend"`) || has("Metaspace") && !has("never")
+	switch onlyFirst := has("Metaspace") && has("first"); {
+	case onlyFirst && chat:
+		space, m.note = false, "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it adds none, which is right after the special tokens of a conversation"
+	case onlyFirst:
+		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it also adds one after each special token in a text"
+	}
+	m.add("tokenizer.ggml.add_space_prefix", space)
 }
 
 // merges returns the merges as "a b"; newer files have ["a", "b"].
@@ -171,12 +182,6 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 		}
 	}
 	m.add("tokenizer.ggml.add_bos_token", string(config["add_bos_token"]) == "true" || config["add_bos_token"] == nil && text("bos_token") != "" && strings.Contains(string(f.Post), `"`+text("bos_token")+`"`))
-	template, err := bounded.ReadFile(filepath.Join(dir, "chat_template.jinja"), bounded.Config)
-	if errors.Is(err, os.ErrNotExist) {
-		template, err = []byte(text("chat_template")), nil
-	}
-	if len(template) > 0 {
-		m.add("tokenizer.chat_template", string(template))
-	}
-	return err
+	templates, err := readTemplates(dir, config["chat_template"])
+	return errors.Join(err, describeTemplates(m, templates))
 }

@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/bounded"
+	"carillon/internal/gguf"
 	"carillon/job"
 	"carillon/model"
 )
@@ -27,6 +28,25 @@ func writeChatTemplate(dir string, spec job.Spec) error {
 	}
 	return os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
 }
+
+// copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
+func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
+	from, to := filepath.Join(baseDir, gguf.TemplatesDir), filepath.Join(dir, gguf.TemplatesDir)
+	entries, err := os.ReadDir(from)
+	if spec.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if isTemplateFile(e.Name()) && err == nil {
+			var text []byte
+			text, err = bounded.ReadFile(filepath.Join(from, e.Name()), bounded.Config)
+			err = errors.Join(err, os.MkdirAll(to, 0o755), os.WriteFile(filepath.Join(to, e.Name()), text, 0o644))
+		}
+	}
+	return err
+}
+
+func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
 
 // writeStopTokens adds the end of an answer to the tokens at which a language model in dir stops. Otherwise
 // transformers and vLLM go on after it, because a base model's end of text is another token.

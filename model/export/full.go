@@ -16,6 +16,7 @@ import (
 	"slices"
 
 	"carillon/internal/bounded"
+	"carillon/internal/gguf"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
@@ -76,7 +77,7 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
+		if err := cmp.Or(copyFiles(tmp, baseDir), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -191,7 +192,8 @@ var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
 // checkEarlierModel returns an error if no export wrote the model in dir.
 func checkEarlierModel(dir string) error {
 	known := func(name string) bool {
-		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile || shardName.MatchString(name) || slices.Contains(copiedFiles, name) || name == "Modelfile" || filepath.Ext(name) == ".gguf"
+		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile || shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
+			name == gguf.TemplatesDir || name == Modelfile || filepath.Ext(name) == ".gguf"
 	}
 	if err := checkOnlyFiles(dir, known); err != nil {
 		return err

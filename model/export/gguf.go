@@ -19,30 +19,30 @@ import (
 const Modelfile = "Modelfile"
 
 // GGUF adds a file for llama.cpp and a Modelfile to the directory of a whole model, and returns the first one's path.
-// weights is one of gguf.Types.
-func GGUF(dir, weights string) (path string, err error) {
+// weights is one of gguf.Types. note is that of gguf.Write.
+func GGUF(dir, weights string) (path, note string, err error) {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
-		return "", err
+		return "", "", err
+	}
+	input, err := ReadInputFormat(dir)
+	if err != nil {
+		return "", "", err
 	}
 	if _, err := os.Stat(filepath.Join(dir, tokenizer.FileName)); errors.Is(err, fs.ErrNotExist) {
 		if err := tok.Write(dir); err != nil { // the model has SentencePiece's file alone
-			return "", err
+			return "", "", err
 		}
 	}
 	path = filepath.Join(dir, "model-"+weights+".gguf")
-	if err := gguf.Write(dir, path, weights); err != nil {
-		return "", err
+	if note, err = gguf.Write(dir, path, gguf.Options{Weights: weights, Chat: input.IsChat()}); err != nil {
+		return "", "", err
 	}
-	return path, writeModelfile(dir, filepath.Base(path), tok)
+	return path, note, writeModelfile(dir, filepath.Base(path), tok, input.System)
 }
 
-func writeModelfile(dir, file string, tok *tokenizer.Tokenizer) error {
-	input, err := ReadInputFormat(dir)
-	if err != nil {
-		return err
-	}
-	text, err := modelfileOf(file, tok, input.System)
+func writeModelfile(dir, file string, tok *tokenizer.Tokenizer, usualSystem string) error {
+	text, err := modelfileOf(file, tok, usualSystem)
 	if err != nil {
 		return err
 	}

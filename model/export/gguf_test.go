@@ -5,10 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"text/template"
 
 	"carillon/data/chat"
 	"carillon/data/tokenizer"
+	"carillon/job"
 )
 
 // Ollama runs a Modelfile's template with these fields, and llama.cpp adds the first token. The model must read what its
@@ -61,6 +63,21 @@ func TestModelfile(t *testing.T) {
 			if want := strings.TrimPrefix(tok.Decode(ids), "<|begin_of_text|>"); err != nil || got.String() != want {
 				t.Errorf("%s:\ngot  %q\nwant %q (%v)", name, got.String(), want, err)
 			}
+		}
+	}
+}
+
+// A GGUF file is made from an export, so that must have the base's templates, unless the model has learned another one.
+func TestExportsKeepNamedChatTemplates(t *testing.T) {
+	base, out := t.TempDir(), filepath.Join(t.TempDir(), "out")
+	const named = "additional_chat_templates/tool_use.jinja"
+	if err := os.CopyFS(base, fstest.MapFS{"config.json": {Data: []byte("{}")}, named: {Data: []byte("T")}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // the second export replaces the first
+		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), job.Spec{ChatTemplate: tt.learned}, func(string) (string, error) { return "", nil })
+		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {
+			t.Errorf("chat_template %q: %q, %v; want %q", tt.learned, text, err, tt.want)
 		}
 	}
 }

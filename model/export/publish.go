@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"carillon/internal/durable"
+	"carillon/internal/gguf"
 )
 
 // publish makes the directory out, which fill fills, at once or not at all. If out exists, it is replaced only if
@@ -47,6 +49,9 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 		return err
 	}
 	for _, e := range entries {
+		if e.IsDir() && e.Name() == gguf.TemplatesDir && known(e.Name()) && checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
+			continue
+		}
 		if !e.Type().IsRegular() || !known(e.Name()) {
 			return fmt.Errorf("%s does not belong to one", e.Name())
 		}

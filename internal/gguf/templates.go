@@ -1,0 +1,114 @@
+package gguf
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+)
+
+// TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
+const TemplatesDir = "additional_chat_templates"
+
+const (
+	templateFile    = "chat_template.jinja"
+	templateKey     = "tokenizer.chat_template" // the default; the others have a dot and their name after it
+	defaultTemplate = "default"
+)
+
+// namedTemplate is an item of the list form of chat_template in tokenizer_config.json.
+type namedTemplate struct {
+	Name     string `json:"name"`
+	Template string `json:"template"`
+}
+
+// readTemplates returns a directory's chat templates by name. As in transformers, files replace inConfig, the value in
+// tokenizer_config.json.
+func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, error) {
+	all, err := readTemplateFiles(dir)
+	if len(all) > 0 || len(inConfig) == 0 || err != nil {
+		return all, err
+	}
+	list := []namedTemplate{{Name: defaultTemplate}}
+	if json.Unmarshal(inConfig, &list[0].Template) != nil && json.Unmarshal(inConfig, &list) != nil {
+		return nil, errors.New("tokenizer_config.json: chat_template: want a string, or a list of names and templates")
+	}
+	for _, t := range list {
+		all[t.Name] = t.Template
+	}
+	return all, nil
+}
+
+func readTemplateFiles(dir string) (map[string]string, error) {
+	files := map[string]string{defaultTemplate: templateFile}
+	entries, err := os.ReadDir(filepath.Join(dir, TemplatesDir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if name, ok := strings.CutSuffix(e.Name(), ".jinja"); ok {
+			files[name] = filepath.Join(TemplatesDir, e.Name())
+		}
+	}
+	all := map[string]string{}
+	for name, file := range files {
+		if text, err := bounded.ReadFile(filepath.Join(dir, file), bounded.Config); err == nil {
+			all[name] = string(text)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+var notInKey = regexp.MustCompile(`[^A-Za-z0-9]`)
+
+// describeTemplates adds chat templates under the keys that llama.cpp's converter gives them.
+func describeTemplates(m *metadata, all map[string]string) error {
+	var others []string
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		switch inKey := notInKey.ReplaceAllString(name, "_"); {
+		case all[name] == "":
+		case name == defaultTemplate:
+			m.add(templateKey, all[name])
+		case inKey == "" || slices.Contains(others, inKey):
+			return fmt.Errorf("a chat template is named %q; want names that differ in their letters or digits", name)
+		default:
+			m.add(templateKey+"."+inKey, all[name])
+			others = append(others, inKey)
+		}
+	}
+	if len(others) > 0 {
+		m.add(templateKey+"s", others)
+	}
+	return nil
+}
+
+// writeTemplates writes a file's only chat template to dir. Several go into config, that of the tokenizer, so that their
+// names need not be names of files.
+func (s source) writeTemplates(dir string, config object) error {
+	var list []namedTemplate
+	for _, key := range slices.Sorted(maps.Keys(s.values)) {
+		if name, ok := strings.CutPrefix(key, templateKey+"."); ok && s.text(key) != "" {
+			list = append(list, namedTemplate{name, s.text(key)})
+		}
+	}
+	if text := s.text(templateKey); text != "" && len(list) == 0 {
+		return durable.WriteFile(filepath.Join(dir, templateFile), []byte(text), 0o644)
+	} else if text != "" {
+		list = append(list, namedTemplate{defaultTemplate, text})
+	}
+	if len(list) > 0 {
+		config["chat_template"] = list
+	}
+	return nil
+}
