@@ -53,6 +53,7 @@ type Report struct {
 	OverlapDropped               bool
 	Labels                       []LabelCount // for seq_cls, in the order of class ids
 	MinValue, MaxValue, ValueSum float64      // for regression, of the training values
+	Scale                        job.Scale    // for regression
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
@@ -181,7 +182,11 @@ func (r Report) valuesLine() string {
 	if r.Task != job.Regression || r.Examples == 0 {
 		return ""
 	}
-	return fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))
+	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))
+	if r.Scale.Std == 0 {
+		return text
+	}
+	return text + fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
 }
 
 func (r Report) tooLongLine() string {

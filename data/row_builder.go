@@ -30,6 +30,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	report.Task = spec.TaskType
 	report.Method = spec.Method
 	report.Balance = spec.Balance
+	report.Scale = spec.TargetScale
 	report.SequenceLen = spec.SequenceLen
 	report.MaxTargetLength = spec.MaxTargetLength
 	report.MLMProbability = spec.MLMProbability

@@ -25,6 +25,7 @@ func (r Report) Warnings() []string {
 	warn(r.MaybeUnlabelled, `the label -1 counts as a class; if it means that there is no label, set labels: ["0", "1"]`)
 	warn(r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) && r.Task == job.MaskedLM, "texts are very short: at least one token of each is masked, which is more than mlm_probability %v",
 		r.MLMProbability)
+	warn(r.needsBias(), "the values differ little beside their size, and the head of a decoder has no bias that could add their mean: take an encoder such as BERT, or method feature, or subtract the mean yourself")
 	warn(r.HeldOut == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.HeldOutExamples+r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())

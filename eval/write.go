@@ -159,7 +159,7 @@ func cellOf(value any) string {
 	case string:
 		return v
 	case float64:
-		return strconv.FormatFloat(v, 'g', 6, 64)
+		return strconv.FormatFloat(v, 'f', -1, 32)
 	}
 	text, _ := json.Marshal(value) // it came from a file
 	return string(text)

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"gonum.org/v1/gonum/floats"
+
 	"carillon/feature/linear"
 	"carillon/hub"
 	"carillon/internal/bounded"
@@ -102,7 +104,7 @@ func (t *training) targets() []float64 {
 // fit fits the weights, and says what cross-validation has found.
 func (c *Classifier) fit(vectors *Vectors, targets []float64, spec job.Spec) (string, error) {
 	if c.Task == job.Regression {
-		w, strength, squared, err := linear.ChooseRidge(vectors, targets, spec.Seed)
+		w, strength, squared, err := chooseRidge(vectors, targets, spec)
 		if err != nil {
 			return "", err
 		}
@@ -119,6 +121,22 @@ func (c *Classifier) fit(vectors *Vectors, targets []float64, spec job.Spec) (st
 	}
 	c.set("logistic", strength, m.W)
 	return fmt.Sprintf("logistic regression with C %g, accuracy %.4f in cross-validation", strength, accuracy), nil
+}
+
+// chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
+// weights and the error have the targets' unit again.
+func chooseRidge(vectors *Vectors, targets []float64, spec job.Spec) (w []float64, strength, squared float64, err error) {
+	scale, standardized := spec.TargetScale, make([]float64, len(targets))
+	for i, y := range targets {
+		standardized[i] = scale.Standardize(y)
+	}
+	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, spec.Seed); err != nil {
+		return nil, 0, 0, err
+	}
+	intercept := len(w) - 1
+	floats.Scale(scale.Factor(), w[:intercept])
+	w[intercept] = scale.InUnit(w[intercept])
+	return w, strength, squared * scale.Factor() * scale.Factor(), nil
 }
 
 // set takes rows of weights, each followed by its bias.

@@ -139,7 +139,7 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.MLMProbability = cmp.Or(s.MLMProbability, saved.MLMProbability)
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, saved.ExcessLengthStrategy)
 	s = s.withChosen(saved)
-	s.Input = saved.Input
+	s.Input, s.TargetScale = saved.Input, saved.TargetScale
 	if s.Labels == nil {
 		s.Labels = saved.Labels
 	}

@@ -9,6 +9,8 @@ type Spec struct {
 	Auto Auto `json:"-" yaml:"-"`
 	// Input is not a recipe key either: it is derived from the data.
 	Input InputFormat `json:"input,omitzero" yaml:"-"`
+	// TargetScale is not a recipe key either: it is derived from the training targets of a regression.
+	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
 	// USER/NAME@REVISION), a directory in Hugging Face's format (config.json, model.safetensors,

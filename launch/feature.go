@@ -77,6 +77,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	if job.IsLabelled(r.Task) { // the classifier is no part of the model
 		r.Parameters += fit.Trainable - r.Trainable
 	}
+	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
 	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed, time.Since(t.began).Seconds()
 	return nil
 }

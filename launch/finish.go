@@ -118,7 +118,7 @@ func (t *training) score(ctx context.Context, m *eval.Model, d *eval.Data) error
 	}
 	r := t.run
 	r.Scores, r.Mistakes, r.Samples = t.scoresOf(result), result.Mistakes(keptMistakes), result.Samples(keptSamples)
-	r.HeldOutLoss = new(r.Scores.Values[metrics.Loss])
+	r.HeldOutLoss = new(t.spec.TargetScale.Loss(r.Scores.Values[metrics.Loss]))
 	switch {
 	case t.OnResult != nil:
 		return t.OnResult(m, result)

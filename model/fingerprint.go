@@ -110,7 +110,7 @@ func (s *Session) fingerprintDecoder(key job.RandomKey, in *Input, target int) {
 	}
 }
 
-// fingerprintTargets returns random classes, or for a regression numbers near 1.
+// fingerprintTargets returns random classes, or for a regression numbers that are near 1 once standardized.
 func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
 	if t.outputs == 0 {
 		return nil
@@ -119,7 +119,8 @@ func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
 	for r := range targets {
 		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(t.outputs))
 		if t.name == job.Regression {
-			targets[r] = int32(math.Float32bits(0.5 + key.Uniform(2<<32|uint64(r))))
+			z := 0.5 + key.Uniform(2<<32|uint64(r))
+			targets[r] = int32(math.Float32bits(float32(t.scale.InUnit(float64(z)))))
 		}
 	}
 	return targets

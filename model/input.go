@@ -168,9 +168,18 @@ func (t task) fillLabels(labels []int32, in Input) {
 	}
 	for r := range in.Targets {
 		if t.outputs > 0 {
-			labels[r*in.Len] = in.Targets[r]
+			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}
+}
+
+// standardized returns a row's target as the head is to predict it.
+func (t task) standardized(target int32) int32 {
+	if t.name != job.Regression || target == nn.IgnoreIndex {
+		return target
+	}
+	y := float64(math.Float32frombits(uint32(target)))
+	return int32(math.Float32bits(float32(t.scale.Standardize(y))))
 }
 
 // fillPositions fills in the positions of a row's tokens: the number of tokens before

@@ -83,6 +83,13 @@ func IsTuned(dir string) bool {
 	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")
 }
 
+// HeadHasBias reports whether the classification head of the model in dir adds a bias. In transformers the heads of
+// encoders do, and those of decoders do not.
+func HeadHasBias(dir string) bool {
+	arch, _ := architectureIn(dir)
+	return arch != nil && !arch.Describe().Causal
+}
+
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
 // tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
 // sessions do.

@@ -16,6 +16,7 @@ type task struct {
 	labels     []string  // seq_cls: the classes, by number
 	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
+	scale      job.Scale // regression: the head predicts standardized targets
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
@@ -70,7 +71,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 	}
 	switch {
 	case t.name == job.Regression:
-		t.labels, t.outputs = nil, 1
+		t.labels, t.outputs, t.scale = nil, 1, spec.TargetScale
 	case t.name == job.SeqCls && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}

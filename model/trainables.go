@@ -10,6 +10,7 @@ import (
 
 	"carillon/internal/parallel"
 	"carillon/job"
+	"carillon/methods"
 	"carillon/model/backend"
 )
 
@@ -54,6 +55,7 @@ func (s *Session) readInitial(flat []float32) error {
 				if err := r.value(d, kept); err != nil {
 					return err
 				}
+				methods.UnfoldScale(d.Name, dst, s.task.scale) // the base model's head predicts in the targets' unit
 			}
 		}
 		return nil

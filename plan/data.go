@@ -27,7 +27,9 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.corpus, err = data.Load(ctx, p.Spec, env); err != nil {
 		return err
 	}
-	p.Spec, err = resolveTask(p.corpus, p.Spec, encoderDecoder)
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, encoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
+		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
+	}
 	return err
 }
 

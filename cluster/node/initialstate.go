@@ -13,6 +13,8 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/methods"
 	"carillon/model"
 	"carillon/objstore"
 	"carillon/shard"
@@ -31,8 +33,10 @@ func initialState(ctx context.Context, store objstore.Store, identity [32]byte, 
 	}, nil
 }
 
-// loadInitialWeights copies the tensors of the file with a hash from the store to w.
-func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, params []model.Param, w []float32) error {
+// loadInitialWeights copies the tensors of a job's init_from from the store to w. An adapter's head predicts in the
+// unit of its targets, and the job's head standardized ones.
+func loadInitialWeights(ctx context.Context, store objstore.Store, spec job.Spec, params []model.Param, w []float32) error {
+	hash := spec.InitSHA256
 	tensors, err := fetchInit(ctx, store, hash)
 	if err != nil {
 		return err
@@ -42,6 +46,7 @@ func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, 
 		if i < 0 {
 			return fmt.Errorf("%s: tensor %s of shape %v is not a trainable parameter of this job", checkpoint.InitKey(hash), t.Name, t.Shape)
 		}
+		methods.UnfoldScale(t.Name, t.Data, spec.TargetScale)
 		copy(w[params[i].Offset:], t.Data)
 	}
 	return nil

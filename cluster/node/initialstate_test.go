@@ -11,6 +11,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
+	"carillon/job"
 	"carillon/model"
 	"carillon/objstore"
 )
@@ -39,7 +40,7 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 		if err := store.PutIfAbsent(t.Context(), checkpoint.InitKey(hash), strings.NewReader(tt.stored), int64(len(tt.stored))); err != nil {
 			t.Fatal(err)
 		}
-		err := loadInitialWeights(t.Context(), store, hash, tt.params, w)
+		err := loadInitialWeights(t.Context(), store, job.Spec{InitSHA256: hash}, tt.params, w)
 		switch {
 		case tt.want == "" && (err != nil || !slices.Equal(w, []float32{1, 5, 6, 4})):
 			t.Errorf("%s: %v, %v", tt.name, w, err)
@@ -47,7 +48,7 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			t.Errorf("%s: %v; want %s", tt.name, err, tt.want)
 		}
 	}
-	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, hash, params, make([]float32, 4)); err == nil || !strings.Contains(err.Error(), hash) {
+	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, job.Spec{InitSHA256: hash}, params, make([]float32, 4)); err == nil || !strings.Contains(err.Error(), hash) {
 		t.Errorf("not in the store: %v", err)
 	}
 }

@@ -69,7 +69,7 @@ func (d *sessionDevice) Initial(ctx context.Context, store objstore.Store) ([]fl
 	if d.spec.InitFrom == "" {
 		return w, nil
 	}
-	if err := loadInitialWeights(ctx, store, d.spec.InitSHA256, d.session.Params(), w); err != nil {
+	if err := loadInitialWeights(ctx, store, d.spec, d.session.Params(), w); err != nil {
 		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
 	return w, nil

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
@@ -160,7 +161,7 @@ func predictionLine(task string, p carillon.Prediction, text string) string {
 	case task == job.SeqCls:
 		return fmt.Sprintf("%s (%.4f)\t%s", p.Class, slices.Max(p.Probabilities), text)
 	case task == job.Regression:
-		return fmt.Sprintf("%.6g\t%s", p.Value, text)
+		return fmt.Sprintf("%s\t%s", strconv.FormatFloat(p.Value, 'f', -1, 32), text)
 	}
 	return p.MarkedAnswer()
 }

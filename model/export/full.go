@@ -54,7 +54,7 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 	data, infos := map[string][]float32{}, []safetensors.Info(nil)
 	for _, t := range tensors {
 		data[t.Name] = t.Data
-		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: stored})
+		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: storedType(spec, t.Name, stored)})
 	}
 	slices.SortFunc(infos, func(a, b safetensors.Info) int { return cmp.Compare(a.Name, b.Name) })
 	return publishModel(dir, baseDir, config, spec, func(tmp string) (string, error) {

@@ -104,6 +104,9 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 		m.trained[t.Name] = t
 	}
 	infos, err := m.list(baseDir, dtypes[spec.SaveDtype], spec.SaveDtype == "")
+	for i, t := range infos {
+		infos[i].DType = storedType(spec, t.Name, t.DType)
+	}
 	return m, infos, err
 }
 

@@ -103,6 +103,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 		return "", fmt.Errorf("manifest: spec: %w", err)
 	}
 	tensors := tensorsOf(m, weights)
+	foldScale(spec, tensors)
 	spec.Mixed = m.Mixed // what has happened, not what was allowed
 	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
 		return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)

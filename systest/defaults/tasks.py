@@ -64,8 +64,8 @@ def prices(_, r):
     rows = []
     for _ in range(900):
         thing, state, kind = r.choice(list(things)), r.choice(list(states)), r.choice(list(kinds))
-        price = things[thing] * states[state] * kinds[kind] * r.uniform(0.9, 1.1) / 100
-        rows.append({"text": f"For sale: {kind} {thing}, {state}. {r.choice(ends)}", "label": round(price, 3)})
+        price = things[thing] * states[state] * kinds[kind] * r.uniform(0.9, 1.1)
+        rows.append({"text": f"For sale: {kind} {thing}, {state}. {r.choice(ends)}", "label": round(price, 1)})
     return rows[:400], rows[-500:]
 
 

@@ -1,0 +1,22 @@
+package job
+
+import "cmp"
+
+// Scale standardizes the targets of a regression: the model is trained on (y - Mean) / Std, so that the same settings
+// suit every unit. The zero value changes nothing.
+type Scale struct {
+	Mean float32 `json:"mean"`
+	Std  float32 `json:"std"` // root mean square of y - Mean; 0 means 1
+}
+
+// Factor returns what a standardized difference is multiplied by to have the targets' unit.
+func (s Scale) Factor() float64 { return float64(cmp.Or(s.Std, 1)) }
+
+// Standardize returns the standardized form of a number in the targets' unit.
+func (s Scale) Standardize(y float64) float64 { return (y - float64(s.Mean)) / s.Factor() }
+
+// InUnit is the inverse of Standardize.
+func (s Scale) InUnit(z float64) float64 { return float64(z*s.Factor()) + float64(s.Mean) }
+
+// Loss returns a squared error in the targets' unit as the loss that training minimizes.
+func (s Scale) Loss(squared float64) float64 { return squared / s.Factor() / s.Factor() }

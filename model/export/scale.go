@@ -1,0 +1,24 @@
+package export
+
+import (
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/methods"
+)
+
+// foldScale makes the trained tensors of a regression predict in the unit of its targets, so that whoever loads them
+// needs to know no scale.
+func foldScale(spec job.Spec, tensors []safetensors.Tensor) {
+	for _, t := range tensors {
+		methods.FoldScale(t.Name, t.Data, spec.TargetScale)
+	}
+}
+
+// storedType returns the type in which a model stores a parameter, if the others have the type usual. A regression's
+// output layer is float32: it has the targets' unit, and float16 ends at 65,504.
+func storedType(spec job.Spec, name string, usual safetensors.DType) safetensors.DType {
+	if spec.TaskType == job.Regression && methods.InOutputLayer(name) {
+		return safetensors.F32
+	}
+	return usual
+}
