@@ -22,6 +22,7 @@ var doors = []struct {
 	{"github.com/aws/", "cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
 	{"cloud.google.com/", "cluster/spot", "only for a cloud's notices"},
 	{"github.com/parquet-go/", "data/records", "one place knows what users' files look like"},
+	{"github.com/xuri/", "data/records", "one place knows what users' files look like"},
 	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
 	{"carillon/data/jinja", "data data/chat data/records data/schema", "a template is somebody else's program; data/chat runs it, the others only make its values"},

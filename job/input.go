@@ -27,6 +27,13 @@ type InputFormat struct {
 // Limit returns the length at which texts are cut, for a model that takes context tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
+// InFileOf returns d with the keys of another data set that say where the records are, and how their file is read.
+func (d Dataset) InFileOf(o Dataset) Dataset {
+	d.Path, d.DsType, d.Split, d.Name = o.Path, o.DsType, o.Split, o.Name
+	d.Columns, d.Header, d.Delimiter, d.Encoding, d.Sheet = o.Columns, o.Header, o.Delimiter, o.Encoding, o.Sheet
+	return d
+}
+
 // The values of InputFormat.Template.
 const (
 	ChatPrompt        = "chat"        // the text is a user's message

@@ -33,7 +33,7 @@ type Spec struct {
 	// split on its own.
 	GroupBy string `json:"group_by,omitempty" yaml:"group_by"`
 	// OnBadRow says what to do with a record that cannot be used: error (stop) or skip
-	// (count it and continue). Default: error.
+	// (count it and continue). A record with a missing value is always counted and left out. Default: error.
 	OnBadRow string `json:"on_bad_row" yaml:"on_bad_row"`
 	// DatasetExactDeduplication removes training examples that repeat an earlier one.
 	// Default: false, they are only counted.
@@ -254,17 +254,27 @@ type Dataset struct {
 	// instruction, sharegpt, messages, classification, regression or seq2seq. Default: guessed from the first
 	// records.
 	Type string `json:"type,omitempty" yaml:"type"`
-	// DsType is the file format: json, jsonl, csv, tsv, parquet or text. Default: found
-	// from the file name's extension.
+	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
+	// from the file name's extension; a .txt or any other file is text, unless it looks like a table.
 	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`
 	// Split is the part of a data set of the hub. Default: train.
 	Split string `json:"split,omitempty" yaml:"split"`
 	// Name is the configuration of a data set of the hub that has several. Default: its
 	// default.
 	Name string `json:"name,omitempty" yaml:"name"`
-	// Columns are the column names of CSV and TSV files without a header line. Default:
-	// none, the first line is the header.
+	// Columns are the column names of a table without a header line. Default:
+	// those of the header, or else column1, column2 and so on.
 	Columns []string `json:"columns,omitempty" yaml:"columns"`
+	// Header says whether the first line of a table has the names of its columns. Default: false
+	// if you set Columns, else true unless the line looks like the records below it.
+	Header *bool `json:"header,omitempty" yaml:"header"`
+	// Delimiter is what separates the cells of a table, such as ";" or "\t". Default: found from the file.
+	Delimiter string `json:"delimiter,omitempty" yaml:"delimiter"`
+	// Encoding is the encoding of a file of text, such as windows-1251, gbk or shift_jis. Default:
+	// UTF-8, UTF-16 or Windows-1252, found from the file.
+	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
+	// Sheet is the name of the sheet of an Excel file. Default: the first.
+	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
 	// FieldText is the field with the text to train on or to classify. Default: text.
 	FieldText string `json:"field_text,omitempty" yaml:"field_text"`
 	// FieldText2 is the field with the second text of a pair. Default: text2.

@@ -35,7 +35,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.csv", "\n\n", false, "x.csv: empty"},
 		{"x.tsv", "\n", false, "x.tsv: empty"},
 		{"x.parquet", "", false, "x.parquet: empty"},
-		{"x.txt", "\xEF\xBB\xBF", false, ""},
+		{"x.txt", "\xEF\xBB\xBF", false, "x.txt: empty"},
 		{"x.txt", "", false, "x.txt: empty"},
 
 		{"x.jsonl", strings.Repeat(fine, 48212) + `{"a":"b"` + "\n" + fine, true, `x.jsonl:48213: broken JSON: it stops in the middle, after byte 8: want one JSON object per line`},
@@ -46,9 +46,11 @@ func TestFileErrors(t *testing.T) {
 		{"x.jsonl", "{\"a\":\"\xff\"}\n" + fine, true, `x.jsonl:1: not UTF-8 at byte 7 of the line: want UTF-8`},
 		{"x.jsonl", `{"a":"\\\ud83dx"}` + "\n" + fine, true, `x.jsonl:1: a lone surrogate, \ud83d, at byte 9: want one JSON object per line`},
 		{"x.jsonl", `{"a":"\ude42\ud83d"}` + "\n" + fine, true, `x.jsonl:1: a lone surrogate, \ude42, at byte 7: want one JSON object per line`},
-		{"x.jsonl", "\xff\xfe{\x00", false, `x.jsonl:1: UTF-16: want UTF-8`},
-		{"x.csv", "\xfe\xff\x00a", false, `x.csv:1: UTF-16: want UTF-8`},
-		{"x.tsv", "a\x00b\x00", false, `x.tsv:1: a zero byte (UTF-16, or not text): want UTF-8`},
+		{"x.jsonl", "\xff\xfe\x00\x00{\x00\x00\x00", false, `x.jsonl:1: zero bytes (UTF-32, or not text): want UTF-8`},
+		{"x.csv", "\xfe\xff\x00a\x00\n\xd8\x00\x00b", false, `x.csv:2: bytes that are not utf-16be: want UTF-8`},
+		{"x.csv", "text\n\xcf\xf0\xe8\xe2\xe5\xf2\n", false, `x.csv:2: neither UTF-8 nor Windows-1252: want UTF-8, or the file's encoding`},
+		{"x.png", "\x89PNG\r\n\x1a\n\x00\x00", false, `x.png:1: neither UTF-8 nor Windows-1252`},
+		{"x.csv", zipMagic, false, `x.csv:1: a zip file, perhaps of Excel: want a name that ends in .xlsx`},
 
 		{"x.json", "{\n\"a\":1}", true, `x.json:1: broken JSON: it stops in the middle, after byte 1: want an array of objects, or one object per line`},
 		{"x.json", "[\n{\"a\":1},\n{\"a\":\n2,},\n{\"a\":3}]", true, `x.json, element 2 (line 3): broken JSON at byte 9: invalid character '}' looking for beginning of object key string: want an array of objects`},
@@ -62,18 +64,17 @@ func TestFileErrors(t *testing.T) {
 		{"x.json", `[{"a":1}] {"a":2}`, false, `x.json:1: '{' after the end of the array`},
 
 		{"x.csv", "a,b\n1,2\n\"3\"x,4\n", false, `x.csv:3: a stray quote at column 3: want the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`},
-		{"x.csv", "a,b\n1,2\n3 \"x\",4\n", false, `x.csv:3: a stray quote at column 3: want the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`},
+		{"x.csv", "a,b\n1 \"x\",2\n\"3\"x,4\n", false, `x.csv:3: a stray quote at column 3: want the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`},
 		{"x.csv", "a,b\n1,\"2\n3,4\n5,6\n", false, `x.csv:4: an unclosed or misplaced quote in the record that starts on line 2, at column 5`},
 		{"x.csv", "a,b\n1\n3,4\n", true, `x.csv:2: 1 cell, want 2 (a, b)`},
 		{"x.csv", "a,b\n1,2,3\n3,4\n", true, `x.csv:2: 3 cells, want 2 (a, b)`},
 		{"x.csv", "a,b\n1,2\na,b\n3,4\n", true, `x.csv:3: the column names again; want a record (set columns only for files without a header line)`},
-		{"x.csv", "a,b\n1,\"\n\xff\"\n3,4\n", true, `x.csv:2: not UTF-8 in column 2, on line 2: want UTF-8`},
+		{"x.csv", "a,b\n1,\"\n\xff\"\n3,é\n", true, `x.csv:2: not UTF-8 in column 2: want UTF-8`},
 		{"x.csv", "a,b,a\n", false, `x.csv:1: columns 1 and 3 are both named "a": want different names`},
-		{"x.csv", "\xff,b\n1,2", false, `x.csv:1: header line: not UTF-8 in column 1, on line 1: want UTF-8`},
-		{"x.csv", "a;b\n1;2\n", false, `x.csv:1: only one column, "a;b": want commas between columns, or ds_type: tsv for tabs`},
+		{"x.csv", "\xff,é\n1,2", false, `x.csv:1: header line: not UTF-8 in column 1: want UTF-8`},
 		{"x.tsv", "a\tb\n1\n3\t4\n", true, `x.tsv:2: 1 cell, want 2 (a, b)`},
 		{"x.tsv", "a\ta\n", false, `x.tsv:1: columns 1 and 2 are both named "a": want different names`},
-		{"x.txt", "a\nb\xff\n", false, `x.txt:2: not UTF-8: want UTF-8`},
+		{"x.txt", "é\nb\xff\n", false, `x.txt:2: not UTF-8: want UTF-8`},
 
 		{"x.parquet", parquet[:len(parquet)-1], false, `x.parquet: incomplete: the file of `},
 		{"x.parquet", "PAR1", false, `x.parquet: incomplete: the file of 4 bytes does not end with an index and PAR1`},
@@ -96,13 +97,13 @@ func TestFileErrors(t *testing.T) {
 		{"x.parquet.gz", incomplete("x.gz", parquet), false, `x.parquet.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`},
 		{"x.jsonl.gz", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff\xff", false, `x.jsonl.gz: broken gzip data: flate: `},
 
-		{"x.xlsx", "PK", false, `x.xlsx: .xlsx files are not supported: want .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, also with .gz or .zst; or set ds_type`},
+		{"x.xlsx", "PK", false, `x.xlsx: not an Excel file that can be read`},
+		{"x.xls", "PK", false, `x.xls: .xls files are not supported: want .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, .xlsx, also with .gz or .zst; or set ds_type`},
 		{"x.tar.gz", "\x1f\x8b", false, `x.tar.gz: .tar files are not supported`},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, tt.name, tt.text)})
 		var rowErr *Error
 		switch {
-		case tt.want == "" && errs == nil:
 		case len(errs) == 0 || !strings.HasPrefix(errs[0].Error(), tt.want):
 			t.Errorf("%s %.60q: errors %v; want %s", tt.name, tt.text, errs, tt.want)
 		case errors.As(errs[0], &rowErr) != tt.badRow:
@@ -146,8 +147,6 @@ func TestRecordsThatAreTooLong(t *testing.T) {
 	}{
 		{"x.jsonl.zst", `{"text":"`, "\"}\n{\"text\":\"b\"}\n", "x.jsonl.zst:1: the line is longer than 2 MiB, the limit", 1},
 		{"x.json.zst", "[\n{\"text\":\"", `"},{"text":"b"}]`, "x.json.zst, element 1 (line 2): the element is longer than 2 MiB, the limit", 1},
-		{"x.csv.zst", "text\nb\n", "\nb\n", "x.csv.zst:2: the record after this line is longer than 2 MiB, the limit", 1},
-		{"x.tsv.zst", "text\nb\n", "\nb\n", "x.tsv.zst:3: the line is longer than 2 MiB, the limit", 2},
 		{"x.txt.zst", "text\n\n", "\nb\n", "x.txt.zst:3: the line is longer than 2 MiB, the limit", 1},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: bigFile(t, tt.name, tt.before, tt.after)})

@@ -3,6 +3,7 @@ package records
 import (
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,19 +15,36 @@ import (
 type fileFormat struct {
 	name       string // as ds_type names it
 	extensions []string
-	columns    bool // a table, whose column names the recipe may give
-	open       func(name string, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
+	keys       string // the recipe's keys about files that it takes, separated by spaces
+	open       opener
 }
 
-// formats are all file formats. A file with another extension is read as text, but in a
+// opener opens a file of a format. Closing the io.Closer frees the decompressor, but does not close in.
+type opener func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
+
+const tableKeys = "columns header delimiter encoding"
+
+// formats are all file formats. A file with another extension is read like a .txt, but in a
 // folder only files with these extensions are read.
 var formats = []fileFormat{
-	{"json", []string{".json"}, false, opensText(newJSON)}, // an array of objects, or JSON lines
-	{"jsonl", []string{".jsonl", ".ndjson"}, false, opensText(newJSONLines)},
-	{"csv", []string{".csv"}, true, opensText(newCSV)},
-	{"tsv", []string{".tsv"}, true, opensText(newTSV)},
-	{"parquet", []string{".parquet"}, false, openParquet},
-	{"text", []string{".txt", ".text"}, false, opensText(newText)},
+	{"json", []string{".json"}, "encoding", opensText(newJSON, false)}, // an array of objects, or JSON lines
+	{"jsonl", []string{".jsonl", ".ndjson"}, "encoding", opensText(newJSONLines, false)},
+	{"csv", []string{".csv"}, tableKeys, opensText(newCSV, true)},
+	{"tsv", []string{".tsv"}, tableKeys, opensText(newTSV, true)},
+	{"xlsx", []string{".xlsx"}, "columns header sheet", openXLSX},
+	{"parquet", []string{".parquet"}, "", openParquet},
+	{"text", []string{".txt", ".text"}, tableKeys, opensText(newTextOrTable, true)},
+}
+
+// checkKeys returns an error if a data set has a key about files that is not among these.
+func checkKeys(name, format, keys string, d job.Dataset) error {
+	set := map[string]bool{"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "", "sheet": d.Sheet != ""}
+	for _, key := range slices.Sorted(maps.Keys(set)) {
+		if set[key] && !slices.Contains(strings.Fields(keys), key) {
+			return fmt.Errorf("%s: %s has no effect on a file of the format %s: leave it out, or set ds_type", name, key, format)
+		}
+	}
+	return nil
 }
 
 func init() {
@@ -36,7 +54,7 @@ func init() {
 }
 
 // unsupportedExtensions are extensions of files that are certainly not text.
-var unsupportedExtensions = []string{".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".xlsx", ".db", ".pt", ".bin", ".safetensors", ".npy", ".npz", ".pkl", ".pdf"}
+var unsupportedExtensions = []string{".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".ods", ".db", ".pt", ".bin", ".safetensors", ".npy", ".npz", ".pkl", ".pdf"}
 
 // compressionByExtension maps file extensions to compressions.
 var compressionByExtension = map[string]string{".gz": "gzip", ".zst": "zstd"}

@@ -15,11 +15,12 @@ import (
 // jsonLinesReader reads one object per line. It skips empty lines.
 type jsonLinesReader struct {
 	lineReader
-	want string
+	want  string
+	order keyOrder
 }
 
-func newJSONLines(name string, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
-	return &jsonLinesReader{lineReader{name: name, r: r}, "want one JSON object per line"}, nil
+func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
+	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, want: "want one JSON object per line"}, nil
 }
 
 func (j *jsonLinesReader) next() (Record, error) {
@@ -35,14 +36,14 @@ func (j *jsonLinesReader) next() (Record, error) {
 		if err != nil {
 			return Record{}, Errorf(j.from(), "%w: %s", err, j.want)
 		}
-		return Record{Fields: fields, From: j.from()}, nil
+		return Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}, nil
 	}
 }
 
 // newJSON reads an array of objects if the file starts with a bracket, else one object
 // per line.
-func newJSON(name string, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
-	line := 1
+func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
+	name, line := f.Name, 1
 	for {
 		b, err := r.ReadByte()
 		if err != nil {
@@ -56,7 +57,7 @@ func newJSON(name string, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			return &jsonArrayReader{name: name, r: r, line: line}, nil
 		default:
 			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{l, "want an array of objects, or one object per line"}, r.UnreadByte()
+			return &jsonLinesReader{lineReader: l, want: "want an array of objects, or one object per line"}, r.UnreadByte()
 		}
 	}
 }

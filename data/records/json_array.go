@@ -18,6 +18,7 @@ type jsonArrayReader struct {
 	began int           // first line of the element
 	text  []byte        // the element's text, at most a little more than maxRecord
 	done  bool
+	order keyOrder
 }
 
 // from names the last element, for errors.
@@ -171,5 +172,5 @@ func (a *jsonArrayReader) parse() (Record, error) {
 	if err != nil {
 		return Record{}, Errorf(a.from(), "%w: want an array of objects", err)
 	}
-	return Record{Fields: fields, From: a.from()}, nil
+	return Record{Fields: fields, Columns: a.order.of(fields, a.text), From: a.from()}, nil
 }

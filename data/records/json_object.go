@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"carillon/data/jinja"
@@ -34,6 +35,26 @@ func ParseObject(data []byte) (map[string]any, error) {
 		}
 	}
 	return fields, nil
+}
+
+// keyOrder is the keys of the last object of a file, in their order.
+type keyOrder []string
+
+// of returns the keys of an object that ParseObject has made of data. Objects that follow each other with the same
+// keys share the order of the first, so that few are parsed twice.
+func (o *keyOrder) of(fields map[string]any, data []byte) []string {
+	if len(*o) == len(fields) && !slices.ContainsFunc(*o, func(key string) bool { _, ok := fields[key]; return !ok }) {
+		return *o
+	}
+	plain, _ := withoutNaN(data)
+	seen := map[string]bool{}
+	*o = nil
+	for _, pair := range ParseOrdered(plain).(jinja.Dict) {
+		if !seen[pair.Key] {
+			seen[pair.Key], *o = true, append(*o, pair.Key)
+		}
+	}
+	return *o
 }
 
 // ParseJSON parses one value, as encoding/json does with UseNumber.

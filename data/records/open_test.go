@@ -30,7 +30,7 @@ func folder(t *testing.T, names ...string) string {
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
 	_, err := job.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
-	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; want json, jsonl, csv, tsv, parquet or text`; err == nil || err.Error() != want {
+	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; want json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -61,7 +61,7 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"train-00000-of-00002.jsonl", "train-00001-of-00002.jsonl"}, "", "", "train-00000-of-00002.jsonl train-00001-of-00002.jsonl", ""},
 		{[]string{"train-00000-of-00001.jsonl", "validation-00000-of-00001.jsonl"}, "", "", "", "test_datasets"},
 		{[]string{"test.jsonl", "test_2.jsonl"}, "", "", "test.jsonl test_2.jsonl", ""},
-		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": want json, jsonl, csv, tsv, parquet, text`},
+		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": want json, jsonl, csv, tsv, xlsx, parquet, text`},
 		{[]string{"a.arrow"}, "a.arrow", "", "", "a.arrow: .arrow files are not supported"},
 	} {
 		root := folder(t, tt.files...)
@@ -112,7 +112,7 @@ func TestReadingStopsAtABrokenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, errs := readRecords(t, job.Dataset{Path: root})
-	if len(got) != 1 || len(errs) != 1 || errs[0].Error() != "b.jsonl:1: UTF-16: want UTF-8" {
+	if len(got) != 1 || len(errs) != 1 || errs[0].Error() != "b.jsonl: empty" {
 		t.Errorf("records %v, errors %v; want that of a.jsonl and the error of b.jsonl", got, errs)
 	}
 }

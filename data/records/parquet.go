@@ -19,6 +19,9 @@ const maxDecompressed = 1 << 30
 // parquetReader reads a Parquet file, one row group after the other.
 type parquetReader struct {
 	name    string
+	file    *File
+	columns []string
+	index   string // the name of pandas' index; "": there is none
 	root    *parquet.Column
 	groups  []parquet.RowGroup // not started
 	rows    parquet.Rows       // the current row group's rows; nil if none
@@ -32,7 +35,8 @@ type parquetReader struct {
 
 // openParquet opens a Parquet file. It may be compressed as a whole, if its extension
 // says so.
-func openParquet(name string, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
+func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
+	name := file.Name
 	at, size, err := randomAccess(name, in)
 	if err != nil {
 		return nil, nil, err
@@ -48,7 +52,9 @@ func openParquet(name string, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Cl
 	if bad := firstBadName(f.Root()); bad != "" {
 		return nil, nil, fmt.Errorf("%s: broken Parquet: the name of the column %q is not UTF-8", name, bad)
 	}
-	return &parquetReader{name: name, size: size, root: f.Root(), groups: f.RowGroups(), buffer: make([]parquet.Row, 64)}, io.NopCloser(nil), nil
+	p := &parquetReader{name: name, file: file, size: size, root: f.Root(), groups: f.RowGroups(), buffer: make([]parquet.Row, 64)}
+	p.describeColumns(f)
+	return p, io.NopCloser(nil), nil
 }
 
 // firstBadName returns the name of a column inside c that is not UTF-8, or "".
@@ -88,7 +94,7 @@ func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
 		return nil, 0, err
 	}
 	if len(data) > maxDecompressed {
-		return nil, 0, fmt.Errorf("%s: longer than %d MiB without its compression, the limit: decompress the file first (Parquet is compressed inside)", name, maxDecompressed>>20)
+		return nil, 0, fmt.Errorf("%s: longer than %d MiB without its compression, the limit: decompress the file first (it is compressed inside)", name, maxDecompressed>>20)
 	}
 	return bytes.NewReader(data), int64(len(data)), nil
 }
@@ -147,7 +153,10 @@ func (p *parquetReader) next() (r Record, err error) {
 	}
 	from := fmt.Sprintf("%s, row %d", p.name, p.n)
 	fields, err := assembleRow(p.root, values, from)
-	return Record{Fields: fields, From: from, AllFields: true}, err
+	if err == nil {
+		p.rename(fields)
+	}
+	return Record{Fields: fields, Columns: p.columns, From: from, AllFields: true}, err
 }
 
 // read reads the next rows into batch. The batch may be empty at the end of a row group;

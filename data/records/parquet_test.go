@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/deprecated"
 
 	"carillon/data/jinja"
 	"carillon/job"
@@ -179,14 +180,51 @@ func TestParquetValues(t *testing.T) {
 	}
 }
 
+func TestParquetTimes(t *testing.T) {
+	type times struct {
+		Milli int64            `parquet:"milli,timestamp(millisecond)"`
+		Micro int64            `parquet:"micro,timestamp(microsecond)"`
+		Nano  int64            `parquet:"nano,timestamp(nanosecond)"`
+		Time  int32            `parquet:"time,time(millisecond)"`
+		Spark deprecated.Int96 `parquet:"spark"`
+	}
+	got, errs := fromParquet(t, []times{{-1500, 1704164645000000, 1704164645000000001, 3723000, deprecated.Int96{1e9, 0, 2460312}}})
+	want := map[string]any{"milli": "1969-12-31 23:59:58.5", "micro": "2024-01-02 03:04:05", "nano": "2024-01-02 03:04:05.000000001", "time": "01:02:03", "spark": "2024-01-02 00:00:01"}
+	if errs != nil || len(got) != 1 || !reflect.DeepEqual(got[0].Fields, want) {
+		t.Errorf("got %v, errors %v; want %v", allFields(got), errs, want)
+	}
+}
+
+func TestParquetNamesOfClasses(t *testing.T) {
+	type labelled struct {
+		Label int   `parquet:"label"`
+		Tags  []int `parquet:"tags,list"`
+		Old   []int `parquet:"old,list"`
+		Index int   `parquet:"__index_level_0__"`
+	}
+	const tags = `{"_type": "ClassLabel", "names": ["O", "B-PER"]}`
+	got, errs := fromParquet(t, []labelled{{1, []int{1, 0}, []int{1}, 7}, {-1, nil, nil, 9}}, parquet.KeyValueMetadata("huggingface",
+		`{"info": {"features": {"label": {"_type": "ClassLabel", "names": ["pos", "neg"]}, "tags": {"_type": "List", "feature": `+tags+`}, "old": [`+tags+`]}}}`))
+	want := []map[string]any{
+		{"label": "neg", "tags": []any{"B-PER", "O"}, "old": []any{"B-PER"}, "index": json.Number("7")},
+		{"label": nil, "tags": []any{}, "old": []any{}, "index": json.Number("9")},
+	}
+	if errs != nil || !reflect.DeepEqual(allFields(got), want) {
+		t.Fatalf("got %v, errors %v; want %v", allFields(got), errs, want)
+	}
+	if !reflect.DeepEqual(got[0].Classes("label"), []string{"pos", "neg"}) || !reflect.DeepEqual(Columns(got), []string{"label", "tags", "old", "index"}) || len(Notes(got)) != 4 {
+		t.Errorf("classes %q, columns %q, notes %q", got[0].Classes("label"), Columns(got), Notes(got))
+	}
+}
+
 func TestParquetBadRows(t *testing.T) {
 	type values struct {
 		Text   string  `parquet:"text"`
 		Double float64 `parquet:"double"`
 	}
 	got, errs := fromParquet(t, []values{{"a\xff", 1}, {"b", math.NaN()}, {"c", math.Inf(-1)}, {"d", 1}})
-	want := []string{`x.parquet, row 1: field "text" is not UTF-8`, `x.parquet, row 2: field "double" is NaN, want a number`, `x.parquet, row 3: field "double" is -Inf, want a number`}
-	if len(got) != 1 || len(errs) != 3 {
+	want := []string{`x.parquet, row 1: field "text" is not UTF-8`, `x.parquet, row 3: field "double" is -Inf, want a number`}
+	if len(got) != 2 || len(errs) != 2 || got[0].Fields["double"] != nil {
 		t.Fatalf("got %v, errors %v", got, errs)
 	}
 	for i, err := range errs {
@@ -202,11 +240,11 @@ func TestParquetFromOtherPrograms(t *testing.T) {
 	message := func(role, content string) any { return map[string]any{"role": role, "content": content} }
 	want := []map[string]any{
 		{"messages": []any{message("user", "hi, é 🙂"), message("assistant", "ho")}, "label": number("1"), "score": number("4.5"),
-			"tags": []any{"a", nil, "b"}, "meta": map[string]any{"lang": "de", "n": number("3")}, "when": number("19724"),
+			"tags": []any{"a", nil, "b"}, "meta": map[string]any{"lang": "de", "n": number("3")}, "when": "2024-01-02",
 			"price": number("1.25"), "big": "xxxxx", "cat": "p", "map": map[string]any{"k": "v"}},
 		{"messages": []any{}, "label": nil, "score": nil, "tags": []any{}, "meta": nil, "when": nil,
 			"price": nil, "big": nil, "cat": "q", "map": map[string]any{}},
-		{"messages": nil, "label": number("-2"), "score": number("0.1"), "tags": nil, "meta": map[string]any{"lang": nil, "n": nil}, "when": number("19724"),
+		{"messages": nil, "label": number("-2"), "score": number("0.1"), "tags": nil, "meta": map[string]any{"lang": nil, "n": nil}, "when": "2024-01-02",
 			"price": number("-3.00"), "big": "y", "cat": "p", "map": nil},
 	}
 	for _, name := range []string{"arrow", "arrow-old", "arrow-delta", "duckdb", "polars"} {

@@ -7,6 +7,7 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go"
@@ -14,7 +15,7 @@ import (
 )
 
 // scalar converts a column's value to what JSON would give: numbers to json.Number, text to
-// string. Bytes that are not text stay []byte.
+// string, and dates and times to strings as in ISO 8601. Bytes that are not text stay []byte.
 func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 	if v.IsNull() {
 		return nil, nil
@@ -30,6 +31,12 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 			}
 		case *format.UUIDType:
 			return fmt.Sprintf("%x", v.Bytes()), nil
+		case *format.DateType:
+			return time.Unix(int64(v.Int32())*secondsPerDay, 0).UTC().Format(time.DateOnly), nil
+		case *format.TimeType:
+			return instant(v, t.Unit).Format(time.TimeOnly + fraction), nil
+		case *format.TimestampType:
+			return instant(v, t.Unit).Format(time.DateTime + fraction), nil
 		}
 	}
 	switch v.Kind() {
@@ -39,6 +46,10 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 		return json.Number(strconv.Itoa(int(v.Int32()))), nil
 	case parquet.Int64:
 		return json.Number(strconv.FormatInt(v.Int64(), 10)), nil
+	case parquet.Int96: // Spark's timestamps: nanoseconds, and the Julian day
+		const epoch = 2440588
+		x := v.Int96()
+		return time.Unix((int64(x[2])-epoch)*secondsPerDay, int64(x[1])<<32|int64(x[0])).UTC().Format(time.DateTime + fraction), nil
 	case parquet.Float:
 		return jsonNumber(c, float64(v.Float()), 32)
 	case parquet.Double:
@@ -49,8 +60,24 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 	return append([]byte(nil), v.Bytes()...), nil
 }
 
+const (
+	secondsPerDay = 24 * 60 * 60
+	fraction      = ".999999999" // of a second, if it is not 0
+)
+
+// instant returns the time that is v units after the start of 1970, in UTC.
+func instant(v parquet.Value, unit format.TimeUnit) time.Time {
+	n, step := v.Int64(), unit.Value.Duration()
+	perSecond := int64(time.Second / step)
+	return time.Unix(n/perSecond, n%perSecond*int64(step)).UTC()
+}
+
+// jsonNumber returns a number, or nil for NaN, with which pandas marks a missing one.
 func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
-	if math.IsNaN(x) || math.IsInf(x, 0) {
+	if math.IsNaN(x) {
+		return nil, nil
+	}
+	if math.IsInf(x, 0) {
 		return nil, fmt.Errorf("field %q is %v, want a number", c.Name(), x)
 	}
 	return json.Number(strconv.FormatFloat(x, 'g', -1, bits)), nil

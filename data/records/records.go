@@ -1,12 +1,14 @@
-// Package records reads the records of data files: CSV, TSV, JSON, JSON lines, Parquet and text, also compressed, on this
-// machine or on the Hugging Face Hub. It does not know what their fields mean.
+// Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet and text, also compressed, on
+// this machine or on the Hugging Face Hub. It does not know what their fields mean.
+//
+// Tables and texts are read whole. What the recipe does not say of them follows from their contents: the encoding, the
+// delimiter, what quotes mean, whether there is a header. Each such decision is a note of the File.
 //
 // A bad record is an *Error with its file and line, and the reading can go on. Any other error ends it.
 package records
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,14 +21,17 @@ import (
 	"carillon/job"
 )
 
-// maxRecord is the maximum size of a record in its file, in bytes. It limits the memory
-// that a broken file can take. Only tests change it.
+// maxRecord is the maximum size of a JSON record or a line of plain text, in bytes. Only tests change it.
 var maxRecord = 256 << 20
+
+// bufferSize is how many bytes of a file are read at once, and looked at to find its delimiter.
+const bufferSize = 1 << 16
 
 // Record is a record of a file.
 type Record struct {
 	Fields    map[string]any // nil, bool, string, json.Number, []any, jinja.Dict; []byte for Parquet's binary values
-	Columns   []string       // tables only: the field names, in order
+	Columns   []string       // the field names, in the order of the file; nil for plain text
+	File      *File          // nil for a record that is from no file
 	From      string         // for errors: "data.jsonl:48213", "data.parquet, row 7"
 	Continued bool           // plain text only: the next row continues this one
 	AllFields bool           // objects have null for the fields that others in their column have
@@ -110,24 +115,38 @@ func newRowReader(name string, in io.Reader, d job.Dataset) (rowReader, io.Close
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(d.Columns) > 0 && !format.columns {
-		return nil, nil, fmt.Errorf("%s: columns: want a csv or tsv file, but this is %s", name, format.name)
+	if err := checkKeys(name, format.name, format.keys, d); err != nil {
+		return nil, nil, err
 	}
-	return format.open(name, in, d)
+	f := &File{Name: name}
+	reader, closer, err := format.open(f, in, d)
+	return fileReader{reader, f}, closer, err
 }
 
-// opensText returns the function that opens a format of text, which may be compressed.
-func opensText(newReader func(name string, r *bufio.Reader, d job.Dataset) (rowReader, error)) func(string, io.Reader, job.Dataset) (rowReader, io.Closer, error) {
-	return func(name string, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
-		decompressed, err := decompress(name, in)
+// fileReader gives each record its File.
+type fileReader struct {
+	rowReader
+	file *File
+}
+
+func (f fileReader) next() (Record, error) {
+	r, err := f.rowReader.next()
+	r.File = f.file
+	return r, err
+}
+
+// opensText returns the function that opens a format of text, which may be compressed. For legacy see toUTF8.
+func opensText(newReader func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error), legacy bool) opener {
+	return func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
+		decompressed, err := decompress(f.Name, in)
 		if err != nil {
 			return nil, nil, err
 		}
-		r := bufio.NewReaderSize(decompressed, 1<<16)
-		if err := skipByteOrderMark(name, r); err != nil {
+		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, legacy)
+		if err != nil {
 			return nil, nil, errors.Join(err, decompressed.Close())
 		}
-		reader, err := newReader(name, r, d)
+		reader, err := newReader(f, r, d)
 		if err != nil {
 			return nil, nil, errors.Join(err, decompressed.Close())
 		}
@@ -135,34 +154,7 @@ func opensText(newReader func(name string, r *bufio.Reader, d job.Dataset) (rowR
 	}
 }
 
-// skipByteOrderMark skips the byte order mark of UTF-8. It returns an error if the file
-// is empty or its first bytes are not UTF-8.
-func skipByteOrderMark(name string, r *bufio.Reader) error {
-	start, err := r.Peek(3)
-	switch {
-	case len(start) == 0 && err == io.EOF:
-		return fmt.Errorf("%s: empty", name)
-	case err != nil && err != io.EOF:
-		return err
-	case bytes.HasPrefix(start, []byte{0xFF, 0xFE}), bytes.HasPrefix(start, []byte{0xFE, 0xFF}):
-		return fmt.Errorf("%s:1: UTF-16: want UTF-8", name)
-	case len(start) >= 2 && (start[0] == 0 || start[1] == 0):
-		return fmt.Errorf("%s:1: a zero byte (UTF-16, or not text): want UTF-8", name)
-	case startsWith(r, "PAR1\x15"):
-		return fmt.Errorf("%s:1: a Parquet file: want a name that ends in .parquet, or ds_type: parquet", name)
-	case string(start) == "\xEF\xBB\xBF":
-		_, err := r.Discard(3)
-		return err
-	}
-	return nil
-}
-
-func startsWith(r *bufio.Reader, text string) bool {
-	start, _ := r.Peek(len(text))
-	return string(start) == text
-}
-
-// Names returns the names of the fields: in the order of a table's columns, or else sorted.
+// Names returns the names of the fields: in the order of the file, or else sorted.
 func (r Record) Names() []string {
 	if r.Columns != nil {
 		return r.Columns

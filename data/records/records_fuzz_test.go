@@ -87,11 +87,25 @@ func FuzzJSONArray(f *testing.F) {
 }
 
 func FuzzCSV(f *testing.F) {
-	fuzzFormat(f, "x.csv", string(inFormat(f, ".csv", tenRecords)), "a,b\n\"1\r\n\"\"\",2\n3", "a\n\"", "a,a", "\xEF\xBB\xBF\"a\"\n\xff")
+	fuzzFormat(f, "x.csv", string(inFormat(f, ".csv", tenRecords)), "a,b\n\"1\r\n\"\"\",2\n3", "a\n\"", "a,a", "\xEF\xBB\xBF\"a\"\n\xff", "sep=;\n;a;;\n0;1,5;;\n;;;", "\xff\xfea\x00,\x00b\x00")
 }
 
 func FuzzTSV(f *testing.F) {
 	fuzzFormat(f, "x.tsv", string(inFormat(f, ".tsv", tenRecords)), "a\tb\r\n\"1\t2\n\n3", "a\ta", "\t\n\xff\t")
+}
+
+func FuzzFileWithoutExtension(f *testing.F) {
+	fuzzFormat(f, "x", "a\tb\n1\t2\n", strings.Repeat("a||b\n", 5), strings.Repeat("caf\xe9;1\r", 5))
+}
+
+func FuzzXLSX(f *testing.F) {
+	f.Add(`<row r="1"><c r="A1" t="inlineStr"><is><t>a</t></is></c></row><row r="3"><c r="B3" s="1"><v>4.5</v></c><c t="b"><v>1</v></c></row>`)
+	f.Add(`<row r="9999999999"><c r="XFD1" t="s"><v>-1</v></c></row>`)
+	f.Fuzz(func(t *testing.T, rows string) {
+		for _, r := range fuzzRecords(t, "x.xlsx", workbookWithXML(t, rows), job.Dataset{}) {
+			checkUTF8(t, r.Fields)
+		}
+	})
 }
 
 func FuzzText(f *testing.F) {
@@ -100,10 +114,10 @@ func FuzzText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, times uint16) {
 		data = bytes.Repeat(data, 1+int(times)/(1+len(data)))
 		var text []byte
-		for _, r := range fuzzRecords(t, "x.txt", data, job.Dataset{}) {
+		for _, r := range fuzzRecords(t, "x.txt", data, job.Dataset{DsType: "text"}) {
 			text = append(text, r.Fields["text"].(string)...)
 		}
-		if text != nil && utf8.Valid(data) && len(data) < 1<<16 && !bytes.HasSuffix(data, text) {
+		if text != nil && utf8.Valid(data) && !bytes.Contains(data, []byte{0}) && len(data) < 1<<16 && !bytes.HasSuffix(data, text) {
 			t.Errorf("%d bytes of text from %d", len(text), len(data))
 		}
 	})

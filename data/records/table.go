@@ -1,50 +1,183 @@
 package records
 
 import (
-	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
-	"github.com/dustin/go-humanize/english"
+	"carillon/job"
 )
 
-// table turns the cells of a CSV or TSV file into records.
+// table turns the rows of a CSV, TSV or Excel file into records. It has all of them, because the last row may
+// decide what a column is.
 type table struct {
-	name    string
-	columns []string
+	file    *File
+	rows    []row    // not returned yet
+	header  []string // the names as the file or the recipe has them; nil if neither has
+	columns []string // the names of the fields
+	places  []int    // for each of columns, the place of its cells in a row
+	width   int      // cells of a row, with those of empty columns
 }
 
-// newTable checks the column names, which are from the recipe or the header line.
-func newTable(name string, columns []string) (table, error) {
-	for i, c := range columns {
-		if firstIndex := slices.Index(columns, c); firstIndex < i {
-			return table{}, fmt.Errorf("%s:1: columns %d and %d are both named %q: want different names", name, firstIndex+1, i+1, c)
+func newTable(f *File, rows []row, d job.Dataset) (*table, error) {
+	t := &table{file: f, rows: rows}
+	if t.dropEmptyRows(); len(t.rows) == 0 {
+		return nil, fmt.Errorf("%s: empty", f.Name)
+	}
+	if err := t.findHeader(d); err != nil {
+		return nil, err
+	}
+	if err := t.nameColumns(); err != nil {
+		return nil, err
+	}
+	t.findDecimalMarks(d.Delimiter)
+	return t, nil
+}
+
+// dropEmptyRows drops the rows of several cells that are all empty, as Excel writes them below a table.
+func (t *table) dropEmptyRows() {
+	n := len(t.rows)
+	t.rows = slices.DeleteFunc(t.rows, func(r row) bool { return len(r.cells) > 1 && areBlank(r.cells) })
+	if n > len(t.rows) {
+		t.file.note("%s left out", plural(n-len(t.rows), "empty row"))
+	}
+}
+
+// findHeader takes the names of the columns from the recipe or the first row, if it has them.
+func (t *table) findHeader(d job.Dataset) error {
+	first, named := t.rows[0], d.Header != nil && *d.Header
+	if d.Header == nil && len(d.Columns) == 0 {
+		if named = hasHeader(t.rows); !named {
+			t.file.note("no header: the first line is a record, and the columns are called column1, column2, ... (header: true or columns say otherwise)")
 		}
 	}
-	return table{name, columns}, nil
+	if named {
+		t.header, t.rows = first.cells, t.rows[1:]
+	}
+	if len(d.Columns) > 0 {
+		t.header = d.Columns
+	}
+	if t.width = len(t.header); t.header == nil {
+		t.width = len(first.cells)
+	}
+	if i := slices.IndexFunc(t.header, notUTF8); i >= 0 {
+		return fmt.Errorf("%s:%d: header line: not UTF-8 in column %d: want UTF-8", t.file.Name, first.line, i+1)
+	}
+	return nil
 }
 
-// row makes a record of the cells of one row.
-func (t table) row(from string, cells []string) (Record, error) {
-	if len(cells) != len(t.columns) {
-		return Record{}, Errorf(from, "%s, want %d (%s)", english.Plural(len(cells), "cell", ""), len(t.columns), strings.Join(t.columns, ", "))
+// nameColumns names the columns, and leaves out those with neither a name nor a value.
+func (t *table) nameColumns() error {
+	for i := range t.width {
+		name := t.nameOf(i)
+		if name == "" {
+			continue
+		}
+		if k := slices.Index(t.columns, name); k >= 0 {
+			return fmt.Errorf("%s:1: columns %d and %d are both named %q: want different names", t.file.Name, t.places[k]+1, i+1, name)
+		}
+		t.columns, t.places = append(t.columns, name), append(t.places, i)
 	}
-	if len(cells) > 1 && slices.Equal(cells, t.columns) {
-		return Record{}, Errorf(from, "the column names again; want a record (set columns only for files without a header line)")
+	if n := t.width - len(t.columns); n > 0 {
+		t.file.note("%s without a name left out", plural(n, "empty column"))
 	}
-	fields := make(map[string]any, len(cells))
-	for i, c := range cells {
-		fields[t.columns[i]] = c
+	return nil
+}
+
+// nameOf returns the name of the i-th column, or "" if it is left out.
+func (t *table) nameOf(i int) string {
+	name, cells := "", column(t.rows, i)
+	if t.header != nil {
+		name = strings.TrimSpace(t.header[i])
+	}
+	switch unnamed := name == "" || name == "Unnamed: "+strconv.Itoa(i); { // what pandas makes of an empty name
+	case !unnamed:
+		return name
+	case areBlank(cells):
+		return ""
+	case i == 0 && t.header != nil && !slices.ContainsFunc(cells, notWhole):
+		return t.file.nameIndex(t.header)
+	case name == "" && t.header != nil:
+		t.file.note("column %d has no name, and is called column%[1]d", i+1)
+	case name != "":
+		return name
+	}
+	return fmt.Sprint("column", i+1)
+}
+
+// nameIndex returns the name for the row numbers that pandas and R write beside a table's columns.
+func (f *File) nameIndex(taken []string) string {
+	name := "index"
+	for slices.Contains(taken, name) {
+		name += "_"
+	}
+	f.note("the column of row numbers, as pandas writes it, is called %s", name)
+	return name
+}
+
+// findDecimalMarks finds out how each column writes numbers. Excel separates by semicolons where commas are decimal.
+func (t *table) findDecimalMarks(delimiter string) {
+	usual := byte('.')
+	if delimiter == ";" {
+		usual = ','
+	}
+	t.file.decimalMarks = map[string]byte{}
+	for k, name := range t.columns {
+		t.file.decimalMarks[name] = decimalMark(column(t.rows, t.places[k]), usual)
+	}
+}
+
+func (t *table) next() (Record, error) {
+	if len(t.rows) == 0 {
+		return Record{}, io.EOF
+	}
+	from, cells := fmt.Sprintf("%s:%d", t.file.Name, t.rows[0].line), t.rows[0].cells
+	t.rows = t.rows[1:]
+	if err := t.check(cells); err != nil {
+		return Record{}, &Error{from, err}
+	}
+	fields := make(map[string]any, len(t.columns))
+	for k, name := range t.columns {
+		fields[name] = cells[t.places[k]]
 	}
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
-// headerError turns an error in the header line into one that ends the reading.
-func headerError(name string, err error) error {
-	var rowErr *Error
-	if errors.As(err, &rowErr) {
-		return fmt.Errorf("%s: header line: %w", rowErr.From, rowErr.Err)
+// check returns an error if the cells of a row are no record. Only the cells of columns that are left out may lack.
+func (t *table) check(cells []string) error {
+	switch n := len(cells); {
+	case n > t.width, len(t.places) > 0 && n <= t.places[len(t.places)-1]:
+		return fmt.Errorf("%s, want %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
+	case n > 1 && slices.Equal(cells, t.header):
+		return fmt.Errorf("the column names again; want a record (set columns only for files without a header line)")
+	case slices.ContainsFunc(cells, notUTF8):
+		return fmt.Errorf("not UTF-8 in column %d: want UTF-8", slices.IndexFunc(cells, notUTF8)+1)
 	}
-	return emptyAtEOF(name, err)
+	return nil
+}
+
+// column returns the i-th cell of each row that has one.
+func column(rows []row, i int) []string {
+	var cells []string
+	for _, r := range rows {
+		if i < len(r.cells) {
+			cells = append(cells, r.cells[i])
+		}
+	}
+	return cells
+}
+
+func isBlank(cell string) bool { return strings.TrimSpace(cell) == "" }
+func notUTF8(cell string) bool { return !utf8.ValidString(cell) }
+
+func areBlank(cells []string) bool {
+	return !slices.ContainsFunc(cells, func(cell string) bool { return !isBlank(cell) })
+}
+
+func notWhole(cell string) bool {
+	_, err := strconv.Atoi(cell)
+	return err != nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"carillon/job"
 )
@@ -27,12 +28,54 @@ type textReader struct {
 	end         bool
 }
 
-func newText(name string, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	switch d.Type {
-	case "", "text", "completion":
-		return &textReader{name: name, field: cmp.Or(d.FieldText, "text"), r: r}, nil
+// newTextOrTable reads a file whose name says little. It is a table if it looks like one, unless the recipe says that
+// it is text, or wants plain texts from a field that the table lacks.
+func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+	start, _ := r.Peek(bufferSize)
+	asTable := d
+	if asTable.Delimiter = cmp.Or(d.Delimiter, tableDelimiter(withNewlines(string(start)))); d.DsType != "" || asTable.Delimiter == "" {
+		return newText(f, r, d)
 	}
-	return nil, fmt.Errorf("%s: plain text cannot be of type %q: want type completion, or a file in another format (ds_type)", name, d.Type)
+	var text strings.Builder
+	if _, err := r.WriteTo(&text); err != nil {
+		return nil, err
+	}
+	before := len(f.Notes)
+	f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(asTable.Delimiter))
+	t, err := newDelimited(f, withNewlines(text.String()), asTable)
+	if isPlain(d.Type) && (err != nil || !slices.Contains(t.columns, cmp.Or(d.FieldText, "text"))) {
+		f.Notes = f.Notes[:before]
+		return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
+	}
+	return t, err
+}
+
+func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
+
+func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+	if d.Type != "" && !isPlain(d.Type) {
+		return nil, fmt.Errorf("%s: plain text cannot be of type %q: want type completion, or a file in another format (ds_type)", f.Name, d.Type)
+	}
+	f.plainText = true
+	return &textReader{name: f.Name, field: cmp.Or(d.FieldText, "text"), r: r}, checkKeys(f.Name, "text", "encoding", d)
+}
+
+// Lines replaces the records of plain texts by one for each line, without the white space around it. Other records stay.
+func Lines(rows []Record) (all []Record) {
+	lines := map[*File]int{}
+	for _, r := range rows {
+		if r.File == nil || !r.File.plainText {
+			all = append(all, r)
+			continue
+		}
+		for field, text := range r.Fields { // there is one
+			for line := range strings.Lines(text.(string)) {
+				lines[r.File]++
+				all = append(all, Record{Fields: map[string]any{field: strings.TrimSpace(line)}, From: fmt.Sprintf("%s:%d", r.File.Name, lines[r.File]), File: r.File})
+			}
+		}
+	}
+	return all
 }
 
 func (t *textReader) next() (Record, error) {

@@ -1,0 +1,98 @@
+package records
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// delimiters are what is looked for between the cells of a table. Of those that fit equally well the first is taken,
+// because the later ones are commoner inside cells.
+var delimiters = []string{"\t", "||", ";", ",", "|"}
+
+func delimiterName(delimiter string) string {
+	return cmp.Or(map[string]string{"\t": "tabs", ";": "semicolons", ",": "commas"}[delimiter], strconv.Quote(delimiter))
+}
+
+// sample is the start of a text, split at a delimiter.
+type sample struct {
+	text, delimiter string
+	rows            []row
+	fit             float64 // share of the rows with as many cells as the first; 0 if that has one
+}
+
+// newSample splits the whole lines among the first bufferSize bytes of a text.
+func newSample(text, delimiter string) sample {
+	if len(text) >= bufferSize {
+		text = text[:strings.LastIndexByte(text[:bufferSize], '\n')+1]
+	}
+	s := sample{text: text, delimiter: delimiter, rows: splitRows(text, delimiter)}
+	if len(delimiter) == 1 {
+		if quoted, _ := quotedRows(text, delimiter, true); delimiter != "\t" || fitOf(quoted) > fitOf(s.rows) {
+			s.rows = quoted
+		}
+	}
+	s.fit = fitOf(s.rows)
+	return s
+}
+
+func fitOf(rows []row) float64 {
+	if len(rows) == 0 || len(rows[0].cells) < 2 {
+		return 0
+	}
+	return float64(countAsWide(rows)) / float64(len(rows))
+}
+
+// countAsWide returns the number of rows that have as many cells as the first.
+func countAsWide(rows []row) (n int) {
+	for _, r := range rows {
+		if len(r.cells) == len(rows[0].cells) {
+			n++
+		}
+	}
+	return n
+}
+
+// csvDelimiter returns the delimiter of a file that is known to be a table: the one that fits most rows, or a comma if
+// none fits more than half.
+func csvDelimiter(text string) string {
+	best := sample{delimiter: ",", fit: 0.5}
+	for _, delimiter := range delimiters {
+		if s := newSample(text, delimiter); s.fit > best.fit {
+			best = s
+		}
+	}
+	return best.delimiter
+}
+
+// tableDelimiter returns the delimiter of a text that is clearly a table, and "" for prose or code.
+func tableDelimiter(text string) string {
+	for _, delimiter := range delimiters {
+		if newSample(text, delimiter).isTable() {
+			return delimiter
+		}
+	}
+	return ""
+}
+
+// isTable reports whether nearly all lines have the same columns, of which two are filled. Code has tabs at the starts
+// of its lines and semicolons at their ends, and prose has a space after each comma.
+func (s sample) isTable() bool {
+	const nearlyAll, enoughRows = 0.95, 5
+	if s.fit < nearlyAll || len(s.rows) < 2 || s.filledColumns() < 2 {
+		return false
+	}
+	unspaced := strings.Count(s.text, s.delimiter) - strings.Count(s.text, s.delimiter+" ")
+	return s.delimiter == "\t" || len(s.rows) >= enoughRows && unspaced >= countAsWide(s.rows)
+}
+
+// filledColumns returns the number of columns that have a value in most rows.
+func (s sample) filledColumns() (n int) {
+	for i := range s.rows[0].cells {
+		if 2*len(slices.DeleteFunc(column(s.rows, i), isBlank)) > len(s.rows) {
+			n++
+		}
+	}
+	return n
+}

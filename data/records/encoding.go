@@ -1,0 +1,162 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/htmlindex"
+)
+
+const byteOrderMark = "\xEF\xBB\xBF"
+
+// toUTF8 returns the text of a file in UTF-8, without a byte order mark. encoding is the recipe's. Without it the file
+// is UTF-16 if it starts like that. If legacy is set, it may also be Windows-1252, which only all of it can tell.
+func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool) (*bufio.Reader, error) {
+	if encoding == "" {
+		var err error
+		if encoding, err = encodingOfStart(f, r); err != nil {
+			return nil, err
+		}
+	}
+	if encoding != "" || legacy {
+		data, err := io.ReadAll(r)
+		if err == nil {
+			data, err = decode(f, data, encoding)
+		}
+		if err != nil {
+			return nil, err
+		}
+		r = bufio.NewReaderSize(bytes.NewReader(data), bufferSize)
+	}
+	if startsWith(r, byteOrderMark) {
+		_, _ = r.Discard(len(byteOrderMark)) // it is in the buffer
+	}
+	_, err := r.Peek(1)
+	return r, emptyAtEOF(f.Name, err)
+}
+
+func startsWith(r *bufio.Reader, text string) bool {
+	start, _ := r.Peek(len(text))
+	return string(start) == text
+}
+
+// encodingOfStart returns the kind of UTF-16 that a file starts with, or "". It is an error if the file is empty or no text.
+func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
+	start, err := r.Peek(4)
+	isZero := func(i int) bool { return i < len(start) && start[i] == 0 }
+	switch {
+	case len(start) == 0 || err != nil && err != io.EOF:
+		return "", emptyAtEOF(f.Name, err)
+	case startsWith(r, "PAR1\x15"):
+		return "", fmt.Errorf("%s:1: a Parquet file: want a name that ends in .parquet, or ds_type: parquet", f.Name)
+	case startsWith(r, zipMagic):
+		return "", fmt.Errorf("%s:1: a zip file, perhaps of Excel: want a name that ends in .xlsx, or ds_type: xlsx", f.Name)
+	case isZero(0) && isZero(1), isZero(2) && isZero(3):
+		return "", fmt.Errorf("%s:1: zero bytes (UTF-32, or not text): want UTF-8", f.Name)
+	case startsWith(r, "\xFF\xFE"), isZero(1):
+		encoding = "utf-16le"
+	case startsWith(r, "\xFE\xFF"), isZero(0):
+		encoding = "utf-16be"
+	default:
+		return "", nil
+	}
+	f.note("read as UTF-16")
+	return encoding, nil
+}
+
+// decode converts a file to UTF-8. Without an encoding, a file that is UTF-8 for the most part stays as it is, so
+// that only its damaged records are bad.
+func decode(f *File, data []byte, encoding string) ([]byte, error) {
+	if encoding != "" {
+		return decodeAs(f, data, encoding)
+	}
+	if isMostlyUTF8(data) {
+		return data, nil
+	}
+	at := indexInvalidUTF8(data)
+	if !isWestern(data) {
+		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: want UTF-8, or the file's encoding, such as encoding: windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
+	}
+	text, err := decodeAs(f, data, "windows-1252")
+	if err == nil {
+		word, _ := decodeAs(f, wordAt(data, at), "windows-1252") // a part of what was decoded
+		f.note("not UTF-8: read as Windows-1252, which gives %q in line %d (encoding sets another)", word, lineAt(data, at))
+	}
+	return text, err
+}
+
+// decodeAs converts from an encoding with a name of https://encoding.spec.whatwg.org. Bytes that it lacks are an error.
+func decodeAs(f *File, data []byte, name string) ([]byte, error) {
+	e, err := htmlindex.Get(name)
+	if err != nil {
+		return nil, fmt.Errorf("%s: encoding %q is unknown: want a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis", f.Name, name)
+	}
+	text, err := e.NewDecoder().Bytes(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: not %s: %w", f.Name, name, err)
+	}
+	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 { // what decoders put for bad bytes; the file may have it, too
+		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
+			return nil, fmt.Errorf("%s:%d: bytes that are not %s: want UTF-8, or the file's encoding in the key encoding", f.Name, lineAt(text, at), name)
+		}
+	}
+	return text, nil
+}
+
+// isMostlyUTF8 reports whether data has at least as many characters of several bytes as bytes that are not UTF-8.
+func isMostlyUTF8(data []byte) bool {
+	if utf8.Valid(data) {
+		return true
+	}
+	lead := 0
+	for len(data) > 0 {
+		r, n := utf8.DecodeRune(data)
+		if n > 1 {
+			lead++
+		} else if r == utf8.RuneError {
+			lead--
+		}
+		data = data[n:]
+	}
+	return lead >= 0
+}
+
+// isWestern reports whether data looks like text in the Latin alphabet: most bytes beyond ASCII stand alone or in
+// short runs. In Cyrillic, Greek or Chinese text they make whole words.
+func isWestern(data []byte) bool {
+	const long = 4
+	run, inShort, inLong := 0, 0, 0
+	for i := 0; i <= len(data); i++ {
+		switch {
+		case i < len(data) && data[i] >= utf8.RuneSelf:
+			run++
+		case run >= long:
+			inLong, run = inLong+run, 0
+		default:
+			inShort, run = inShort+run, 0
+		}
+	}
+	return inShort >= inLong && bytes.IndexByte(data, 0) < 0
+}
+
+func lineAt(data []byte, at int) int { return 1 + bytes.Count(data[:at], []byte("\n")) }
+
+// wordAt returns the letters around a byte.
+func wordAt(data []byte, at int) []byte {
+	const reach = 15
+	isLetter := func(i int) bool {
+		return i >= max(0, at-reach) && i < min(len(data), at+reach) && (data[i] >= utf8.RuneSelf || unicode.IsLetter(rune(data[i])))
+	}
+	from, to := at, at
+	for isLetter(from - 1) {
+		from--
+	}
+	for isLetter(to) {
+		to++
+	}
+	return data[from:to]
+}

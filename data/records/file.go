@@ -1,0 +1,80 @@
+package records
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+)
+
+// File is what was found out about a file as a whole. All its records share it, and it is complete before the first
+// of them is read.
+type File struct {
+	Name    string
+	Notes   []string            // what was decided about it, for the user: its encoding, that it has no header, ...
+	Classes map[string][]string // Parquet only: for each field with named classes, their names by number
+
+	plainText    bool
+	decimalMarks map[string]byte // tables only: '.' or ',' by column; missing if a column has both
+}
+
+func (f *File) note(format string, args ...any) {
+	f.Notes = append(f.Notes, fmt.Sprintf(format, args...))
+}
+
+// Notes returns what was decided about the files of some records, each note once, after the name of its first file.
+func Notes(rows []Record) (notes []string) {
+	names, seen := map[string][]string{}, map[*File]bool{nil: true}
+	for _, r := range rows {
+		if seen[r.File] {
+			continue
+		}
+		seen[r.File] = true
+		for _, note := range r.File.Notes {
+			if names[note] = append(names[note], r.File.Name); len(names[note]) == 1 {
+				notes = append(notes, note)
+			}
+		}
+	}
+	for i, note := range notes {
+		notes[i] = firstAndCount(names[note]) + ": " + note
+	}
+	return notes
+}
+
+func firstAndCount(files []string) string {
+	if len(files) == 1 {
+		return files[0]
+	}
+	return files[0] + " and " + plural(len(files)-1, "more file")
+}
+
+func plural(n int, what string) string { return english.Plural(n, what, what+"s") }
+
+// Columns returns the names of the fields of some records, in the order of their files. A field that the first record
+// lacks comes after those that it has.
+func Columns(rows []Record) (names []string) {
+	var last []string
+	seen := map[string]bool{}
+	for _, r := range rows {
+		if slices.Equal(r.Names(), last) {
+			continue
+		}
+		last = r.Names()
+		for _, name := range last {
+			if !seen[name] {
+				seen[name], names = true, append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+// Classes returns the names that the record's file has for the classes in a field, by number, or nil. The field has
+// these names, not the numbers.
+func (r Record) Classes(field string) []string {
+	if r.File == nil {
+		return nil
+	}
+	return r.File.Classes[field]
+}

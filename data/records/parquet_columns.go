@@ -1,0 +1,85 @@
+package records
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/parquet-go/parquet-go"
+)
+
+// pandasIndex is the column in which pandas stores an index without a name.
+const pandasIndex = "__index_level_0__"
+
+// feature describes a column in the metadata that Hugging Face's datasets write.
+type feature struct {
+	Type    string   `json:"_type"`
+	Names   []string `json:"names"`
+	Feature *feature `json:"feature"` // of a list's elements
+}
+
+// describeColumns finds the names of the columns and of their classes.
+func (p *parquetReader) describeColumns(f *parquet.File) {
+	for _, c := range f.Root().Columns() {
+		p.columns = append(p.columns, c.Name())
+	}
+	if i := slices.Index(p.columns, pandasIndex); i >= 0 {
+		p.index = p.file.nameIndex(p.columns)
+		p.columns[i] = p.index
+	}
+	var metadata struct {
+		Info struct{ Features map[string]json.RawMessage }
+	}
+	text, _ := f.Lookup("huggingface")
+	_ = json.Unmarshal([]byte(text), &metadata) // other metadata names no classes
+	p.file.Classes = map[string][]string{}
+	for _, name := range p.columns {
+		if names := classesOf(metadata.Info.Features[name]); len(names) > 0 {
+			p.file.Classes[name] = names
+			p.file.note("the numbers in %q are replaced by the file's names for them, %d in all: 0 is %q", name, len(names), names[0])
+		}
+	}
+}
+
+// classesOf returns the names of a ClassLabel, or of a list of them.
+func classesOf(text json.RawMessage) []string {
+	var list []feature // older versions write a list so
+	var f feature
+	if json.Unmarshal(text, &list) == nil && len(list) == 1 {
+		f = list[0]
+	} else if json.Unmarshal(text, &f) == nil && f.Feature != nil {
+		f = *f.Feature
+	}
+	if f.Type != "ClassLabel" {
+		return nil
+	}
+	return f.Names
+}
+
+// rename gives the fields of a row their names, and classes theirs.
+func (p *parquetReader) rename(fields map[string]any) {
+	for name, names := range p.file.Classes {
+		fields[name] = withClassNames(fields[name], names)
+	}
+	if p.index != "" {
+		fields[p.index] = fields[pandasIndex]
+		delete(fields, pandasIndex)
+	}
+}
+
+// withClassNames replaces the numbers of classes by their names. -1 means that there is no label.
+func withClassNames(value any, names []string) any {
+	switch v := value.(type) {
+	case []any:
+		for i := range v {
+			v[i] = withClassNames(v[i], names)
+		}
+	case json.Number:
+		switch n, err := v.Int64(); {
+		case n == -1:
+			return nil
+		case err == nil && 0 <= n && n < int64(len(names)):
+			return names[n]
+		}
+	}
+	return value
+}

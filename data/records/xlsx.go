@@ -1,0 +1,178 @@
+package records
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/xuri/excelize/v2"
+
+	"carillon/job"
+)
+
+const zipMagic = "PK\x03\x04"
+
+// workbook is an Excel file.
+type workbook struct {
+	*excelize.File
+	size       int64        // of the file, in bytes
+	dateStyles map[int]bool // for each style that was seen, whether it is a date's
+}
+
+// openXLSX reads one sheet of an Excel file as a table.
+func openXLSX(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
+	at, size, err := randomAccess(f.Name, in)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows, err := readSheet(f, io.NewSectionReader(at, 0, size), d.Sheet)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", f.Name, err)
+	}
+	t, err := newTable(f, rows, d)
+	return t, io.NopCloser(nil), err
+}
+
+func readSheet(f *File, in *io.SectionReader, sheet string) (rows []row, err error) {
+	defer func() {
+		if p := recover(); p != nil { // of the library
+			err = fmt.Errorf("broken Excel file: %v", p)
+		}
+	}()
+	limit := max(alwaysExpanded, maxExpansion*in.Size())
+	file, err := excelize.OpenReader(in, excelize.Options{UnzipSizeLimit: limit, UnzipXMLSizeLimit: limit})
+	if err != nil {
+		return nil, fmt.Errorf("not an Excel file that can be read (%w): want .xlsx without a password", err)
+	}
+	defer file.Close()
+	b := workbook{file, in.Size(), map[int]bool{}}
+	if sheet, err = b.choose(f, sheet); err != nil {
+		return nil, err
+	}
+	return b.rows(sheet)
+}
+
+// choose returns the wanted sheet, or else the first visible one.
+func (b workbook) choose(f *File, wanted string) (string, error) {
+	sheets := b.GetSheetList()
+	i := slices.IndexFunc(sheets, func(sheet string) bool {
+		visible, _ := b.GetSheetVisible(sheet)
+		return sheet == wanted || wanted == "" && visible
+	})
+	if i < 0 {
+		return "", fmt.Errorf("no sheet %q: want one of %q", wanted, sheets)
+	}
+	if wanted == "" && len(sheets) > 1 {
+		f.note("only the sheet %q of %q is read (sheet names another)", sheets[i], sheets)
+	}
+	return sheets[i], nil
+}
+
+// rows returns the rows of a sheet that have a cell, all of one width.
+func (b workbook) rows(sheet string) ([]row, error) {
+	rows, err := b.cells(sheet, excelize.Options{RawCellValue: true})
+	if err != nil {
+		return nil, err
+	}
+	shown, err := b.cells(sheet, excelize.Options{})
+	if err != nil {
+		return nil, err
+	}
+	for line, cells := range rows {
+		for i, text := range shown[line] {
+			if i < len(cells) && text != cells[i] {
+				cells[i] = b.value(sheet, line, i, cells[i], text)
+			}
+		}
+	}
+	return rectangle(rows), nil
+}
+
+// cells returns the cells of a sheet, by the number of their row. A sheet stores no empty cells, so a small file could
+// fill the memory with them.
+func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, error) {
+	const cellBytes = 16
+	it, err := b.Rows(sheet)
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	rows, width := map[int][]string{}, 0
+	for line := 1; it.Next(); line++ {
+		cells, err := it.Columns(o)
+		if width = max(width, len(cells)); line > excelize.TotalRows || tooExpanded(cellBytes*int64(width)*int64(len(rows)), b.size) {
+			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV", maxExpansion)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("sheet %q, row %d: %w", sheet, line, err)
+		}
+		if len(cells) > 0 {
+			rows[line] = cells
+		}
+	}
+	return rows, it.Error()
+}
+
+// rectangle sorts rows by their number, and fills them up with empty cells.
+func rectangle(byLine map[int][]string) (rows []row) {
+	width := 0
+	for line, cells := range byLine {
+		rows, width = append(rows, row{line, cells}), max(width, len(cells))
+	}
+	for i, r := range rows {
+		rows[i].cells = append(r.cells, make([]string, width-len(r.cells))...)
+	}
+	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.line, b.line) })
+	return rows
+}
+
+// value returns the text of a cell that Excel shows otherwise than it stores it. A number has all its digits and no
+// currency, and a date is written as in ISO 8601.
+func (b workbook) value(sheet string, line, i int, stored, shown string) string {
+	x, isNumber := plainNumber(stored)
+	switch {
+	case !isNumber:
+		return stored
+	case shown == "TRUE" || shown == "FALSE":
+		return shown
+	case !b.isDate(sheet, line, i):
+		return strconv.FormatFloat(x, 'f', -1, 64)
+	}
+	props, _ := b.GetWorkbookProps() // without them, days count from 1900
+	t, err := excelize.ExcelDateToTime(x, props.Date1904 != nil && *props.Date1904)
+	if err != nil || x < 1 { // a time of day
+		return shown
+	}
+	return strings.TrimSuffix(t.Round(time.Second).Format(time.DateTime), " 00:00:00")
+}
+
+// isDate reports whether a cell has the format of a date or a time.
+func (b workbook) isDate(sheet string, line, i int) bool {
+	cell, _ := excelize.CoordinatesToCellName(i+1, line)
+	id, _ := b.GetCellStyle(sheet, cell) // after an error it is 0, the general format
+	if _, seen := b.dateStyles[id]; !seen {
+		b.dateStyles[id] = b.isDateStyle(id)
+	}
+	return b.dateStyles[id]
+}
+
+// isDateStyle knows the built-in formats by their numbers (ECMA-376, part 1, 18.8.30).
+func (b workbook) isDateStyle(id int) bool {
+	style, err := b.GetStyle(id)
+	if err != nil {
+		return false
+	}
+	if style.CustomNumFmt != nil {
+		return strings.ContainsAny(literals.ReplaceAllString(*style.CustomNumFmt, ""), "dDmMyYhH")
+	}
+	n := style.NumFmt
+	return 14 <= n && n <= 22 || 27 <= n && n <= 36 || 45 <= n && n <= 47 || 50 <= n && n <= 58
+}
+
+// literals are the parts of a number format that stand for no digit.
+var literals = regexp.MustCompile(`"[^"]*"|\[[^]]*]|[\\_*].`)
