@@ -39,7 +39,8 @@
 //
 // # Failure
 //
-// A record that cannot be used is an error that names file, line and field. Two other
+// A record whose text, label or answer is missing is left out and counted. Any other
+// record that cannot be used is an error that names file, line and field. Two other
 // errors are an example without any token to train on, and one that the chat template
 // refuses. With on_bad_row: skip the Report counts all these instead. It also counts what
 // is dropped on purpose (long examples, duplicates). Nothing is skipped silently.

@@ -34,8 +34,9 @@ func (c *Corpus) dropUnlabelled(labels []string) {
 }
 
 // NameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
-// has only numbers, from 0.
+// has only numbers, from 0. Labels also replace a file's own names, by number, if they are as many and all differ.
 func (c *Corpus) NameClasses(labels []string) {
+	c.renameFileClasses(labels)
 	found := map[string]bool{}
 	for _, x := range c.examples {
 		found[x.Label] = true
@@ -47,6 +48,38 @@ func (c *Corpus) NameClasses(labels []string) {
 		number, _ := strconv.Atoi(x.Label)
 		c.examples[i].Label = labels[number]
 	}
+}
+
+func (c *Corpus) renameFileClasses(labels []string) {
+	own := c.fileClasses()
+	isShared := func(name string) bool {
+		return slices.ContainsFunc(labels, func(label string) bool { return spellingKey(label) == spellingKey(name) })
+	}
+	if len(own) != len(labels) || slices.ContainsFunc(own, isShared) {
+		return
+	}
+	for i, x := range c.examples {
+		if number := slices.Index(own, x.Label); number >= 0 {
+			c.examples[i].Label = labels[number]
+		}
+	}
+}
+
+// fileClasses returns the names that the first data set's file has for its classes, by number, or nil.
+func (c *Corpus) fileClasses() []string {
+	if len(c.report.Sources) == 0 {
+		return nil
+	}
+	return c.report.Sources[0].Classes
+}
+
+// inFileOrder sorts labels by their numbers in the file, if it has a number for each.
+func (c *Corpus) inFileOrder(labels []string) []string {
+	ordered := slices.DeleteFunc(slices.Clone(c.fileClasses()), func(name string) bool { return !slices.Contains(labels, name) })
+	if !slices.Equal(slices.Sorted(slices.Values(ordered)), slices.Sorted(slices.Values(labels))) {
+		return labels
+	}
+	return ordered
 }
 
 // areNumbered reports whether all labels are among the numbers from 0 to n-1.

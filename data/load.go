@@ -32,6 +32,7 @@ func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 		return nil, err
 	}
 	c := &Corpus{examples: examples, report: report}
+	c.mergeSpellings(spec.Labels)
 	c.dropDuplicates(spec.DatasetExactDeduplication)
 	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
 		c.chooseSplit(spec.Seed)

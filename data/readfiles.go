@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -15,9 +16,9 @@ const maxBadRowErrors = 3
 
 // readFiles reads the files of a data set.
 func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, env Env) ([]schema.Example, Source, error) {
-	c, n := &collector{d: d, groupBy: spec.GroupBy, skipBadRows: spec.OnBadRow == "skip"}, 0
+	c, n := &collector{d: d, labels: spec.Labels, groupBy: spec.GroupBy, skipBadRows: spec.OnBadRow == "skip"}, 0
 	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if err == nil {
+		if c.seeFile(r); err == nil {
 			err = c.add(r)
 		} else {
 			err = c.handleRowError(r, err)
@@ -30,12 +31,16 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, env Env) ([]sc
 		}
 	}
 	err := c.detectSchema()
+	if err == nil {
+		err = c.finish()
+	}
 	return c.examples, c.source, err
 }
 
 // collector turns the records of one data set into examples.
 type collector struct {
 	d           job.Dataset
+	labels      []string // the recipe's
 	groupBy     string
 	skipBadRows bool // count bad records and continue
 	firstRows   []records.Record
@@ -43,6 +48,7 @@ type collector struct {
 	schema      schema.Schema
 	examples    []schema.Example
 	source      Source
+	tally
 }
 
 // add takes a record. The first records are kept until the schema is known.
@@ -68,6 +74,8 @@ func (c *collector) detectSchema() error {
 	}
 	c.detected = true
 	c.source.Dataset, c.source.Guessed = c.schema.Dataset(c.d), c.schema.Guessed()
+	c.source.Classes = c.firstRows[0].Classes(c.source.FieldLabel)
+	c.schema.Classes = slices.Concat(c.labels, c.source.Classes)
 	for _, r := range c.firstRows {
 		if err := c.handleRowError(r, c.addExample(r)); err != nil {
 			return err
@@ -80,6 +88,9 @@ func (c *collector) detectSchema() error {
 // addExample makes an example of a record.
 func (c *collector) addExample(r records.Record) error {
 	x, err := c.schema.Example(r)
+	if c.leavesOut(r, err) {
+		return nil
+	}
 	var bad *records.Error
 	if errors.As(err, &bad) {
 		bad.Err = fmt.Errorf("%w (on_bad_row: skip leaves such records out)", bad.Err)
@@ -92,6 +103,7 @@ func (c *collector) addExample(r records.Record) error {
 			return err
 		}
 	}
+	c.seeNumber(x, c.source.FieldLabel)
 	c.examples = append(c.examples, x)
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 var badLines = strings.Join([]string{
 	`{"prompt":"1","completion":"a"}`, `{"prompt":"2",`, `{"prompt":"3","completion":"a"}`,
 	`{"prompt":"4"}`, `{"prompt":"5","completion":"a"}`, "{\"prompt\":\"\xff\"}",
-	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":null}`, `{"prompt":"9","completion":"a"}`,
+	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":8}`, `{"prompt":"9","completion":"a"}`,
 }, "\n")
 
 func TestOnBadRow(t *testing.T) {
@@ -49,12 +49,12 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		{"x.csv", "text\na\n\"b\"c\nd\n", "x.csv:3: a stray quote"},
 		{"x.json", `[{"text":"a"} {"text":"b"}]`, "x.json:1: broken JSON"},
 		{"x.csv", "a,a\n1,2\n", "both named"},
-		{"x.tsv", "a\xff\n1\n", "x.tsv:1: header line: not UTF-8"},
-		{"x.jsonl", "{\"text\":\"a\"}", "x.jsonl: columns: want a csv or tsv file, but this is jsonl"},
+		{"x.tsv", "é\xff\n1\n", "x.tsv:1: header line: not UTF-8"},
+		{"x.jsonl", "{\"text\":\"a\"}", "x.jsonl: columns has no effect on a file of the format jsonl"},
 		{"x.jsonl", "[]\n{\n", `no examples: 2 records, all bad; the first: x.jsonl:1`},
 	} {
 		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, tt.name, tt.text), Type: schema.TypeText}}, OnBadRow: "skip"}
-		if strings.Contains(tt.want, "columns: want") {
+		if strings.Contains(tt.want, "columns has") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
 		if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), tt.want) {

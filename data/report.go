@@ -17,7 +17,8 @@ import (
 // Report counts what was read, used and dropped. Concatenated texts count as the pieces
 // that they are cut into.
 type Report struct {
-	Sources []Source
+	Sources   []Source
+	Spellings []Spelling
 
 	Task, Method, Balance string // task_type, method and balance of the recipe
 	SequenceLen           int
@@ -74,6 +75,9 @@ type Source struct {
 	BadRows      int              // skipped
 	BadRowErrors []string         // the first few errors
 	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
+	Incomplete   []records.Record // left out, because a value that an example needs is missing
+	Classes      []string         // the file's own names of its classes, by number
+	Notes        []string         // what was decided about its files and cells
 }
 
 // Fill returns the share of the training rows' tokens that are not padding, if each row
@@ -85,11 +89,14 @@ func (r Report) Fill() float64 {
 	return float64(r.Tokens) / float64(r.PaddedTokens)
 }
 
-// String returns a line for each source, then one for each non-empty fact. It leaves out the Warnings.
+// String returns a line for each source and each of the Notes, then one for each non-empty fact. It leaves out the Warnings.
 func (r Report) String() string {
 	var b strings.Builder
 	for _, s := range r.Sources {
 		fmt.Fprintln(&b, s)
+	}
+	for _, note := range r.Notes() {
+		fmt.Fprintln(&b, note)
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, line := range r.lines() {
@@ -265,7 +272,7 @@ func percent(n, of int) string {
 func (r Report) Removed() int {
 	n := r.Dropped + r.Unusable + r.Unlabelled
 	for _, s := range r.Sources {
-		n += s.BadRows
+		n += s.BadRows + len(s.Incomplete)
 	}
 	if r.DuplicatesDropped {
 		n += r.Duplicates

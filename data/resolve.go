@@ -145,7 +145,7 @@ func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 		}
 	}
 	if len(spec.Labels) == 0 {
-		spec.Labels = sortedLabels(counts)
+		spec.Labels = c.inFileOrder(sortedLabels(counts))
 	}
 	for _, label := range sortedLabels(counts) {
 		if !slices.Contains(spec.Labels, label) {

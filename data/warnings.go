@@ -21,6 +21,8 @@ func (r Report) Warnings() []string {
 		plural(r.Examples, "example"), r.Method, enough)
 	few, many := r.extremes()
 	warn(many.Train > 10*few.Train && r.Balance == "none", "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
+	incomplete, records := r.incomplete()
+	warn(20*incomplete > records, "%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)", percent(incomplete, records))
 	warn(r.EmptyCompletions > 0, "%s without text: the model learns to answer nothing", plural(r.EmptyCompletions, "completion"))
 	warn(r.MaybeUnlabelled, `the label -1 counts as a class; if it means that there is no label, set labels: ["0", "1"]`)
 	warn(r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) && r.Task == job.MaskedLM, "texts are very short: at least one token of each is masked, which is more than mlm_probability %v",

@@ -18,6 +18,8 @@ type Data struct {
 	Examples []schema.Example
 	Skipped  []records.Record // that could not be read, with on_bad_row: skip
 
+	Incomplete []records.Record // that lack their text or their answer
+
 	// spec says how the examples become an input: Input and ChatTemplate, which replace the model's, and EvalExamples.
 	// It has the task and the labels if the data is a recipe's.
 	spec job.Spec
@@ -30,7 +32,7 @@ var ErrNothingHeldOut = errors.New("nothing is held out: set val_set_size or tes
 func HeldOut(c *data.Corpus, spec job.Spec) (*Data, error) {
 	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return !x.HeldOut })}
 	for _, s := range c.Sources()[len(spec.Datasets):] {
-		d.Skipped = append(d.Skipped, s.Skipped...)
+		d.Skipped, d.Incomplete = append(d.Skipped, s.Skipped...), append(d.Incomplete, s.Incomplete...)
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(ErrNothingHeldOut)
@@ -75,17 +77,21 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+	for _, note := range c.Notes() {
+		m.loader.env.Note(note)
+	}
 	if m.Task == job.SeqCls {
 		c.NameClasses(m.Labels)
 	}
 	if spec.Input = m.Input; !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}
-	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, spec: spec}, nil
+	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
 }
 
 // readAsTrained reads a spec's only data set with the first of the model's readings that its records fit.
 func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (c *data.Corpus, first error) {
+	spec.Labels = m.Labels
 	for _, d := range m.readings(ctx, spec.Datasets[0]) {
 		spec.Datasets = []job.Dataset{d}
 		c, err := data.Load(ctx, spec, m.loader.env)
@@ -101,8 +107,8 @@ func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (c *data.Corpu
 func (m *Model) readings(ctx context.Context, d job.Dataset) (all []job.Dataset) {
 	if trained := m.Input.Dataset; trained != nil && d.Type == "" {
 		same := *trained
-		same.Path, same.FieldText, same.FieldLabel = d.Path, cmp.Or(d.FieldText, same.FieldText), cmp.Or(d.FieldLabel, same.FieldLabel)
-		all = append(all, same)
+		same.FieldText, same.FieldLabel = cmp.Or(d.FieldText, same.FieldText), cmp.Or(d.FieldLabel, same.FieldLabel)
+		all = append(all, same.InFileOf(d))
 	}
 	if !job.IsLabelled(m.Task) || d.Type != "" {
 		return append(all, d)

@@ -76,6 +76,9 @@ func newOutcomes(d *Data) []Outcome {
 	for _, r := range d.Skipped {
 		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "bad record"})
 	}
+	for _, r := range d.Incomplete {
+		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "a value is missing"})
+	}
 	return all
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
+	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model/infer"
@@ -50,11 +51,23 @@ func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 	inputs, err := schema.ReadInputs(ctx, m.loader.env.Hub(), d)
 	if errors.Is(err, schema.ErrNoText) && !named && d.FieldText2 == "" {
 		d.FieldText = ""
-		if inputs, err := schema.ReadInputs(ctx, m.loader.env.Hub(), d); err == nil {
-			return inputs, nil
+		if usual, errUsual := schema.ReadInputs(ctx, m.loader.env.Hub(), d); errUsual == nil {
+			inputs, err = usual, nil
 		}
 	}
+	m.noteFiles(inputs)
 	return inputs, job.BadInput(err)
+}
+
+// noteFiles tells what was decided about the files of some inputs.
+func (m *Model) noteFiles(inputs []schema.Input) {
+	rows := make([]records.Record, len(inputs))
+	for i, in := range inputs {
+		rows[i] = in.Record
+	}
+	for _, note := range records.Notes(rows) {
+		m.loader.env.Note(note)
+	}
 }
 
 // PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is an
@@ -92,6 +105,9 @@ func (m *Model) checkPredicts() error {
 func (m *Model) problem(in schema.Input, o PredictOptions) string {
 	if in.Problem == "" && strings.TrimSpace(in.Text) == "" {
 		return "the text is empty"
+	}
+	if in.Problem == "" && in.Text2 == "" && m.Input.Text2 != "" {
+		return fmt.Sprintf("the model is for pairs of texts: want a file with the fields %q and %q", m.Input.Text, m.Input.Text2)
 	}
 	if in.Problem != "" || !m.Generates() {
 		return in.Problem

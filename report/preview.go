@@ -84,7 +84,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples, "warnings": append([]string{}, report.Warnings()...),
 		"training_examples": report.Examples, "held_out_examples": report.HeldOutExamples, "training_rows": report.Train, "held_out_rows": report.HeldOut,
 		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
-		"duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
+		"notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"carillon/run"
 )
 
 // initFlags are the flags of init.
@@ -21,7 +23,7 @@ func initCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init FILE --base MODEL [-o RECIPE]",
 		Short: "Writes a recipe for your data, with settings that suit it",
-		Long: `Looks at a file of data (CSV, TSV, JSON lines, JSON or Parquet) and at the base model, and writes
+		Long: `Looks at a file of data (CSV, TSV, Excel, JSON lines, JSON or Parquet) and at the base model, and writes
 a recipe with comments. The settings follow from the task, the amount of data, its lengths and the
 size of the model. "carillon train FILE --base MODEL" does the same and trains at once.`,
 		Example: `  carillon init mails.csv --base models/minilm --label category
@@ -62,6 +64,9 @@ func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {
 		return nil, err
+	}
+	for _, note := range p.Report().Notes() {
+		v.show(run.Note{Text: note})
 	}
 	return p.Commented()
 }

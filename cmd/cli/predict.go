@@ -36,8 +36,8 @@ func predictCommand() *cobra.Command {
 		Use:   "predict [--base MODEL] [--adapter ADAPTER] FILE | TEXT... | -",
 		Short: "Applies a trained model to new texts: classes, numbers or answers",
 		Long: `Applies a trained model to new texts. A classifier gives each text a class and its probability, a
-regression a number, and a language model an answer. The texts are those of a FILE (CSV, TSV, JSON
-lines, JSON or Parquet), of the command line, or with - the lines of standard input.
+regression a number, and a language model an answer. The texts are those of a FILE (CSV, TSV, Excel,
+JSON lines, JSON, Parquet, or the lines of a text), of the command line, or with - the lines of standard input.
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
 prediction and probability, or answer. --out writes them to a file; its extension, .csv or .jsonl,

@@ -59,9 +59,9 @@ func guessLabelType(field string, named []namedField, first []records.Record) (s
 	numbers, names, fraction := map[float64]bool{}, 0, false
 	for _, r := range first {
 		value, _ := records.LookUp(r.Fields, field)
-		number, ok := numberOf(value)
+		number, ok := r.Number(field)
 		if !ok {
-			if value != nil && value != "" {
+			if !records.Missing(value) {
 				names++
 			}
 			continue

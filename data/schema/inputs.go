@@ -42,7 +42,7 @@ var ErrNoText = errors.New("which field has the text?")
 
 // ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and
 // field_text and field_text2, matter. Without these the texts are in fields with a usual name, or in
-// the only field.
+// the only field. Each line of a plain text is a record.
 func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input, error) {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, client, d) {
@@ -51,7 +51,7 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 		}
 		rows = append(rows, r)
 	}
-	if len(rows) == 0 {
+	if rows = records.Lines(rows); len(rows) == 0 {
 		return nil, fmt.Errorf("%s: there are no records", d.Path)
 	}
 	if present := records.FieldNames(rows); len(present) == 1 && d.FieldText == "" {

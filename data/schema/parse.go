@@ -1,10 +1,13 @@
 package schema
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,6 +29,29 @@ func (p *rowParser) fail(format string, args ...any) {
 	}
 }
 
+// ErrMissing is in the chain of the error for a record that has a field, but no value in it.
+var ErrMissing = errors.New("a value is missing")
+
+// missingError is an ErrMissing with a text of its own.
+type missingError string
+
+func (e missingError) Error() string { return string(e) }
+func (missingError) Unwrap() error   { return ErrMissing }
+
+// lack is fail for a missing value.
+func (p *rowParser) lack(format string, args ...any) {
+	p.fail("%w", missingError(fmt.Sprintf(format, args...)))
+}
+
+// label returns the label field, which must not be missing. In a text NA is a word, but here it marks a gap.
+func (p *rowParser) label() any {
+	value := p.value(keyLabel)
+	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.Classes, text) {
+		p.lack("field %q is %s, want %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
+	}
+	return value
+}
+
 // value returns the field of a part.
 func (p *rowParser) value(key string) any {
 	name := p.fields[key]
@@ -37,7 +63,7 @@ func (p *rowParser) value(key string) any {
 		}
 		p.fail("no field %q, which type %s needs; the fields are %s", name, typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
 	} else if value == nil {
-		p.fail("field %q is null, want %s", name, p.expected(key))
+		p.lack("field %q is null, want %s", name, p.expected(key))
 	}
 	return value
 }
@@ -59,7 +85,7 @@ func (p *rowParser) expected(key string) string {
 func (p *rowParser) text(key string) string {
 	text := p.textOrEmpty(key)
 	if text == "" {
-		p.fail("field %q is empty: want text", p.fields[key])
+		p.lack("field %q is empty: want text", p.fields[key])
 	}
 	return text
 }
@@ -85,9 +111,9 @@ func (p *rowParser) optionalText(key string) string {
 
 // class returns the class name in the label field.
 func (p *rowParser) class() string {
-	value := p.value(keyLabel)
+	value := p.label()
 	label, ok := className(value)
-	number, isNumber := numberOf(value)
+	number, isNumber := p.row.Number(p.fields[keyLabel])
 	switch {
 	case p.err != nil:
 	case !ok:
@@ -102,8 +128,8 @@ func (p *rowParser) class() string {
 
 // number returns the number in the label field.
 func (p *rowParser) number() float64 {
-	value := p.value(keyLabel)
-	number, ok := numberOf(value)
+	value := p.label()
+	number, ok := p.row.Number(p.fields[keyLabel])
 	if ok && math.Abs(number) <= math.MaxFloat32 {
 		return number
 	}
@@ -122,20 +148,10 @@ func className(value any) (string, bool) {
 		if _, err := v.Int64(); err == nil {
 			return v.String(), true
 		}
-		number, _ := numberOf(v)
+		number, _ := v.Float64()
 		return strconv.FormatFloat(number, 'f', -1, 64), true
 	}
 	return "", false
-}
-
-// numberOf returns a label as a number. ok is false if it is not a finite number.
-func numberOf(value any) (number float64, ok bool) {
-	text, ok := value.(string)
-	if n, isNumber := value.(json.Number); isNumber {
-		text, ok = n.String(), true
-	}
-	number, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
-	return number, ok && err == nil && !math.IsNaN(number) && !math.IsInf(number, 0)
 }
 
 func isText(value any) bool { _, ok := value.(string); return ok }

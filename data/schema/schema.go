@@ -71,6 +71,9 @@ type Schema struct {
 	guessed bool              // the type is guessed, not set in the recipe
 
 	rolesToTrain []string // roles of chat templates; none: the assistant
+
+	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
+	Classes []string
 }
 
 // New returns the schema of a data set: the schema of its type, or the only one that fits

@@ -197,7 +197,7 @@ func TestBadRows(t *testing.T) {
 		{"", `{"text":"a","label":"1"}`, `{"text":"a","label":"0.5"}`, `field "label" is 0.5, a fraction`},
 		{"", `{"text":"a","text2":"b","label":1}`, `{"text":"a","label":1}`, `no field "text2"`},
 		{"", `{"text":"a","score":1}`, `{"text":"a","score":"high"}`, `field "score" is "high", want a number`},
-		{"", `{"text":"a","score":1}`, `{"text":"a","score":"NaN"}`, `field "score" is "NaN", want a number`},
+		{"", `{"text":"a","score":1}`, `{"text":"a","score":"NaN"}`, `field "score" is NaN, want a number`},
 		{"", `{"text":"a","score":1}`, `{"text":"a","score":1e300}`, `field "score" is 1e300, want a number`},
 		{"", `{"text":"a","score":1}`, `{"text":"a","score":true}`, `field "score" is the boolean true, want a number`},
 		{"", `{"source":"a","target":"b"}`, `{"source":"a","target":""}`, `field "target" is empty`},

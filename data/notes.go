@@ -1,0 +1,84 @@
+package data
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+)
+
+// Notes returns what was decided while the data was read, one sentence each: about its files, records without a
+// value, and the spellings of classes.
+func (r Report) Notes() (notes []string) {
+	for _, s := range r.Sources {
+		notes = append(notes, s.Notes...)
+	}
+	if text := r.spellingsNote(); text != "" {
+		notes = append(notes, text)
+	}
+	return notes
+}
+
+// Notes returns the Report's notes.
+func (c *Corpus) Notes() []string { return c.report.Notes() }
+
+// incomplete returns the number of records that are left out because a value is missing, and that of all records.
+func (r Report) incomplete() (n, all int) {
+	for _, s := range r.Sources {
+		n, all = n+len(s.Incomplete), all+len(s.Incomplete)+s.Examples+s.BadRows
+	}
+	return n, all
+}
+
+// tally counts what a collector does with the cells of one data set.
+type tally struct {
+	files                      []records.Record // the first record of each file
+	firstIncomplete, firstForm string
+	otherForms                 int // numbers with a decimal comma or separators of thousands
+}
+
+func (t *tally) seeFile(r records.Record) {
+	if n := len(t.files); n == 0 || t.files[n-1].File != r.File {
+		t.files = append(t.files, r)
+	}
+}
+
+// seeNumber counts the target of a regression, if its cell is not the plain form of the number.
+func (t *tally) seeNumber(x schema.Example, field string) {
+	cell, _ := records.LookUp(x.Record.Fields, field)
+	text := strings.TrimSpace(records.Text(cell))
+	if plain, err := strconv.ParseFloat(text, 64); x.Type != schema.TypeRegression || err == nil && plain == x.Value {
+		return
+	}
+	if t.otherForms++; t.otherForms == 1 {
+		t.firstForm = fmt.Sprintf("%s: %q is %s", x.From, text, strconv.FormatFloat(x.Value, 'f', -1, 64))
+	}
+}
+
+// leavesOut counts a record if err says that it lacks a value, and reports whether it has.
+func (c *collector) leavesOut(r records.Record, err error) bool {
+	if !errors.Is(err, schema.ErrMissing) {
+		return false
+	}
+	if c.source.Incomplete = append(c.source.Incomplete, r); len(c.source.Incomplete) == 1 {
+		c.firstIncomplete = err.Error()
+	}
+	return true
+}
+
+// finish completes the source. It is an error if every record lacks a value.
+func (c *collector) finish() error {
+	s := &c.source
+	if len(c.examples) == 0 && len(s.Incomplete) > 0 {
+		return fmt.Errorf("no examples: %s with a missing value; the first: %s", plural(len(s.Incomplete), "record"), c.firstIncomplete)
+	}
+	s.Notes = slices.DeleteFunc(append(records.Notes(c.files),
+		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
+		countedIfAny(c.otherForms, "number", "with a decimal comma or separators of thousands; the first: "+c.firstForm),
+	), func(note string) bool { return note == "" })
+	return nil
+}

@@ -1,0 +1,72 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+)
+
+// spellingKey is what all spellings of a class share: they differ in case and white space.
+func spellingKey(label string) string { return strings.ToLower(tidy(label)) }
+
+func tidy(label string) string { return strings.Join(strings.Fields(label), " ") }
+
+// mergeSpellings gives each class one spelling: that in labels, or else the commonest. What labels has stays as it is,
+// so they can keep two classes apart.
+func (c *Corpus) mergeSpellings(labels []string) {
+	counts := map[string]int{}
+	for _, x := range c.examples {
+		if x.Type == schema.TypeClassification {
+			counts[x.Label]++
+		}
+	}
+	chosen, renamed := chooseSpellings(counts, labels), map[string]string{}
+	for _, label := range slices.Sorted(maps.Keys(counts)) {
+		if to := chosen[spellingKey(label)]; to != label && !slices.Contains(labels, label) {
+			renamed[label] = to
+			c.report.Spellings = append(c.report.Spellings, Spelling{label, to, counts[label]})
+		}
+	}
+	for i, x := range c.examples {
+		c.examples[i].Label = cmp.Or(renamed[x.Label], x.Label)
+	}
+}
+
+// chooseSpellings returns the name of each class by its spellingKey. counts has the examples of each spelling.
+func chooseSpellings(counts map[string]int, labels []string) map[string]string {
+	chosen := map[string]string{}
+	for _, label := range labels {
+		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], label)
+	}
+	commonestFirst := func(a, b string) int { return cmp.Or(counts[b]-counts[a], strings.Compare(a, b)) }
+	for _, label := range slices.SortedFunc(maps.Keys(counts), commonestFirst) {
+		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], tidy(label))
+	}
+	return chosen
+}
+
+// Spelling is a label that was taken for a class of another spelling.
+type Spelling struct {
+	Label, Class string
+	Examples     int
+}
+
+// spellingsNote returns one sentence about all Spellings, or "".
+func (r Report) spellingsNote() string {
+	const maxShown = 6
+	var parts []string
+	n := 0
+	for i, s := range r.Spellings {
+		if n += s.Examples; i < maxShown {
+			parts = append(parts, fmt.Sprintf("%q as %q (%d)", s.Label, s.Class, s.Examples))
+		}
+	}
+	if more := len(r.Spellings) - maxShown; more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return countedIfAny(n, "label", "read in another spelling: "+strings.Join(parts, ", "))
+}
