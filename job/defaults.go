@@ -116,18 +116,18 @@ const defaultMLMProbability = 0.15
 
 // SetTask sets the task, and excess_length_strategy if the recipe does not. The start of a
 // long text is enough to predict its class, but half an answer would teach the model to
-// stop half way. Texts for masked_lm are split, so they need no strategy.
+// stop half way. Texts for masked_lm and token_cls are split, so they need no strategy.
 func (s *Spec) SetTask(task string) {
 	s.TaskType = task
 	if task == MaskedLM {
 		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
 		return
 	}
-	if s.ExcessLengthStrategy != "" {
+	if s.ExcessLengthStrategy != "" || task == TokenCls {
 		return
 	}
 	s.ExcessLengthStrategy = "drop"
-	if task == SeqCls || task == Regression {
+	if IsLabelled(task) {
 		s.ExcessLengthStrategy = "truncate"
 	}
 }

@@ -44,7 +44,8 @@ type Spec struct {
 	RemoveOverlap bool `json:"remove_overlap" yaml:"remove_overlap"`
 
 	// TaskType is the task: causal_lm (text generation), masked_lm (predict masked tokens,
-	// for encoders such as BERT), seq_cls (text classification), regression (predict a
+	// for encoders such as BERT), seq_cls (text classification), multi_label (any number of labels
+	// for a text), token_cls (a label for each word, as for named entities), regression (predict a
 	// number) or seq2seq_lm (text to text with an encoder-decoder such as T5). Default:
 	// found from the data, except masked_lm, which you must set.
 	TaskType string `json:"task_type,omitempty" yaml:"task_type"`
@@ -81,8 +82,8 @@ type Spec struct {
 	// Default: 0, the same as SequenceLen.
 	MaxTargetLength int `json:"max_target_length,omitempty" yaml:"max_target_length"`
 	// ExcessLengthStrategy says what to do with examples that are too long: drop, truncate
-	// or error. Default: truncate for seq_cls and regression, drop for causal_lm and
-	// seq2seq_lm; masked_lm splits them into several examples.
+	// or error. Default: truncate for seq_cls, multi_label and regression, drop for causal_lm and
+	// seq2seq_lm; masked_lm splits them into several examples, and token_cls always does.
 	ExcessLengthStrategy string `json:"excess_length_strategy,omitempty" yaml:"excess_length_strategy"`
 	// SamplePacking packs several short examples into one row. They do not attend to each
 	// other. Default: false.
@@ -251,7 +252,7 @@ type Dataset struct {
 	// Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
-	// instruction, sharegpt, messages, classification, regression or seq2seq. Default: guessed from the first
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: guessed from the first
 	// records.
 	Type string `json:"type,omitempty" yaml:"type"`
 	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
@@ -275,7 +276,7 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
 	// Sheet is the name of the sheet of an Excel file. Default: the first.
 	Sheet string `json:"sheet,omitempty" yaml:"sheet"`
-	// FieldText is the field with the text to train on or to classify. Default: text.
+	// FieldText is the field with the text to train on or to classify. Default: text; tokens for type token_cls.
 	FieldText string `json:"field_text,omitempty" yaml:"field_text"`
 	// FieldText2 is the field with the second text of a pair. Default: text2.
 	FieldText2 string `json:"field_text2,omitempty" yaml:"field_text2"`
@@ -307,7 +308,8 @@ type Dataset struct {
 	FieldTrainingDetail string `json:"message_field_training_detail,omitempty" yaml:"message_field_training_detail"`
 	// RolesToTrain are the roles whose messages have a loss. Default: assistant.
 	RolesToTrain []string `json:"roles_to_train,omitempty" yaml:"roles_to_train"`
-	// FieldLabel is the field with the class or the number to predict. Default: label.
+	// FieldLabel is the field with the class, the labels or the number to predict. For type multi_label it
+	// may be several fields, separated by commas, each with 0 or 1. Default: label; ner_tags for type token_cls.
 	FieldLabel string `json:"field_label,omitempty" yaml:"field_label"`
 	// FieldSource is the field with the source text of seq2seq. Default: source.
 	FieldSource string `json:"field_source,omitempty" yaml:"field_source"`

@@ -93,6 +93,8 @@ const (
 	SeqCls     = "seq_cls"
 	Regression = "regression"
 	Seq2SeqLM  = "seq2seq_lm"
+	MultiLabel = "multi_label"
+	TokenCls   = "token_cls"
 )
 
 // Wrapped is the packing_strategy that joins texts.
@@ -114,10 +116,11 @@ var choices = []choice{
 	{"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped}, []string{"bfd_split"}, nil},
 	{"on_bad_row", func(s Spec) string { return s.OnBadRow }, []string{"error", "skip"},
 		nil, map[string]string{"raise": "error", "drop": "skip"}},
-	{"task_type", func(s Spec) string { return cmp.Or(s.TaskType, CausalLM) }, []string{CausalLM, MaskedLM, SeqCls, Regression, Seq2SeqLM},
-		[]string{"token_cls", "question_ans", "feature_extraction"},
+	{"task_type", func(s Spec) string { return cmp.Or(s.TaskType, CausalLM) }, []string{CausalLM, MaskedLM, SeqCls, Regression, Seq2SeqLM, MultiLabel, TokenCls},
+		[]string{"question_ans", "feature_extraction"},
 		map[string]string{"CAUSAL_LM": CausalLM, "SEQ_CLS": SeqCls, "SEQ_2_SEQ_LM": Seq2SeqLM, "classification": SeqCls, "seq_2_seq_lm": Seq2SeqLM, "seq2seq": Seq2SeqLM,
-			"TOKEN_CLS": "token_cls", "MASKED_LM": MaskedLM, "mlm": MaskedLM, "fill-mask": MaskedLM, "text-generation": CausalLM, "text-classification": SeqCls}},
+			"TOKEN_CLS": TokenCls, "token-classification": TokenCls, "ner": TokenCls, "multi_label_classification": MultiLabel,
+			"MASKED_LM": MaskedLM, "mlm": MaskedLM, "fill-mask": MaskedLM, "text-generation": CausalLM, "text-classification": SeqCls}},
 	{"balance", func(s Spec) string { return s.Balance }, []string{"none", "weights", "sampling"},
 		nil, map[string]string{"auto": "weights", "balanced": "weights", "oversample": "sampling"}},
 	{"optimizer", func(s Spec) string { return s.Optimizer }, []string{"adamw"},
@@ -223,6 +226,8 @@ func (s Spec) checkTogether() *keyError {
 		return &keyError{"token_dropout", fmt.Sprintf("%v with task_type %s, which masks tokens itself; want only mlm_probability", s.TokenDropout, MaskedLM)}
 	case s.Balance != "none" && s.TaskType != "" && s.TaskType != SeqCls:
 		return &keyError{"balance", fmt.Sprintf("%s with task_type %s; only %s has classes", s.Balance, s.TaskType, SeqCls)}
+	case s.ExcessLengthStrategy != "" && s.TaskType == TokenCls:
+		return &keyError{"excess_length_strategy", fmt.Sprintf("%s with task_type %s, which divides a long text and loses no word; leave the key out", s.ExcessLengthStrategy, TokenCls)}
 	case len(s.ClassWeights) > 0 && len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
 		return &keyError{"class_weights", fmt.Sprintf("%d weights for %d labels; want one for each", len(s.ClassWeights), len(s.Labels))}
 	case len(s.ClassWeights) > 0 && s.Balance == "sampling":

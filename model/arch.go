@@ -12,6 +12,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/support/exceptions"
 
+	"carillon/job"
 	"carillon/nn"
 )
 
@@ -35,6 +36,8 @@ type classifier interface {
 	// Classes returns the names of the classes that the base model distinguishes, by
 	// number: one name for a regression, none for other models.
 	Classes() []string
+	// HeadTask returns the task_type of the base model's head, or "" if it is no classifier's.
+	HeadTask() string
 	// Score returns the n outputs [B, n] of the classification head for the hidden states
 	// x [B, T, d] of s.
 	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
@@ -51,17 +54,21 @@ type seq2seq interface {
 type inputs struct {
 	tokens, labels, mask, positions *Node     // int32 [B, T]
 	decoderTokens, decoderLabels    *Node     // int32 [B, Td]; nil without a decoder
+	labelSets                       *Node     // multi_label: int32 [B, labels], see Input.Targets
 	part                            *lossPart // the tokens whose loss is computed; nil: all
 }
 
 // targets returns the target of each row, int32 [B]: the first of its labels.
 func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), AxisElem(0)), 1) }
 
-// batchNodes creates the inputs of a graph for a batch: an int32 [4, B, T], and for a
-// model with a decoder an int32 [2, B, Td].
+// batchNodes creates the inputs of a graph for a batch: an int32 [4, B, T], for multi_label
+// an int32 [B, labels], and for a model with a decoder an int32 [2, B, Td].
 func (t task) batchNodes(g *Graph, key programKey) inputs {
 	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
 	in := inputs{tokens: batchSlice(batch, 0), labels: batchSlice(batch, 1), mask: batchSlice(batch, 2), positions: batchSlice(batch, 3)}
+	if t.name == job.MultiLabel {
+		in.labelSets = Parameter(g, "label_sets", shapes.Make(dtypes.Int32, key.rows, t.outputs))
+	}
 	if key.target > 0 {
 		decoder := Parameter(g, "decoder", shapes.Make(dtypes.Int32, 2, key.rows, key.target))
 		in.decoderTokens, in.decoderLabels = batchSlice(decoder, 0), batchSlice(decoder, 1)

@@ -40,7 +40,7 @@ var Families = map[string]Family{
 	"roberta":     {"Roberta", encoders, "roberta.", "RobertaTokenizer", parser(bert.ParseConfig)},
 	"xlm-roberta": {"XLMRoberta", encoders, "roberta.", "XLMRobertaTokenizer", parser(bert.ParseConfig)},
 	"distilbert":  {"DistilBert", encoders, "distilbert.", "DistilBertTokenizer", parser(bert.ParseConfig)},
-	"gpt2":        {"GPT2", []string{"LMHeadModel", "Model", "ForSequenceClassification"}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig)},
+	"gpt2":        {"GPT2", []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig)},
 	"llama":       {"Llama", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
 	"mistral":     {"Mistral", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
 	"qwen2":       {"Qwen2", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
@@ -49,8 +49,8 @@ var Families = map[string]Family{
 }
 
 var (
-	encoders = []string{"ForMaskedLM", "ForSequenceClassification", "Model"}
-	decoders = []string{"ForCausalLM", "Model", "ForSequenceClassification"}
+	encoders = []string{"ForMaskedLM", nn.ForSequences, "Model", nn.ForTokens}
+	decoders = []string{"ForCausalLM", "Model", nn.ForSequences, nn.ForTokens}
 )
 
 // otherTokenizers are the tokenizer classes of families whose weights are not read; make interop compares their tokens.

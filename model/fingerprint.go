@@ -86,6 +86,9 @@ func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) 
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
+		if at >= length/2 && s.task.name == job.TokenCls {
+			in.Labels[i] %= int32(s.task.outputs)
+		}
 		if s.task.packed && at >= length/2 {
 			in.Mask[i] = 2
 		}
@@ -110,14 +113,18 @@ func (s *Session) fingerprintDecoder(key job.RandomKey, in *Input, target int) {
 	}
 }
 
-// fingerprintTargets returns random classes, or for a regression numbers that are near 1 once standardized.
+// fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near 1 once standardized.
 func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
-	if t.outputs == 0 {
+	if !t.hasTargets() {
 		return nil
 	}
-	targets := make([]int32, rows)
+	n, values := rows, t.outputs
+	if t.name == job.MultiLabel {
+		n, values = rows*t.outputs, 2
+	}
+	targets := make([]int32, n)
 	for r := range targets {
-		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(t.outputs))
+		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(values))
 		if t.name == job.Regression {
 			z := 0.5 + key.Uniform(2<<32|uint64(r))
 			targets[r] = int32(math.Float32bits(float32(t.scale.InUnit(float64(z)))))

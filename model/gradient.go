@@ -42,7 +42,8 @@ func (s *Session) Loss(in Input) (loss float32, err error) {
 
 // Evaluate returns the loss of a batch as Loss does, but for the last bits. It compiles
 // programs that keep nothing for a gradient. For a classifier it also returns the head's outputs
-// [Rows, classes], for a regression [Rows, 1]; Targets may be nil then, and the loss is 0.
+// [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
+// may be nil then, and the loss is 0.
 func (s *Session) Evaluate(in Input) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(lossOnly, in, make([]uint32, in.Rows), func(r *pass) error {
 		x, err := r.forward()
@@ -58,8 +59,8 @@ func (s *Session) Evaluate(in Input) (loss float32, outputs []float32, err error
 			if loss += part; err != nil || s.task.outputs == 0 {
 				return err
 			}
-			outputs = make([]float32, in.Rows*s.task.outputs)
-			return buffers[1].ToFlatData(outputs)
+			outputs, err = floats(buffers[1])
+			return err
 		})
 	})
 	return loss, outputs, err
@@ -127,6 +128,9 @@ func (s *Session) startBatch(key programKey, in Input, extra []uint32) (*pass, e
 	err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra)))
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
+	}
+	if n := s.task.outputs; err == nil && s.task.name == job.MultiLabel {
+		err = r.upload(in.targetsOrNone(in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}
 	if err == nil && key.target > 0 {
 		err = r.upload(s.task.decoder(in), shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))

@@ -64,6 +64,10 @@ func (s *Session) checkInput(in Input) error {
 		return err
 	}
 	switch {
+	case s.task.name == job.MultiLabel:
+		return s.task.checkLabelSets(in)
+	case s.task.name == job.TokenCls:
+		return s.task.checkTokenClasses(in)
 	case s.task.outputs > 0:
 		return s.task.checkTargets(in)
 	case s.task.hasDecoder:
@@ -83,10 +87,8 @@ func checkIDs(tokens []int32, length, vocab int) error {
 }
 
 func checkLabels(labels []int32, length, vocab int) error {
-	for i, label := range labels {
-		if label != nn.IgnoreIndex && (label < 0 || int(label) >= vocab) {
-			return fmt.Errorf("label %d in row %d is neither %d nor in the vocabulary of %d", label, i/length, nn.IgnoreIndex, vocab)
-		}
+	if i := indexOutside(labels, vocab); i >= 0 {
+		return fmt.Errorf("label %d in row %d is neither %d nor in the vocabulary of %d", labels[i], i/length, nn.IgnoreIndex, vocab)
 	}
 	return nil
 }
@@ -115,6 +117,30 @@ func (t task) checkTargets(in Input) error {
 		}
 	}
 	return nil
+}
+
+// checkLabelSets refuses targets of multi_label that are not 0 or 1 for each label.
+func (t task) checkLabelSets(in Input) error {
+	if in.Targets != nil && len(in.Targets) != in.Rows*t.outputs {
+		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
+	}
+	if i := indexOutside(in.Targets, 2); i >= 0 {
+		return fmt.Errorf("target %d of row %d is %d; want 0, 1 or %d", i%t.outputs, i/t.outputs, in.Targets[i], nn.IgnoreIndex)
+	}
+	return nil
+}
+
+// checkTokenClasses refuses labels of token_cls that are no classes.
+func (t task) checkTokenClasses(in Input) error {
+	if i := indexOutside(in.Labels, t.outputs); i >= 0 {
+		return fmt.Errorf("a label in row %d is class %d; there are %d classes", i/in.Len, in.Labels[i], t.outputs)
+	}
+	return nil
+}
+
+// indexOutside returns the index of the first label that is neither nn.IgnoreIndex nor in [0, n), or -1.
+func indexOutside(labels []int32, n int) int {
+	return slices.IndexFunc(labels, func(label int32) bool { return label != nn.IgnoreIndex && (label < 0 || int(label) >= n) })
 }
 
 // checkSegments refuses packed rows whose segments are not numbered in order.
@@ -151,23 +177,27 @@ func (t task) batch(in Input) []int32 {
 
 // decoder returns a program's second input: the decoder's tokens, then its targets.
 func (t task) decoder(in Input) []int32 {
-	targets := in.Targets
-	if targets == nil {
-		targets = slices.Repeat([]int32{nn.IgnoreIndex}, len(in.DecoderTokens))
+	return slices.Concat(in.DecoderTokens, in.targetsOrNone(len(in.DecoderTokens)))
+}
+
+// targetsOrNone returns the batch's targets, or n without a loss if it has none.
+func (in Input) targetsOrNone(n int) []int32 {
+	if in.Targets == nil {
+		return slices.Repeat([]int32{nn.IgnoreIndex}, n)
 	}
-	return slices.Concat(in.DecoderTokens, targets)
+	return in.Targets
 }
 
 // fillLabels fills in the label of each token, or the target of each row.
 func (t task) fillLabels(labels []int32, in Input) {
-	if t.outputs == 0 && copy(labels, in.Labels) > 0 {
+	if !t.hasTargets() && copy(labels, in.Labels) > 0 {
 		return
 	}
 	for i := range labels {
 		labels[i] = nn.IgnoreIndex
 	}
 	for r := range in.Targets {
-		if t.outputs > 0 {
+		if t.hasTargets() && t.name != job.MultiLabel {
 			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}

@@ -58,7 +58,7 @@ func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{arch.Logits(p, Squeeze(x, 1))}
-	case pooledMean, pooledFirst, pooledLast, pooledMax, pooledWeighted, pooledRoot, keysValues:
+	case pooledMean, pooledFirst, pooledLast, pooledMax, pooledWeighted, pooledRoot, unpooled, keysValues:
 		return []*Node{poolings[key.kind](s.model.hidden(p, in.inputs), in.mask)}
 	}
 	x, seq := s.task.hidden(arch, p, in.inputs)

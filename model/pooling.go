@@ -35,12 +35,17 @@ var poolings = map[programKind]func(x, mask *Node) *Node{
 		sum, n := weightedSum(x, isToken(mask))
 		return Div(sum, Sqrt(n))
 	},
+	unpooled: func(x, _ *Node) *Node { return x },
 }
 
 // poolingNames are their names in a recipe.
 var poolingNames = map[string]programKind{
 	"mean": pooledMean, "cls": pooledFirst, "last": pooledLast, "max": pooledMax, "weightedmean": pooledWeighted, "mean_sqrt_len": pooledRoot,
+	NoPooling: unpooled,
 }
+
+// NoPooling is the pooling that keeps a vector for each token: Encoder.Features returns [Rows, Len, Width].
+const NoPooling = "none"
 
 // isToken returns 1 for each token and 0 for padding, float32 [B, T].
 func isToken(mask *Node) *Node { return ConvertDType(MinScalar(mask, int32(1)), dtypes.Float32) }

@@ -26,6 +26,7 @@ const (
 	pooledMax                          //
 	pooledWeighted                     //
 	pooledRoot                         //
+	unpooled                           // [B, T, d]
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
 	headGradients                      // for hidden states [n, d] and labels: the loss, and the gradient of each pack

@@ -31,11 +31,12 @@ type Param struct {
 type Input struct {
 	Rows, Len int
 	Tokens    []int32 // in [0, vocabulary)
-	Labels    []int32 // for causal_lm and masked_lm: unshifted, as in Hugging Face; nn.IgnoreIndex (-100): no loss
+	Labels    []int32 // for causal_lm, masked_lm and token_cls: unshifted, as in Hugging Face; nn.IgnoreIndex (-100): no loss
 	Mask      []int32 // 0 for padding (left or right); for a token, the number of its example in a packed row, from 1
 
 	// Targets are, for classifiers, one number a row: the class, or the bits of a
-	// regression's float32. For a model with a decoder, Rows x TargetLen: the ids that
+	// regression's float32. For multi_label, Rows x labels: 1 if the text has the label,
+	// else 0. For a model with a decoder, Rows x TargetLen: the ids that
 	// the decoder must predict. nn.IgnoreIndex (-100): no loss.
 	Targets []int32
 	// DecoderTokens, Rows x TargetLen, are the decoder's inputs: its start token, then

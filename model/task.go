@@ -13,7 +13,7 @@ import (
 // task is what a session does with its model, and the settings that change the graph.
 type task struct {
 	name       string    // a task_type, as job.CausalLM
-	labels     []string  // seq_cls: the classes, by number
+	labels     []string  // a classifier's classes, by number
 	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
 	scale      job.Scale // regression: the head predicts standardized targets
@@ -34,7 +34,7 @@ func ownTask(arch architecture) task {
 		case 1:
 			return task{name: job.Regression, outputs: 1}.forArchitecture(arch)
 		default:
-			return task{name: job.SeqCls, labels: labels, outputs: len(labels)}.forArchitecture(arch)
+			return task{name: c.HeadTask(), labels: labels, outputs: len(labels)}.forArchitecture(arch)
 		}
 	}
 	return task{name: languageTask(arch)}.forArchitecture(arch)
@@ -72,7 +72,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 	switch {
 	case t.name == job.Regression:
 		t.labels, t.outputs, t.scale = nil, 1, spec.TargetScale
-	case t.name == job.SeqCls && t.outputs == 0:
+	case job.HasLabels(t.name) && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}
 	for _, w := range spec.ClassWeights {
@@ -94,7 +94,7 @@ func (t task) check(arch architecture) error {
 		return err
 	}
 	switch {
-	case t.name == job.SeqCls && t.outputs < 2:
+	case job.HasLabels(t.name) && t.outputs < 2:
 		return fmt.Errorf("task_type %s needs at least two labels; there are %d", t.name, t.outputs)
 	case len(t.weights) > 0 && len(t.weights) != len(t.labels):
 		return fmt.Errorf("class_weights: %d weights for %d labels; want one for each", len(t.weights), len(t.labels))
@@ -109,7 +109,7 @@ func (t task) checkArchitecture(arch architecture) error {
 	_, classifies := arch.(classifier)
 	own := languageTask(arch)
 	switch {
-	case t.name == own || classifies && (t.name == job.SeqCls || t.name == job.Regression):
+	case t.name == own || classifies && job.IsLabelled(t.name):
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: a model with an encoder and a decoder supports only %s", t.name, own)
@@ -123,7 +123,7 @@ func (t task) checkArchitecture(arch architecture) error {
 
 // String names the task in an error: "seq_cls with 2 labels (bad, good)".
 func (t task) String() string {
-	if t.name != job.SeqCls {
+	if !job.HasLabels(t.name) {
 		return t.name
 	}
 	const shown = 5
@@ -134,12 +134,15 @@ func (t task) String() string {
 	return fmt.Sprintf("%s with %d labels (%s)", t.name, t.outputs, list)
 }
 
+// hasTargets reports whether the head reads a text as a whole, so that rows have targets and tokens no labels.
+func (t task) hasTargets() bool { return t.outputs > 0 && t.name != job.TokenCls }
+
 // hidden returns the input of the model's head, and the sequence as the method changed
 // it.
 func (t task) hidden(arch architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
 		X: arch.Embed(p, in.tokens), Positions: in.positions, Mask: in.mask,
-		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.outputs > 0,
+		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.hasTargets(),
 	}
 	if !s.Classify {
 		s.Labels = in.labels
@@ -156,7 +159,7 @@ func (t task) hidden(arch architecture, p nn.Params, in inputs) (*Node, nn.Seque
 }
 
 // loss returns the summed loss, and the outputs [B, outputs] of a classifier's or
-// regression's head (nil for a language model).
+// regression's head ([B, T, outputs] for token_cls, nil for a language model).
 func (t task) loss(arch architecture, p nn.Params, in inputs) (loss, outputs *Node) {
 	x, s := t.hidden(arch, p, in)
 	if t.outputs == 0 {
@@ -166,11 +169,27 @@ func (t task) loss(arch architecture, p nn.Params, in inputs) (loss, outputs *No
 		}
 		return nn.ClassLoss(arch.Logits(p, x), tokens, nil), nil
 	}
+	if t.name == job.TokenCls {
+		outputs = t.scoreTokens(arch.Describe(), p, x, in.tokens.Shape().Dim(1))
+		return nn.ClassLoss(outputs, in.labels, nil), outputs
+	}
 	outputs = arch.(classifier).Score(p, x, s, t.outputs)
-	if t.name == job.Regression {
+	switch t.name {
+	case job.Regression:
 		return nn.SquaredLoss(outputs, in.targets()), outputs
+	case job.MultiLabel:
+		return nn.BinaryLoss(outputs, in.labelSets), outputs
 	}
 	return nn.ClassLoss(outputs, in.targets(), t.weights), outputs
+}
+
+// scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
+// method's virtual tokens.
+func (t task) scoreTokens(traits nn.Traits, p nn.Params, x *Node, length int) *Node {
+	if virtual := x.Shape().Dim(1) - length; virtual > 0 {
+		x = Slice(x, AxisRange(), AxisRange(virtual))
+	}
+	return nn.LinearOf(p.In(traits.TokenHead), x, t.outputs, true, traits.Std)
 }
 
 // predicted returns the token that a language model must predict at each position of its last

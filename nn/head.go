@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"carillon/job"
 )
 
 // Head holds the fields of a config.json that describe the model's head.
@@ -17,19 +19,47 @@ type Head struct {
 	ProblemType   string                     `json:"problem_type"`
 }
 
-// classifies reports whether the model has a classifier's head.
-func (h Head) classifies() bool {
-	return slices.ContainsFunc(h.Architectures, func(class string) bool { return strings.HasSuffix(class, "ForSequenceClassification") })
+// Names in a config.json: the ends of classifiers' classes, and the problem_type for several labels.
+const (
+	ForSequences      = "ForSequenceClassification"
+	ForTokens         = "ForTokenClassification"
+	MultiLabelProblem = "multi_label_classification"
+)
+
+// HeadTask returns the task_type that the model's head is for, or "" if it is no classifier's.
+func (h Head) HeadTask() string {
+	switch {
+	case h.is(ForTokens):
+		return job.TokenCls
+	case !h.is(ForSequences):
+		return ""
+	case h.count() == 1:
+		return job.Regression
+	case h.ProblemType == MultiLabelProblem:
+		return job.MultiLabel
+	}
+	return job.SeqCls
 }
+
+// is reports whether the name of one of the model's classes has that end.
+func (h Head) is(end string) bool {
+	return slices.ContainsFunc(h.Architectures, func(class string) bool { return strings.HasSuffix(class, end) })
+}
+
+// classifies reports whether the model has a classifier's head.
+func (h Head) classifies() bool { return h.HeadTask() != "" }
 
 // problemFits reports whether problem_type is one that a task computes, with this number of labels.
 func (h Head) problemFits() bool {
 	n := h.count()
-	return h.ProblemType == "" || h.ProblemType == "regression" && n == 1 || h.ProblemType == "single_label_classification" && n > 1
+	if h.is(ForTokens) { // it has no problem_type
+		return n > 1
+	}
+	return h.ProblemType == "" || h.ProblemType == "regression" && n == 1 || (h.ProblemType == "single_label_classification" || h.ProblemType == MultiLabelProblem) && n > 1
 }
 
 // computedHeads are the heads that a task computes, by what follows "For" in the name of their class.
-var computedHeads = []string{"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification"}
+var computedHeads = []string{"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification", "TokenClassification"}
 
 // Other describes a head that no task computes, such as that of BertForQuestionAnswering. It is "" for all other models.
 // A job can start from such a model, and leaves the head out.
@@ -40,7 +70,7 @@ func (h Head) Other() string {
 		case ok && !slices.Contains(computedHeads, purpose), strings.HasSuffix(class, "DoubleHeadsModel"):
 			return class
 		case h.classifies() && !h.problemFits():
-			return fmt.Sprintf("%s with %d labels", h.ProblemType, h.count())
+			return fmt.Sprintf("%s with %d labels", cmp.Or(h.ProblemType, class), h.count())
 		}
 	}
 	return ""
@@ -62,6 +92,14 @@ func (h Head) Classes() []string {
 	return names
 }
 
+// Outputs returns the number of a classifier's outputs, or 0 for other models.
+func (h Head) Outputs() int {
+	if !h.classifies() || h.Other() != "" {
+		return 0
+	}
+	return h.count()
+}
+
 // count returns the number of labels as transformers does.
 func (h Head) count() int { return cmp.Or(max(0, h.NumLabels), len(h.ID2Label), 2) }
 
@@ -77,7 +115,7 @@ func (h Head) Bare() bool {
 }
 
 // problemTypes are the values of problem_type in transformers.
-var problemTypes = []string{"regression", "single_label_classification", "multi_label_classification"}
+var problemTypes = []string{"regression", "single_label_classification", MultiLabelProblem}
 
 // Check refuses a classifier's head that transformers could not have made.
 func (h Head) Check(wrong *ConfigCheck) {

@@ -43,6 +43,18 @@ func crossEntropy(logits, class *Node) (nll, labelled *Node) {
 	return Sub(lse, picked), labelled
 }
 
+// BinaryLoss returns the binary cross-entropy of logits [B, C] for targets int32 [B, C] of 0
+// and 1: the mean of each row, summed. Divided by B it is PyTorch's BCEWithLogitsLoss.
+// Targets that are IgnoreIndex have no loss.
+func BinaryLoss(logits, targets *Node) *Node {
+	zero := ZerosLike(logits)
+	wrong := Where(GreaterThan(targets, ZerosLike(targets)), Neg(logits), logits) // the logit of the wrong answer
+	top := StopGradient(Max(wrong, zero))
+	softplus := Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(wrong, top))))) // its gradient is right at 0, too
+	sum := ReduceAllSum(Where(GreaterOrEqual(targets, ZerosLike(targets)), softplus, zero))
+	return DivScalar(sum, float32(logits.Shape().Dim(1)))
+}
+
 // SquaredLoss returns the summed squared difference between the output [B, 1] and the
 // target, an int32 [B] with the bits of a float32. Rows with target IgnoreIndex, whose
 // bits are NaN, have no loss.

@@ -16,6 +16,7 @@ type Traits struct {
 	Bare         bool  // config.json describes a model without a head
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
 
+	TokenHead string // module of the linear layer that classifies each token; "": the family has none
 	OtherHead string // see Head.Other
 	Pooler    string // a layer [Width, Width] outside the head that only classifiers use, so that files may lack it; "": none
 	Tokens

@@ -19,7 +19,7 @@ func (p *Plan) choosePooling(env run.Env) (err error) {
 		return nil
 	}
 	var own string
-	if job.IsLabelled(p.Spec.TaskType) { // a language model has a vector for each token
+	if job.IsLabelled(p.Spec.TaskType) && p.Spec.TaskType != job.TokenCls { // the others have a vector for each token
 		own, err = model.PoolingOf(p.Spec.BaseModel)
 	}
 	if own != "" {

@@ -14,7 +14,7 @@ type Batch struct {
 	Rows, Len int
 	Real      int     // rows with an example; they come first. 0: nothing to compute
 	Tokens    []int32 // [Rows*Len], 0 on padding
-	// Labels, [Rows*Len], are for CausalLM and MaskedLM. They are not shifted, as in
+	// Labels, [Rows*Len], are for CausalLM, MaskedLM and TokenCls. They are not shifted, as in
 	// Hugging Face. Ignore marks tokens without loss: prompts, padding and empty rows.
 	// For other tasks they are all Ignore.
 	Labels []int32
@@ -22,17 +22,17 @@ type Batch struct {
 	// its row, from 1.
 	Mask []int32
 	// TargetLen is the width of Targets: 1 for SeqCls and Regression, the plan's
-	// for Seq2SeqLM, 0 for CausalLM and MaskedLM.
+	// for Seq2SeqLM, the number of classes for MultiLabel, else 0.
 	TargetLen int
-	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids;
-	// Ignore on padding and empty rows.
+	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for
+	// MultiLabel 1 for each class that the text has, else 0. Ignore on padding and empty rows.
 	Targets []int32
 	// DecoderTokens, [Rows*TargetLen], are the decoder's inputs for Seq2SeqLM: the
 	// targets shifted right, with DecoderStart first and 0 for Ignore, as in Hugging
 	// Face's T5. Empty for other tasks.
 	DecoderTokens []int32
 
-	inPlace bool // MaskedLM: a label belongs to the token at its own place, not to the next one
+	task Task
 }
 
 // Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. Row i
@@ -46,7 +46,7 @@ func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
 	s.rows(b, p, real, func(i int) int { return s.example(p, first+uint64(i)) })
 	for i := range real {
 		switch position := first + uint64(i); {
-		case b.inPlace:
+		case b.task == MaskedLM:
 			s.maskRow(b, i, p, MaskKey(p.Seed, position))
 		case p.TokenDropout > 0:
 			s.dropTokens(b, i, p, position)
@@ -74,7 +74,7 @@ func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 	first := j * p.MicroBatch
 	real := max(min(s.EvalLen(p)-first, p.MicroBatch), 0)
 	s.rows(b, p, real, func(i int) int { return s.evalExample(first + i) })
-	if !b.inPlace {
+	if b.task != MaskedLM {
 		return
 	}
 	for i := range real {
@@ -94,7 +94,7 @@ func (s *Set) rows(b *Batch, p Plan, real int, pick func(row int) int) {
 		longest = max(longest, s.entry(pick(i)).tokens)
 	}
 	b.reset(p.MicroBatch, bucket(p.Buckets, longest), real)
-	b.resetTargets(s.header.info.Task, p)
+	b.resetTargets(s.header.info, p)
 	for i := range real {
 		s.fill(b, i, s.entry(pick(i)))
 	}
@@ -114,12 +114,13 @@ func (b *Batch) reset(rows, length, real int) {
 	b.Mask = filled(b.Mask, rows*length, 0)
 }
 
-func (b *Batch) resetTargets(task Task, p Plan) {
+func (b *Batch) resetTargets(info Info, p Plan) {
 	decoder := 0
-	b.inPlace = task == MaskedLM
-	switch task {
-	case CausalLM, MaskedLM:
+	switch b.task = info.Task; b.task {
+	case CausalLM, MaskedLM, TokenCls:
 		b.TargetLen = 0
+	case MultiLabel:
+		b.TargetLen = info.Classes
 	case Seq2SeqLM:
 		b.TargetLen, decoder = p.TargetLen, b.Rows*p.TargetLen
 	default:
@@ -146,6 +147,11 @@ func (s *Set) fill(b *Batch, row int, e entry) {
 	writeSegments(b.Mask[at:at+e.tokens], words[4*(e.tokens+e.labels):], e.starts)
 	target := b.Targets[row*b.TargetLen : (row+1)*b.TargetLen]
 	switch {
+	case b.task == MultiLabel:
+		clear(target)
+		for i := range e.labels {
+			target[binary.LittleEndian.Uint32(words[4*(e.tokens+i):])] = 1
+		}
 	case b.TargetLen > 0:
 		floatbytes.Get(target[:e.labels], words[4*e.tokens:])
 	case e.labels == 0:
@@ -196,12 +202,15 @@ func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
 }
 
 // Predicted returns the number of labels with loss. CausalLM: those that are not Ignore,
-// except the first of each row, which has no token before it. MaskedLM: those that are not
-// Ignore. Seq2SeqLM: targets that are not Ignore. SeqCls and Regression: one per real row.
+// except the first of each row, which has no token before it. MaskedLM and TokenCls: those
+// that are not Ignore. Seq2SeqLM: targets that are not Ignore. Others: one per real row.
 func (b *Batch) Predicted() int64 {
+	if b.task == MultiLabel {
+		return int64(b.Real)
+	}
 	var n int64
 	for i, label := range b.Labels {
-		if label != Ignore && (b.inPlace || i%b.Len != 0) {
+		if label != Ignore && (b.task != CausalLM || i%b.Len != 0) {
 			n++
 		}
 	}

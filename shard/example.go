@@ -3,6 +3,7 @@ package shard
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // Ignore is the label of a token without loss, such as a prompt or padding. Hugging Face uses
@@ -19,10 +20,12 @@ type Example struct {
 	//   - Regression: one, the value's math.Float32bits.
 	//   - Seq2SeqLM: the ids of the target; Ignore for tokens without loss.
 	//   - MaskedLM: the tokens themselves; Ignore for tokens that are never masked.
+	//   - MultiLabel: the text's classes, ascending; there may be none.
+	//   - TokenCls: one for each token, its class; Ignore for tokens without loss.
 	Labels []int32
 	// Starts are where the second and later segments start in Tokens, ascending: the
 	// examples of a pack (CausalLM), or the second text of a pair (SeqCls,
-	// Regression). nil: one segment.
+	// Regression, MultiLabel). nil: one segment.
 	Starts  []int32
 	HeldOut bool // used only for evaluation
 }
@@ -47,12 +50,16 @@ func (x *Example) check(info Info) error {
 		return x.checkTarget(info)
 	case MaskedLM:
 		return x.checkMasked()
+	case MultiLabel:
+		return x.checkClassSet(info)
+	case TokenCls:
+		return x.checkTokenClasses(info)
 	}
 	return x.checkAnswer(info)
 }
 
 func (x *Example) checkStarts(task Task) error {
-	if len(x.Starts) > 0 && (task == Seq2SeqLM || task == MaskedLM) {
+	if len(x.Starts) > 0 && (task == Seq2SeqLM || task == MaskedLM || task == TokenCls) {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
 	before := int32(0)
@@ -114,6 +121,34 @@ func (x *Example) checkAnswer(info Info) error {
 		return fmt.Errorf("class %d, want 0 to %d", label, info.Classes-1)
 	case info.Task == Regression && value-value != 0: // infinite, or not a number
 		return fmt.Errorf("value %v, want a finite number", value)
+	}
+	return nil
+}
+
+// checkClassSet checks the labels of MultiLabel.
+func (x *Example) checkClassSet(info Info) error {
+	least := int32(0)
+	for i, class := range x.Labels {
+		if class < least || int(class) >= info.Classes {
+			return fmt.Errorf("label %d is class %d, want ascending classes from 0 to %d", i, class, info.Classes-1)
+		}
+		least = class + 1
+	}
+	return nil
+}
+
+// checkTokenClasses checks the labels of TokenCls.
+func (x *Example) checkTokenClasses(info Info) error {
+	if len(x.Labels) != len(x.Tokens) {
+		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))
+	}
+	for i, class := range x.Labels {
+		if class != Ignore && uint32(class) >= uint32(info.Classes) {
+			return fmt.Errorf("label %d is class %d, want %d or 0 to %d", i, class, Ignore, info.Classes-1)
+		}
+	}
+	if slices.Max(x.Labels) == Ignore {
+		return fmt.Errorf("no token has a class: every label is %d", Ignore)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func samples() []sample {
 	packs := pairs(20)
 	packs[3].Labels = nil // text
 	packs = append(packs, Example{Tokens: []int32{5, 6, 7, 8, 9}, Labels: []int32{Ignore, 6, Ignore, Ignore, 9}, Starts: []int32{2, 3}})
-	var classes, numbers, targets, masked []Example
+	var classes, numbers, targets, masked, sets, tagged []Example
 	for i, x := range pairs(20) {
 		starts := []int32(nil)
 		if len(x.Tokens) > 3 {
@@ -78,6 +78,8 @@ func samples() []sample {
 		}
 		classes = append(classes, Example{Tokens: x.Tokens, Labels: []int32{int32(i*5%3) + 1}, Starts: starts, HeldOut: x.HeldOut})
 		numbers = append(numbers, Example{Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, HeldOut: x.HeldOut})
+		sets = append(sets, Example{Tokens: x.Tokens, Labels: []int32{0, 2, 3}[i%4:], Starts: starts, HeldOut: x.HeldOut})
+		tagged = append(tagged, Example{Tokens: x.Tokens, Labels: append([]int32{int32(i % 3)}, slices.Repeat([]int32{Ignore}, len(x.Tokens)-1)...), HeldOut: x.HeldOut})
 		masked = append(masked, Example{Tokens: x.Tokens, Labels: x.Tokens, HeldOut: x.HeldOut})
 		targets = append(targets, Example{Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), HeldOut: x.HeldOut})
 	}
@@ -87,6 +89,8 @@ func samples() []sample {
 		{Info{Task: Regression, Vocab: 1000, Blank: -1}, numbers},
 		{Info{Task: Seq2SeqLM, Vocab: 1000, Blank: -1, DecoderStart: 3}, targets},
 		{Info{Task: MaskedLM, Vocab: 1000, Blank: 998}, masked},
+		{Info{Task: MultiLabel, Vocab: 1000, Classes: 4, Blank: -1}, sets},
+		{Info{Task: TokenCls, Vocab: 1000, Classes: 3, Blank: -1}, tagged},
 	}
 }
 
@@ -200,7 +204,7 @@ func TestBuildRefuses(t *testing.T) {
 		{"nothing to mask", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, Ignore)}}, "no token can be masked"},
 		{"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}}, "2 segments; an example of masked_lm has one"},
 		{"no mask token", Info{Task: MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, want the id of the mask token"},
-		{"no such task", Info{Task: 5, Vocab: 1000, Blank: -1}, nil, "task 5, want 0 to 4"},
+		{"no such task", Info{Task: 7, Vocab: 1000, Blank: -1}, nil, "task 7, want 0 to 6"},
 		{"no vocabulary", Info{Blank: -1}, nil, "vocabulary of 0"},
 		{"no classes", Info{Task: SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, want 1"},
 		{"classes of texts", Info{Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},

@@ -16,9 +16,14 @@ const (
 	Regression Task = 2 // a number for the whole text
 	Seq2SeqLM  Task = 3 // another text
 	MaskedLM   Task = 4 // masked tokens
+	MultiLabel Task = 5 // any number of classes for the whole text
+	TokenCls   Task = 6 // a class for some of the tokens
 )
 
-var taskNames = [...]string{"causal_lm", "seq_cls", "regression", "seq2seq_lm", "masked_lm"}
+var taskNames = [...]string{"causal_lm", "seq_cls", "regression", "seq2seq_lm", "masked_lm", "multi_label", "token_cls"}
+
+// hasClasses reports whether the labels of the task are classes.
+func (t Task) hasClasses() bool { return t == SeqCls || t == MultiLabel || t == TokenCls }
 
 // ParseTask returns the task that a recipe's task_type names.
 func ParseTask(name string) (Task, error) {
@@ -42,12 +47,15 @@ func (t Task) String() string {
 type Info struct {
 	Task    Task
 	Vocab   int // ids are in [0, Vocab)
-	Classes int // SeqCls: labels are in [0, Classes); else 0
+	Classes int // SeqCls, MultiLabel and TokenCls: labels are in [0, Classes); else 0
 	// Blank is the id that replaces a token in token dropout and in MaskedLM. -1: none.
 	Blank int32
 	// DecoderStart is the first id of a decoder's input. Seq2SeqLM only, else 0.
 	DecoderStart int32
 }
+
+// maxMultiLabels limits the memory of a batch, which has a number for each row and class.
+const maxMultiLabels = 1 << 16
 
 func (in Info) check() error {
 	switch {
@@ -55,9 +63,11 @@ func (in Info) check() error {
 		return fmt.Errorf("%v, want 0 to %d", in.Task, len(taskNames)-1)
 	case in.Vocab < 1 || in.Vocab > math.MaxInt32:
 		return fmt.Errorf("vocabulary of %d, want 1 to %d", in.Vocab, math.MaxInt32)
-	case in.Task == SeqCls && (in.Classes < 1 || in.Classes > math.MaxInt32):
+	case in.Task == MultiLabel && in.Classes > maxMultiLabels:
+		return fmt.Errorf("%d classes for %v, want at most %d", in.Classes, in.Task, maxMultiLabels)
+	case in.Task.hasClasses() && (in.Classes < 1 || in.Classes > math.MaxInt32):
 		return fmt.Errorf("%d classes, want 1 to %d", in.Classes, math.MaxInt32)
-	case in.Task != SeqCls && in.Classes != 0:
+	case !in.Task.hasClasses() && in.Classes != 0:
 		return fmt.Errorf("%d classes for %v, which has none", in.Classes, in.Task)
 	case in.Blank != -1 && !in.has(in.Blank):
 		return fmt.Errorf("blank %d, want -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)

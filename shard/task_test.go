@@ -10,12 +10,12 @@ import (
 )
 
 func TestParseTask(t *testing.T) {
-	for want, name := range []string{"causal_lm", "seq_cls", "regression", "seq2seq_lm", "masked_lm"} {
+	for want, name := range []string{"causal_lm", "seq_cls", "regression", "seq2seq_lm", "masked_lm", "multi_label", "token_cls"} {
 		if got, err := ParseTask(name); err != nil || got != Task(want) || got.String() != name {
 			t.Errorf("%s: task %d, %v", name, got, err)
 		}
 	}
-	if _, err := ParseTask("token_cls"); err == nil || !strings.Contains(err.Error(), `task_type: "token_cls"; want one of ["causal_lm"`) {
+	if _, err := ParseTask("question_ans"); err == nil || !strings.Contains(err.Error(), `task_type: "question_ans"; want one of ["causal_lm"`) {
 		t.Errorf("err = %v", err)
 	}
 }

@@ -1,5 +1,5 @@
 // Package bert is BERT, RoBERTa and DistilBERT, as Hugging Face's classes
-// ForSequenceClassification, ForMaskedLM and the bare Model compute them: config.json,
+// ForSequenceClassification, ForTokenClassification, ForMaskedLM and the bare Model compute them: config.json,
 // graph, heads, and the names in files.
 //
 // The three share one graph, an encoder with its norms after the residual sums. Their
@@ -40,7 +40,7 @@ func (m Model) traits() nn.Traits {
 	}
 	return nn.Traits{
 		Context: m.MaxPositionEmbeddings - m.firstPosition(), Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads,
-		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), Pooler: f.pooler, Tokens: words, Names: names,
+		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), TokenHead: "classifier", Pooler: f.pooler, Tokens: words, Names: names,
 	}
 }
 

@@ -221,7 +221,7 @@ func (a AdapterInfo) classSuffix(modelType string) string {
 	if f, ok := model.Families[modelType]; ok && !isHead(a.Spec.TaskType) {
 		return f.Heads[0]
 	}
-	return "ForSequenceClassification"
+	return classifierSuffix(a.Spec.TaskType)
 }
 
 // hubHead returns the contents of head_config.json for the model's own head, which has no

@@ -15,6 +15,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model"
+	"carillon/nn"
 )
 
 // openHub reads an AdapterHub directory of bottlenecks, with a classifier's head if there
@@ -75,11 +76,12 @@ func knownBottleneck(data []byte) error {
 	return nil
 }
 
-// taskFromClass returns the task of a class in transformers, or "" for a classifier,
+// taskFromClass returns the task of a class in transformers, or "" for a classifier of texts,
 // whose head says it.
 func taskFromClass(class string) string {
 	for end, task := range map[string]string{
 		"LMHeadModel": job.CausalLM, "ForCausalLM": job.CausalLM, "ForConditionalGeneration": job.Seq2SeqLM, "ForMaskedLM": job.MaskedLM,
+		nn.ForTokens: job.TokenCls,
 	} {
 		if strings.HasSuffix(class, end) {
 			return task
@@ -134,7 +136,7 @@ func openHubHead(dir string, spec *job.Spec) ([]safetensors.Tensor, error) {
 	if len(head) == 0 {
 		return nil, nil
 	}
-	if spec.TaskType, spec.Labels, err = headTask(head); err != nil {
+	if spec.TaskType, spec.Labels, err = headTask(spec.TaskType, head); err != nil {
 		return nil, fmt.Errorf("%s: %w", hubHeadFile, err)
 	}
 	nameLabels(spec.Labels, numbers)

@@ -3,23 +3,38 @@ package export
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model"
+	"carillon/nn"
 )
 
 // PEFT's names of tasks.
 const (
 	causalLM = "CAUSAL_LM"
-	seqCls   = "SEQ_CLS" // classification and regression
+	seqCls   = "SEQ_CLS" // classification, with one label or several, and regression
+	tokenCls = "TOKEN_CLS"
 )
 
 // isHead reports whether the model for a task has a head of its own.
-func isHead(task string) bool { return task == job.SeqCls || task == job.Regression }
+func isHead(task string) bool { return job.IsLabelled(task) }
+
+// classifierSuffix returns the end of the name of transformers' class for a task with a head.
+func classifierSuffix(task string) string {
+	if task == job.TokenCls {
+		return nn.ForTokens
+	}
+	return nn.ForSequences
+}
+
+// problemTypes are transformers' names for the losses of ForSequenceClassification.
+var problemTypes = map[string]string{job.SeqCls: "single_label_classification", job.MultiLabel: nn.MultiLabelProblem, job.Regression: "regression"}
 
 // checkHead returns an error if tensors are not the head of a model for a task.
 func checkHead(task string, head []safetensors.Tensor) error {
@@ -38,19 +53,38 @@ func checkHead(task string, head []safetensors.Tensor) error {
 }
 
 // headTask returns the task and the labels of a head from PEFT. As in transformers, a
-// head with one output is a regression's, and labels without names are numbered.
-func headTask(head []safetensors.Tensor) (task string, labels []string, err error) {
+// head with one output is a regression's, and labels without names are numbered. named is the
+// task that the adapter's configuration names.
+func headTask(named string, head []safetensors.Tensor) (task string, labels []string, err error) {
 	if err := checkHead(job.SeqCls, head); err != nil {
 		return "", nil, err
 	}
 	n := lastLayer(head).Shape[0]
-	if n == 1 {
+	if n == 1 && named != job.TokenCls {
 		return job.Regression, nil, nil
 	}
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
+	if named == job.TokenCls {
+		return named, labels, nil
+	}
 	return job.SeqCls, labels, nil
+}
+
+// SpecOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
+// say whether a text has one label or several. So without our metadata a base with a head of the same kind and size
+// decides, as in transformers.
+func (a AdapterInfo) SpecOn(dir string) job.Spec {
+	var base nn.Head
+	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config) // whoever loads the model reports an error
+	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !job.HasLabels(a.Spec.TaskType) {
+		return a.Spec
+	}
+	if task := base.HeadTask(); classifierSuffix(task) == classifierSuffix(a.Spec.TaskType) && base.Outputs() == len(a.Spec.Labels) && sameLabels(a.Spec.Labels, base.Classes()) {
+		a.Spec.TaskType, a.Spec.Labels = task, base.Classes()
+	}
+	return a.Spec
 }
 
 // splitHead splits off the tensors of a classifier's head.
@@ -103,16 +137,19 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 		delete(config, key)
 	}
 	if isHead(spec.TaskType) {
-		purpose = "ForSequenceClassification"
-		labels, problem := spec.Labels, "single_label_classification"
+		purpose = classifierSuffix(spec.TaskType)
+		labels := spec.Labels
 		if spec.TaskType == job.Regression {
-			labels, problem = []string{"LABEL_0"}, "regression"
+			labels = []string{"LABEL_0"}
 		}
 		names, numbers := map[string]string{}, map[string]int{}
 		for i, label := range labels {
 			names[strconv.Itoa(i)], numbers[label] = label, i
 		}
-		values["id2label"], values["label2id"], values["problem_type"] = names, numbers, problem
+		values["id2label"], values["label2id"] = names, numbers
+		if problem, ok := problemTypes[spec.TaskType]; ok {
+			values["problem_type"] = problem
+		}
 	}
 	architecture, err := className(config, purpose)
 	if err != nil {

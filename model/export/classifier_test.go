@@ -2,6 +2,9 @@ package export
 
 import (
 	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"carillon/internal/safetensors"
@@ -24,7 +27,7 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 		for i := range tt.head {
 			tt.head[i].Name = peftPrefix + tt.head[i].Name
 		}
-		if task, labels, err := headTask(tt.head); err != nil || task != tt.task || len(labels) != tt.n {
+		if task, labels, err := headTask(job.SeqCls, tt.head); err != nil || task != tt.task || len(labels) != tt.n {
 			t.Errorf("%v is %s with %d labels, want %s with %d", tt.head, task, len(labels), tt.task, tt.n)
 		}
 	}
@@ -39,6 +42,27 @@ func TestAnEncodersClassFollowsItsTask(t *testing.T) {
 		config := map[string]json.RawMessage{"model_type": json.RawMessage(`"` + tt.family + `"`)}
 		if err := setTask(config, job.Spec{TaskType: tt.task}); err != nil || string(config["architectures"]) != tt.want {
 			t.Errorf("%s for %s is %s, want %s; %v", tt.family, tt.task, config["architectures"], tt.want, err)
+		}
+	}
+}
+
+// PEFT's adapters have no names of labels.
+func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
+	const names = `, "id2label": {"0": "a", "1": "b"}}`
+	for _, tt := range []struct{ config, hash, want string }{
+		{`{"architectures": ["BertForSequenceClassification"]` + names, "", "seq_cls [a b]"},
+		{`{"architectures": ["BertForSequenceClassification"], "problem_type": "multi_label_classification"` + names, "", "multi_label [a b]"},
+		{`{"architectures": ["BertForSequenceClassification"]` + names, "ours", "seq_cls [LABEL_0 LABEL_1]"},
+		{`{"architectures": ["BertForTokenClassification"]` + names, "", "seq_cls [LABEL_0 LABEL_1]"},
+		{`{"architectures": ["BertModel"]` + names, "", "seq_cls [LABEL_0 LABEL_1]"},
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, configFile), []byte(tt.config), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		spec := AdapterInfo{BaseSHA256: tt.hash, Spec: job.Spec{TaskType: job.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}.SpecOn(dir)
+		if got := fmt.Sprint(spec.TaskType, " ", spec.Labels); got != tt.want {
+			t.Errorf("%s: %s, want %s", tt.config, got, tt.want)
 		}
 	}
 }

@@ -152,7 +152,7 @@ func TestUnsupportedKeysAreRefusedByName(t *testing.T) {
 		`"layers_pattern": null|"layers_pattern": "h"`:                         "layers_pattern",
 		`"lora_bias": false|"lora_bias": true`:                                 "lora_bias",
 		`"LORA"|"LOHA"`:                                                        "LOHA",
-		`"CAUSAL_LM"|"TOKEN_CLS"`:                                              "TOKEN_CLS",
+		`"CAUSAL_LM"|"QUESTION_ANS"`:                                           "QUESTION_ANS",
 		`"bias": "none"|"bias": "some"`:                                        "lora.bias",
 		`"r": 4|"r": 0`:                                                        "lora.r",
 		`"r": 4|"r": 5`:                                                        "r = 5",

@@ -143,7 +143,7 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 		tensors = info.takeCopies(tensors)
 	}
 	if head, _ := splitHead(tensors); len(head) > 0 && isHead(info.Spec.TaskType) {
-		info.Spec.TaskType, info.Spec.Labels, err = headTask(head)
+		info.Spec.TaskType, info.Spec.Labels, err = headTask(info.Spec.TaskType, head)
 	}
 	if err = cmp.Or(err, r.check(info, tensors)); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterWeightsFile, err)

@@ -36,7 +36,7 @@ func Merge(dir, baseDir, adapterDir string) (sum string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
-	sum, err = mergeWeights(dir, baseDir, info.Spec, tensors, shardSize)
+	sum, err = mergeWeights(dir, baseDir, info.SpecOn(baseDir), tensors, shardSize)
 	if err != nil {
 		return "", fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
@@ -139,7 +139,7 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && isHead(m.task) && m.tensors[weight] == "" {
+	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && isHead(m.task) && m.task != job.TokenCls && m.tensors[weight] == "" {
 		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType}, safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {

@@ -22,10 +22,11 @@ const metadataFile = "carillon.json"
 const metadataVersion = 1
 
 type metadata struct {
-	Version  int      `json:"version"`
-	Base     string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
-	BaseName string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
-	Labels   []string `json:"labels,omitempty"`
+	Version    int      `json:"version"`
+	Base       string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
+	BaseName   string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
+	Labels     []string `json:"labels,omitempty"`
+	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
 	job.InputFormat
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
@@ -75,7 +76,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.Labels, a.Spec.Input, a.Spec.Mixed})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.Labels, a.Spec.TaskType == job.MultiLabel, a.Spec.Input, a.Spec.Mixed})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -93,14 +94,17 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 		return err
 	}
 	n, err := parseMetadata(data)
-	if err == nil && len(n.Labels) > 0 && a.Spec.TaskType == job.SeqCls && len(n.Labels) != len(a.Spec.Labels) {
+	if err == nil && len(n.Labels) > 0 && job.HasLabels(a.Spec.TaskType) && len(n.Labels) != len(a.Spec.Labels) {
 		err = fmt.Errorf("%d labels for a head of %d", len(n.Labels), len(a.Spec.Labels))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
-	if a.Spec.TaskType == job.SeqCls && len(n.Labels) > 0 {
+	if a.Spec.TaskType == job.SeqCls && n.MultiLabel {
+		a.Spec.TaskType = job.MultiLabel
+	}
+	if job.HasLabels(a.Spec.TaskType) && len(n.Labels) > 0 {
 		a.Spec.Labels = n.Labels
 	}
 	return nil

@@ -148,7 +148,7 @@ func (a AdapterInfo) number(names ...string) (n int, err error) {
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
 func peftTask(task string) *string {
-	name, ok := map[string]string{"": causalLM, job.CausalLM: causalLM, job.Seq2SeqLM: seq2seqLM, job.SeqCls: seqCls, job.Regression: seqCls}[task]
+	name, ok := map[string]string{"": causalLM, job.CausalLM: causalLM, job.Seq2SeqLM: seq2seqLM, job.SeqCls: seqCls, job.Regression: seqCls, job.MultiLabel: seqCls, job.TokenCls: tokenCls}[task]
 	if !ok {
 		return nil
 	}
@@ -241,7 +241,7 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	switch {
 	case c.Tokens < 1 || c.Submodules < 1 || c.Submodules > 2:
 		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; want at least 1, and 1 or 2", c.Tokens, c.Submodules)
-	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && *c.TaskType == seqCls)) > 0:
+	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && (*c.TaskType == seqCls || *c.TaskType == tokenCls))) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}
 	info = AdapterInfo{Base: c.Base, Spec: job.Spec{BaseModel: c.Base}}
@@ -261,9 +261,9 @@ func taskFromPEFT(name *string) (string, error) {
 	if name == nil {
 		return "", nil
 	}
-	task, ok := map[string]string{causalLM: job.CausalLM, seq2seqLM: job.Seq2SeqLM, seqCls: job.SeqCls}[*name]
+	task, ok := map[string]string{causalLM: job.CausalLM, seq2seqLM: job.Seq2SeqLM, seqCls: job.SeqCls, tokenCls: job.TokenCls}[*name]
 	if !ok {
-		return "", fmt.Errorf("task_type is %q; supported are %s, %s and %s", *name, causalLM, seqCls, seq2seqLM)
+		return "", fmt.Errorf("task_type is %q; supported are %s, %s, %s and %s", *name, causalLM, seqCls, tokenCls, seq2seqLM)
 	}
 	return task, nil
 }

@@ -21,6 +21,7 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
+	info.Spec = info.SpecOn(b.dir)
 	spec := job.Spec{TaskType: info.Spec.TaskType, Labels: info.Spec.Labels}.WithMethod(info.Spec)
 	slot, err := b.slotFor(spec)
 	if err != nil {
