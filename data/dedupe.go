@@ -82,7 +82,7 @@ func contentOf(x schema.Example) contentHash {
 		hashTexts(h, m.Role, m.Content)
 	}
 	binary.Write(h, binary.LittleEndian, math.Float64bits(x.Value))
-	h.Write(chatDetails(&x))
+	h.Write(appendLists(chatDetails(&x), &x))
 	return contentHash(h.Sum(nil))
 }
 

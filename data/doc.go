@@ -20,6 +20,8 @@
 //   - Conversation: what the assistant says, up to and including the end of its turn; with
 //     mask_history only in its last turn. The chat template alone writes all special tokens.
 //   - Text (or two texts) with a class or a number: only the class or number has a loss.
+//   - Text (or two texts) with several labels: each label of the job, whether the text has it or not.
+//   - Words with labels: the first token of each word.
 //   - Source and target, for an encoder-decoder: the whole target, with its end of text.
 //
 // Special tokens that the tokenizer adds (<s>, [CLS]) are kept; before a completion they
@@ -31,7 +33,7 @@
 //
 // For examples longer than sequence_len, excess_length_strategy chooses: drop, truncate or
 // error. By default texts with a class or a number are truncated (of two texts the longer
-// one first), texts for masked_lm are split into several examples, and all others are
+// one first), texts for masked_lm and token_cls are split into several examples, and all others are
 // dropped. If no token with a loss remains, the example is dropped too, and counted as too
 // long. A truncated example loses its end of text, so that the model does not learn to stop
 // in the middle. With classes, numbers, sources and targets, the special tokens that the

@@ -28,12 +28,27 @@ func appendExample(b []byte, x *schema.Example) []byte {
 	for _, s := range []string{x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label, x.Group} {
 		b = appendText(b, s)
 	}
+	b = appendLists(b, x)
 	b = binary.AppendUvarint(b, uint64(len(x.Messages)))
 	for _, m := range x.Messages {
 		b = appendText(appendText(b, m.Role), m.Content)
 	}
 	b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x.Value))
 	return append(append(b, boolByte(x.Continued), boolByte(x.HeldOut)), chatDetails(x)...)
+}
+
+// appendLists appends an example's lists of words and labels, if it has any.
+func appendLists(b []byte, x *schema.Example) []byte {
+	if len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
+		return b
+	}
+	for _, list := range [][]string{x.Words, x.Labels, x.Absent} {
+		b = binary.AppendUvarint(b, uint64(len(list)))
+		for _, s := range list {
+			b = appendText(b, s)
+		}
+	}
+	return b
 }
 
 // chatDetails returns what a conversation has besides roles and texts, as JSON; nothing if it has no more.

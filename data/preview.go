@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -14,10 +15,12 @@ type PreviewRow struct {
 	shard.Example
 	From     []string  // file and line of its examples
 	Segments []Segment // examples of a pack, two texts of a pair, or one text
-	// Target is the decoder's target for seq2seq_lm, and the text without masks for masked_lm.
+	// Target is the decoder's target for seq2seq_lm, and the text without masks for masked_lm, and
+	// the words with their labels for token_cls.
 	Target Segment
-	Label  string  // name of the class, for seq_cls
-	Value  float64 // for regression
+	Label  string   // name of the class, for seq_cls
+	Names  []string // of the labels, for multi_label
+	Value  float64  // for regression
 }
 
 // Segment is a text, divided where Trained or Special changes.
@@ -80,12 +83,32 @@ func newPreviewRow(row shardRow, spec job.Spec, tok *tokenizer.Tokenizer, key jo
 	switch spec.TaskType {
 	case job.SeqCls:
 		out.Label = spec.Labels[row.Labels[0]]
+	case job.MultiLabel:
+		for _, class := range row.Labels {
+			out.Names = append(out.Names, spec.Labels[class])
+		}
+	case job.TokenCls:
+		out.Target = labelledWords(tok, row.Example, spec.Labels)
 	case job.Regression:
 		out.Value = float64(math.Float32frombits(uint32(row.Labels[0])))
 	case job.Seq2SeqLM:
 		out.Target = spansOf(tok, row.Labels, func(int) bool { return true })
 	}
 	return out
+}
+
+// labelledWords returns the words of a row for token_cls, each followed by a slash and its label.
+func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
+	starts := WordStarts(x)
+	for i, from := range starts {
+		to := len(x.Tokens)
+		if i+1 < len(starts) {
+			to = starts[i+1]
+		}
+		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
+		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"}, Span{Text: names[x.Labels[from]], Trained: true})
+	}
+	return words
 }
 
 // hideTokens masks tokens as a training batch does.

@@ -42,6 +42,8 @@ type Report struct {
 	FirstUnusable    string // error of the first of them
 	EmptyCompletions int    // training examples with an empty completion or answer
 	SplitChats       int    // conversations that became several examples
+	Divided          int    // token_cls: texts longer than sequence_len, which became several examples
+	WithoutLabels    int    // multi_label: training examples that have none of the labels
 	Unlabelled       int    // examples with the label -1, dropped
 	MaybeUnlabelled  bool   // the labels are -1, 0 and 1
 	PaddedTokens     int    // tokens of the training rows, including padding
@@ -52,7 +54,7 @@ type Report struct {
 	DuplicatesDropped            bool
 	Overlap                      int // training examples whose input is held out too
 	OverlapDropped               bool
-	Labels                       []LabelCount // for seq_cls, in the order of class ids
+	Labels                       []LabelCount // for seq_cls, multi_label and token_cls, in the order of class ids
 	MinValue, MaxValue, ValueSum float64      // for regression, of the training values
 	Scale                        job.Scale    // for regression
 
@@ -60,7 +62,7 @@ type Report struct {
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 }
 
-// LabelCount is the number of examples of a class.
+// LabelCount is the number of examples of a class, or for token_cls of its words.
 type LabelCount struct {
 	Name           string
 	Train, HeldOut int
@@ -118,6 +120,7 @@ func (r Report) lines() [][2]string {
 		{"too long", r.tooLongLine()},
 		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
 		{"split", countedIfAny(r.SplitChats, "conversation", "became several examples, because the chat template changes an answer once others follow")},
+		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
 		{"overlap", countedIfAny(r.Overlap, "training example", "with an input that is held out too, "+keptOrDropped(r.OverlapDropped))},
@@ -132,7 +135,9 @@ func (r Report) trainingLine() string {
 		text += fmt.Sprintf(", targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget)
 	case r.Task == job.MaskedLM:
 		text += fmt.Sprintf(", %.4g %% of %d masked, others each time", 100*r.MLMProbability, r.TrainedTokens)
-	case r.Tokens > 0 && r.Task != job.SeqCls && r.Task != job.Regression:
+	case r.Task == job.TokenCls:
+		text += ", " + plural(r.TrainedTokens, "word") + " with a label"
+	case r.Tokens > 0 && !job.IsLabelled(r.Task):
 		text += fmt.Sprintf(", %s of them with loss", percent(r.TrainedTokens, r.Tokens))
 	}
 	return text + fmt.Sprintf("; lengths: median %d, 95 %% up to %d, longest %d", r.P50, r.P95, r.Longest)
@@ -175,12 +180,19 @@ func (r Report) limits() string {
 
 func (r Report) labelsLine() string {
 	var parts []string
+	all := r.Examples
+	if r.Task == job.TokenCls {
+		all = r.TrainedTokens
+	}
 	for _, l := range r.Labels {
-		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, r.Examples)))
+		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, all)))
 	}
 	const maxLabels = 12
 	if n := len(parts); n > maxLabels {
 		parts = append(parts[:maxLabels], fmt.Sprintf("and %d more", n-maxLabels))
+	}
+	if r.WithoutLabels > 0 {
+		parts = append(parts, plural(r.WithoutLabels, "example")+" without any")
 	}
 	return strings.Join(parts, ", ")
 }

@@ -25,6 +25,8 @@ func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 		return spec, err
 	case spec.TaskType == job.SeqCls:
 		return c.resolveClasses(spec)
+	case job.HasLabelLists(spec.TaskType):
+		return c.resolveLabelLists(spec)
 	case spec.Balance != "" && spec.Balance != "none":
 		return spec, fmt.Errorf("balance: %s; the data is for %s, which has no classes", spec.Balance, spec.TaskType)
 	case len(spec.Labels) > 0 || len(spec.ClassWeights) > 0:

@@ -66,6 +66,9 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 			r.Truncated += tokenized.chunksTruncated
 			b.countLabels(x, nil)
 		}
+		if x.Type == schema.TypeTokenCls && len(tokenized.chunks) > 1 {
+			r.Divided++
+		}
 		b.addChunks(x, tokenized.chunks)
 		return
 	case x.Type == schema.TypeText:
@@ -80,10 +83,8 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 	r := &b.report
 	switch {
-	case x.Type == schema.TypeClassification && x.HeldOut:
-		r.Labels[labels[0]].HeldOut++
-	case x.Type == schema.TypeClassification:
-		r.Labels[labels[0]].Train++
+	case job.HasLabels(r.Task):
+		r.countClasses(labels, x.HeldOut)
 	case x.HeldOut:
 	case x.Type == schema.TypeRegression:
 		if r.Examples == 0 {
@@ -94,6 +95,22 @@ func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 		r.ValueSum += x.Value
 	case len(x.Messages) == 0 && strings.TrimSpace(x.Completion) == "", slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && m.IsEmpty() }):
 		r.EmptyCompletions++
+	}
+}
+
+// countClasses counts the labels of a row.
+func (r *Report) countClasses(labels []int32, heldOut bool) {
+	if len(labels) == 0 && !heldOut {
+		r.WithoutLabels++
+	}
+	for _, class := range labels {
+		switch {
+		case class == shard.Ignore:
+		case heldOut:
+			r.Labels[class].HeldOut++
+		default:
+			r.Labels[class].Train++
+		}
 	}
 }
 
@@ -116,9 +133,12 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	}
 }
 
-// addChunks adds the examples of one text for masked_lm, or of one conversation.
+// addChunks adds the examples of one text for masked_lm or token_cls, or of one conversation.
 func (b *rowBuilder) addChunks(x schema.Example, chunks []shard.Example) {
 	for _, chunk := range chunks {
+		if x.Type == schema.TypeTokenCls {
+			b.countLabels(x, chunk.Labels)
+		}
 		b.addRow(chunk, x.From)
 	}
 }

@@ -23,6 +23,9 @@ func (c *Corpus) mergeSpellings(labels []string) {
 		if x.Type == schema.TypeClassification {
 			counts[x.Label]++
 		}
+		for i := 0; x.Type == schema.TypeMultiLabel && i < len(x.Labels); i++ {
+			counts[x.Labels[i]]++
+		}
 	}
 	chosen, renamed := chooseSpellings(counts, labels), map[string]string{}
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
@@ -33,7 +36,19 @@ func (c *Corpus) mergeSpellings(labels []string) {
 	}
 	for i, x := range c.examples {
 		c.examples[i].Label = cmp.Or(renamed[x.Label], x.Label)
+		if x.Type == schema.TypeMultiLabel {
+			c.examples[i].Labels, c.examples[i].Absent = renameSet(x.Labels, renamed), renameSet(x.Absent, renamed)
+		}
 	}
+}
+
+// renameSet renames labels, and returns them sorted and each once.
+func renameSet(labels []string, renamed map[string]string) []string {
+	for i, label := range labels {
+		labels[i] = cmp.Or(renamed[label], label)
+	}
+	slices.Sort(labels)
+	return slices.Compact(labels)
 }
 
 // chooseSpellings returns the name of each class by its spellingKey. counts has the examples of each spelling.

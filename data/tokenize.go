@@ -58,7 +58,7 @@ type exampleTokenizer struct {
 type tokenizedExample struct {
 	shard.Example
 	fullLen int             // length before truncation
-	chunks  []shard.Example // for masked_lm, instead of the Example
+	chunks  []shard.Example // for masked_lm and token_cls, instead of the Example
 	outcome outcome
 	err     error // for unusable
 
@@ -169,7 +169,9 @@ func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenized
 			return t.tokenizeMasked(x, continues)
 		}
 		return t.tokenizeText(x, continues), nil
-	case schema.TypeClassification, schema.TypeRegression:
+	case schema.TypeTokenCls:
+		return t.tokenizeWords(x)
+	case schema.TypeClassification, schema.TypeMultiLabel, schema.TypeRegression:
 		return t.tokenizeLabelled(x)
 	case schema.TypeShareGPT, schema.TypeMessages:
 		return t.tokenizeChat(x)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"carillon/data/schema"
 	"carillon/data/tokenizer"
@@ -69,16 +70,29 @@ func (e encodedTexts) wrap(limit int) (tokens, starts []int32) {
 	return tokens, starts
 }
 
-// labels returns one label: the id of the class, or the bits of the number as float32.
+// labels returns the id of the class, the ascending ids of several, or the bits of the number as float32.
 func (t *exampleTokenizer) labels(x schema.Example) ([]int32, error) {
-	if x.Type == schema.TypeRegression {
+	switch x.Type {
+	case schema.TypeRegression:
 		return []int32{int32(math.Float32bits(float32(x.Value)))}, nil
+	case schema.TypeMultiLabel:
+		ids, err := t.classIDs(x.From, x.Labels...)
+		slices.Sort(ids)
+		return ids, err
 	}
-	class, ok := t.classes[x.Label]
-	if !ok {
-		return nil, fmt.Errorf("%s: label %q is not one of labels %s", x.From, x.Label, quoteNames(t.spec.Labels))
+	return t.classIDs(x.From, x.Label)
+}
+
+// classIDs returns the id of each label. from is their file and line.
+func (t *exampleTokenizer) classIDs(from string, labels ...string) (ids []int32, err error) {
+	for _, label := range labels {
+		id, ok := t.classes[label]
+		if !ok {
+			return nil, fmt.Errorf("%s: label %q is not one of labels %s", from, label, quoteNames(t.spec.Labels))
+		}
+		ids = append(ids, id)
 	}
-	return []int32{class}, nil
+	return ids, nil
 }
 
 // longestFirst cuts two lengths until their sum fits: first the longer one down to the

@@ -20,7 +20,8 @@ func (r Report) Warnings() []string {
 	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the held-out loss",
 		plural(r.Examples, "example"), r.Method, enough)
 	few, many := r.extremes()
-	warn(many.Train > 10*few.Train && r.Balance == "none", "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
+	warn(many.Train > 10*few.Train && r.Balance == "none" && !job.HasLabelLists(r.Task), "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
+	out = append(out, r.labelListWarnings()...)
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records, "%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)", percent(incomplete, records))
 	warn(r.EmptyCompletions > 0, "%s without text: the model learns to answer nothing", plural(r.EmptyCompletions, "completion"))

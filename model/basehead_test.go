@@ -20,6 +20,9 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 	out := copyModel(t, dir, func(all []safetensors.Tensor) []safetensors.Tensor {
 		old := regexp.MustCompile(`classifier|score|pooler`)
 		all = slices.DeleteFunc(all, func(x safetensors.Tensor) bool { return old.MatchString(x.Name) })
+		if strings.HasSuffix(class, "ForTokenClassification") {
+			all = append(all, safetensors.Tensor{Name: layer + ".bias", Shape: []int{n}, Data: make([]float32, n)})
+		}
 		return append(all, safetensors.Tensor{Name: layer + ".weight", Shape: []int{n, 32}, Data: slices.Repeat([]float32{0.5}, n*32)})
 	})
 	config := strings.TrimSuffix(strings.TrimSpace(readFile(t, filepath.Join(out, "config.json"))), "}") + `, "architectures": ["` + class + `"]` + keys + "}"
@@ -40,7 +43,7 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 		{"bert-cls", "BertForRanking", "", "ranker.out", classes, "BertForRanking is replaced"},
 		{"roberta-cls", "RobertaForMultipleChoice", "", "classifier", classes, "is replaced"},
 		{"distilbert-cls", "DistilBertForQuestionAnswering", `, "sinusoidal_pos_embds": true`, "qa_outputs", classes, "is replaced"},
-		{"gpt2-cls", "GPT2ForTokenClassification", "", "classifier", classes, "is replaced"},
+		{"bert-cls", "BertForTokenClassification", "", "classifier", classes, "token_cls with 3 labels (negative, neutral, positive) is replaced"},
 		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
 		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: job.CausalLM}, "is not used"},
 		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: job.Seq2SeqLM}, "is not used"},

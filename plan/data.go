@@ -38,7 +38,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 func resolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	resolved, err := r.Resolve(spec, encoderDecoder)
 	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
-	if err != nil || resolved.TaskType != job.SeqCls || len(spec.Labels) > 0 || weighted {
+	if err != nil || !job.HasLabels(resolved.TaskType) || len(spec.Labels) > 0 || weighted {
 		return resolved, err
 	}
 	known := labelsAtStart(spec)

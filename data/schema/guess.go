@@ -19,7 +19,7 @@ const manyClasses = 100
 func guessSchema(named []namedField, first []records.Record) (Schema, error) {
 	var fits []Schema
 	for _, f := range datasetTypes {
-		if s, err := f.match(named, first); err == nil {
+		if s, err := f.match(named, first); err == nil && !f.looksLikeClassification(named) {
 			s.guessed = true
 			fits = append(fits, s)
 		}
@@ -39,6 +39,11 @@ func guessSchema(named []namedField, first []records.Record) (Schema, error) {
 		return fits[0], nil
 	}
 	return Schema{}, guessError(fits, first)
+}
+
+// looksLikeClassification reports whether the names of the fields cannot tell the type from classification.
+func (t datasetType) looksLikeClassification(named []namedField) bool {
+	return t.name == TypeMultiLabel || t.name == TypeTokenCls && len(named) > 0
 }
 
 // withoutType removes the schema of a type, if there are others.

@@ -17,8 +17,9 @@ import (
 
 // Input is a record whose class, number or answer is to be predicted.
 type Input struct {
-	Text, Text2 string // Text2 only for pairs
-	Problem     string // why the record has no usable text; "": it has
+	Text, Text2 string   // Text2 only for pairs
+	Words       []string // for token_cls: the words in Text, in order; nil: SplitWords finds them
+	Problem     string   // why the record has no usable text; "": it has
 	records.Record
 }
 
@@ -33,7 +34,7 @@ func Texts(texts ...string) []Input {
 
 // inputType has the usual names of fields with a text for which something is to be predicted.
 var inputType = datasetType{name: "input", fields: []typeField{
-	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article"}, false},
+	{keyText, []string{"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens"}, false},
 	{keyText2, nil, true},
 }}
 
@@ -42,7 +43,7 @@ var ErrNoText = errors.New("which field has the text?")
 
 // ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and
 // field_text and field_text2, matter. Without these the texts are in fields with a usual name, or in
-// the only field. Each line of a plain text is a record.
+// the only field. Each line of a plain text is a record. With type token_cls a text may be a list of words.
 func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input, error) {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, client, d) {
@@ -65,7 +66,13 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 	inputs := make([]Input, len(rows))
 	for i, r := range rows {
 		p := rowParser{Schema: s, row: r}
-		if inputs[i] = (Input{Text: p.text(keyText), Text2: p.secondText(), Record: r}); p.err != nil {
+		if _, isList := p.list(keyText); isList && d.Type == TypeTokenCls {
+			words := p.words()
+			inputs[i] = Input{Text: strings.Join(words, " "), Words: words, Record: r}
+		} else {
+			inputs[i] = Input{Text: p.text(keyText), Text2: p.secondText(), Record: r}
+		}
+		if p.err != nil {
 			inputs[i].Problem = p.err.Error()
 		}
 	}

@@ -22,6 +22,8 @@ const (
 	TypeShareGPT         = "sharegpt"          // conversations with from and value
 	TypeMessages         = "messages"          // conversations with role and content; alias chat_template
 	TypeClassification   = "classification"    // one or two texts and a class
+	TypeMultiLabel       = "multi_label"       // one or two texts and any number of labels
+	TypeTokenCls         = "token_cls"         // words and a label for each
 	TypeRegression       = "regression"        // one or two texts and a number
 	TypeSeq2Seq          = "seq2seq"           // a source and a target text
 )
@@ -35,6 +37,10 @@ type Example struct {
 	Tools              []any   // what the assistant can call, for the chat template
 	Label              string  // classification: the class name; numbers in their shortest form
 	Value              float64 // regression
+
+	Words  []string // token_cls; Text has them with spaces between
+	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
+	Absent []string // multi_label: the labels that the record marks with 0
 
 	Continued bool   // the next example continues this Text, without an end of text
 	Group     string // the validation split never divides a group; "": a group of equal examples
@@ -70,7 +76,8 @@ type Schema struct {
 	fields  map[string]string // from field_ keys of the recipe to fields of the rows
 	guessed bool              // the type is guessed, not set in the recipe
 
-	rolesToTrain []string // roles of chat templates; none: the assistant
+	rolesToTrain []string   // roles of chat templates; none: the assistant
+	flags        labelFlags // multi_label
 
 	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
 	Classes []string
@@ -83,12 +90,15 @@ func New(d job.Dataset, first []records.Record) (Schema, error) {
 		return Schema{}, errors.New("no records to guess the type from")
 	}
 	named := namedFields(d)
-	if err := checkNamedFields(named, first); err != nil {
+	if err := checkNamedFields(withLabelColumns(named, d.Type, first), first); err != nil {
 		return Schema{}, err
 	}
 	s, err := matchSchema(d.Type, named, first)
 	if err != nil {
 		return Schema{}, err
+	}
+	if s.typ == TypeMultiLabel {
+		s.flags = findFlags(s.fields[keyLabel], first)
 	}
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err

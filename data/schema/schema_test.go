@@ -135,7 +135,6 @@ func TestSchemaErrors(t *testing.T) {
 		{job.Dataset{}, []string{`{"segments":[]}`}, `records with the field "segments" are not supported (segments with separate masks)`},
 		{job.Dataset{}, []string{`{"input_ids":[1],"labels":[1]}`}, `"input_ids" are not supported (token ids`},
 		{job.Dataset{}, []string{`{"prompt":"a","chosen":"b","rejected":"c"}`}, `"chosen" are not supported (preferences`},
-		{job.Dataset{}, []string{`{"tokens":["a"],"ner_tags":[1]}`}, `a label for each word`},
 		{job.Dataset{}, []string{`{"messages":[{"role":"user","content":"x"}],"prompt":"a","completion":"b"}`}, `may be of type prompt_completion or messages`},
 		{job.Dataset{}, []string{`{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":"b"}`, `{"messages":[{"role":"user","content":"x"}]}`},
 			`records of several types: prompt_completion at x.jsonl:1, messages at x.jsonl:3; want one type per data set`},

@@ -90,6 +90,17 @@ var datasetTypes = []datasetType{
 			{keyText2, nil, true},
 			{keyLabel, []string{"label", "labels", "target", "class", "category"}, false},
 		}},
+	{TypeMultiLabel, "", job.MultiLabel,
+		(*rowParser).multiLabel, []typeField{
+			{keyText, []string{"text", "sentence", "content", "review"}, false},
+			{keyText2, nil, true},
+			{keyLabel, []string{"labels", "label", "tags"}, false},
+		}},
+	{TypeTokenCls, "", job.TokenCls,
+		(*rowParser).taggedWords, []typeField{
+			{keyText, []string{"tokens", "words"}, false},
+			{keyLabel, []string{"ner_tags", "tags"}, false},
+		}},
 	{TypeRegression, "", job.Regression,
 		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
@@ -123,9 +134,6 @@ var unsupportedTypes = map[string]string{
 	"dpo":          "preferences between two answers",
 	"orpo":         "preferences between two answers",
 	"kto":          "preferences between two answers",
-	"ner_tags":     "a label for each word",
-	"tags":         "a label for each word",
-	"token_cls":    "a label for each word",
 }
 
 // findType returns the type with that name or alias.

@@ -1,0 +1,55 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/job"
+)
+
+// listSpec returns a recipe for files of training and held-out records of a type.
+func listSpec(t *testing.T, typ, train, heldOut string, labels ...string) job.Spec {
+	return job.Spec{
+		Datasets: []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}}, TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", heldOut), Type: typ}},
+		SequenceLen: 6, Labels: labels,
+	}
+}
+
+func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
+	spec := listSpec(t, job.MultiLabel, `{"text":"x","labels":"c|a|A"}`+"\n"+`{"text":"y","labels":""}`, `{"text":"z","labels":"b,a"}`)
+	rows, report, err := prepare(t, byteTokenizer(t, end), spec)
+	if err != nil || fmt.Sprint(rows[0].Labels, rows[1].Labels, rows[2].Labels) != "[0 2] [] [0 1]" {
+		t.Fatalf("%v: %v", rows, err)
+	}
+	for _, want := range []string{"a 1 (50.0 %), b 0 (0.0 %), c 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`} {
+		if got := withWarnings(report); !strings.Contains(got, want) {
+			t.Errorf("the report lacks %q:\n%s", want, got)
+		}
+	}
+	spec.Labels = []string{"a", "c"}
+	c, _ := Load(t.Context(), spec, nil)
+	if _, err := c.Resolve(spec, false); err == nil || !strings.Contains(err.Error(), `want "b" too, a label of b.jsonl:1`) {
+		t.Errorf("labels without b: %v", err)
+	}
+}
+
+// Each word keeps its label, also in a text longer than sequence_len, and if the word itself is.
+func TestWordsAreDividedIntoRows(t *testing.T) {
+	tok, record := byteTokenizer(t, end), `{"tokens":["ab","c","de","fghijklm","n"],"ner_tags":[1,0,2,0,1]}`
+	rows, report, err := prepare(t, tok, listSpec(t, job.TokenCls, record, record, "O", "B-X", "I-X"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, row := range rows[:report.Train] {
+		got = append(got, textOf(labelledWords(tok, row, []string{"O", "B", "I"})))
+	}
+	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 || report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
+		t.Errorf("%q, want %q; the report is %+v", got, want, report)
+	}
+	if _, report, _ = prepare(t, tok, listSpec(t, job.TokenCls, record, record)); !strings.Contains(withWarnings(report), "the labels are numbers") {
+		t.Errorf("no warning of numbers:\n%s", withWarnings(report))
+	}
+}

@@ -1,0 +1,163 @@
+package schema
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/data/records"
+)
+
+// labelSeparators stand between the labels in a text. Only the first that a text has separates them.
+const labelSeparators = "|;,"
+
+// SplitLabels returns the labels in a cell, sorted and each once. The cell is a list (see ListIn), a text such as
+// "a, b", "a|b" or "a;b", or a single label. An empty cell, or null, has none. ok is false for anything else: an object,
+// a list of lists, or a list of quoted labels that is cut short.
+func SplitLabels(cell any) (labels []string, ok bool) {
+	items, isList := ListIn(cell)
+	switch text, isText := cell.(string); {
+	case isList || cell == nil:
+	case isText && beginsList(text):
+		return nil, false
+	case isText:
+		items = anyOf(splitAtSeparator(text))
+	default:
+		items = []any{cell}
+	}
+	labels, ok = labelsIn(items)
+	slices.Sort(labels)
+	return slices.DeleteFunc(slices.Compact(labels), func(label string) bool { return label == "" }), ok
+}
+
+// beginsList reports whether a text begins like a list of quoted items, or of lists or objects.
+func beginsList(text string) bool {
+	text = strings.TrimSpace(text)
+	return len(text) > 1 && (text[0] == '[' || text[0] == '{') && (isQuote(text[1]) || text[1] == '[' || text[1] == '{')
+}
+
+func splitAtSeparator(text string) []string {
+	for _, separator := range labelSeparators {
+		if strings.ContainsRune(text, separator) {
+			return strings.Split(text, string(separator))
+		}
+	}
+	return []string{text}
+}
+
+// labelFlags says where records have a 0 or a 1 for each label. It is empty if they name their labels.
+type labelFlags struct {
+	names  []string // of the labels
+	inList bool     // the flags are the items of one field, and names their places; else names are fields
+}
+
+// findFlags returns the flags of the first records: several fields, or lists of one length that have only 0 and 1.
+func findFlags(field string, first []records.Record) labelFlags {
+	if columns := labelColumns(field, first); len(columns) > 1 {
+		return labelFlags{names: columns}
+	}
+	f := labelFlags{inList: true}
+	for _, r := range first {
+		cell, _ := records.LookUp(r.Fields, field)
+		items, _ := ListIn(cell)
+		if len(items) < 2 || f.names != nil && len(items) != len(f.names) || slices.ContainsFunc(items, isNoFlag) {
+			return labelFlags{}
+		}
+		for i := len(f.names); i < len(items); i++ {
+			f.names = append(f.names, strconv.Itoa(i))
+		}
+	}
+	return f
+}
+
+func isNoFlag(value any) bool { _, err := isOn(value); return err != nil }
+
+// labelColumns returns the fields that field_label names: several if it has commas and is no field itself.
+func labelColumns(field string, first []records.Record) (columns []string) {
+	if hasField(first, field) {
+		return []string{field}
+	}
+	for name := range strings.SplitSeq(field, ",") {
+		if name = strings.TrimSpace(name); !slices.Contains(columns, name) {
+			columns = append(columns, name)
+		}
+	}
+	return columns
+}
+
+// withLabelColumns returns the named fields of a type, with each of multi_label's labelColumns on its own.
+func withLabelColumns(named []namedField, typ string, first []records.Record) (all []namedField) {
+	for _, n := range named {
+		if n.key != keyLabel || typ != TypeMultiLabel || !strings.Contains(n.field, ",") {
+			all = append(all, n)
+			continue
+		}
+		for _, column := range labelColumns(n.field, first) {
+			all = append(all, namedField{keyLabel, column})
+		}
+	}
+	return all
+}
+
+// multiLabel reads one or two texts and their labels.
+func (p *rowParser) multiLabel(x *Example) {
+	x.Text, x.Text2 = p.text(keyText), p.secondText()
+	if p.flags.names != nil {
+		x.Labels, x.Absent = p.flaggedLabels()
+		return
+	}
+	cell := p.cell(p.fields[keyLabel])
+	if strings.TrimSpace(records.Text(cell)) != "" { // an empty cell has no label, but NA marks a gap
+		cell = p.label()
+	}
+	var ok bool
+	if x.Labels, ok = SplitLabels(cell); !ok {
+		p.fail(`field %q is %s, want a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
+	}
+}
+
+// cell returns a field that may be null, but not missing.
+func (p *rowParser) cell(name string) any {
+	value, ok := records.LookUp(p.row.Fields, name)
+	if !ok {
+		p.fail("no field %q, which type %s needs; the fields are %s", name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
+	}
+	return value
+}
+
+// flaggedLabels returns the labels that the record marks with 1, sorted, and those with 0.
+func (p *rowParser) flaggedLabels() (present, absent []string) {
+	for i, value := range p.flagValues() {
+		name := p.flags.names[i]
+		switch on, err := isOn(value); {
+		case err != nil && p.flags.inList:
+			p.fail("field %q, item %d: %w", p.fields[keyLabel], i+1, err)
+		case err != nil && records.Missing(value):
+			p.lack("field %q has no value, want 0 or 1", name)
+		case err != nil:
+			p.fail("field %q: %w", name, err)
+		case on:
+			present = append(present, name)
+		default:
+			absent = append(absent, name)
+		}
+	}
+	slices.Sort(present)
+	return present, absent
+}
+
+// flagValues returns the record's flag for each label.
+func (p *rowParser) flagValues() (values []any) {
+	if !p.flags.inList {
+		for _, name := range p.flags.names {
+			values = append(values, p.cell(name))
+		}
+		return values
+	}
+	field := p.fields[keyLabel]
+	if values, _ = ListIn(p.cell(field)); len(values) != len(p.flags.names) {
+		p.fail("field %q has %d items; want a 0 or a 1 for each of %d labels, as in the first records", field, len(values), len(p.flags.names))
+		return nil
+	}
+	return values
+}

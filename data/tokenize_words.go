@@ -1,0 +1,81 @@
+package data
+
+import (
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/shard"
+)
+
+// tokenizeWords tokenizes words with a label each.
+func (t *exampleTokenizer) tokenizeWords(x schema.Example) (tokenizedExample, error) {
+	classes, err := t.classIDs(x.From, x.Labels...)
+	if err != nil {
+		return tokenizedExample{}, err
+	}
+	rows := t.wordRows(x.Words, classes, t.spec.SequenceLen)
+	for i := range rows {
+		rows[i].HeldOut = x.HeldOut
+	}
+	return tokenizedExample{chunks: rows}, nil
+}
+
+// wordRows returns rows of at most limit tokens that have all the words, in order. The first token of a word has its
+// class, the others have no loss, as in transformers' example run_ner.py.
+func (t *exampleTokenizer) wordRows(words []string, classes []int32, limit int) (rows []shard.Example) {
+	room := max(1, limit-t.single.len())
+	var tokens, labels []int32
+	for i, word := range words {
+		ids := t.encodeWord(word, i == 0)
+		if ids = ids[:min(len(ids), room)]; len(tokens)+len(ids) > room {
+			rows, tokens, labels = append(rows, t.wordRow(tokens, labels)), nil, nil
+		}
+		tokens, labels = append(tokens, ids...), append(append(labels, classes[i]), ignored(len(ids)-1)...)
+	}
+	return append(rows, t.wordRow(tokens, labels))
+}
+
+// encodeWord returns the tokens that a word has in a text with spaces between the words. A word that the tokenizer
+// removes, such as a control character, becomes the unknown token, so that it keeps its label.
+func (t *exampleTokenizer) encodeWord(word string, first bool) (ids []int32) {
+	if first {
+		ids = t.tok.Encode(word, nil)
+	} else {
+		ids = t.tok.EncodeAfter(" "+word, nil)
+	}
+	if len(ids) == 0 {
+		unknown, _ := t.tok.UNK()
+		return []int32{max(0, unknown)}
+	}
+	return ids
+}
+
+// wordRow adds the special tokens, which have no loss.
+func (t *exampleTokenizer) wordRow(tokens, labels []int32) shard.Example {
+	tokens, _ = t.single.wrap(tokens, nil)
+	return shard.Example{Tokens: tokens, Labels: slices.Concat(ignored(len(t.single.before)), labels, ignored(len(t.single.after)))}
+}
+
+func ignored(n int) []int32 { return slices.Repeat([]int32{shard.Ignore}, n) }
+
+// TokenizeWords tokenizes the words of inputs as in training. An input has several rows if it is longer than limit
+// tokens. WordStarts finds the words in a row.
+func TokenizeWords(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (rows [][]shard.Example, err error) {
+	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false)}
+	for _, in := range inputs {
+		words := in.WordsOrSplit()
+		rows = append(rows, t.wordRows(words, make([]int32, len(words)), limit))
+	}
+	return rows, tok.Err()
+}
+
+// WordStarts returns the position of each word's first token in a row for token_cls.
+func WordStarts(row shard.Example) (starts []int) {
+	for at, label := range row.Labels {
+		if label != shard.Ignore {
+			starts = append(starts, at)
+		}
+	}
+	return starts
+}
