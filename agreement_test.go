@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,6 +55,13 @@ var (
 	numbers = task{job.Regression, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": float64(i%7) / 4.1}
 	}, nil}
+	labelSets = task{job.MultiLabel, gpt2, func(i int, text string) map[string]any {
+		return map[string]any{"text": text, "labels": []string{"up", "down", "third"}[i%2 : 2+i%3/2]}
+	}, nil}
+	entities = task{job.TokenCls, bert, func(i int, text string) map[string]any {
+		words := strings.Fields(text)
+		return map[string]any{"tokens": words, "ner_tags": append(slices.Repeat([]string{"O"}, len(words)-1), []string{"B-UP", "B-DOWN"}[i%2])}
+	}, nil}
 	answers = task{job.CausalLM, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "completion": fmt.Sprint(" no ", i%3)}
 	}, nil}
@@ -89,8 +97,8 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
-	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %q\n",
-		base, k.file(t, 0, 40, ""), test, filepath.Join(t.TempDir(), "run"))
+	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
+		base, k.file(t, 0, 40, ""), map[bool]string{true: k.name}[job.HasLabelLists(k.name)], test, filepath.Join(t.TempDir(), "run"))
 	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
 
@@ -101,6 +109,8 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 	}{
 		{classes, "method=lora"}, {classes, "method=lora sequence_len=6"}, {classes, "method=full"}, {classes, "method=feature"}, {classes, "method=feature sequence_len=6"},
 		{numbers, "method=lora"}, {numbers, "method=feature"},
+		{labelSets, "method=lora"}, {labelSets, "method=feature"},
+		{entities, "method=lora"}, {entities, "method=prompt sequence_len=6"}, {entities, "method=feature"},
 		{answers, "method=lora"}, {answers, "method=full"}, {answers, "method=prefix"}, {answers, "method=feature"},
 		{targets, "method=lora"}, {targets, "method=full"}, {masked, "method=lora"},
 	} {
@@ -146,6 +156,12 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
 		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
 	}
+	if k.name == job.TokenCls { // it cuts nothing
+		if s := k.checkFile(t, m, k.file(t, 300, 2, strings.Repeat("zq ", 40)), 2); s.Cut != 0 || s.Tokens != 2*42 {
+			t.Errorf("%s, texts beyond the context: %+v", name, s)
+		}
+		return
+	}
 	limit := m.Input.MaxLength
 	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) || limit > 0 && s.Cut != 6 {
 		t.Errorf("%s, longer texts with a limit of %d: %+v", name, limit, s)
@@ -186,12 +202,21 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 	for line := range strings.Lines(lines) {
 		var r struct {
 			Label, Prediction  any
+			Labels             []string
+			Tags               []any `json:"ner_tags"`
 			Completion, Answer string
 		}
 		must(0, json.Unmarshal([]byte(line), &r))
 		switch k.name {
 		case job.SeqCls:
 			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[r.Label == r.Prediction]/n
+		case job.MultiLabel:
+			slices.Sort(r.Labels)
+			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[fmt.Sprint(r.Labels) == fmt.Sprint(r.Prediction)]/n
+		case job.TokenCls: // the texts of a file have equally many words
+			for i, tag := range r.Prediction.([]any) {
+				name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[tag == r.Tags[i]]/n/float64(len(r.Tags))
+			}
 		case job.Regression:
 			name, mean = metrics.MSE, mean+math.Pow(r.Label.(float64)-r.Prediction.(float64), 2)/n
 		default:

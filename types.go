@@ -52,7 +52,7 @@ type (
 	EvalOptions = eval.Options
 	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
 	Result = eval.Result
-	// Prediction is a class, a number or an answer.
+	// Prediction is a class, labels, a number or an answer.
 	Prediction = eval.Prediction
 	// PredictOptions say how a language model answers.
 	PredictOptions = eval.PredictOptions

@@ -23,7 +23,7 @@ import (
 //go:embed neutral.txt
 var neutralText string
 
-// addBaselines adds the rows that need no fine-tuning. A regression has none: an untrained head predicts nothing useful.
+// addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
 func (c *comparison) addBaselines(ctx context.Context) error {
 	corpus, err := c.plan.Corpus(ctx, run.Env(c.env))
 	if err != nil {
@@ -31,7 +31,7 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 	}
 	heldOut, err := eval.HeldOut(corpus, c.plan.Spec)
 	switch task := c.plan.Spec.TaskType; {
-	case err != nil || task == job.Regression:
+	case err != nil || task == job.Regression || job.HasLabelLists(task):
 		return err
 	case task == job.SeqCls:
 		c.addWords(ctx, corpus.Examples(), heldOut)

@@ -73,7 +73,8 @@ type Table struct {
 	Advice         Advice   `json:"advice"`
 	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 
-	labelled bool // an example has one label, so training counts examples and not tokens
+	key      string // of Metric in metrics.Values; "": accuracy if higher is better, else the loss
+	labelled bool   // an example has one label, so training counts examples and not tokens
 }
 
 // Best returns the trained row with the best quality, if there is one.
@@ -91,12 +92,16 @@ func newTable(task string, warnings []string) Table {
 	switch task {
 	case job.SeqCls:
 		t.Metric, t.HigherIsBetter = "accuracy", true
+	case job.MultiLabel:
+		t.Metric, t.HigherIsBetter, t.key = "micro F1", true, metrics.MicroF1
+	case job.TokenCls:
+		t.Metric, t.HigherIsBetter, t.key = "F1", true, metrics.EntityF1
 	case job.Regression:
 		t.Metric = "squared error"
 	default:
 		t.Generates = task != job.MaskedLM
 	}
-	t.labelled = job.IsLabelled(task)
+	t.labelled = job.IsLabelled(task) && task != job.TokenCls
 	return t
 }
 
@@ -110,7 +115,10 @@ func (t Table) speedUnit() string {
 
 // qualityOf returns the table's measure of quality.
 func (t Table) qualityOf(s metrics.Scores) float64 {
-	if t.HigherIsBetter {
+	if f1, ok := s.Values[t.key]; ok {
+		return f1
+	}
+	if t.HigherIsBetter { // without entities, the F1 of words is their accuracy
 		return s.Values[metrics.Accuracy]
 	}
 	return s.Values[metrics.Loss]

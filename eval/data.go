@@ -83,6 +83,10 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 	if m.Task == job.SeqCls {
 		c.NameClasses(m.Labels)
 	}
+	if job.HasLabelLists(m.Task) { // numbers in the file may be in another order than the model's
+		c.NameLabelLists(spec.Labels)
+		c.NameLabelLists(m.Labels)
+	}
 	if spec.Input = m.Input; !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}
@@ -115,6 +119,10 @@ func (m *Model) readings(ctx context.Context, d job.Dataset) (all []job.Dataset)
 	}
 	if m.Input.Text2 != "" { // a guess might find only one of the two texts
 		return all
+	}
+	if typ, ok := map[string]string{job.MultiLabel: schema.TypeMultiLabel, job.TokenCls: schema.TypeTokenCls}[m.Task]; ok {
+		d.Type = typ
+		return append(all, d)
 	}
 	if suggested, _, err := schema.Suggest(ctx, m.loader.env.Hub(), d); err == nil {
 		d = suggested

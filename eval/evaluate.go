@@ -49,7 +49,9 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 		return nil, job.BadInput(err)
 	}
 	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d)}
-	if job.IsLabelled(m.Task) {
+	if job.HasLabelLists(m.Task) {
+		err = m.evaluateLabelLists(ctx, r)
+	} else if job.IsLabelled(m.Task) {
 		err = m.evaluateLabelled(ctx, r)
 	} else {
 		err = m.evaluateLosses(ctx, r, o.Shots)

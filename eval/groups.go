@@ -52,7 +52,7 @@ func (r *Result) By(field string) (groups []Group, err error) {
 // Mistakes returns the n worst predictions of a classifier or a regression: the wrong ones with the highest loss.
 func (r *Result) Mistakes(n int) (all []run.Sample) {
 	wrong := slices.DeleteFunc(r.measured(), func(o *Outcome) bool {
-		return !job.IsLabelled(r.Task) || r.Task == job.SeqCls && o.Prediction.Class == r.Labels[int(o.target)]
+		return !job.IsLabelled(r.Task) || job.HasLabels(r.Task) && r.isRight(o)
 	})
 	slices.SortStableFunc(wrong, func(a, b *Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
 	for _, o := range wrong[:min(n, len(wrong))] {
@@ -60,6 +60,9 @@ func (r *Result) Mistakes(n int) (all []run.Sample) {
 		s := run.Sample{From: x.From, Input: shorten(strings.TrimSpace(x.Text + "\n" + x.Text2)), Expected: fmt.Sprintf("%.6g", x.Value), Output: fmt.Sprintf("%.6g", p.Value)}
 		if r.Task == job.SeqCls {
 			s.Expected, s.Output = x.Label, fmt.Sprintf("%s (%.2f)", p.Class, slices.Max(p.Probabilities))
+		}
+		if job.HasLabelLists(r.Task) {
+			s.Expected, s.Output = r.describe(x, o.labels), r.describe(x, p.Labels)
 		}
 		all = append(all, s)
 	}

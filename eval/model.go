@@ -35,14 +35,14 @@ type Model struct {
 // use makes a network the model.
 func (m *Model) use(network *infer.Model) {
 	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
-	m.head = &tokenHead{network.Tokenizer(), network.Context(), func(in model.Input) ([]float32, error) {
+	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), func(in model.Input) ([]float32, error) {
 		session, err := network.Session()
 		if err != nil {
 			return nil, err
 		}
 		_, outputs, err := session.Evaluate(in)
 		return outputs, err
-	}, toFloat64}
+	}, toFloat64})
 }
 
 // Close frees the model, and all that were opened with it.
@@ -122,7 +122,7 @@ func (m *Model) CheckGenerates() error {
 	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
 }
 
-// head computes a logit for each class, or one number, for each input. It reports which texts it has cut.
+// head computes a logit for each class, or one number, for each input, or for each of its words in turn. It reports which texts it has cut.
 type head interface {
 	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
 }

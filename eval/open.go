@@ -227,7 +227,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	}
 	l.closers = append(l.closers, encoder.Close)
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
-	m.head = &tokenHead{b.Tokenizer(), b.Weights().Config().Context, encoder.Features, c.Outputs}
+	m.head = headFor(m.Task, &tokenHead{b.Tokenizer(), b.Weights().Config().Context, encoder.Features, c.Outputs})
 	return nil
 }
 

@@ -19,7 +19,10 @@ import (
 // Prediction is what a model says about a text.
 type Prediction struct {
 	Class         string    // a classifier's likeliest class
-	Probabilities []float64 // for each of Model.Labels
+	Probabilities []float64 // for each of Model.Labels; for token_cls, of each word's label
+	Labels        []string  // multi_label: those with a probability above a half; token_cls: one for each of Words
+	Words         []string  // token_cls
+	Entities      []Entity  // token_cls: the runs of words that Labels mark
 	Value         float64   // a regression's number
 	Answer        string    // a language model's text
 
@@ -44,6 +47,9 @@ func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, err
 // ReadInputs reads the records of a file to predict for. Unless d names fields, their texts are in the fields that the
 // training data had them in, or else in one with a usual name.
 func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	if m.Task == job.TokenCls {
+		d.Type = schema.TypeTokenCls
+	}
 	named := d.FieldText+d.FieldText2 != ""
 	if !named {
 		d.FieldText, d.FieldText2 = m.Input.Text, m.Input.Text2
@@ -109,6 +115,9 @@ func (m *Model) problem(in schema.Input, o PredictOptions) string {
 	if in.Problem == "" && in.Text2 == "" && m.Input.Text2 != "" {
 		return fmt.Sprintf("the model is for pairs of texts: want a file with the fields %q and %q", m.Input.Text, m.Input.Text2)
 	}
+	if in.Words != nil && startsOf(in.Words, in.Text) == nil {
+		return "the text does not have the words"
+	}
 	if in.Problem != "" || !m.Generates() {
 		return in.Problem
 	}
@@ -155,16 +164,21 @@ func (m *Model) classify(ctx context.Context, inputs []schema.Input) ([]Predicti
 		if sum := floats.Sum(row); sum-sum != 0 {
 			return nil, fmt.Errorf("%s: the outputs of %s are %v; want finite numbers", inputs[i].From, m.Name, row)
 		}
-		all[i] = m.prediction(row)
+		all[i] = m.prediction(inputs[i], row)
 		all[i].TextCut = cut[i]
 	}
 	return all, err
 }
 
 // prediction makes a prediction of a head's outputs for a text.
-func (m *Model) prediction(outputs []float64) Prediction {
-	if m.Task == job.Regression {
+func (m *Model) prediction(in schema.Input, outputs []float64) Prediction {
+	switch m.Task {
+	case job.Regression:
 		return Prediction{Value: outputs[0], outputs: outputs}
+	case job.MultiLabel:
+		return m.labelSetPrediction(outputs)
+	case job.TokenCls:
+		return m.wordsPrediction(in, outputs)
 	}
 	sum, p := floats.LogSumExp(outputs), make([]float64, len(outputs))
 	for i, x := range outputs {

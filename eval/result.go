@@ -20,10 +20,11 @@ type Outcome struct {
 	Prediction Prediction
 	Answered   bool    // a language model's Prediction has an answer
 	Loss       float64 // in nats, summed over Tokens; a regression's squared error
-	Tokens     int     // with a loss; 1 for a class or a number
+	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
 	Bytes      int     // the text of these tokens
 
-	target float64 // the number of the class, or the number to predict
+	target float64  // the number of the class, or the number to predict
+	labels []string // Example.Labels as the model spells them; for multi_label in its order
 }
 
 // question identifies what a language model is asked.
@@ -65,6 +66,10 @@ func (r *Result) Scores() metrics.Scores {
 	switch r.Task {
 	case job.SeqCls:
 		r.scoreClasses(&s)
+	case job.MultiLabel:
+		r.scoreLabelSets(&s)
+	case job.TokenCls:
+		r.scoreWords(&s)
 	case job.Regression:
 		maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
 	default:
@@ -112,6 +117,14 @@ func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) 
 		targets, others = append(targets, o.target), append(others, of(o))
 	}
 	return targets, others
+}
+
+// isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
+func (r *Result) isRight(o *Outcome) bool {
+	if r.Task == job.SeqCls {
+		return o.Prediction.Class == r.Labels[int(o.target)]
+	}
+	return slices.Equal(o.Prediction.Labels, o.labels)
 }
 
 func (r *Result) scoreClasses(s *metrics.Scores) {

@@ -49,8 +49,8 @@ func (r *Result) fields(o Outcome) (all []newField) {
 	if o.Answered || job.IsLabelled(r.Task) {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
-	if r.Task == job.SeqCls { // the record may have the class's number, or its name in other letters
-		all = append(all, newField{"correct", o.Prediction.Class == r.Labels[int(o.target)]})
+	if job.HasLabels(r.Task) { // the record may have the class's number, or its name in other letters
+		all = append(all, newField{"correct", r.isRight(&o)})
 	}
 	if !job.IsLabelled(r.Task) {
 		all = append(all, newField{"loss", rounded(o.Loss / float64(o.Tokens))})
@@ -67,11 +67,12 @@ func (p Prediction) fields(task string, labels []string) (all []newField) {
 	case job.Regression:
 		all = []newField{{"prediction", p.Value}}
 	case job.SeqCls:
-		each := map[string]json.Number{}
-		for i, label := range labels {
-			each[label] = rounded(p.Probabilities[i])
-		}
+		each := p.byLabel(labels)
 		all = []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {jsonOnly, each}}
+	case job.MultiLabel:
+		all = []newField{{"prediction", p.Labels}, {jsonOnly, p.byLabel(labels)}}
+	case job.TokenCls:
+		all = []newField{{"words", p.Words}, {"prediction", p.Labels}, {"entities", p.Entities}}
 	default:
 		all = []newField{{"answer", p.Answer}}
 	}
@@ -82,6 +83,15 @@ func (p Prediction) fields(task string, labels []string) (all []newField) {
 		all = append(all, newField{"answer_cut", true})
 	}
 	return all
+}
+
+// byLabel returns the probability of each label.
+func (p Prediction) byLabel(labels []string) map[string]json.Number {
+	each := map[string]json.Number{}
+	for i, label := range labels {
+		each[label] = rounded(p.Probabilities[i])
+	}
+	return each
 }
 
 // jsonOnly is the field that CSV has no cell for.

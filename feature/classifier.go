@@ -25,7 +25,8 @@ import (
 	"carillon/model"
 )
 
-// Classifier predicts a text's class, or a number, from its vector.
+// Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
+// token.
 type Classifier struct {
 	Format   int      `json:"format"`
 	Task     string   `json:"task_type"`
@@ -37,8 +38,8 @@ type Classifier struct {
 	C        float64  `json:"c"` // the larger, the weaker the weight penalty
 	job.InputFormat
 
-	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes have one output, the score of the
-	// second; the first has 0.
+	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
+	// output, the score of the second; the first has 0.
 	weights, bias []float32
 }
 
@@ -51,18 +52,22 @@ const (
 
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
-	encoder, err := t.model.Encoder(t.Spec.Feature.Pooling)
+	pooling := t.Spec.Feature.Pooling
+	if t.Spec.TaskType == job.TokenCls {
+		pooling = model.NoPooling
+	}
+	encoder, err := t.model.Encoder(pooling)
 	if err != nil {
 		return r, err
 	}
 	defer encoder.Close()
-	vectors, err := t.vectors(t.Spec.Feature.Pooling, t.Data.Len(), func(from, to int) ([]float32, error) { return t.encode(ctx, encoder, from, to) })
+	s, targets := t.Spec, t.targets()
+	vectors, err := t.vectors(pooling, len(targets), func(from, to int) ([]float32, error) { return t.encode(ctx, encoder, from, to) })
 	if err != nil {
 		return r, err
 	}
 	defer vectors.Close()
-	s, targets := t.Spec, t.targets()
-	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), Pooling: s.Feature.Pooling, Labels: s.Labels, InputFormat: s.Input}
+	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input}
 	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
@@ -73,6 +78,9 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 
 // encode computes the vectors of the examples [from, to).
 func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
+	if t.Spec.TaskType == job.TokenCls {
+		return t.states(ctx, encoder.Features, from, to)
+	}
 	width, done := t.Base.Width, from
 	out := make([]float32, (to-from)*width)
 	for batch, in := range model.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
@@ -89,20 +97,57 @@ func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to 
 	return out, nil
 }
 
-// targets returns the class or the number of each training example.
-func (t *training) targets() []float64 {
-	all := make([]float64, t.Data.Len())
-	for i := range all {
-		label := t.Data.Example(i).Labels[0]
-		if all[i] = float64(label); t.Spec.TaskType == job.Regression {
-			all[i] = float64(math.Float32frombits(uint32(label)))
-		}
+// targets returns the labels of each vector, as the shard has them: of each training example, or of each word.
+func (t *training) targets() (all [][]int32) {
+	if t.Spec.TaskType == job.TokenCls {
+		return slices.Collect(slices.Chunk(t.lossTokens().labels, 1))
+	}
+	for i := range t.Data.Len() {
+		all = append(all, slices.Clone(t.Data.Example(i).Labels))
 	}
 	return all
 }
 
+// target returns the class or the number in the labels of a vector.
+func (c *Classifier) target(labels []int32) float64 {
+	if c.Task == job.Regression {
+		return float64(math.Float32frombits(uint32(labels[0])))
+	}
+	return float64(labels[0])
+}
+
+// labelSet returns for each of the classifier's labels whether it is among those of a vector.
+func (c *Classifier) labelSet(labels []int32) []bool {
+	has := make([]bool, len(c.Labels))
+	for _, label := range labels {
+		has[label] = true
+	}
+	return has
+}
+
+// fitLabelSets is fit for multi_label.
+func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint64) (string, error) {
+	sets := make([][]bool, len(labels))
+	for i := range sets {
+		sets[i] = c.labelSet(labels[i])
+	}
+	w, strength, loss, err := linear.ChooseEach(vectors, sets, seed)
+	if err != nil {
+		return "", err
+	}
+	c.set("logistic", strength, w)
+	return fmt.Sprintf("a logistic regression for each label with C %g, loss %.4f in cross-validation", strength, loss), nil
+}
+
 // fit fits the weights, and says what cross-validation has found.
-func (c *Classifier) fit(vectors *Vectors, targets []float64, spec job.Spec) (string, error) {
+func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (string, error) {
+	if c.Task == job.MultiLabel {
+		return c.fitLabelSets(vectors, labels, spec.Seed)
+	}
+	targets := make([]float64, len(labels))
+	for i := range targets {
+		targets[i] = c.target(labels[i])
+	}
 	if c.Task == job.Regression {
 		w, strength, squared, err := chooseRidge(vectors, targets, spec)
 		if err != nil {
@@ -155,7 +200,7 @@ func (c *Classifier) Width() int { return len(c.weights) / len(c.bias) }
 
 // Outputs returns a score for each class, or a regression's number, for a vector of Width numbers.
 func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
-	if len(c.Labels) == 2 {
+	if len(c.Labels) > len(c.bias) {
 		outputs = []float64{0}
 	}
 	for o, bias := range c.bias {
@@ -168,11 +213,14 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 	return outputs
 }
 
-func (c *Classifier) meanLoss(vectors *Vectors, targets []float64) (sum float64) {
+func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64) {
 	vector := make([]float32, vectors.Width())
-	for i, target := range targets {
-		vectors.copy(i, vector)
-		sum += metrics.ExampleLoss(c.Outputs(vector), target)
+	for i, labels := range targets {
+		if vectors.copy(i, vector); c.Task == job.MultiLabel {
+			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
+		} else {
+			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
+		}
 	}
 	return sum / float64(len(targets))
 }
@@ -202,6 +250,8 @@ func Load(dir string) (*Classifier, error) {
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
 		return nil, fmt.Errorf("%s: format %d with classifier %q; want format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
+	case (c.Task == job.TokenCls) != (c.Pooling == model.NoPooling):
+		return nil, fmt.Errorf("%s: pooling %q with task_type %s; want %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {
@@ -216,7 +266,9 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	for _, t := range files.Tensors() {
 		shapes[t.Name] = t.Shape
 	}
-	if c.Task != job.Regression {
+	if c.Task == job.MultiLabel {
+		outputs = len(c.Labels)
+	} else if c.Task != job.Regression {
 		outputs = linear.Outputs(len(c.Labels))
 	}
 	shape := shapes["output.weight"]

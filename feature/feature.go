@@ -3,11 +3,12 @@
 //
 // # How
 //
-// The base model computes one vector for each training example; for text generation, one for each token with loss.
+// The base model computes one vector for each training example; for text generation, one for each token with loss;
+// for token_cls, one for each word.
 // The vectors are stored in a file that is named by what they depend on: hash of the base, hash of the shard, pooling
 // and backend. So a second run, with another seed or other class weights, reads no text again.
 //
-// Classes get a logistic regression, numbers a ridge regression. Both are fitted to convergence, and cross-validation
+// Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence, and cross-validation
 // chooses the strength of the weight penalty. Text generation gets a new output layer, trained in large batches from the
 // base's own until the loss on every tenth training example stops improving. The held-out examples are never read, so
 // their score is not optimistic.

@@ -53,7 +53,7 @@ func (t *training) trainOutputLayer(ctx context.Context) (r Result, err error) {
 	}
 	defer h.session.Close()
 	kind := fmt.Sprint("states, packed ", t.Spec.SamplePacking)
-	if h.rows, err = t.vectors(kind, len(h.labels), func(from, to int) ([]float32, error) { return t.states(ctx, h.session, from, to) }); err != nil {
+	if h.rows, err = t.vectors(kind, len(h.labels), func(from, to int) ([]float32, error) { return t.states(ctx, h.session.HiddenStates, from, to) }); err != nil {
 		return r, err
 	}
 	defer h.rows.Close()

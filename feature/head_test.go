@@ -88,7 +88,7 @@ func TestStatesDoNotDependOnTheBlocks(t *testing.T) {
 		defer m.Close()
 		session := must(m.NewSession(tr.Spec))
 		defer session.Close()
-		states := func(from, to int) []float32 { return must(tr.states(t.Context(), session, from, to)) }
+		states := func(from, to int) []float32 { return must(tr.states(t.Context(), session.HiddenStates, from, to)) }
 		all, joined := states(0, tr.Data.Len()), append(states(0, 3), states(3, tr.Data.Len())...)
 		near := func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-5 }
 		if want := len(tr.lossTokens().labels) * tr.Base.Width; len(all) != want || !slices.EqualFunc(all, joined, near) {

@@ -34,13 +34,13 @@ func (t *training) lossTokens() (all lossTokens) {
 }
 
 // tokensWithLoss returns an example's tokens with loss and, for each, the position whose
-// state predicts it: the one before it, or in a decoder's row its own.
+// state predicts it: the one before it, or in a decoder's row and for token_cls its own.
 func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 	all, shift := x.Labels, 1
 	if all == nil {
 		all = x.Tokens
 	}
-	if t.Spec.TaskType == job.Seq2SeqLM {
+	if t.Spec.TaskType != job.CausalLM {
 		shift = 0
 	}
 	for i := shift; i < len(all); i++ {
@@ -51,8 +51,8 @@ func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 	return at, labels
 }
 
-// states computes the vectors of the examples [from, to).
-func (t *training) states(ctx context.Context, session *model.Session, from, to int) ([]float32, error) {
+// states computes the vectors of the examples [from, to). hidden returns the states of all tokens of a batch.
+func (t *training) states(ctx context.Context, hidden func(model.Input) ([]float32, error), from, to int) ([]float32, error) {
 	examples, width, done := t.examples(from, to), t.Base.Width, from
 	byExample, target := make([][]float32, len(examples)), model.PaddedLength(t.Data.MaxTarget())
 	for batch, in := range model.Batches(examples, t.Base.Context, max(1, model.BatchTokens/target)) {
@@ -60,7 +60,7 @@ func (t *training) states(ctx context.Context, session *model.Session, from, to 
 		if t.Spec.TaskType == job.Seq2SeqLM {
 			in.SetTargets(examples, batch, target, t.Data.Info().DecoderStart)
 		}
-		states, err := session.HiddenStates(in)
+		states, err := hidden(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {
 			return nil, err
 		}

@@ -41,7 +41,7 @@ func (c Confusion) Class(i int) Score {
 		answers += c[k][i]
 		examples += c[i][k]
 	}
-	return Score{share(right, answers), share(right, examples), share(2*right, answers+examples), examples}
+	return Tally{right, answers, examples}.Score()
 }
 
 // share returns a/b, or NaN if both are 0.
@@ -78,10 +78,13 @@ func (c Confusion) Majority() (class int, accuracy float64) {
 }
 
 // MacroF1 returns the mean F1 of the classes that occur or are predicted: rare ones count as much as common ones.
-func (c Confusion) MacroF1() float64 {
+func (c Confusion) MacroF1() float64 { return meanF1(len(c), c.Class) }
+
+// meanF1 returns the mean of the classes' F1, as far as they are defined.
+func meanF1(classes int, scoreOf func(class int) Score) float64 {
 	sum, n := 0.0, 0.0
-	for i := range c {
-		if f1 := c.Class(i).F1; !math.IsNaN(f1) {
+	for i := range classes {
+		if f1 := scoreOf(i).F1; !math.IsNaN(f1) {
 			sum, n = sum+f1, n+1
 		}
 	}

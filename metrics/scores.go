@@ -17,6 +17,11 @@ const (
 	Matthews = "matthews"
 	ROCAUC   = "auc" // two classes only
 
+	MicroF1   = "micro_f1"  // several labels for a text
+	EntityF1  = "entity_f1" // the micro F1 of whole entities
+	Precision = "precision" // beside one of the two
+	Recall    = "recall"
+
 	MSE      = "mean_squared_error"
 	MAE      = "mean_absolute_error"
 	R2       = "r2"
@@ -55,12 +60,23 @@ type Scores struct {
 	// A classifier has these.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
+	// With several labels for a text, or labels for words, it has no Confusion but a tally for each of Labels. For
+	// named entities these are their types.
+	Tallies Tallies `json:"tallies,omitempty"`
 
 	// A language model has these.
-	Tokens     int    `json:"tokens,omitempty"`      // tokens with a loss
+	Tokens     int    `json:"tokens,omitempty"`      // tokens with a loss; for token_cls, words
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
 	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the limit of their length
 	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
+}
+
+// Class returns the score of the i-th of Labels, and its row of the Confusion, if there is one.
+func (s Scores) Class(i int) (Score, []int) {
+	if s.Confusion == nil {
+		return s.Tallies[i].Score(), nil
+	}
+	return s.Confusion.Class(i), s.Confusion[i]
 }
 
 // ExampleLoss returns the loss of one example: the cross-entropy of a classifier's logits for the class target, in

@@ -19,11 +19,13 @@ import (
 // pipelines are the hub's names of tasks.
 var pipelines = map[string]string{
 	job.CausalLM: "text-generation", job.Seq2SeqLM: "text2text-generation", job.SeqCls: "text-classification", job.Regression: "text-classification", job.MaskedLM: "fill-mask",
+	job.MultiLabel: "text-classification", job.TokenCls: "token-classification",
 }
 
 // loaders are the classes of transformers and PEFT that open a result.
 var loaders = map[string]string{
 	job.CausalLM: "ForCausalLM", job.Seq2SeqLM: "ForSeq2SeqLM", job.SeqCls: "ForSequenceClassification", job.Regression: "ForSequenceClassification", job.MaskedLM: "ForMaskedLM",
+	job.MultiLabel: "ForSequenceClassification", job.TokenCls: "ForTokenClassification",
 }
 
 // Card returns the page that describes a result on the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is
@@ -101,7 +103,9 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 func usage(library, task, name, base string, classes int) string {
 	loader, number := loaders[task], ""
 	switch task {
-	case job.SeqCls:
+	case job.MultiLabel:
+		number = fmt.Sprintf(`, num_labels=%d, problem_type="multi_label_classification"`, classes)
+	case job.SeqCls, job.TokenCls:
 		number = fmt.Sprintf(", num_labels=%d", classes)
 	case job.Regression:
 		number = ", num_labels=1"

@@ -52,6 +52,8 @@ func rowFacts(spec job.Spec, row data.PreviewRow) string {
 	switch spec.TaskType {
 	case job.SeqCls:
 		return fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
+	case job.MultiLabel:
+		return fmt.Sprintf(", labels %q", row.Names)
 	case job.Regression:
 		return fmt.Sprintf(", value %g", float32(row.Value))
 	case job.Seq2SeqLM:
@@ -71,7 +73,9 @@ func (p Preview) WriteJSON(w io.Writer) error {
 			x["class"], x["label"] = row.Labels[0], row.Label
 		case job.Regression:
 			x["value"] = row.Value
-		case job.Seq2SeqLM, job.MaskedLM:
+		case job.MultiLabel:
+			x["classes"], x["labels"] = append([]int32{}, row.Labels...), append([]string{}, row.Names...)
+		case job.Seq2SeqLM, job.MaskedLM, job.TokenCls:
 			x["target"], x["labels"] = row.Target, row.Labels
 		default:
 			x["labels"] = row.Labels
@@ -121,10 +125,7 @@ func (p palette) row(spec job.Spec, row data.PreviewRow) string {
 		b.WriteString(p.text(segment, spec.TaskType == job.CausalLM || spec.TaskType == job.MaskedLM))
 	}
 	if row.Target != nil {
-		name := "target"
-		if spec.TaskType == job.MaskedLM {
-			name = "original text"
-		}
+		name := map[string]string{job.Seq2SeqLM: "target", job.MaskedLM: "original text", job.TokenCls: "labels"}[spec.TaskType]
 		fmt.Fprintf(&b, "%s\n%s", p.head(name), p.text(row.Target, true))
 	}
 	return b.String()

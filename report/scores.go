@@ -24,6 +24,9 @@ var (
 	tokenMetrics = []shownMetric{{metrics.Perplexity, "perplexity", "%.2f"}, {metrics.BitsPerByte, "bits per byte", "%.4f"}}
 	classMetrics = []shownMetric{{metrics.MacroF1, "macro F1", "%.4f"}, {metrics.Matthews, "Matthews", "%.4f"}, {metrics.ROCAUC, "AUC", "%.4f"}}
 
+	labelSetMetrics = []shownMetric{{metrics.MicroF1, "micro F1", "%.4f"}, {metrics.MacroF1, "macro F1", "%.4f"}}
+	tallyMetrics    = []shownMetric{{metrics.Precision, "precision", "%.4f"}, {metrics.Recall, "recall", "%.4f"}}
+
 	numberMetrics = []shownMetric{{metrics.MAE, "mean absolute error", "%.6g"}, {metrics.R2, "R2", "%.4f"}, {metrics.Pearson, "Pearson", "%.4f"}, {metrics.Spearman, "Spearman", "%.4f"}}
 	answerMetrics = []shownMetric{
 		{metrics.ExactMatch, "exact match", "%.4f"}, {metrics.TokenF1, "F1 of words", "%.4f"},
@@ -49,6 +52,10 @@ func Headline(s metrics.Scores) string {
 		return "no record was measured"
 	case s.Task == job.SeqCls:
 		return fmt.Sprintf("held-out loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
+	case s.Task == job.MultiLabel:
+		return fmt.Sprintf("held-out loss %.4f nats per label, %s (%d examples)", loss, list(labelSetMetrics, s.Values), s.Examples)
+	case s.Task == job.TokenCls:
+		return fmt.Sprintf("held-out loss %.4f nats per word, %s (%d examples, %d words)", loss, list(wordMetrics(s), s.Values), s.Examples, s.Tokens)
 	case s.Task == job.Regression:
 		return fmt.Sprintf("mean squared error %.6g (%d held-out examples)", loss, s.Examples)
 	default:
@@ -56,11 +63,35 @@ func Headline(s metrics.Scores) string {
 	}
 }
 
+// wordMetrics returns the main metrics of token_cls: for named entities, or for other labels.
+func wordMetrics(s metrics.Scores) []shownMetric {
+	if _, ok := s.Values[metrics.EntityF1]; ok {
+		return []shownMetric{{metrics.EntityF1, "entity F1", "%.4f"}}
+	}
+	return []shownMetric{{metrics.Accuracy, "accuracy", "%.4f"}}
+}
+
+// tallyLine returns the other scores of multi_label and token_cls.
+func tallyLine(s metrics.Scores) string {
+	if s.Task == job.TokenCls {
+		return list(slices.Concat(tallyMetrics, labelSetMetrics, []shownMetric{{metrics.Accuracy, "share of right words", "%.4f"}}), s.Values)
+	}
+	line := list(slices.Concat(tallyMetrics, []shownMetric{{metrics.Accuracy, "share of texts with exactly the right labels", "%.4f"}}), s.Values)
+	return line + "; " + sameLabels(s)
+}
+
+func sameLabels(s metrics.Scores) string {
+	return fmt.Sprintf("the same labels for every text give a micro F1 of at most %.4f", s.Tallies.BestConstantF1(s.Examples))
+}
+
 // details returns lines with the other scores, beside those of the simplest answer.
 func details(s metrics.Scores) (lines []string) {
 	if s.Task == job.SeqCls {
 		accuracy := s.Intervals[metrics.Accuracy]
 		return []string{fmt.Sprintf("95 %% interval of the accuracy %.3f to %.3f; %s; %s", accuracy[0], accuracy[1], majority(s), list(classMetrics, s.Values))}
+	}
+	if job.HasLabelLists(s.Task) {
+		return []string{tallyLine(s)}
 	}
 	if s.Task == job.Regression {
 		lines = append(lines, list(numberMetrics, s.Values)+" (R2 0: no better than the mean)")
@@ -103,7 +134,7 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	switch {
 	case !only:
 		return append(lines, answerLines(s)...)
-	case s.Task == job.SeqCls:
+	case job.HasLabels(s.Task):
 		return append(append(lines, details(s)...), classTable(s))
 	}
 	return append(lines, details(s)...)
@@ -165,9 +196,9 @@ type cell struct {
 // classes returns how well each class is predicted, and as what if there are at most maxColumns.
 func classes(s metrics.Scores, maxColumns int) (all []class) {
 	for i, name := range s.Labels {
-		score := s.Confusion.Class(i)
+		score, confused := s.Class(i)
 		row := class{Name: name, Support: score.Support, Precision: share(score.Precision), Recall: share(score.Recall), F1: share(score.F1)}
-		for j, n := range s.Confusion[i] {
+		for j, n := range confused {
 			if len(s.Labels) <= maxColumns {
 				row.As = append(row.As, cell{n, float64(n) / float64(max(1, score.Support)), i == j})
 			}

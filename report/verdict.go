@@ -58,6 +58,8 @@ func quality(s metrics.Scores, base *metrics.Scores) string {
 		interval := s.Intervals[metrics.Accuracy]
 		return fmt.Sprintf("accuracy %.4f (%d of %d held-out examples right; 95 %% interval %.3f to %.3f); %s",
 			s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples, interval[0], interval[1], majority(s))
+	case s.Task == job.MultiLabel:
+		return fmt.Sprintf("%s (%d held-out examples); %s", list(labelSetMetrics, s.Values), s.Examples, sameLabels(s))
 	}
 	return Headline(s)
 }
@@ -113,8 +115,21 @@ func (t Training) doubt() string {
 		}
 	case s.Task == job.SeqCls:
 		return doubtClasses(s.Confusion, s.Labels)
+	case job.HasLabelLists(s.Task):
+		return doubtTallies(*s)
 	case s.Values[metrics.R2] < minGain:
 		return learnedNothing + "always answering the mean is as good"
+	}
+	return ""
+}
+
+// doubtTallies is doubt for multi_label and token_cls.
+func doubtTallies(s metrics.Scores) string {
+	switch f1 := s.Tallies.Sum().Score().F1; {
+	case s.Task == job.MultiLabel && f1 < 1 && f1 <= s.Tallies.BestConstantF1(s.Examples):
+		return learnedNothing + "giving every text the same labels is as good"
+	case f1 < minGain:
+		return learnedNothing + "it finds hardly any of the entities"
 	}
 	return ""
 }

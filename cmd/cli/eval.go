@@ -42,6 +42,8 @@ recipe's base_model. Records that cannot be measured, and texts that are cut, ar
   masked_lm, seq2seq_lm  loss in nats per token, perplexity
   seq_cls                loss in nats per example, accuracy; precision, recall and F1 of each class,
                          and as what its examples were predicted
+  multi_label            loss in nats per label, micro and macro F1; the scores of each label
+  token_cls              loss in nats per word, F1 of whole entities (as seqeval); the scores of each type
   regression             mean squared error, mean absolute error, R2, correlations
 
 With --answers 50 a language model also answers 50 prompts. The answers are compared with those of
@@ -92,7 +94,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	if f.predictions != "" {
 		return writeTable(f.predictions, results[0].Table())
 	}
-	if len(results) == 1 && !f.json && results[0].Task == job.SeqCls && len(results[0].Mistakes(1)) > 0 {
+	if len(results) == 1 && !f.json && job.HasLabels(results[0].Task) && len(results[0].Mistakes(1)) > 0 {
 		cmd.PrintErrln("add --predictions predicted.csv to see the wrong predictions; sometimes it is the label that is wrong")
 	}
 	return nil

@@ -38,6 +38,8 @@ func predictCommand() *cobra.Command {
 		Long: `Applies a trained model to new texts. A classifier gives each text a class and its probability, a
 regression a number, and a language model an answer. The texts are those of a FILE (CSV, TSV, Excel,
 JSON lines, JSON, Parquet, or the lines of a text), of the command line, or with - the lines of standard input.
+A model for multi_label gives a text all labels with a probability above a half. One for token_cls
+gives each word a label, and lists the entities; it takes a text, or a list of words.
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
 prediction and probability, or answer. --out writes them to a file; its extension, .csv or .jsonl,
@@ -148,18 +150,20 @@ func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []sche
 	}
 	var b strings.Builder
 	for i, p := range all {
-		fmt.Fprintln(&b, predictionLine(m.Task, p, inputs[i].Text))
+		fmt.Fprintln(&b, predictionLine(m, p, inputs[i].Text))
 	}
 	_, err := io.WriteString(cmd.OutOrStdout(), b.String())
 	return err
 }
 
-func predictionLine(task string, p carillon.Prediction, text string) string {
-	switch {
+func predictionLine(m *carillon.Model, p carillon.Prediction, text string) string {
+	switch task := m.Task; {
 	case p.LeftOut != "":
 		return "[left out: " + p.LeftOut + "]"
 	case task == job.SeqCls:
 		return fmt.Sprintf("%s (%.4f)\t%s", p.Class, slices.Max(p.Probabilities), text)
+	case job.HasLabelLists(task):
+		return p.Found(m.Labels) + "\t" + text
 	case task == job.Regression:
 		return fmt.Sprintf("%s\t%s", strconv.FormatFloat(p.Value, 'f', -1, 32), text)
 	}

@@ -24,6 +24,19 @@ func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Mo
 	return modelOf(w, rows.Width(), n), c, (all - wrong) / all, nil
 }
 
+// ChooseEach fits a logistic regression for each label, as scikit-learn's OneVsRestClassifier does. sets
+// [rows][labels] says which labels a row has. All get the C among Strengths that has the smallest loss in
+// five-fold cross-validation; that loss is returned too, in nats per row and label. w has for each label
+// the weights of a row's numbers, then the intercept.
+func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss float64, err error) {
+	if rows.Len() != len(sets) || len(sets) == 0 {
+		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; want one for each row, and at least one row", rows.Len(), len(sets))
+	}
+	n := len(sets[0])
+	flat, c, sum, err := choose(rows, labelSets{sets, n}, seed)
+	return modelOf(flat, rows.Width(), n).W, c, sum / float64(n*len(sets)), err
+}
+
 // ChooseRidge fits a ridge regression (Hoerl and Kennard, 1970) to all rows, with the C
 // among Strengths that has the smallest mean squared error in five-fold cross-validation,
 // and returns that error too. w has the weights of a row's numbers, then the intercept.

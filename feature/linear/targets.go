@@ -105,6 +105,32 @@ func (y classes) errorOf(i int, s []float64) float64 {
 	return 0
 }
 
+// labelSets say for each row which of n labels it has.
+type labelSets struct {
+	sets [][]bool
+	n    int
+}
+
+func (y labelSets) len() int                { return len(y.sets) }
+func (y labelSets) outputs() int            { return y.n }
+func (y labelSets) curvature() float64      { return 0.25 }
+func (y labelSets) subset(at []int) targets { return labelSets{pick(y.sets, at), y.n} }
+
+// loss is the sum of the labels' negative log-likelihoods.
+func (y labelSets) loss(i int, s []float64) (sum float64) {
+	for k, has := range y.sets[i] {
+		class := 0
+		if has {
+			class = 1
+		}
+		sum += binaryLoss(class, s[k:k+1])
+	}
+	return sum
+}
+
+// errorOf is the loss, too: if wrong answers were counted, rare labels would favour a model that finds none.
+func (y labelSets) errorOf(i int, s []float64) float64 { return y.loss(i, slices.Clone(s)) }
+
 // numbers are the targets of a regression.
 type numbers []float64
 

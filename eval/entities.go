@@ -1,0 +1,137 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model"
+	"carillon/run"
+)
+
+// Entity is a run of words with one type. It is what transformers' pipeline token-classification finds with
+// aggregation_strategy="first". If the labels mark no entities, such as parts of speech, each word is one.
+type Entity struct {
+	Type        string  `json:"type"` // PER for the labels B-PER and I-PER
+	Text        string  `json:"text"`
+	Start       int     `json:"start"` // Text is the characters (not bytes) [Start, End) of the input's text
+	End         int     `json:"end"`
+	Probability float64 `json:"probability"` // the mean of its words', to four decimals
+}
+
+// headFor returns the head that a task needs.
+func headFor(task string, h *tokenHead) head {
+	if task == job.TokenCls {
+		return taggingHead{h}
+	}
+	return h
+}
+
+// taggingHead is a head whose compute returns values for each token. It reads the first token of each word. It cuts no
+// text: a long one is read in several rows.
+type taggingHead struct{ *tokenHead }
+
+func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
+	byInput, err := data.TokenizeWords(h.tok, format.Limit(h.context), inputs)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows := slices.Concat(byInput...)
+	byRow, done := make([][]float64, len(rows)), 0
+	for batch, in := range model.Batches(rows, h.context, len(rows)) {
+		env.Progress("predicting", done, len(rows))
+		flat, err := h.compute(in)
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return nil, nil, err
+		}
+		width := len(flat) / (in.Rows * in.Len)
+		for r, i := range batch {
+			for _, at := range data.WordStarts(rows[i]) {
+				byRow[i] = append(byRow[i], h.finish(flat[(r*in.Len+at)*width:][:width])...)
+			}
+		}
+		done += len(batch)
+	}
+	all := make([][]float64, len(inputs))
+	for i, own := range byInput {
+		all[i], byRow = slices.Concat(byRow[:len(own)]...), byRow[len(own):]
+	}
+	return all, make([]bool, len(inputs)), nil
+}
+
+// wordsPrediction makes a prediction of the logits [words, labels] of an input.
+func (m *Model) wordsPrediction(in schema.Input, outputs []float64) Prediction {
+	p := Prediction{Words: in.WordsOrSplit(), Entities: []Entity{}, outputs: outputs}
+	for logits := range slices.Chunk(outputs, len(m.Labels)) {
+		best := floats.MaxIdx(logits)
+		p.Labels, p.Probabilities = append(p.Labels, m.Labels[best]), append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
+	}
+	starts := startsOf(p.Words, in.Text)
+	for _, s := range spansOf(p.Labels, m.Labels) {
+		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
+		start, mean := utf8.RuneCountInString(in.Text[:starts[s.From]]), floats.Sum(p.Probabilities[s.From:s.To])/float64(s.To-s.From)
+		p.Entities = append(p.Entities, Entity{s.Type, text, start, start + utf8.RuneCountInString(text), math.Round(mean*1e4) / 1e4})
+	}
+	return p
+}
+
+// startsOf returns the byte at which each of a text's words starts, or nil if the text lacks one.
+func startsOf(words []string, text string) (starts []int) {
+	end := 0
+	for _, word := range words {
+		at := strings.Index(text[end:], word)
+		if at < 0 {
+			return nil
+		}
+		starts, end = append(starts, end+at), end+at+len(word)
+	}
+	return starts
+}
+
+// spansOf returns the entities that tags mark. If a model's labels mark none, each word is a span.
+func spansOf(tags, labels []string) (all []metrics.Span) {
+	if metrics.MarkEntities(labels) {
+		return metrics.Entities(tags)
+	}
+	for i, tag := range tags {
+		all = append(all, metrics.Span{Type: tag, From: i, To: i + 1})
+	}
+	return all
+}
+
+// wordsLoss returns the cross-entropy of an outcome's words, summed.
+func (m *Model) wordsLoss(o *Outcome) (sum float64) {
+	n := len(m.Labels)
+	for i, label := range o.labels {
+		sum += metrics.ExampleLoss(o.Prediction.outputs[i*n:][:n], float64(slices.Index(m.Labels, label)))
+	}
+	return sum
+}
+
+func (r *Result) scoreWords(s *metrics.Scores) {
+	var truth, predicted [][]metrics.Span
+	right := 0
+	for _, o := range r.measured() {
+		truth, predicted = append(truth, spansOf(o.labels, r.Labels)), append(predicted, spansOf(o.Prediction.Labels, r.Labels))
+		for i, label := range o.labels {
+			if s.Tokens++; label == o.Prediction.Labels[i] {
+				right++
+			}
+		}
+	}
+	s.Labels, s.Tallies = metrics.TallySpans(truth, predicted)
+	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Tokens))
+	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
+	if metrics.MarkEntities(r.Labels) {
+		setMicroAverages(s, metrics.EntityF1)
+	}
+}

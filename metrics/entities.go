@@ -1,0 +1,75 @@
+package metrics
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Span is the words [From, To) of a text that form one entity.
+type Span struct {
+	Type     string
+	From, To int
+}
+
+// outside is the tag of a word that belongs to no entity.
+const outside = "O"
+
+// MarkEntities reports whether a model's labels are tags of entities, such as O and B-PER, and not classes of single
+// words, such as NOUN.
+func MarkEntities(labels []string) bool {
+	return slices.ContainsFunc(labels, func(label string) bool { return label == outside || strings.HasPrefix(label, "B-") })
+}
+
+// Entities returns the entities that the tags of a text's words mark, as seqeval's default mode and the script of
+// CoNLL-2000 do for the schemes IOB1, IOB2, IOE and IOBES: I-PER after O begins an entity. Beyond them, L- and U- (BILOU)
+// count as E- and S-, and a tag without a prefix as one with I-.
+func Entities(tags []string) (all []Span) {
+	open := false // the last entity may go on
+	for i, tag := range tags {
+		prefix, typ := splitTag(tag)
+		switch {
+		case tag == outside:
+		case open && all[len(all)-1].Type == typ && strings.Contains("IEL", prefix):
+			all[len(all)-1].To++
+		default:
+			all = append(all, Span{typ, i, i + 1})
+		}
+		open = tag != outside && strings.Contains("BI", prefix)
+	}
+	return all
+}
+
+// splitTag returns the letter before the hyphen, and the type after it. As in seqeval, a letter alone has the type _.
+func splitTag(tag string) (prefix, typ string) {
+	prefix, typ, _ = strings.Cut(tag, "-")
+	if len(prefix) != 1 || !strings.Contains("BIESLU", prefix) {
+		return "I", tag
+	}
+	return prefix, cmp.Or(typ, "_")
+}
+
+// TallySpans compares the true and the predicted spans of each text. A span is right if its type and both ends are. It
+// returns the types, sorted, and a tally for each.
+func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
+	byType := map[string]Tally{}
+	add := func(s Span, occurs, predicted bool) {
+		t := byType[s.Type]
+		t.Add(occurs, predicted)
+		byType[s.Type] = t
+	}
+	for i := range truth {
+		for _, s := range truth[i] {
+			add(s, true, slices.Contains(predicted[i], s))
+		}
+		for _, s := range predicted[i] {
+			add(s, false, !slices.Contains(truth[i], s))
+		}
+	}
+	types = slices.Sorted(maps.Keys(byType))
+	for _, typ := range types {
+		tallies = append(tallies, byType[typ])
+	}
+	return types, tallies
+}

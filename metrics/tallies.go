@@ -1,0 +1,69 @@
+package metrics
+
+import (
+	"math"
+	"slices"
+)
+
+// Tally counts how often a label, or a type of entity, is predicted and how often it occurs.
+type Tally struct {
+	Right     int `json:"right"` // predicted where it occurs
+	Predicted int `json:"predicted"`
+	Support   int `json:"support"` // occurrences
+}
+
+// Add counts one place.
+func (t *Tally) Add(occurs, predicted bool) {
+	if occurs {
+		t.Support++
+	}
+	if predicted {
+		t.Predicted++
+	}
+	if occurs && predicted {
+		t.Right++
+	}
+}
+
+// Score returns precision, recall and F1.
+func (t Tally) Score() Score {
+	return Score{share(t.Right, t.Predicted), share(t.Right, t.Support), share(2*t.Right, t.Predicted+t.Support), t.Support}
+}
+
+// Tallies has a tally for each label.
+type Tallies []Tally
+
+// Sum adds up the tallies. Its scores are the micro averages.
+func (all Tallies) Sum() (sum Tally) {
+	for _, t := range all {
+		sum = Tally{sum.Right + t.Right, sum.Predicted + t.Predicted, sum.Support + t.Support}
+	}
+	return sum
+}
+
+// MacroF1 returns the mean F1 of the labels that occur or are predicted, as scikit-learn does with zero_division=nan.
+func (all Tallies) MacroF1() float64 {
+	return meanF1(len(all), func(i int) Score { return all[i].Score() })
+}
+
+// BestConstantF1 returns the best micro F1 that one answer for all of n texts reaches: some of the commonest labels.
+func (all Tallies) BestConstantF1(n int) (best float64) {
+	answer := Tally{Support: all.Sum().Support}
+	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b Tally) int { return b.Support - a.Support }) {
+		answer.Right, answer.Predicted = answer.Right+t.Support, answer.Predicted+n
+		best = max(best, answer.Score().F1)
+	}
+	return best
+}
+
+// LabelSetLoss returns the loss of one text with several labels: the mean of the labels' binary cross-entropies, in
+// nats. has says for each logit whether the text has its label.
+func LabelSetLoss(logits []float64, has []bool) (sum float64) {
+	for i, wrong := range logits {
+		if has[i] {
+			wrong = -wrong
+		}
+		sum += max(wrong, 0) + math.Log1p(math.Exp(-math.Abs(wrong)))
+	}
+	return sum / float64(len(logits))
+}
