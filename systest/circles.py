@@ -24,9 +24,19 @@ PAIRS = [
     ("t5", "full", {}, None),
     ("bert-cls", "lora", {"r": 4, "target_modules": ["query", "value"]}, peft.LoraConfig(r=4)),
     ("roberta-cls", "adapter", {}, "seq_bn"),
+    # After a space comes a task, for which the library gives the model a head.
+    ("bert-base multi_label", "lora", {"r": 4, "target_modules": ["query", "value"]}, peft.LoraConfig(r=4)),
+    ("gpt2 multi_label", "full", {}, None),
+    ("bert-base token_cls", "lora", {"r": 4, "target_modules": ["query", "value"]}, peft.LoraConfig(r=4)),
+    ("distilbert-cls token_cls", "full", {}, None),
+    ("roberta-cls token_cls", "adapter", {}, "seq_bn"),
+    ("gpt2 token_cls", "prefix", {"num_virtual_tokens": 5}, peft.PrefixTuningConfig(num_virtual_tokens=5)),
+    ("llama token_cls", "ia3", {}, peft.IA3Config(target_modules=["k_proj", "v_proj", "down_proj"], feedforward_modules=["down_proj"])),
 ]
 MERGED = {"lora", "ia3"}
-TASKS = {"t5": "SEQ_2_SEQ_LM", "bert-cls": "SEQ_CLS", "roberta-cls": "SEQ_CLS"}
+TASKS = {"t5": "SEQ_2_SEQ_LM", "bert-cls": "SEQ_CLS", "roberta-cls": "SEQ_CLS", "multi_label": "SEQ_CLS", "token_cls": "TOKEN_CLS"}
+HEADS = {"multi_label": (transformers.AutoModelForSequenceClassification, {"problem_type": "multi_label_classification", "pad_token_id": 0}),
+         "token_cls": (transformers.AutoModelForTokenClassification, {})}
 QUESTIONS = [("What rings? ", "The bell."), ("Who pulls? ", "A man with a rope."), ("When? ", "At noon."), ("Why? ", "To call us.")]
 
 
@@ -64,8 +74,15 @@ def carillon(*command):
 
 class Circle:
     def __init__(self, folder, name, method):
+        name, _, self.task = name.partition(" ")
         self.folder, self.base, self.name, self.method = folder, os.path.join(folder, "base"), name, method
-        shutil.copytree(os.path.join(MODELS, name), self.base)
+        if self.task:
+            torch.manual_seed(1)
+            head, keys = HEADS[self.task]
+            numbers = {"O": 0, "B-BELL": 1, "I-BELL": 2}
+            head.from_pretrained(os.path.join(MODELS, name), id2label=dict(enumerate(numbers)), label2id=numbers, **keys).save_pretrained(self.base)
+        else:
+            shutil.copytree(os.path.join(MODELS, name), self.base)
         with open(os.path.join(self.base, "config.json")) as f:
             config = json.load(f)
         self.tokens, self.architecture = Bytes(config), config["architectures"][0]
@@ -77,6 +94,11 @@ class Circle:
 
     def record(self, i):
         question, answer = QUESTIONS[i]
+        if self.task == "multi_label":
+            return {"text": question + answer, "labels": [self.labels[str(k)] for k in range(3) if i + 3 >> k & 1]}
+        if self.task == "token_cls":
+            words = (question + answer).split()
+            return {"tokens": words, "ner_tags": [self.labels[str(len(word) % 3)] for word in words]}
         if self.labels:
             return {"text": question + answer, "label": self.labels[str(i % 3)]}
         return {"prompt": question, "completion": answer}
@@ -85,7 +107,12 @@ class Circle:
         """The examples as the libraries want them."""
         for i, (question, answer) in enumerate(QUESTIONS):
             q, a = self.tokens(question), [*self.tokens(answer), self.tokens.eos]
-            if self.labels:
+            if self.task == "multi_label":
+                yield {"input_ids": [*q, *a[:-1]], "labels": [float(i + 3 >> k & 1) for k in range(3)]}
+            elif self.task == "token_cls":  # a word's first token is the space before it
+                words = [(self.tokens(" "[:k] + word), len(word) % 3) for k, word in enumerate((question + answer).split())]
+                yield {"input_ids": [*q, *a[:-1]], "labels": [x for ids, label in words for x in [label] + [-100] * (len(ids) - 1)]}
+            elif self.labels:
                 yield {"input_ids": [*q, *a[:-1]], "labels": i % 3}
             elif self.name == "t5":
                 yield {"input_ids": q, "labels": a}
@@ -98,7 +125,7 @@ class Circle:
     def losses(self, model):
         for b in self.batches():
             ids = torch.tensor([b["input_ids"]])
-            yield model(input_ids=ids, attention_mask=torch.ones_like(ids), labels=torch.tensor([b["labels"]])).loss, 1 if self.labels else len([x for x in b["labels"] if x >= 0])
+            yield model(input_ids=ids, attention_mask=torch.ones_like(ids), labels=torch.tensor([b["labels"]])).loss, 1 if self.labels and self.task != "token_cls" else len([x for x in b["labels"] if x >= 0])
 
     def loss(self, model):
         """The mean over tokens, or over examples of a classifier."""
@@ -108,10 +135,10 @@ class Circle:
 
     def here(self, *model):
         """Carillon's loss."""
-        return json.loads(carillon("eval", self.data, "--backend", "go", "--json", *model))["held_out_loss"]
+        return json.loads(carillon("eval", self.data, "--backend", "go", "--json", *model))["metrics"]["loss"]
 
     def train_here(self, keys):
-        recipe = {"base_model": self.base, "datasets": [{"path": self.data}], "method": self.method, "max_steps": 4, "learning_rate": 0.01,
+        recipe = {"base_model": self.base, "datasets": [{"path": self.data, "type": self.task}], "method": self.method, "max_steps": 4, "learning_rate": 0.01,
                   "val_set_size": 0, "lanes": 2, "sequence_len": 48} | ({self.method: keys} if keys else {})
         write(self.folder, "recipe.yaml", recipe)
         out = os.path.join(self.folder, "here")
@@ -136,7 +163,7 @@ class Circle:
             model.add_adapter("there", config=config)
             model.train_adapter("there")
         elif self.method != "full":
-            config.task_type = TASKS.get(self.name, "CAUSAL_LM")
+            config.task_type = TASKS.get(self.task or self.name, "CAUSAL_LM")
             model = peft.get_peft_model(model, config)
         optimizer = torch.optim.AdamW([p for p in model.parameters() if p.requires_grad], lr=0.01)
         for _ in range(4):

@@ -16,10 +16,14 @@ const (
 )
 
 // What Carillon trains has the same loss in the Python libraries, what they train has the same loss here, and so have the
-// merged models: for 12 pairs of model and method.
+// merged models: for 19 pairs of model and method.
 func TestCirclesWithPython(t *testing.T) {
 	runPython(t, "circles.py", "../model/testdata")
 }
+
+// dslim/bert-base-NER finds the entities that its pipeline finds, and the scores for entities and for several labels are
+// those of seqeval and scikit-learn.
+func TestPythonHasTheSameLabels(t *testing.T) { runPython(t, "labels.py", "../recipes/data") }
 
 // Published models have the tokens that they have in Python.
 func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }

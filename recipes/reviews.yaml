@@ -1,0 +1,8 @@
+# Finds the topics of a review: none, one or several. All keys: docs/recipe.md
+base_model: sentence-transformers/all-MiniLM-L6-v2
+datasets:
+  - path: recipes/data/reviews.csv
+    type: multi_label
+    field_text: text
+    field_label: topics # "delivery, price"
+method: lora
