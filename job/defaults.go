@@ -140,6 +140,7 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, saved.ExcessLengthStrategy)
 	s = s.withChosen(saved)
 	s.Input, s.TargetScale = saved.Input, saved.TargetScale
+	s.Datasets, s.TestDatasets = withGuessed(s.Datasets, saved.Datasets), withGuessed(s.TestDatasets, saved.TestDatasets)
 	if s.Labels == nil {
 		s.Labels = saved.Labels
 	}

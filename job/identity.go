@@ -19,7 +19,7 @@ const identityFormat = 3
 // when a job is resumed. save_dtype only rounds what method full exports.
 var keysOutsideIdentity = []string{
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
-	"save_dtype", "logging_steps", "output_dir",
+	"save_dtype", "logging_steps", "output_dir", "baseline",
 }
 
 // Identity returns the hash that names a job: two jobs with the same identity train the same

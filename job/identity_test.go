@@ -25,7 +25,7 @@ func whole(t *testing.T) Spec {
 // its meaning, raise identityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	id := whole(t).Identity([32]byte{1}, [32]byte{2})
-	const want = "8668311c99fdf76420718a346cbc72e4d1574968e827de9e92fb08cf7066d662"
+	const want = "a030821f4f561d266e739b4a191676baa84f2e75fc73d33c1c647497bf7ccde7"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -1,6 +1,9 @@
 package job
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // InputFormat says how the training data became a model's input. It is saved with the result, so that new texts
 // reach the model in the same form.
@@ -30,6 +33,7 @@ func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLe
 // InFileOf returns d with the keys of another data set that say where the records are, and how their file is read.
 func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.Path, d.DsType, d.Split, d.Name = o.Path, o.DsType, o.Split, o.Name
+	d.Limit = o.Limit
 	d.Columns, d.Header, d.Delimiter, d.Encoding, d.Sheet = o.Columns, o.Header, o.Delimiter, o.Encoding, o.Sheet
 	return d
 }
@@ -54,3 +58,19 @@ func HasLabels(task string) bool { return task == SeqCls || HasLabelLists(task) 
 
 // HasLabelLists reports whether an example of a task has a list of labels: its own, or one for each word.
 func HasLabelLists(task string) bool { return task == MultiLabel || task == TokenCls }
+
+// Columns returns the columns that a new record must have, or nil if their names are unknown.
+func (f InputFormat) Columns() []string {
+	if t := f.ColumnTemplate(); t != "" {
+		return t.Columns()
+	}
+	return slices.DeleteFunc([]string{f.Text, f.Text2}, func(name string) bool { return name == "" })
+}
+
+// ColumnTemplate returns the template of the training data, or "".
+func (f InputFormat) ColumnTemplate() Template {
+	if f.Dataset == nil {
+		return ""
+	}
+	return f.Dataset.Template
+}

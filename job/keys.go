@@ -30,7 +30,7 @@ func fieldIndexes(t reflect.Type) map[string]int {
 	return fields
 }
 
-// aliases maps Axolotl's flat spellings to the keys here. They are accepted.
+// aliases maps other spellings, such as Axolotl's flat ones, to the keys here. They are accepted.
 var aliases = map[string]string{
 	"adapter":             "method",
 	"lora_r":              "lora.r",
@@ -38,6 +38,7 @@ var aliases = map[string]string{
 	"lora_dropout":        "lora.lora_dropout",
 	"lora_target_modules": "lora.target_modules",
 	"lora_model_dir":      "init_from",
+	"group_by":            "split_by",
 
 	"lora_modules_to_save": "lora.modules_to_save",
 	"peft_use_dora":        "lora.use_dora",

@@ -112,6 +112,9 @@ func (r Recipe) With(changes ...string) (Recipe, error) {
 
 // noteWritten marks a key that Spec.Set has accepted, and unmarks the keys that Set has removed for it.
 func (r *Recipe) noteWritten(key, value string) {
+	if datasetKey.MatchString(key) { // its list is marked
+		return
+	}
 	full, skipped, _ := resolveDotted(key, value)
 	if skipped {
 		return

@@ -3,6 +3,9 @@ package job
 import (
 	"fmt"
 	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -15,10 +18,14 @@ var exclusiveKeys = map[string]string{
 	"warmup_steps": "warmup_ratio", "warmup_ratio": "warmup_steps",
 }
 
-// Set changes one key, such as lora.r, to a value as in a recipe. A list may be written with
+// Set changes one key, such as lora.r, to a value as in a recipe. datasets.output changes all data sets, and
+// datasets.0.output the first. A list may be written with
 // commas alone: a,b. Defaults that depend on the key follow it, and a new method removes the
 // section of the old one. After an error the spec is unchanged. Set does not call Validate.
 func (s *Spec) Set(key, value string) error {
+	if m := datasetKey.FindStringSubmatch(key); m != nil {
+		return s.setInDatasets(m[1], m[2]+m[3], m[4], value)
+	}
 	full, skip, err := resolveDotted(key, value)
 	if err != nil || skip {
 		return err
@@ -27,12 +34,8 @@ func (s *Spec) Set(key, value string) error {
 	next.clearDerived()
 	p := parser{spec: reflect.ValueOf(&next).Elem(), lines: map[string]int{}, wrong: map[string]bool{}, written: map[string]bool{}}
 	v := field(p.spec, full)
-	n, err := valueNode(v, value)
-	if err != nil {
-		return fmt.Errorf("%s: %w", full, err)
-	}
-	if p.set(v, full, n); len(p.errs) > 0 {
-		return p.errs[0].err // a single key has no line number
+	if err := p.setText(v, full, value); err != nil {
+		return err
 	}
 	if other, ok := exclusiveKeys[full]; ok && !v.IsZero() {
 		field(p.spec, other).SetZero()
@@ -43,6 +46,50 @@ func (s *Spec) Set(key, value string) error {
 	}
 	next.derive()
 	*s = next
+	return nil
+}
+
+// datasetKey matches datasets.KEY, datasets.0.KEY and datasets[0].KEY, and the same for test_datasets.
+var datasetKey = regexp.MustCompile(`^((?:test_)?datasets)(?:\.(\d+)|\[(\d+)\])?\.(.+)$`)
+
+// setInDatasets changes a key of the data set with an index, or with "" of all in the list.
+func (s *Spec) setInDatasets(list, index, name, value string) error {
+	full, skip, err := resolveKey("datasets", name, value)
+	if err != nil || skip {
+		return err
+	}
+	target := field(reflect.ValueOf(s).Elem(), list)
+	datasets := slices.Clone(target.Interface().([]Dataset))
+	first, _ := strconv.Atoi(index) // 0 for ""
+	if first >= len(datasets) {
+		return fmt.Errorf("%s has %d data sets, which count from 0", list, len(datasets))
+	}
+	for i := first; i < len(datasets) && (index == "" || i == first); i++ {
+		if err := setField(field(reflect.ValueOf(&datasets[i]).Elem(), name), full, value); err != nil {
+			return err
+		}
+	}
+	target.Set(reflect.ValueOf(datasets))
+	return nil
+}
+
+// setField stores a value from the command line in a data set's field. "" unsets it.
+func setField(v reflect.Value, key, value string) error {
+	if v.SetZero(); value == "" {
+		return nil
+	}
+	return (&parser{wrong: map[string]bool{}}).setText(v, key, value)
+}
+
+// setText is set for a value from the command line.
+func (p *parser) setText(v reflect.Value, key, value string) error {
+	n, err := valueNode(v, value)
+	if err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	if p.set(v, key, n); len(p.errs) > 0 {
+		return p.errs[0].err // a single key has no line number
+	}
 	return nil
 }
 

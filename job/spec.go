@@ -28,10 +28,13 @@ type Spec struct {
 	// else a number of examples. 0 trains on all. Default: [chosen](settings.md) from the
 	// number of examples, or 0 if you set TestDatasets.
 	ValSetSize float64 `json:"val_set_size" yaml:"val_set_size"`
-	// GroupBy is a field of the records, such as the author. Records with the same value
-	// are never divided between training and validation. Default: none, each record is
-	// split on its own.
-	GroupBy string `json:"group_by,omitempty" yaml:"group_by"`
+	// SplitBy is a column, such as the author. Records with the same value are never divided between
+	// training and validation. If it has dates, the newest records are held out. Default: none,
+	// records are drawn at random, from each class its share.
+	SplitBy string `json:"split_by,omitempty" yaml:"split_by"`
+	// Baseline is a column with another prediction, such as that of the system in use. It is scored
+	// beside the model, and is not trained on. Default: none.
+	Baseline string `json:"baseline,omitempty" yaml:"baseline"`
 	// OnBadRow says what to do with a record that cannot be used: error (stop) or skip
 	// (count it and continue). A record with a missing value is always counted and left out. Default: error.
 	OnBadRow string `json:"on_bad_row" yaml:"on_bad_row"`
@@ -252,13 +255,25 @@ type Dataset struct {
 	// Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
-	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: guessed from the first
-	// records.
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: [guessed](data.md#columns)
+	// from the records and the base model.
 	Type string `json:"type,omitempty" yaml:"type"`
+	// Input are the columns that the model reads, for any type. Two texts to classify are a pair; other
+	// columns are joined by Template. Default: guessed.
+	Input []string `json:"input,omitempty" yaml:"input"`
+	// Output is the column that the model learns to predict or to write, for any type; for multi_label also
+	// several with 0 and 1, joined by commas. Default: guessed.
+	Output string `json:"output,omitempty" yaml:"output"`
+	// Template makes the model's input of a record: {question} stands for the column question, and {{ and }}
+	// for braces. It is saved with the result. Default: none, or for several columns a line for each.
+	Template Template `json:"template,omitempty" yaml:"template"`
+	// Limit is the number of records to take, from the first. Default: 0, all.
+	Limit int `json:"limit,omitempty" yaml:"limit"`
 	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
 	// from the file name's extension; a .txt or any other file is text, unless it looks like a table.
 	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`
-	// Split is the part of a data set of the hub. Default: train.
+	// Split is the part of a data set of the hub. A slice of its records works for files, too:
+	// `train[:500]`, `train[10%:20%]`. Default: train.
 	Split string `json:"split,omitempty" yaml:"split"`
 	// Name is the configuration of a data set of the hub that has several. Default: its
 	// default.

@@ -72,11 +72,9 @@ func (s Spec) checkData() *keyError {
 
 func checkDatasets(key string, list []Dataset) *keyError {
 	for i, d := range list {
-		if d.Path == "" {
-			return &keyError{fmt.Sprintf("%s[%d]", key, i), "path missing; want a file, a folder or the name of a data set"}
-		}
-		if d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType) {
-			return &keyError{fmt.Sprintf("%s[%d].ds_type", key, i), fmt.Sprintf("%q is unknown; want %s", d.DsType, joinOr(FileTypes))}
+		if err := d.check(); err != nil {
+			err.key = fmt.Sprintf("%s[%d]%s", key, i, err.key)
+			return err
 		}
 	}
 	return nil

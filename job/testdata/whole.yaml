@@ -11,7 +11,8 @@ datasets:
     field_label: kind
 test_datasets: [{path: test.jsonl}]
 val_set_size: 0.05
-group_by: author
+split_by: author
+baseline: rule
 on_bad_row: skip
 dataset_exact_deduplication: true
 remove_overlap: true

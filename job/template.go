@@ -1,0 +1,67 @@
+package job
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Template makes a model's input of a record. As in Python's str.format, {name} stands for a column, and {{ and }} for
+// braces.
+type Template string
+
+// placeholder matches the parts of a template that are not plain text. Its group is a column's name.
+var placeholder = regexp.MustCompile(`\{\{|\}\}|\{([^{}]+)\}|[{}]`)
+
+// TemplateFor returns the template that has a line for each column, with its name.
+func TemplateFor(columns []string) Template {
+	var lines []string
+	for _, name := range columns {
+		lines = append(lines, name+": {"+name+"}")
+	}
+	return Template(strings.Join(lines, "\n"))
+}
+
+// Columns returns the columns in the order in which they first appear.
+func (t Template) Columns() (names []string) {
+	for _, m := range placeholder.FindAllStringSubmatch(string(t), -1) {
+		if m[1] != "" && !slices.Contains(names, m[1]) {
+			names = append(names, m[1])
+		}
+	}
+	return names
+}
+
+// Fill returns the text with the value of each column. Braces in a value have no meaning.
+func (t Template) Fill(value func(column string) string) string {
+	return placeholder.ReplaceAllStringFunc(string(t), func(part string) string {
+		if len(part) <= 2 {
+			return part[:1]
+		}
+		return value(part[1 : len(part)-1])
+	})
+}
+
+func (t Template) check() error {
+	for _, part := range placeholder.FindAllString(string(t), -1) {
+		if len(part) == 1 {
+			return fmt.Errorf("%q has a single %s; want {column}, or %[2]s%[2]s for a brace", t, part)
+		}
+	}
+	if t.Columns() == nil {
+		return fmt.Errorf(`%q has no column; want a text such as "Q: {question}"`, t)
+	}
+	return nil
+}
+
+// Renamed returns the template with other names for its Columns. It must have as many.
+func (t Template) Renamed(names []string) Template {
+	old := t.Columns()
+	return Template(placeholder.ReplaceAllStringFunc(string(t), func(part string) string {
+		if len(part) <= 2 {
+			return part
+		}
+		return "{" + names[slices.Index(old, part[1:len(part)-1])] + "}"
+	}))
+}
