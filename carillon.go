@@ -27,11 +27,9 @@ type Env run.Env
 // LoadRecipe reads a recipe from a YAML or JSON file (docs/recipe.md).
 func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 
-// NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. It finds the type of the records,
-// and the fields that data does not name; all other settings are left to Plan.
-func (e Env) NewRecipe(ctx context.Context, base string, data Dataset) (Recipe, error) {
-	return plan.Suggest(ctx, run.Env(e), base, data)
-}
+// NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. The columns that data does not
+// name, the task and all other settings are left to Plan.
+func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
 
 // Plan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and refuses what could
 // not be trained.

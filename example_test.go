@@ -8,7 +8,6 @@ import (
 	"os"
 
 	"carillon"
-	"carillon/run"
 )
 
 // Train a classifier, and use it. The program's main function begins with carillon.RunChild().
@@ -17,9 +16,7 @@ func Example() {
 	out, _ := os.MkdirTemp("", "mails")
 	defer os.RemoveAll(out)
 
-	recipe, err := env.NewRecipe(ctx, "demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
-	check(err)
-	recipe, err = recipe.With("max_steps=2", "lanes=2", "val_set_size=10", "output_dir="+out)
+	recipe, err := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"}).With("max_steps=2", "lanes=1", "val_set_size=5", "output_dir="+out)
 	check(err)
 	plan, err := env.Plan(ctx, recipe)
 	check(err)
@@ -34,7 +31,7 @@ func Example() {
 	check(err)
 	fmt.Println(len(predictions[0].Probabilities), "probabilities, for", model.Labels)
 	// Output:
-	// finished after 2 steps; evaluated on 10 examples
+	// finished after 2 steps; evaluated on 5 examples
 	// 5 probabilities, for [account billing delivery returns technical]
 }
 
@@ -52,22 +49,22 @@ func ExampleEnv_Open() {
 	// 1 of 1 records, 3.0 bits per byte
 }
 
-// A plan has the settings that the recipe leaves to the data. Mistakes show before anything is trained.
+// A plan has the columns and the settings that the recipe leaves to the data. Mistakes show before anything is trained.
 func ExampleEnv_Plan() {
-	env := carillon.Env{OnEvent: func(event carillon.Event) {
-		if note, ok := event.(run.Note); ok {
-			fmt.Println(note.Text)
-		}
-	}}
-	recipe, err := env.NewRecipe(context.Background(), "demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
+	ctx, env := context.Background(), carillon.Env{}
+	recipe := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
+	plan, err := env.Plan(ctx, recipe)
 	check(err)
+	data := plan.Spec.Datasets[0]
+	fmt.Println(data.Type, "of", data.Input, "by", data.Output)
+
 	recipe, err = recipe.With("sequence_len=1000")
 	check(err)
-	if _, err = env.Plan(context.Background(), recipe); errors.As(err, new(*carillon.InputError)) {
+	if _, err = env.Plan(ctx, recipe); errors.As(err, new(*carillon.InputError)) {
 		fmt.Println("bad input:", err)
 	}
 	// Output:
-	// recipes/data/mails.csv: the text is in the field "body", and what to predict in "category"; "from" could be the label, too
+	// classification of [body] by category
 	// bad input: sequence_len: 1000; the base model demo/base takes at most 256 tokens
 }
 

@@ -2,6 +2,7 @@ package carillon
 
 import (
 	"carillon/data/chat"
+	"carillon/data/guess"
 	"carillon/eval"
 	"carillon/job"
 	"carillon/launch"
@@ -76,6 +77,8 @@ const AllAnswers = eval.AllAnswers
 type (
 	// InputError says that a recipe, data or a model is wrong or missing.
 	InputError = job.InputError
+	// UndecidedError lists the ways to read a table whose columns cannot be guessed.
+	UndecidedError = guess.Undecided
 	// PromptError says what is wrong with one request of several.
 	PromptError = infer.PromptError
 	// TooLargeError says that a job needs more memory than this machine has.

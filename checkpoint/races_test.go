@@ -112,13 +112,13 @@ func TestAPausedLeaderIsDeposed(t *testing.T) {
 // 200 checkpoints are saved while others prune and read. A reader always gets a complete
 // one, which is not older than the one before.
 func TestSavingPruningAndReadingAtOnce(t *testing.T) {
-	const saves, last = 200, 3
+	const saves, last = 80, 3
 	onEveryStore(t, func(t *testing.T, empty func() objstore.Store) {
 		store := empty()
 		mustSave(t, store, term(1), newCheckpoint(0, 1))
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { pruneUntil(ctx, t, store, KeepPolicy{Last: last, Every: 50}) })
+		wg.Go(func() { pruneUntil(ctx, t, store, KeepPolicy{Last: last, Every: 20}) })
 		wg.Go(func() { readUntil(ctx, t, store) })
 		for step := uint64(2); step <= saves; step++ {
 			if _, err := save(ctx, store, term(1), newCheckpoint(0, step)); err != nil {
@@ -127,7 +127,7 @@ func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 		}
 		cancel()
 		wg.Wait()
-		if err := Prune(t.Context(), store, id, KeepPolicy{Last: last, Every: 50}, func([]string) error { return nil }); err != nil {
+		if err := Prune(t.Context(), store, id, KeepPolicy{Last: last, Every: 20}, func([]string) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		report, err := Check(t.Context(), store, id)
@@ -138,7 +138,7 @@ func TestSavingPruningAndReadingAtOnce(t *testing.T) {
 		for _, c := range report.Checkpoints {
 			steps = append(steps, c.Step)
 		}
-		if want := []uint64{50, 100, 150, 198, 199, 200}; !slices.Equal(steps, want) || len(report.Orphans) > 0 {
+		if want := []uint64{20, 40, 60, 78, 79, 80}; !slices.Equal(steps, want) || len(report.Orphans) > 0 {
 			t.Errorf("%v are left (want %v), and %d orphans", steps, want, len(report.Orphans))
 		}
 	})

@@ -53,7 +53,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 		for i := range 100 {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
-		if c.chooseSplit(42); countHeldOut(c.examples) > 0 || c.valSetSize != 0 {
+		if c.chooseSplit(Split, job.Spec{Seed: 42}); countHeldOut(c.examples) > 0 || c.valSetSize != 0 {
 			t.Errorf("%d groups: %d of 100 examples are held out", groups, countHeldOut(c.examples))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/hub"
@@ -32,15 +33,19 @@ func orQuiet(env Env) Env {
 }
 
 // readAll reads the data sets of a recipe in order, first datasets, then test_datasets.
-// It follows on_bad_row and group_by.
-func readAll(ctx context.Context, spec job.Spec, env Env) ([]schema.Example, Report, error) {
+// It follows on_bad_row and split_by. Test data is read like the first data set.
+func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]schema.Example, Report, error) {
 	var report Report
 	if len(spec.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; want at least one")
 	}
 	var all []schema.Example
 	for _, set := range recipeDatasets(spec) {
-		examples, source, err := readDataset(ctx, set.Dataset, spec, set.heldOut, env)
+		o := guess.Options{Base: base, Task: spec.TaskType, SplitBy: spec.SplitBy, Baseline: spec.Baseline, Like: spec.Input.Dataset}
+		if set.heldOut {
+			o.Like = &report.Sources[0].Dataset
+		}
+		examples, source, err := readDataset(ctx, set, spec, o, env)
 		if err != nil {
 			return nil, report, set.wrap(err)
 		}
@@ -75,18 +80,20 @@ func (s recipeDataset) wrap(err error) error {
 }
 
 // readDataset reads one data set. It is an error if it has no examples.
-func readDataset(ctx context.Context, d job.Dataset, spec job.Spec, heldOut bool, env Env) ([]schema.Example, Source, error) {
-	examples, source, err := readFiles(ctx, d, spec, orQuiet(env))
+func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
+	examples, source, err := readFiles(ctx, d.Dataset, spec, o, orQuiet(env))
 	switch {
 	case err != nil:
 		return nil, source, err
 	case len(examples) == 0 && source.BadRows > 0:
 		return nil, source, fmt.Errorf("no examples: %s, all bad; the first: %s", plural(source.BadRows, "record"), source.BadRowErrors[0])
+	case len(examples) == 0 && source.NotSelected > 0:
+		return nil, source, fmt.Errorf("split: %s; it selects none of %s", d.Split, plural(source.NotSelected, "record"))
 	case len(examples) == 0:
 		return nil, source, errors.New("no examples")
 	}
 	for i := range examples {
-		examples[i].HeldOut = examples[i].HeldOut || heldOut
+		examples[i].HeldOut = examples[i].HeldOut || d.heldOut
 	}
 	source.Path = d.Path
 	source.Examples, source.HeldOut = len(examples), countHeldOut(examples)

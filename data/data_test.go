@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -29,7 +30,7 @@ func file(t *testing.T, name, text string) string {
 
 // read returns the examples of some data sets.
 func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
-	return readAll(ctx, job.Spec{Datasets: sets}, nil)
+	return readAll(ctx, job.Spec{Datasets: sets}, guess.Decoder, nil)
 }
 
 // equal compares examples without their records.
@@ -78,7 +79,7 @@ func TestReadErrors(t *testing.T) {
 	good := `{"prompt":"a","completion":"b"}` + "\n"
 	for _, tt := range []struct{ name, kind, text, want string }{
 		{"x.jsonl", "", "\n \n", ": no examples"},
-		{"x.jsonl", "", good + good + `{"prompt":"a"}`, `:3: no field "completion", which type prompt_completion (guessed) needs; the fields are "prompt"`},
+		{"x.jsonl", "", good + good + `{"prompt":"a"}`, `:3: no field "completion", which type prompt_completion needs; the fields are "prompt"`},
 		{"x.jsonl", "", `{"prompt":null,"completion":"b"}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "prompt" is null, want a string`},
 		{"x.jsonl", "", good + `{"prompt":3,"completion":"b"}`, `:2: field "prompt" is the number 3`},
 		{"x.jsonl", "", good + `{"prompt":"a","completion":["b"]}`, `:2: field "prompt" is a string, but the other one is a list`},

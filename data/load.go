@@ -2,8 +2,11 @@ package data
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
+	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -25,29 +28,66 @@ func (c *Corpus) Examples() []schema.Example { return c.examples }
 // Sources describes the data sets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// Load reads the data of a recipe. It does not need the model.
+// Load is LoadFor a decoder. The base model plays no part if the data sets have their types, as those of a resolved
+// spec do.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
-	examples, report, err := readAll(ctx, spec, env)
+	return LoadFor(ctx, spec, guess.Decoder, env)
+}
+
+// LoadFor reads the data of a recipe. What the recipe does not say about the columns is guessed, for a kind of base
+// model; if the spec has an Input, they are read like that.
+func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Corpus, error) {
+	examples, report, err := readAll(ctx, spec, base, env)
 	if err != nil {
 		return nil, err
 	}
 	c := &Corpus{examples: examples, report: report}
 	c.mergeSpellings(spec.Labels)
 	c.dropDuplicates(spec.DatasetExactDeduplication)
-	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
-		c.chooseSplit(spec.Seed)
-	} else if err := Split(c.examples, spec.ValSetSize, spec.Seed); err != nil {
+	if err := c.split(spec); err != nil {
 		return nil, err
 	}
 	c.dropOverlap(spec.RemoveOverlap)
 	return c, nil
 }
 
+// split holds out the validation examples, and tells the report how.
+func (c *Corpus) split(spec job.Spec) (err error) {
+	split, byDate := Split, spec.SplitBy != ""
+	for _, s := range c.report.Sources {
+		byDate = byDate && s.Reading.Column(spec.SplitBy).Kind == guess.Date
+	}
+	if byDate {
+		split = splitByDate
+	}
+	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
+		c.chooseSplit(split, spec)
+	} else {
+		err = split(c.examples, spec.ValSetSize, spec.Seed)
+	}
+	if spec.ValSetSize > 0 || c.valSetSize > 0 {
+		c.describeSplit(spec.SplitBy, byDate)
+	}
+	return err
+}
+
+func (c *Corpus) describeSplit(by string, byDate bool) {
+	c.report.AtRandom = by == ""
+	if by != "" {
+		c.report.HeldOutHow = fmt.Sprintf("whole groups by %q", by)
+	}
+	if heldOut := slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !x.HeldOut }); byDate && len(heldOut) > 0 {
+		first := slices.MinFunc(heldOut, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
+		c.report.HeldOutHow = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
+	}
+}
+
 // chooseSplit holds out a share that suits the number of examples. It holds out nothing if the data cannot be
-// split, or only into such large groups that more than a third would be missing from the training.
-func (c *Corpus) chooseSplit(seed uint64) {
-	size, split := job.ChooseHeldOut(c.Len()), slices.Clone(c.examples)
-	if Split(split, size, seed) == nil && 3*countHeldOut(split) <= len(split) {
-		c.examples, c.valSetSize = split, size
+// split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
+// third would be missing from the training.
+func (c *Corpus) chooseSplit(split func([]schema.Example, float64, uint64) error, spec job.Spec) {
+	size, all := job.ChooseHeldOut(c.Len()), slices.Clone(c.examples)
+	if split(all, size, spec.Seed) == nil && (spec.SplitBy != "" || 3*countHeldOut(all) <= len(all)) {
+		c.examples, c.valSetSize = all, size
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
 )
@@ -81,4 +82,13 @@ func (c *collector) finish() error {
 		countedIfAny(c.otherForms, "number", "with a decimal comma or separators of thousands; the first: "+c.firstForm),
 	), func(note string) bool { return note == "" })
 	return nil
+}
+
+// Columns returns the columns of each data set, by its path.
+func (r Report) Columns() map[string][]*guess.Column {
+	all := map[string][]*guess.Column{}
+	for _, s := range r.Sources {
+		all[s.Path] = s.Reading.Columns
+	}
+	return all
 }

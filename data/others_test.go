@@ -2,6 +2,7 @@ package data
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -210,4 +211,24 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 		texts = append(texts, strings.ReplaceAll(b.String(), "⟧⟦", ""))
 	}
 	return strings.Join(texts, " | ")
+}
+
+func TestEachClassGivesItsShare(t *testing.T) {
+	for seed := range uint64(20) {
+		var examples []schema.Example
+		for label, n := range map[string]int{"common": 160, "some": 30, "rare": 10} {
+			for i := range n {
+				examples = append(examples, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label})
+			}
+		}
+		err, held := Split(examples, 0.1, seed), map[string]int{}
+		for _, x := range examples {
+			if x.HeldOut {
+				held[x.Label]++
+			}
+		}
+		if want := map[string]int{"common": 16, "some": 3, "rare": 1}; err != nil || !maps.Equal(held, want) {
+			t.Errorf("seed %d: %v, %v are held out; want %v", seed, err, held, want)
+		}
+	}
 }

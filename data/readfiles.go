@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
+	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
@@ -14,23 +17,24 @@ import (
 // maxBadRowErrors is the maximum number of bad records in a report. All are counted.
 const maxBadRowErrors = 3
 
-// readFiles reads the files of a data set.
-func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, env Env) ([]schema.Example, Source, error) {
-	c, n := &collector{d: d, labels: spec.Labels, groupBy: spec.GroupBy, skipBadRows: spec.OnBadRow == "skip"}, 0
-	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if c.seeFile(r); err == nil {
-			err = c.add(r)
-		} else {
-			err = c.handleRowError(r, err)
-		}
-		if err != nil {
-			return nil, c.source, err
-		}
-		if n++; n%4096 == 0 {
-			env.Progress("reading "+d.Path, n, 0)
-		}
+// readFiles reads the files of a data set. What their columns mean follows from all records, also from those beyond the
+// limit.
+func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
+	c := &collector{skipBadRows: spec.OnBadRow == "skip"}
+	all, err := c.read(ctx, d, env)
+	if err == nil {
+		err = c.findSchema(d, all, spec.Labels, o)
 	}
-	err := c.detectSchema()
+	from, to := d.Range(len(all))
+	c.source.NotSelected = len(all) - (to - from)
+	for i := from; i < to && err == nil; i++ {
+		r := all[i]
+		r.Continued = r.Continued && i < to-1
+		if r.err == nil {
+			r.err = c.addExample(r.Record)
+		}
+		err = c.handleRowError(r.Record, r.err)
+	}
 	if err == nil {
 		err = c.finish()
 	}
@@ -39,49 +43,56 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, env Env) ([]sc
 
 // collector turns the records of one data set into examples.
 type collector struct {
-	d           job.Dataset
-	labels      []string // the recipe's
-	groupBy     string
 	skipBadRows bool // count bad records and continue
-	firstRows   []records.Record
-	detected    bool // schema is set
 	schema      schema.Schema
+	splitBy     *guess.Column // nil: the recipe names none
 	examples    []schema.Example
 	source      Source
 	tally
 }
 
-// add takes a record. The first records are kept until the schema is known.
-func (c *collector) add(r records.Record) error {
-	if c.detected {
-		return c.handleRowError(r, c.addExample(r))
-	}
-	c.firstRows = append(c.firstRows, r)
-	if len(c.firstRows) < schema.GuessRecords {
-		return nil
-	}
-	return c.detectSchema()
+// recordOrError is a record, or why it cannot be read.
+type recordOrError struct {
+	records.Record
+	err error
 }
 
-// detectSchema finds the schema from the first records, and adds them.
-func (c *collector) detectSchema() error {
-	if c.detected || len(c.firstRows) == 0 {
-		return nil
-	}
-	var err error
-	if c.schema, err = schema.New(c.d, c.firstRows); err != nil {
-		return err
-	}
-	c.detected = true
-	c.source.Dataset, c.source.Guessed = c.schema.Dataset(c.d), c.schema.Guessed()
-	c.source.Classes = c.firstRows[0].Classes(c.source.FieldLabel)
-	c.schema.Classes = slices.Concat(c.labels, c.source.Classes)
-	for _, r := range c.firstRows {
-		if err := c.handleRowError(r, c.addExample(r)); err != nil {
-			return err
+// read returns all records. It stops at a bad one that would end the job anyway.
+func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
+	takesAll := d.Limit == 0 && d.Split == ""
+	for r, err := range records.Read(ctx, env.Hub(), d) {
+		if _, isBadRecord := errors.AsType[*records.Error](err); err != nil && (!isBadRecord || takesAll && !c.skipBadRows) {
+			return nil, err
+		}
+		c.seeFile(r)
+		if all = append(all, recordOrError{r, err}); len(all)%4096 == 0 {
+			env.Progress("reading "+d.Path, len(all), 0)
 		}
 	}
-	c.firstRows = nil
+	return all, nil
+}
+
+// findSchema decides what the columns mean. labels are the recipe's.
+func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []string, o guess.Options) error {
+	var good []records.Record
+	for _, r := range all {
+		if r.err == nil {
+			good = append(good, r.Record)
+		}
+	}
+	if len(good) == 0 {
+		return nil
+	}
+	reading, err := guess.Read(d, good, o)
+	if err != nil {
+		return err
+	}
+	c.schema, c.source.Reading, c.source.Dataset = reading.Schema, reading, reading.Schema.Dataset(d)
+	c.source.Classes = good[0].Classes(c.source.FieldLabel)
+	c.schema.Classes = slices.Concat(labels, c.source.Classes)
+	if c.splitBy = reading.Column(o.SplitBy); o.SplitBy != "" && c.splitBy == nil {
+		return fmt.Errorf("split_by: %s; it is an object: want a column of texts, numbers or dates", o.SplitBy)
+	}
 	return nil
 }
 
@@ -91,17 +102,12 @@ func (c *collector) addExample(r records.Record) error {
 	if c.leavesOut(r, err) {
 		return nil
 	}
-	var bad *records.Error
-	if errors.As(err, &bad) {
+	if err == nil && c.splitBy != nil {
+		x.Group, err = groupOf(r, c.splitBy)
+	}
+	if bad, ok := errors.AsType[*records.Error](err); ok {
 		bad.Err = fmt.Errorf("%w (on_bad_row: skip leaves such records out)", bad.Err)
-	}
-	if err != nil {
 		return err
-	}
-	if c.groupBy != "" {
-		if x.Group, err = groupOf(r, c.groupBy); err != nil {
-			return err
-		}
 	}
 	c.seeNumber(x, c.source.FieldLabel)
 	c.examples = append(c.examples, x)
@@ -123,17 +129,22 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 	return nil
 }
 
-// groupOf returns the value of the group_by field.
-func groupOf(r records.Record, field string) (string, error) {
-	value, ok := r.Fields[field]
+// groupOf returns a record's value in the column of split_by. A date is written so that a later one sorts after it.
+func groupOf(r records.Record, by *guess.Column) (string, error) {
+	value, ok := records.LookUp(r.Fields, by.Name)
 	group := records.Text(value)
-	switch {
+	switch date, isDate := by.Time(group); {
 	case !ok:
-		return "", records.Errorf(r.From, "no field %q, which group_by names", field)
+		return "", records.Errorf(r.From, "no field %q, which split_by names", by.Name)
 	case value == "":
-		return "", records.Errorf(r.From, "field %q, which group_by names, is empty: want a string or a number", field)
+		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: want a string or a number", by.Name)
 	case group == "":
-		return "", records.Errorf(r.From, "field %q, which group_by names, is %s: want a string or a number", field, records.Describe(value))
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: want a string or a number", by.Name, records.Describe(value))
+	case by.Kind != guess.Date:
+		return group, nil
+	case !isDate:
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: want a date, as in the other records", by.Name, group)
+	default:
+		return strings.TrimSuffix(date.UTC().Format(time.DateTime), " 00:00:00"), nil
 	}
-	return group, nil
 }

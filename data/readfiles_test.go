@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/hub"
 	"carillon/job"
@@ -16,12 +17,12 @@ import (
 var badLines = strings.Join([]string{
 	`{"prompt":"1","completion":"a"}`, `{"prompt":"2",`, `{"prompt":"3","completion":"a"}`,
 	`{"prompt":"4"}`, `{"prompt":"5","completion":"a"}`, "{\"prompt\":\"\xff\"}",
-	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":8}`, `{"prompt":"9","completion":"a"}`,
+	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":{}}`, `{"prompt":"9","completion":"a"}`,
 }, "\n")
 
 func TestOnBadRow(t *testing.T) {
 	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", badLines), Type: schema.TypePromptCompletion}}, OnBadRow: "skip"}
-	examples, report, err := readAll(t.Context(), spec, nil)
+	examples, report, err := readAll(t.Context(), spec, guess.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +39,7 @@ func TestOnBadRow(t *testing.T) {
 	}
 	for _, strategy := range []string{"", "error"} {
 		spec.OnBadRow = strategy
-		if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
+		if _, _, err := readAll(t.Context(), spec, guess.Decoder, nil); err == nil || !strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
 			t.Errorf("on_bad_row %q: err = %v; want that of line 2", strategy, err)
 		}
 	}
@@ -57,7 +58,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		if strings.Contains(tt.want, "columns has") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
-		if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, _, err := readAll(t.Context(), spec, guess.Decoder, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %q: err = %v; want %q", tt.name, tt.text, err, tt.want)
 		}
 	}
@@ -66,7 +67,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 func TestTestDatasetsAreHeldOut(t *testing.T) {
 	train, test := file(t, "train.csv", "text\na\nb\n"), file(t, "test.csv", "text\nc\n")
 	spec := job.Spec{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}
-	examples, report, err := readAll(t.Context(), spec, nil)
+	examples, report, err := readAll(t.Context(), spec, guess.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,29 +76,29 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 			t.Errorf("%q: held out %v", x.Text, x.HeldOut)
 		}
 	}
-	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].HeldOut != 1 || !report.Sources[0].Guessed {
+	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].HeldOut != 1 || !report.Sources[0].Reading.Guessed {
 		t.Errorf("%d examples, sources %+v", len(examples), report.Sources)
 	}
 	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
 	const want = "test_datasets[0] none.csv: no such file or directory"
-	if _, _, err := readAll(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), want) {
+	if _, _, err := readAll(t.Context(), spec, guess.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
 }
 
-func TestGroupBy(t *testing.T) {
+func TestSplitBy(t *testing.T) {
 	for _, tt := range []struct {
 		text, skip, want string
 	}{
 		{`{"text":"a","who":"x"}` + "\n" + `{"text":"b","who":7}` + "\n" + `{"text":"c","who":true}`, "", "x 7 true"},
-		{`{"text":"a"}`, "", `x.jsonl:1: no field "who", which group_by names`},
-		{`{"text":"a","who":null}`, "", `field "who", which group_by names, is null`},
-		{`{"text":"a","who":""}`, "", `field "who", which group_by names, is empty: want a string or a number`},
+		{`{"text":"a"}`, "", `split_by: no column "who"`},
+		{`{"text":"a","who":null}`, "", `field "who", which split_by names, is null`},
+		{`{"text":"a","who":""}`, "", `field "who", which split_by names, is empty: want a string or a number`},
 		{`{"text":"a","who":[]}`, "", `is a list: want a string or a number`},
 		{`{"text":"a"}` + "\n" + `{"text":"b","who":"x"}`, "skip", "x"},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, GroupBy: "who", OnBadRow: tt.skip}
-		examples, _, err := readAll(t.Context(), spec, nil)
+		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip}
+		examples, _, err := readAll(t.Context(), spec, guess.Decoder, nil)
 		var groups []string
 		for _, x := range examples {
 			groups = append(groups, x.Group)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"carillon/data/guess"
 	"carillon/data/records"
 
 	"github.com/dustin/go-humanize/english"
@@ -50,6 +51,9 @@ type Report struct {
 	TextBytes        int    // bytes of the training text, for bits per byte
 	HeldOutTextBytes int
 
+	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
+	HeldOutHow string // what split_by has done
+
 	Duplicates                   int // examples that repeat an earlier one of the same split
 	DuplicatesDropped            bool
 	Overlap                      int // training examples whose input is held out too
@@ -71,7 +75,8 @@ type LabelCount struct {
 // Source is one data set of the recipe.
 type Source struct {
 	job.Dataset                   // with its type, and the fields that are used
-	Guessed      bool             // the type is guessed, not set in the recipe
+	Reading      guess.Reading    // its keys with those that are guessed, and its columns
+	NotSelected  int              // records outside the slice of split, or beyond limit
 	Examples     int              // all examples read
 	HeldOut      int              // examples of test_datasets
 	BadRows      int              // skipped
@@ -114,7 +119,7 @@ func (r Report) String() string {
 func (r Report) lines() [][2]string {
 	return [][2]string{
 		{"training", r.trainingLine()},
-		{"held out", r.heldOutLine()},
+		{"held out", strings.TrimSuffix(r.heldOutLine()+"; "+r.HeldOutHow, "; ")},
 		{"labels", r.labelsLine()},
 		{"values", r.valuesLine()},
 		{"too long", r.tooLongLine()},
@@ -226,10 +231,10 @@ func (r Report) rowsLine() string {
 	return text
 }
 
-// String returns one line, and one more for each bad record that is shown.
+// String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.
 func (s Source) String() string {
 	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
-	if s.Guessed {
+	if s.Reading.Guessed {
 		text += " (guessed)"
 	}
 	if s.HeldOut > 0 {
@@ -237,6 +242,15 @@ func (s Source) String() string {
 	}
 	if s.BadRows > 0 {
 		text += fmt.Sprintf(", %d bad, skipped", s.BadRows)
+	}
+	if s.NotSelected > 0 {
+		text += fmt.Sprintf("; split or limit leave out %s", plural(s.NotSelected, "record"))
+	}
+	if columns := s.Reading.Columns; s.Reading.Guessed && s.Reading.Dataset.Output != "" || slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed }) {
+		text += "\n" + guess.Table(columns)
+	}
+	if s.Reading.Guessed && s.Template != "" {
+		text += fmt.Sprintf("\n  template: %q", s.Template)
 	}
 	return strings.Join(append([]string{text}, s.BadRowErrors...), "\n  skipped ")
 }

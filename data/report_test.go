@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -15,7 +16,7 @@ func withWarnings(r Report) string {
 func TestReport(t *testing.T) {
 	r := Report{
 		Sources: []Source{
-			{Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Guessed: true, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
+			{Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true}, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
 			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, HeldOut: 1},
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,

@@ -14,12 +14,12 @@ import (
 	"carillon/job"
 )
 
-// Resolve fills in val_set_size, task_type, labels, class_weights and excess_length_strategy if the
+// Resolve fills in the guessed keys of the data sets, and val_set_size, task_type, labels, class_weights and excess_length_strategy if the
 // spec does not set them, and checks that the data fits the spec. Resolving the result
 // again changes nothing.
 func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.valSetSize)
-	spec, err := c.resolveTask(spec, encoderDecoder)
+	spec, err := c.resolveTask(c.withGuessed(spec), encoderDecoder)
 	switch {
 	case err != nil:
 		return spec, err
@@ -33,6 +33,19 @@ func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 		return spec, fmt.Errorf("labels and class_weights are for classification; the data is for %s", spec.TaskType)
 	}
 	return spec, nil
+}
+
+// withGuessed returns the spec with its data sets as they were read.
+func (c *Corpus) withGuessed(spec job.Spec) job.Spec {
+	spec.Datasets, spec.TestDatasets = slices.Clone(spec.Datasets), slices.Clone(spec.TestDatasets)
+	for i, s := range c.report.Sources {
+		if n := len(spec.Datasets); i < n {
+			spec.Datasets[i] = s.Reading.Dataset
+		} else if i-n < len(spec.TestDatasets) {
+			spec.TestDatasets[i-n] = s.Reading.Dataset
+		}
+	}
+	return spec
 }
 
 // resolveTask fills in what depends only on the task.
@@ -84,7 +97,7 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 	case spec.TrainOnInputs && task != job.CausalLM:
 		return fmt.Errorf("train_on_inputs: true; the data is for %s, where inputs never have a loss", task)
 	}
-	return checkUnusedSplitKeys(spec)
+	return cmp.Or(checkUnusedSplitKeys(spec), c.CheckBaseline(spec.Baseline, false))
 }
 
 // checkUnusedSplitKeys is checkUnusedKeys for keys about the validation split.
@@ -92,8 +105,8 @@ func checkUnusedSplitKeys(spec job.Spec) error {
 	switch {
 	case spec.ValSetSize > 0:
 		return nil
-	case spec.GroupBy != "":
-		return fmt.Errorf("group_by: %s; it only matters for val_set_size, which is 0: set that, or leave group_by out", spec.GroupBy)
+	case spec.SplitBy != "":
+		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", spec.SplitBy)
 	case spec.RemoveOverlap && len(spec.TestDatasets) == 0:
 		return errors.New("remove_overlap: true; nothing is held out: set val_set_size or test_datasets, or leave it out")
 	}
@@ -155,7 +168,7 @@ func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 		}
 	}
 	if len(spec.Labels) < 2 {
-		return spec, fmt.Errorf("every training example has the label %s: want two classes or more", quoteNames(sortedLabels(counts)))
+		return spec, fmt.Errorf("every training example has the label %s: want two classes or more%s", quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
 	return resolveClassWeights(spec, counts)
 }
@@ -220,4 +233,12 @@ func quoteNames(names []string) string {
 		return fmt.Sprintf("%q and %d more", names[:maxNames], n-maxNames)
 	}
 	return fmt.Sprintf("%q", names)
+}
+
+// selectionHint reminds of the records that split or limit have left out.
+func (c *Corpus) selectionHint() string {
+	if slices.ContainsFunc(c.report.Sources, func(s Source) bool { return s.NotSelected > 0 }) {
+		return " (split and limit follow the order of the file, which may be sorted)"
+	}
+	return ""
 }

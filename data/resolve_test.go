@@ -97,7 +97,7 @@ func TestResolveRefuses(t *testing.T) {
 		{[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false, "task_type: masked_lm; it needs texts (type completion), but x.jsonl:7 is of type prompt_completion"},
 		{[]schema.Example{text("a")}, job.Spec{MLMProbability: 0.2}, false, "mlm_probability: 0.2; only task_type masked_lm masks tokens, and the data is for causal_lm"},
 		{[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false, "sample_packing: true; only examples of task_type causal_lm are packed, and the data is for masked_lm"},
-		{[]schema.Example{text("a")}, job.Spec{GroupBy: "author"}, false, "group_by: author; it only matters for val_set_size, which is 0"},
+		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
 		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
 		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: want two`},
 		{labelled("a", "b", "|", "c"), job.Spec{}, false, `x.csv:c: label "c" is only in the held-out data; the training examples have ["a" "b"]`},

@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -14,51 +15,101 @@ import (
 // a number of examples.
 //
 // It holds out whole groups until there are enough. Their order is drawn by a hash of
-// seed and group name, so adding a record moves few others. A group is skipped if it has
-// the last training examples of a class. It is an error if examples are held out already,
-// by test_datasets.
+// seed and group name, so adding a record moves few others. Each class gives its share, as far as the groups allow.
+// A group is skipped if it has the last training examples of a class. It is an error if examples are held out
+// already, by test_datasets.
 func Split(examples []schema.Example, size float64, seed uint64) error {
-	if size == 0 {
-		return nil
+	s, err := newSplitter(examples, size)
+	if s == nil {
+		return err
 	}
-	if n := countHeldOut(examples); n > 0 {
-		return fmt.Errorf("val_set_size %v: test_datasets already hold out %s; want only one of these keys", size, plural(n, "example"))
-	}
-	target := int(size)
-	if size < 1 {
-		target = int(math.Ceil(size * float64(len(examples))))
-	}
-	if size < 0 || math.IsNaN(size) || target >= len(examples) {
-		return fmt.Errorf("val_set_size %v of %s: want a share below 1 or a number of examples, with some left to train on", size, plural(len(examples), "example"))
-	}
-	members, remaining := map[string][]int{}, map[string]int{}
-	for i, x := range examples {
-		group := groupName(x)
-		members[group] = append(members[group], i)
-		remaining[x.Label]++
-	}
-	groups := shuffledGroups(members, seed)
-	held := 0
-	for _, g := range groups {
-		if held >= target {
-			break
+	groups, quotas := shuffledGroups(s.members, seed), s.quotas()
+	for _, stratified := range []bool{true, false} {
+		for _, g := range groups {
+			members := s.members[g]
+			if first := examples[members[0]]; s.held < s.target && !first.HeldOut && (!stratified || quotas[first.Label] > 0) && !takesLastOfClass(examples, members, s.remaining) {
+				s.holdOut(members, quotas)
+			}
 		}
-		if takesLastOfClass(examples, members[g], remaining) {
-			continue
-		}
-		for _, i := range members[g] {
-			examples[i].HeldOut = true
-			remaining[examples[i].Label]--
-		}
-		held += len(members[g])
 	}
-	if held == 0 && len(groups) == 1 {
-		return fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split", size, len(examples), groups[0])
-	}
-	if held == 0 {
+	if s.held == 0 {
 		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; want more examples", size, len(groups))
 	}
 	return nil
+}
+
+// splitByDate is Split for groups that are dates: it holds out the newest, and never the oldest.
+func splitByDate(examples []schema.Example, size float64, _ uint64) error {
+	s, err := newSplitter(examples, size)
+	if s == nil {
+		return err
+	}
+	for _, g := range slices.Backward(slices.Sorted(maps.Keys(s.members))[1:]) {
+		if s.held < s.target {
+			s.holdOut(s.members[g], map[string]int{})
+		}
+	}
+	return nil
+}
+
+// splitter holds out groups of examples.
+type splitter struct {
+	examples     []schema.Example
+	members      map[string][]int // the examples of each group
+	remaining    map[string]int   // training examples, by class
+	held, target int
+}
+
+// newSplitter returns nil if there is nothing to hold out.
+func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
+	if size == 0 {
+		return nil, nil
+	}
+	if n := countHeldOut(examples); n > 0 {
+		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; want only one of these keys", size, plural(n, "example"))
+	}
+	s := &splitter{examples: examples, members: map[string][]int{}, remaining: map[string]int{}, target: int(size)}
+	if size < 1 {
+		s.target = int(math.Ceil(size * float64(len(examples))))
+	}
+	if size < 0 || math.IsNaN(size) || s.target >= len(examples) {
+		return nil, fmt.Errorf("val_set_size %v of %s: want a share below 1 or a number of examples, with some left to train on", size, plural(len(examples), "example"))
+	}
+	for i, x := range examples {
+		group := groupName(x)
+		s.members[group] = append(s.members[group], i)
+		s.remaining[x.Label]++
+	}
+	if len(s.members) == 1 {
+		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split", size, len(examples), groupName(examples[0]))
+	}
+	return s, nil
+}
+
+// quotas divides the target among the classes in proportion to their sizes, by the largest remainders.
+func (s *splitter) quotas() map[string]int {
+	quotas, left, n := map[string]int{}, s.target, len(s.examples)
+	for class, size := range s.remaining {
+		quotas[class] = s.target * size / n
+		left -= quotas[class]
+	}
+	byRemainder := slices.SortedFunc(maps.Keys(quotas), func(a, b string) int {
+		return cmp.Or(s.target*s.remaining[b]%n-s.target*s.remaining[a]%n, cmp.Compare(a, b))
+	})
+	for _, class := range byRemainder[:left] {
+		quotas[class]++
+	}
+	return quotas
+}
+
+func (s *splitter) holdOut(members []int, quotas map[string]int) {
+	for _, i := range members {
+		x := &s.examples[i]
+		x.HeldOut = true
+		s.remaining[x.Label]--
+		quotas[x.Label]--
+	}
+	s.held += len(members)
 }
 
 // takesLastOfClass reports whether holding out these members would leave some class

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/data/guess"
 	"carillon/job"
 )
 
@@ -19,6 +20,12 @@ func (r Report) Warnings() []string {
 	enough := job.MethodNamed(r.Method).Examples
 	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the held-out loss",
 		plural(r.Examples, "example"), r.Method, enough)
+	for _, s := range r.Sources {
+		out = append(out, s.Reading.Warnings...)
+	}
+	date := r.dateColumn()
+	warn(r.AtRandom && date != "", "the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
+	warn(r.Task == job.SeqCls && len(r.Labels) > 10 && 3*len(r.Labels) > r.Examples, "%d classes for %s: these may be answers, ids or numbers, not classes; check output and type", len(r.Labels), plural(r.Examples, "example"))
 	few, many := r.extremes()
 	warn(many.Train > 10*few.Train && r.Balance == "none" && !job.HasLabelLists(r.Task), "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	out = append(out, r.labelListWarnings()...)
@@ -36,6 +43,16 @@ func (r Report) Warnings() []string {
 	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which", percent(others, all+others))
 	warn(r.Fill() < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out
+}
+
+// dateColumn returns the name of the first column of dates, or "".
+func (r Report) dateColumn() string {
+	for _, s := range r.Sources {
+		if i := slices.IndexFunc(s.Reading.Columns, func(c *guess.Column) bool { return c.Kind == guess.Date }); i >= 0 {
+			return s.Reading.Columns[i].Name
+		}
+	}
+	return ""
 }
 
 // extremes returns the smallest and the largest class. A class that only the head knows does not count.

@@ -1,16 +1,17 @@
 package eval
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"carillon/data"
+	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/model"
 )
 
 // Data is records with known answers.
@@ -44,7 +45,7 @@ func HeldOut(c *data.Corpus, spec job.Spec) (*Data, error) {
 // examples are an error.
 func (m *Model) ReadHeldOut(ctx context.Context, recipe job.Recipe, hash string) (*Data, error) {
 	spec := recipe.Spec()
-	c, err := data.Load(ctx, spec, m.loader.env)
+	c, err := m.load(ctx, spec)
 	if err == nil {
 		spec, err = c.Resolve(spec, m.Task == job.Seq2SeqLM)
 	}
@@ -55,6 +56,21 @@ func (m *Model) ReadHeldOut(ctx context.Context, recipe job.Recipe, hash string)
 		return nil, job.BadInput(err)
 	}
 	return HeldOut(c, spec)
+}
+
+// load reads a recipe's data as its training does. That needs the base model if the recipe leaves types to be guessed.
+func (m *Model) load(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
+	if !slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return d.Type == "" }) {
+		return data.Load(ctx, spec, m.loader.env)
+	}
+	if err := m.loader.env.Locate(ctx, &spec.BaseModel); err != nil {
+		return nil, err
+	}
+	base, err := model.KindOf(spec.BaseModel)
+	if err != nil {
+		return nil, err
+	}
+	return data.LoadFor(ctx, spec, base, m.loader.env)
 }
 
 // CheckUnchanged returns an error unless a corpus has a run's examples_sha256, or that is "".
@@ -93,42 +109,30 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
 }
 
-// readAsTrained reads a spec's only data set with the first of the model's readings that its records fit.
-func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (c *data.Corpus, first error) {
-	spec.Labels = m.Labels
-	for _, d := range m.readings(ctx, spec.Datasets[0]) {
-		spec.Datasets = []job.Dataset{d}
-		c, err := data.Load(ctx, spec, m.loader.env)
-		if _, isBadRecord := errors.AsType[*records.Error](err); err == nil || isBadRecord {
-			return c, err
-		}
-		first = cmp.Or(first, err)
+// readAsTrained reads a spec's only data set for the model's task, if possible with the columns of its training data.
+func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
+	spec.Labels, spec.TaskType, spec.Input = m.Labels, m.Task, m.Input
+	c, err := data.LoadFor(ctx, spec, m.kind(), m.loader.env)
+	if err != nil {
+		return nil, err
 	}
-	return nil, first
+	if s := c.Sources()[0]; s.Reading.Guessed && len(s.Reading.Columns) > 1 || s.NotSelected > 0 {
+		m.loader.env.Note(s.String())
+	}
+	return c, c.CheckBaseline(spec.Baseline, true)
 }
 
-// readings returns the ways to read a file, the likeliest first.
-func (m *Model) readings(ctx context.Context, d job.Dataset) (all []job.Dataset) {
-	if trained := m.Input.Dataset; trained != nil && d.Type == "" {
-		same := *trained
-		same.FieldText, same.FieldLabel = cmp.Or(d.FieldText, same.FieldText), cmp.Or(d.FieldLabel, same.FieldLabel)
-		all = append(all, same.InFileOf(d))
+// kind returns what the model can do, now that it has its task.
+func (m *Model) kind() guess.Base {
+	switch {
+	case m.Task == job.Seq2SeqLM:
+		return guess.EncoderDecoder
+	case !m.Generates():
+		return guess.Encoder
+	case m.Input.IsChat() || m.Input.Dataset == nil && m.network.Tokenizer().ChatTemplate() != "":
+		return guess.ChatModel
 	}
-	if !job.IsLabelled(m.Task) || d.Type != "" {
-		return append(all, d)
-	}
-	if m.Input.Text2 != "" { // a guess might find only one of the two texts
-		return all
-	}
-	if typ, ok := map[string]string{job.MultiLabel: schema.TypeMultiLabel, job.TokenCls: schema.TypeTokenCls}[m.Task]; ok {
-		d.Type = typ
-		return append(all, d)
-	}
-	if suggested, _, err := schema.Suggest(ctx, m.loader.env.Hub(), d); err == nil {
-		d = suggested
-	}
-	d.Type = map[string]string{job.SeqCls: schema.TypeClassification, job.Regression: schema.TypeRegression}[m.Task]
-	return append(all, d)
+	return guess.Decoder
 }
 
 // Text returns the Data of one plain text, which is measured in pieces of at most length tokens.

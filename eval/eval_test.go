@@ -83,7 +83,7 @@ func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	recipe := must(job.NewRecipe(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
 	_, nothing := m.ReadHeldOut(t.Context(), recipe, "")
 	_, changed := m.ReadHeldOut(t.Context(), recipe, "0123")
-	_, otherTask := m.Evaluate(t.Context(), file(t, "x.csv", "text,label\nx,a\ny,b\n"))
+	_, otherTask := m.EvaluateData(t.Context(), must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})), eval.Options{})
 	_, noBase := m.Base(t.Context())
 	for want, err := range map[string]error{"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask, "which model it was trained from": noBase} {
 		if _, ok := errors.AsType[*job.InputError](err); !ok || !strings.Contains(err.Error(), want) {

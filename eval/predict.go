@@ -44,25 +44,41 @@ func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, err
 	return m.PredictInputs(ctx, schema.Texts(texts...), PredictOptions{})
 }
 
-// ReadInputs reads the records of a file to predict for. Unless d names fields, their texts are in the fields that the
-// training data had them in, or else in one with a usual name.
+// ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
+// training data had it in, or else in one with a usual name. It reaches the model through the same template.
 func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
-	if m.Task == job.TokenCls {
-		d.Type = schema.TypeTokenCls
+	d.Input, _ = d.Named()
+	asTrained, err := m.inputsOf(d)
+	if err != nil {
+		return nil, job.BadInput(err)
 	}
-	named := d.FieldText+d.FieldText2 != ""
-	if !named {
-		d.FieldText, d.FieldText2 = m.Input.Text, m.Input.Text2
-	}
-	inputs, err := schema.ReadInputs(ctx, m.loader.env.Hub(), d)
-	if errors.Is(err, schema.ErrNoText) && !named && d.FieldText2 == "" {
-		d.FieldText = ""
-		if usual, errUsual := schema.ReadInputs(ctx, m.loader.env.Hub(), d); errUsual == nil {
+	inputs, err := schema.ReadInputs(ctx, m.loader.env.Hub(), asTrained)
+	if errors.Is(err, schema.ErrNoText) && d.Input == nil && len(asTrained.Input) == 1 {
+		asTrained.Input, asTrained.Template = nil, ""
+		if usual, errUsual := schema.ReadInputs(ctx, m.loader.env.Hub(), asTrained); errUsual == nil {
 			inputs, err = usual, nil
 		}
 	}
 	m.noteFiles(inputs)
 	return inputs, job.BadInput(err)
+}
+
+// inputsOf returns d with the input and the template of the training data, unless it has its own.
+func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
+	if m.Task == job.TokenCls {
+		d.Type = schema.TypeTokenCls
+	}
+	trained := m.Input.Columns()
+	switch {
+	case d.Template != "" || len(trained) == 0:
+		return d, nil
+	case d.Input == nil:
+		d.Input = trained
+	case len(d.Input) != len(trained):
+		return d, fmt.Errorf("input: %q; the model was trained on %q: want as many columns", d.Input, trained)
+	}
+	d.Template = m.Input.ColumnTemplate().Renamed(d.Input)
+	return d, nil
 }
 
 // noteFiles tells what was decided about the files of some inputs.
@@ -84,6 +100,7 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Pred
 	}
 	all, usable := make([]Prediction, len(inputs)), []schema.Input{}
 	for i, in := range inputs {
+		in = in.As(m.Input)
 		if all[i].LeftOut = m.problem(in, o); all[i].LeftOut == "" {
 			usable = append(usable, in)
 		}
@@ -111,9 +128,6 @@ func (m *Model) checkPredicts() error {
 func (m *Model) problem(in schema.Input, o PredictOptions) string {
 	if in.Problem == "" && strings.TrimSpace(in.Text) == "" {
 		return "the text is empty"
-	}
-	if in.Problem == "" && in.Text2 == "" && m.Input.Text2 != "" {
-		return fmt.Sprintf("the model is for pairs of texts: want a file with the fields %q and %q", m.Input.Text, m.Input.Text2)
 	}
 	if in.Words != nil && startsOf(in.Words, in.Text) == nil {
 		return "the text does not have the words"
@@ -152,6 +166,9 @@ func answer(ctx context.Context, requests []infer.Request, config infer.Generati
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
 	for i, a := range answers {
+		if requests[i].Model.Input.ColumnTemplate() != "" { // the space that keeps it apart from the template
+			a.Text = strings.TrimPrefix(a.Text, " ")
+		}
 		all[i] = Prediction{Answer: a.Text, TextCut: a.PromptCut, AnswerCut: a.Cut}
 	}
 	return all, err

@@ -39,7 +39,8 @@ type Result struct {
 	Task     string
 	Labels   []string
 	Outcomes []Outcome
-	Shots    int // examples before each prompt
+	Shots    int    // examples before each prompt
+	Baseline string // a column of the records with other predictions, or ""
 }
 
 // measured returns the outcomes that are not left out.
@@ -76,6 +77,7 @@ func (r *Result) Scores() metrics.Scores {
 		r.scoreTokens(&s)
 		r.scoreAnswers(&s)
 	}
+	s.Baseline = r.scoreBaseline()
 	return s
 }
 

@@ -15,6 +15,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data"
+	"carillon/data/guess"
 	"carillon/data/tokenizer"
 	"carillon/job"
 	"carillon/metrics"
@@ -58,7 +59,7 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 	spec := must(job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n", base, path, keys)))
 	spec.Feature.Pooling = cmp.Or(spec.Feature.Pooling, "mean") // as package plan does
 	corpus := must(data.Load(t.Context(), spec, nil))
-	spec = must(corpus.Resolve(spec, must(model.EncoderDecoder(base))))
+	spec = must(corpus.Resolve(spec, must(model.KindOf(base)) == guess.EncoderDecoder))
 	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}, nil))
 	must(tokenized.Write(path + ".shard"))
 	return Job{

@@ -40,7 +40,7 @@ func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 	if all == nil {
 		all = x.Tokens
 	}
-	if t.Spec.TaskType != job.CausalLM {
+	if t.Spec.TaskType == job.Seq2SeqLM || t.Spec.TaskType == job.TokenCls {
 		shift = 0
 	}
 	for i := shift; i < len(all); i++ {

@@ -57,6 +57,8 @@ type Scores struct {
 	Values    Values                `json:"metrics"`
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
 
+	Baseline *Baseline `json:"baseline,omitempty"`
+
 	// A classifier has these.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
@@ -69,6 +71,13 @@ type Scores struct {
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
 	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the limit of their length
 	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
+}
+
+// Baseline says how good the predictions in a column of the data are.
+type Baseline struct {
+	Column   string `json:"column"`
+	Examples int    `json:"examples"` // the measured records that have a value in it
+	Values   Values `json:"metrics"`
 }
 
 // Class returns the score of the i-th of Labels, and its row of the Confusion, if there is one.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"carillon/data/guess"
 	"carillon/data/tokenizer"
 	"carillon/hub"
 	"carillon/internal/bounded"
@@ -27,15 +28,22 @@ type Facts struct {
 	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
 }
 
-// EncoderDecoder reports whether the model in dir has an encoder and a decoder. The format of the training data
-// depends on it. A model that is not supported is an error.
-func EncoderDecoder(dir string) (bool, error) {
+// KindOf returns what the model in dir can do. How data is read depends on it. A model that is not supported is an error.
+func KindOf(dir string) (guess.Base, error) {
 	arch, err := architectureIn(dir)
 	if err != nil {
-		return false, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
+		return 0, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
-	_, is := arch.(seq2seq)
-	return is, nil
+	if _, is := arch.(seq2seq); is {
+		return guess.EncoderDecoder, nil
+	}
+	if !arch.Describe().Causal {
+		return guess.Encoder, nil
+	}
+	if tok, err := OpenTokenizer(dir); err == nil && tok.ChatTemplate() != "" { // whoever tokenizes reports an error
+		return guess.ChatModel, nil
+	}
+	return guess.Decoder, nil
 }
 
 // CheckConfig returns an error if the model that a config.json describes is not supported.

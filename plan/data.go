@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"carillon/data"
+	"carillon/data/guess"
 	"carillon/feature/linear"
 	"carillon/job"
 	"carillon/model"
@@ -17,17 +18,17 @@ import (
 
 // readData reads the data, and fills in the task and the classes.
 func (p *Plan) readData(ctx context.Context, env run.Env) error {
-	encoderDecoder, err := model.EncoderDecoder(p.Spec.BaseModel) // a missing model shows before the data is read
+	base, err := model.KindOf(p.Spec.BaseModel) // a missing model shows before the data is read
 	if err != nil {
 		return err
 	}
 	if p.Spec, err = export.InheritSection(p.Spec); err != nil {
 		return err
 	}
-	if p.corpus, err = data.Load(ctx, p.Spec, env); err != nil {
+	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
 		return err
 	}
-	if p.Spec, err = resolveTask(p.corpus, p.Spec, encoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
 	}
 	return err

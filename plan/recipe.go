@@ -2,42 +2,14 @@ package plan
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"text/template"
 
-	"carillon/data/schema"
 	"carillon/hub"
 	"carillon/job"
-	"carillon/run"
 )
-
-// Suggest returns a recipe for a file of data, with all settings left to Make. It finds the type of the records, and
-// the fields that d does not name.
-func Suggest(ctx context.Context, env run.Env, base string, d job.Dataset) (job.Recipe, error) {
-	d, others, err := schema.Suggest(ctx, env.Hub(), d)
-	if err != nil {
-		return job.Recipe{}, job.BadInput(err)
-	}
-	if d.FieldText != "" {
-		env.Note(describeFields(d, others))
-	}
-	return job.NewRecipe(base, d), nil
-}
-
-// describeFields says which fields of the data are used. others could be predicted, too.
-func describeFields(d job.Dataset, others []string) string {
-	text := fmt.Sprintf("%s: the text is in the field %q", d.Path, d.FieldText)
-	if d.FieldLabel != "" {
-		text += fmt.Sprintf(", and what to predict in %q", d.FieldLabel)
-	}
-	if len(others) > 0 {
-		text += fmt.Sprintf("; %q could be the label, too", others[0])
-	}
-	return text
-}
 
 // Commented returns a short recipe of a plan with one data set: its chosen settings, each with a comment.
 func (p *Plan) Commented() ([]byte, error) {
@@ -55,13 +27,14 @@ var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap
 }).Parse(`# All keys: docs/recipe.md
 base_model: {{quote .Spec.BaseModel}}
 datasets:
-  - path: {{quote .Data.Path}}
-    type: {{.Data.Type}}
-{{- with .Data.FieldText}}
-    field_text: {{quote .}} # the text
+{{- range $i, $line := .Data.Lines}}
+  {{if $i}} {{else}}-{{end}} {{$line}}
 {{- end}}
-{{- with .Data.FieldLabel}}
-    field_label: {{quote .}} # what to predict
+{{- with .Spec.SplitBy}}
+split_by: {{quote .}}
+{{- end}}
+{{- with .Spec.Baseline}}
+baseline: {{quote .}}
 {{- end}}
 val_set_size: {{.Spec.ValSetSize}} # this part of the {{.Examples}} examples only measures how good the model is
 method: {{.Spec.Method}}

@@ -4,8 +4,8 @@ base_model: "sentence-transformers/all-MiniLM-L6-v2" # fetched once
 datasets:
   - path: "recipes/data/mails.csv"
     type: classification
-    field_text: "body" # the text
-    field_label: "category" # what to predict
+    input: [body]
+    output: category
 val_set_size: 0.2 # this part of the 300 examples only measures how good the model is
 method: lora
 # sequence_len: 44 # tokens, chosen from the data; if you set it, it also cuts new texts

@@ -3,6 +3,6 @@ base_model: sentence-transformers/all-MiniLM-L6-v2
 datasets:
   - path: recipes/data/reviews.csv
     type: multi_label
-    field_text: text
-    field_label: topics # "delivery, price"
+    input: [text]
+    output: topics # "delivery, price"
 method: lora

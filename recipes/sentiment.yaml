@@ -4,8 +4,8 @@ base_model: "sentence-transformers/all-MiniLM-L6-v2" # fetched once
 datasets:
   - path: "recipes/data/financial.csv"
     type: classification
-    field_text: "sentence" # the text
-    field_label: "sentiment" # what to predict
+    input: [sentence]
+    output: sentiment
 val_set_size: 0.2 # this part of the 120 examples only measures how good the model is
 method: lora
 # sequence_len: 20 # tokens, chosen from the data; if you set it, it also cuts new texts

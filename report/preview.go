@@ -88,7 +88,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples, "warnings": append([]string{}, report.Warnings()...),
 		"training_examples": report.Examples, "held_out_examples": report.HeldOutExamples, "training_rows": report.Train, "held_out_rows": report.HeldOut,
 		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
-		"notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
+		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
 	})
 }
 

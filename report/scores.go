@@ -114,8 +114,25 @@ func answerLines(s metrics.Scores) []string {
 	return []string{english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values), "copying the input: " + list(answerMetrics, s.CopyInput)}
 }
 
-// accounting returns a line for each way in which records were not measured whole.
-func accounting(s metrics.Scores) (lines []string) {
+// baselineLine returns the scores of the column that stands beside the model.
+func baselineLine(s metrics.Scores) string {
+	b := s.Baseline
+	if b.Examples == 0 {
+		return fmt.Sprintf("the column %q has no prediction for these records", b.Column)
+	}
+	shown := slices.Concat([]shownMetric{{metrics.Accuracy, "accuracy", "%.4f"}, {metrics.EntityF1, "entity F1", "%.4f"}, {metrics.MSE, "mean squared error", "%.6g"}}, labelSetMetrics, numberMetrics, answerMetrics)
+	line := fmt.Sprintf("the column %q gives %s", b.Column, list(shown, b.Values))
+	if b.Examples < s.Examples {
+		line += fmt.Sprintf(" (on the %d of %d records that have a value)", b.Examples, s.Examples)
+	}
+	return line
+}
+
+// remarks returns the baseline's scores, and a line for each way in which records were not measured whole.
+func remarks(s metrics.Scores) (lines []string) {
+	if s.Baseline != nil {
+		lines = append(lines, baselineLine(s))
+	}
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
 	}
@@ -130,7 +147,7 @@ func accounting(s metrics.Scores) (lines []string) {
 
 // Evaluation returns the lines of an evaluation: all scores if it is the only one, else those to compare.
 func Evaluation(s metrics.Scores, only bool) []string {
-	lines := append([]string{Headline(s)}, accounting(s)...)
+	lines := append([]string{Headline(s)}, remarks(s)...)
 	switch {
 	case !only:
 		return append(lines, answerLines(s)...)

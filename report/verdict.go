@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -21,7 +22,7 @@ func Summary(r *run.Run) []string {
 		lines = append(lines, NotReproducible)
 	}
 	if s := r.Scores; s != nil {
-		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), accounting(*s))
+		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), remarks(*s))
 	}
 	return lines
 }
@@ -78,7 +79,7 @@ func (t Training) Advise() *run.Advice {
 	text := t.doubt()
 	if text != "" {
 		text += ". "
-		if field := t.Spec.Datasets[0].FieldLabel; field != "" {
+		if field := cmp.Or(t.Spec.Datasets[0].Output, t.Spec.Datasets[0].FieldLabel); field != "" {
 			text += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}

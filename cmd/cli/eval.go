@@ -23,9 +23,8 @@ import (
 type evalFlags struct {
 	modelFlags
 	options         carillon.EvalOptions
-	data            carillon.Dataset
+	recipe          recipeFlags
 	by, predictions string
-	set             []string
 	json, withBase  bool
 }
 
@@ -60,8 +59,8 @@ only once, and each adapter gets a line.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.add(cmd)
-	fieldFlags(cmd, &f.data)
-	setFlag(cmd, &f.set)
+	f.recipe.columns.addAll(cmd)
+	setFlag(cmd, &f.recipe.set)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.withBase, "with-base", false, "evaluate the untuned base of a language model, too")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
@@ -123,18 +122,13 @@ func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
 	isRun := err == nil && info.IsDir() && (run.Is(arg) || f.isEmpty())
 	recipe, err := carillon.LoadRecipe(arg)
 	if ext := filepath.Ext(arg); !isRun && err != nil && ext != ".yaml" && ext != ".yml" {
-		if f.data.Path = arg; f.isEmpty() {
-			return nil, fmt.Errorf("%s is data, not a recipe: add --adapter or --base to name the model to evaluate", arg)
-		}
-		return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadFile(cmd.Context(), f.data, f.set...) }, nil
+		return f.sourceOfData(cmd, arg)
 	}
 	switch {
-	case f.data.FieldText+f.data.FieldLabel != "":
-		return nil, usage(cmd, "--text and --label are for a file of data, and %s names its own fields", arg)
 	case isRun:
 		return f.sourceOfRun(cmd, arg)
 	case err == nil:
-		recipe, err = withSet(recipe, f.set)
+		recipe, err = f.recipe.change(cmd, recipe)
 	}
 	if spec := recipe.Spec(); f.isEmpty() && spec.InitFrom != "" {
 		f.adapters = []string{spec.InitFrom}
@@ -143,6 +137,21 @@ func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
 	return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadHeldOut(cmd.Context(), recipe, "") }, err
 }
 
+func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error) {
+	switch {
+	case f.isEmpty():
+		return nil, fmt.Errorf("%s is data, not a recipe: add --adapter or --base to name the model to evaluate", file)
+	case f.recipe.columns.splitBy != "":
+		return nil, usage(cmd, "--split-by: all records of %s are evaluated; --by divides the results", file)
+	}
+	changes, err := f.recipe.columns.changes(cmd)
+	return func(m *carillon.Model) (*carillon.Data, error) {
+		return m.ReadFile(cmd.Context(), carillon.Dataset{Path: file}, append(changes, f.recipe.set...)...)
+	}, err
+}
+
+func changesExamples(change string) bool { return !strings.HasPrefix(change, "baseline=") }
+
 func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) {
 	r, err := carillon.OpenRun(dir)
 	if err != nil {
@@ -150,12 +159,12 @@ func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) 
 	}
 	recipe, err := r.Settings()
 	if err == nil {
-		recipe, err = withSet(recipe, f.set)
+		recipe, err = f.recipe.change(cmd, recipe)
 	}
 	if f.isEmpty() {
 		f.adapters = []string{dir}
 	}
-	if len(f.set) > 0 { // the user wants other examples
+	if changes, _ := f.recipe.columns.changes(cmd); len(f.recipe.set) > 0 || slices.ContainsFunc(changes, changesExamples) { // the user wants other examples
 		r.ExamplesSHA256 = ""
 	}
 	return func(m *carillon.Model) (*carillon.Data, error) {

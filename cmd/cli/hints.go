@@ -33,7 +33,7 @@ var hints = []struct {
 	{is(carillon.ErrNoText), "use carillon predict"},
 	{is(export.ErrBaseMoved), "name it with --base"},
 	{is(run.ErrNoResult), "carillon train DIR --resume finishes it, and carillon export --run DIR writes its last checkpoint"},
-	{is(schema.ErrNoText), "name the field with --text"},
+	{is(schema.ErrNoText), "name the column with --input"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
 	{is(xlaplugin.ErrOffline), "leave out --offline"},

@@ -26,13 +26,13 @@ func initCommand() *cobra.Command {
 		Long: `Looks at a file of data (CSV, TSV, Excel, JSON lines, JSON or Parquet) and at the base model, and writes
 a recipe with comments. The settings follow from the task, the amount of data, its lengths and the
 size of the model. "carillon train FILE --base MODEL" does the same and trains at once.`,
-		Example: `  carillon init mails.csv --base models/minilm --label category
+		Example: `  carillon init mails.csv --base models/minilm --output category
   carillon train mails.yaml`,
 		Args: arguments(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
-	fieldFlags(cmd, &f.data)
+	f.columns.addAll(cmd)
 	cmd.Flags().StringVar(&f.method, "method", "lora", "the training `method`")
 	cmd.Flags().StringVarP(&f.out, "out", "o", "", "`file` to write (default: FILE with the extension .yaml)")
 	return cmd
@@ -65,9 +65,7 @@ func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, note := range p.Report().Notes() {
-		v.show(run.Note{Text: note})
-	}
+	p.Announce(run.Env(env))
 	return p.Commented()
 }
 

@@ -25,6 +25,7 @@ import (
 type predictFlags struct {
 	modelFlags
 	options carillon.PredictOptions
+	columns columnFlags
 	data    carillon.Dataset
 	out     string
 	json    bool
@@ -43,7 +44,8 @@ gives each word a label, and lists the entities; it takes a text, or a list of w
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
 prediction and probability, or answer. --out writes them to a file; its extension, .csv or .jsonl,
-names the format. The texts are in the field that the training data had them in, or in --text.
+names the format. The texts are in the columns that the training data had them in, or in --input;
+the model's own template joins them.
 
 A language model gets each text as it did in training: as a user's message, with the system message
 that all conversations had; in Alpaca's prompt; or after the recipe's source_prefix. An answer
@@ -55,8 +57,7 @@ that reaches the limit of its length is marked: with [cut], or in the field answ
 	}
 	f.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.data.FieldText, "text", "", "`field` of the file with the text")
-	flags.StringVar(&f.data.FieldText2, "text2", "", "`field` with the second text, for a model of pairs")
+	f.columns.addInputs(cmd)
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")
 	flags.BoolVar(&f.json, "json", false, "print JSON lines, with the probability of every class")
 	flags.BoolVar(&f.options.Chat, "chat", false, "treat each text as a user's message (default for a model that was trained on conversations)")
@@ -68,12 +69,11 @@ func maxNewTokensFlag(cmd *cobra.Command, n *int) {
 	cmd.Flags().IntVar(n, "max-new-tokens", 0, "greatest length of an answer, in `tokens` (default: the longest trained answer, or else 64)")
 }
 
-func (f predictFlags) run(cmd *cobra.Command, args []string) (err error) {
+func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	if len(f.adapters) > 1 {
 		return usage(cmd, "--adapter is given %d times; want one model", len(f.adapters))
 	}
-	f.data.Path, err = fileOf(args)
-	if err := cmp.Or(err, checkTableName(cmd, "--out", f.out)); err != nil {
+	if err := cmp.Or(f.findFile(cmd, args), checkTableName(cmd, "--out", f.out)); err != nil {
 		return err
 	}
 	env, v := f.env(cmd)
@@ -94,6 +94,18 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	defer reportCuts(cmd, all)
 	return f.write(cmd, m, inputs, all)
+}
+
+// findFile sets the data set of the file that the arguments name, if they name one.
+func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
+	path, err := fileOf(args)
+	if err == nil {
+		f.data, err = f.columns.dataset(cmd, path)
+	}
+	if err == nil && path == "" && (f.data.Input != nil || f.data.Template != "" || f.data.Limit > 0) {
+		return usage(cmd, "--input, --template and --limit are for a file")
+	}
+	return err
 }
 
 // fileOf returns the file that the arguments name, or "" if they are texts.

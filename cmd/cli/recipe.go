@@ -12,63 +12,61 @@ import (
 
 // setFlag adds --set to a verb that reads a recipe.
 func setFlag(cmd *cobra.Command, set *[]string) {
-	cmd.Flags().StringArrayVar(set, "set", nil, "change a key of the recipe: `key=value`, or section.key=value as in lora.r=16; may be repeated")
+	cmd.Flags().StringArrayVar(set, "set", nil, "change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
 }
 
 // recipeFlags name a recipe, or make one for a file of data.
 type recipeFlags struct {
-	base string
-	data carillon.Dataset
-	set  []string
+	base    string
+	columns columnFlags
+	set     []string
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
-	fieldFlags(cmd, &f.data)
+	f.columns.addAll(cmd)
 	setFlag(cmd, &f.set)
 }
 
-// fieldFlags adds the flags that name the fields of a file of data.
-func fieldFlags(cmd *cobra.Command, d *carillon.Dataset) {
-	cmd.Flags().StringVar(&d.FieldText, "text", "", "`field` of the data with the text (default: guessed)")
-	cmd.Flags().StringVar(&d.FieldLabel, "label", "", "`field` with the class or the number to predict (default: guessed)")
+// recipe returns the recipe in a file, or with --base the one for a file of data.
+func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Recipe, err error) {
+	if f.base != "" {
+		recipe, err = f.change(cmd, carillon.NewRecipe(f.base, carillon.Dataset{Path: file}))
+		return recipe.WithWarmup(), err
+	}
+	if recipe, err = loadRecipe(file); err != nil {
+		return recipe, err
+	}
+	return f.change(cmd, recipe)
 }
 
-// recipe returns the recipe in a file, or with --base the one for a file of data.
-func (f recipeFlags) recipe(cmd *cobra.Command, env carillon.Env, file string) (carillon.Recipe, error) {
-	if f.base == "" {
-		if f.data.FieldText+f.data.FieldLabel != "" && !records.IsFileName(file) {
-			return carillon.Recipe{}, usage(cmd, "--text and --label are for a file of data, with --base; a recipe has field_text and field_label")
-		}
-		return loadRecipe(file, f.set)
-	}
-	f.data.Path = file
-	recipe, err := env.NewRecipe(cmd.Context(), f.base, f.data)
+// change applies the flags about columns, and then --set.
+func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
+	changes, err := f.columns.changes(cmd)
 	if err == nil {
-		recipe, err = withSet(recipe, f.set)
+		recipe, err = recipe.With(changes...)
 	}
-	return recipe.WithWarmup(), err
+	if err != nil {
+		return recipe, err
+	}
+	return withSet(recipe, f.set)
 }
 
 // newPlan returns the plan of a new job.
 func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) (*carillon.Plan, error) {
-	recipe, err := f.recipe(cmd, env, file)
+	recipe, err := f.recipe(cmd, file)
 	if err != nil {
 		return nil, err
 	}
 	return env.Plan(cmd.Context(), recipe)
 }
 
-// loadRecipe reads a recipe and applies --set.
-func loadRecipe(path string, set []string) (carillon.Recipe, error) {
+func loadRecipe(path string) (carillon.Recipe, error) {
 	recipe, err := carillon.LoadRecipe(path)
 	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, and carillon init %[1]s --base MODEL writes a recipe", path)
 	}
-	if err != nil {
-		return recipe, err
-	}
-	return withSet(recipe, set)
+	return recipe, err
 }
 
 func withSet(recipe carillon.Recipe, set []string) (carillon.Recipe, error) {

@@ -50,7 +50,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
 		return nil, fmt.Errorf("--name %q: want lowercase letters, digits and -", f.name)
 	}
-	recipe, err := f.recipeOf(cmd, env, arg)
+	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
 		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store)...)
 	}
@@ -63,9 +63,9 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	return env.Plan(cmd.Context(), recipe)
 }
 
-func (f runFlags) recipeOf(cmd *cobra.Command, env carillon.Env, arg string) (recipe carillon.Recipe, err error) {
+func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Recipe, err error) {
 	if info, err := os.Stat(arg); err != nil || !info.IsDir() || f.base != "" {
-		return f.recipe(cmd, env, arg)
+		return f.recipe(cmd, arg)
 	}
 	if !f.resume {
 		return recipe, usage(cmd, "%s is a directory: want a recipe, or --resume to continue the run in it", arg)
@@ -77,7 +77,7 @@ func (f runFlags) recipeOf(cmd *cobra.Command, env carillon.Env, arg string) (re
 	if err != nil {
 		return recipe, err
 	}
-	return withSet(recipe, f.set)
+	return f.change(cmd, recipe)
 }
 
 // train trains a plan, and prints the result.
@@ -164,7 +164,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" || slices.Contains([]string{"set", "out", "name", "resume", "base", "text", "label"}, f.Name):
+		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

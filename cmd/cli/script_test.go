@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -77,6 +78,8 @@ func TestScripts(t *testing.T) {
 			"follow": follow,
 			"page":   page,
 			"python": python,
+
+			"probabilities": probabilities,
 		},
 		Condition: isReal,
 	})
@@ -214,6 +217,17 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 		return
 	}
 	ts.Fatalf("%q: %v, want status %d", args[1:], err, want)
+}
+
+// probabilities FILE... expects the same probabilities in the first record of each file of predictions.
+func probabilities(ts *testscript.TestScript, _ bool, files []string) {
+	first := regexp.MustCompile(`"probabilities":\{[^}]+`)
+	want := first.FindString(ts.ReadFile(files[0]))
+	for _, file := range files[1:] {
+		if got := first.FindString(ts.ReadFile(file)); got == "" || got != want {
+			ts.Fatalf("%s has %s, and %s has %s", files[0], want, file, got)
+		}
+	}
 }
 
 func TestRunPrintsAnErrorOnce(t *testing.T) {

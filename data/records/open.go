@@ -38,12 +38,17 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, cmp.Or(schemeHints[scheme], "want a file, a folder or a pattern such as data/*.jsonl"))
 	}
 	info, err := os.Stat(d.Path)
+	isLocal := err == nil || strings.ContainsAny(d.Path, "*?[")
 	switch {
+	case isLocal && d.SplitName() != "train":
+		return nil, fmt.Errorf("split: %s; only a data set of the hub has other splits than train: name their files in path", d.Split)
+	case isLocal && d.Name != "":
+		return nil, fmt.Errorf("name: %s; only a data set of the hub has configurations: leave it out", d.Name)
 	case err == nil && info.IsDir():
 		return folderFiles(d)
 	case err == nil:
 		return []dataFile{localFile(filepath.Dir(d.Path), d.Path)}, nil
-	case strings.ContainsAny(d.Path, "*?["):
+	case isLocal:
 		return matchingFiles(d.Path)
 	case errors.Is(err, fs.ErrNotExist) && looksLikeHubName(d.Path):
 		return hubFiles(ctx, client, d)

@@ -39,7 +39,7 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 		return nil, err
 	}
 	if len(names) == 0 {
-		what := "split " + cmp.Or(d.Split, "train")
+		what := "split " + d.SplitName()
 		if d.Name != "" {
 			what += " of configuration " + d.Name
 		}
@@ -99,7 +99,7 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 // splitOf returns the files of a split, sorted: as the data set's card lists them, else by the words in their paths.
 func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 	slices.Sort(files)
-	split := cmp.Or(d.Split, "train")
+	split := d.SplitName()
 	if patterns, listed := cardPatterns(card, d.Name, split); listed {
 		for _, f := range files {
 			if slices.ContainsFunc(patterns, func(p string) bool { return matchesPath(p, f) }) {

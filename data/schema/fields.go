@@ -43,10 +43,10 @@ func checkNamedFields(named []namedField, first []records.Record) error {
 		if isMessageKey(n.key) {
 			continue
 		}
-		if hasField(first, n.field) {
+		if HasField(first, n.field) {
 			continue
 		}
-		return fmt.Errorf("%s: no field %q in the first records; the fields are %s", n.key, n.field, records.ListNames(present, n.field))
+		return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, records.ListNames(present, n.field))
 	}
 	return nil
 }
@@ -54,8 +54,8 @@ func checkNamedFields(named []namedField, first []records.Record) error {
 // isMessageKey reports whether a key names a field of messages, not of rows.
 func isMessageKey(key string) bool { return strings.HasPrefix(key, "message_") }
 
-// hasField reports whether any row has the field.
-func hasField(rows []records.Record, field string) bool {
+// HasField reports whether any row has the field.
+func HasField(rows []records.Record, field string) bool {
 	return slices.ContainsFunc(rows, func(r records.Record) bool { _, ok := records.LookUp(r.Fields, field); return ok })
 }
 

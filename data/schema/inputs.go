@@ -21,6 +21,8 @@ type Input struct {
 	Words       []string // for token_cls: the words in Text, in order; nil: SplitWords finds them
 	Problem     string   // why the record has no usable text; "": it has
 	records.Record
+
+	filled bool // Text is a filled template
 }
 
 // Texts returns an input for each text, with a record that has the one field text.
@@ -41,9 +43,9 @@ var inputType = datasetType{name: "input", fields: []typeField{
 // ErrNoText is in the chain of ReadInputs' error if it cannot find the field with the text.
 var ErrNoText = errors.New("which field has the text?")
 
-// ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and
-// field_text and field_text2, matter. Without these the texts are in fields with a usual name, or in
-// the only field. Each line of a plain text is a record. With type token_cls a text may be a list of words.
+// ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and input and template,
+// matter. Without these the texts are in fields with a usual name, or in the only field. Each line of a plain text is a
+// record. With type token_cls a text may be a list of words.
 func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input, error) {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, client, d) {
@@ -52,15 +54,17 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 		}
 		rows = append(rows, r)
 	}
-	if rows = records.Lines(rows); len(rows) == 0 {
+	rows = records.Lines(rows)
+	from, to := d.Range(len(rows))
+	if rows = rows[from:to]; len(rows) == 0 {
 		return nil, fmt.Errorf("%s: there are no records", d.Path)
 	}
-	if present := records.FieldNames(rows); len(present) == 1 && d.FieldText == "" {
-		d.FieldText = slices.Collect(maps.Keys(present))[0]
+	d.Input, _ = d.Named()
+	if present := records.FieldNames(rows); len(present) == 1 && d.Input == nil {
+		d.Input = slices.Collect(maps.Keys(present))
 	}
-	named := namedFields(job.Dataset{FieldText: d.FieldText, FieldText2: d.FieldText2})
-	s, err := inputType.match(named, rows)
-	if err = cmp.Or(checkNamedFields(named, rows), err); err != nil {
+	s, err := inputType.schema(job.Dataset{Input: d.Input, Template: d.Template}, rows)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w %w", d.Path, ErrNoText, err)
 	}
 	inputs := make([]Input, len(rows))
@@ -70,7 +74,7 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 			words := p.words()
 			inputs[i] = Input{Text: strings.Join(words, " "), Words: words, Record: r}
 		} else {
-			inputs[i] = Input{Text: p.text(keyText), Text2: p.secondText(), Record: r}
+			inputs[i] = Input{Text: p.text(keyText), Text2: p.secondText(), Record: r, filled: d.Template != ""}
 		}
 		if p.err != nil {
 			inputs[i].Problem = p.err.Error()
@@ -79,10 +83,28 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 	return inputs, nil
 }
 
+// As returns the input in the form that a model was trained on: a bare text goes into the model's template.
+func (in Input) As(f job.InputFormat) Input {
+	switch columns := f.Columns(); {
+	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
+	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
+		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: give it a file with these", columns)
+	case len(columns) == 1 && in.Text2 != "":
+		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
+	case f.ColumnTemplate() != "":
+		text := in.Text
+		in.Text = f.ColumnTemplate().Fill(func(string) string { return text })
+	}
+	return in
+}
+
 // Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
 	input, system := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context")), in.field("system")
+	if f.Dataset != nil && f.InputField == "" && f.Dataset.FieldInstruction != "" { // it was trained without one
+		input = ""
+	}
 	switch text = in.Text; f.Template {
 	case "":
 		return text, nil

@@ -31,6 +31,7 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	completion, isAnswer := p.value(keyCompletion).([]any)
 	if !isList && !isAnswer {
 		x.Prompt, x.Completion = p.textOrEmpty(keyPrompt), p.text(keyCompletion)
+		x.Completion = p.afterTemplate(x.Prompt, x.Completion)
 		return
 	}
 	for _, key := range []string{keyPrompt, keyCompletion} {

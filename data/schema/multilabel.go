@@ -74,7 +74,7 @@ func isNoFlag(value any) bool { _, err := isOn(value); return err != nil }
 
 // labelColumns returns the fields that field_label names: several if it has commas and is no field itself.
 func labelColumns(field string, first []records.Record) (columns []string) {
-	if hasField(first, field) {
+	if HasField(first, field) {
 		return []string{field}
 	}
 	for name := range strings.SplitSeq(field, ",") {

@@ -54,14 +54,13 @@ func (p *rowParser) label() any {
 
 // value returns the field of a part.
 func (p *rowParser) value(key string) any {
+	if key == p.templated {
+		return p.filledTemplate()
+	}
 	name := p.fields[key]
 	value, ok := records.LookUp(p.row.Fields, name)
 	if !ok {
-		typ := p.typ
-		if p.guessed {
-			typ += " (guessed)"
-		}
-		p.fail("no field %q, which type %s needs; the fields are %s", name, typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
+		p.fail("no field %q, which type %s needs; the fields are %s", name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
 	} else if value == nil {
 		p.lack("field %q is null, want %s", name, p.expected(key))
 	}
@@ -94,6 +93,11 @@ func (p *rowParser) text(key string) string {
 func (p *rowParser) textOrEmpty(key string) string {
 	value := p.value(key)
 	text, ok := value.(string)
+	if !ok && slices.Contains(outputKeys, key) { // a model can learn to write a number, or the only item of a list
+		items, isList := value.([]any)
+		text, ok = templateText(value)
+		ok = ok && (!isList || len(items) <= 1)
+	}
 	if !ok {
 		p.fail("field %q is %s, want a string", p.fields[key], records.Describe(value))
 	}
@@ -120,7 +124,7 @@ func (p *rowParser) class() string {
 		p.fail("field %q is %s, want %s", p.fields[keyLabel], records.Describe(value), p.expected(keyLabel))
 	case label == "":
 		p.fail("field %q is empty, want %s", p.fields[keyLabel], p.expected(keyLabel))
-	case isNumber && number != math.Trunc(number) && (p.guessed || !isText(value)):
+	case isNumber && number != math.Trunc(number) && !isText(value):
 		p.fail("field %q is %s, a fraction: want a class, or type: %s to predict numbers", p.fields[keyLabel], label, TypeRegression)
 	}
 	return label

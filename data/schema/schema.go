@@ -4,7 +4,6 @@ package schema
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -72,9 +71,11 @@ func (x Example) Given() string {
 
 // Schema says which fields of a row hold the parts of an example.
 type Schema struct {
-	typ     string            // one of the Type constants
-	fields  map[string]string // from field_ keys of the recipe to fields of the rows
-	guessed bool              // the type is guessed, not set in the recipe
+	typ    string            // one of the Type constants
+	fields map[string]string // from field_ keys of the recipe to fields of the rows
+
+	template  job.Template // makes the text of the field templated
+	templated string       // a field_ key; "": none
 
 	rolesToTrain []string   // roles of chat templates; none: the assistant
 	flags        labelFlags // multi_label
@@ -83,44 +84,47 @@ type Schema struct {
 	Classes []string
 }
 
-// New returns the schema of a data set: the schema of its type, or the only one that fits
-// the first rows.
-func New(d job.Dataset, first []records.Record) (Schema, error) {
-	if len(first) == 0 {
-		return Schema{}, errors.New("no records to guess the type from")
+// New returns the schema of a data set with a type. It finds the fields that d does not name by their usual names.
+func New(d job.Dataset, all []records.Record) (s Schema, err error) {
+	t, err := findType(d.Type)
+	if err != nil {
+		return s, err
+	}
+	if d.Input != nil || d.Template != "" {
+		t = t.namedInputOnly()
+	}
+	return t.schema(d, all)
+}
+
+func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err error) {
+	for _, name := range slices.Concat(d.Input, d.Template.Columns()) {
+		if err := checkNamedFields([]namedField{{"input", name}}, all); err != nil {
+			return s, err
+		}
+	}
+	if d, err = t.withRoles(d); err != nil {
+		return s, err
 	}
 	named := namedFields(d)
-	if err := checkNamedFields(withLabelColumns(named, d.Type, first), first); err != nil {
-		return Schema{}, err
+	if err := checkNamedFields(withLabelColumns(named, t.name, all), all); err != nil {
+		return s, err
 	}
-	s, err := matchSchema(d.Type, named, first)
-	if err != nil {
-		return Schema{}, err
+	if s, err = t.match(named, all); err != nil {
+		return s, err
+	}
+	if d.Template != "" {
+		s.template, s.templated = d.Template, t.fields[0].key
 	}
 	if s.typ == TypeMultiLabel {
-		s.flags = findFlags(s.fields[keyLabel], first)
+		s.flags = findFlags(s.fields[keyLabel], all)
 	}
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err
 }
 
-func matchSchema(typ string, named []namedField, first []records.Record) (Schema, error) {
-	if typ == "" {
-		return guessSchema(named, first)
-	}
-	t, err := findType(typ)
-	if err != nil {
-		return Schema{}, err
-	}
-	return t.match(named, first)
-}
-
-// Guessed reports whether the type is guessed, not set in the recipe.
-func (s Schema) Guessed() bool { return s.guessed }
-
 // Dataset returns d with the schema's type and all its fields, and without the keys that only say where the data is.
 func (s Schema) Dataset(d job.Dataset) job.Dataset {
-	named := job.Dataset{Type: s.typ, RolesToTrain: d.RolesToTrain}
+	named := job.Dataset{Type: s.typ, Template: s.template, RolesToTrain: d.RolesToTrain}
 	for key, field := range fieldsOf(&named) {
 		*field = s.fields[key]
 	}

@@ -17,9 +17,12 @@ const (
 	fieldCall      = "function_call"
 )
 
+// toolFields are the fields of a record that may have its tools.
+var toolFields = []string{fieldTools, fieldFunctions}
+
 // tools returns the tools of a row, for the chat template. They may be stored as JSON text.
 func (p *rowParser) tools() []any {
-	for _, name := range []string{fieldTools, fieldFunctions} {
+	for _, name := range toolFields {
 		value := p.row.Fields[name]
 		if isEmpty(value) {
 			continue

@@ -139,7 +139,7 @@ var unsupportedTypes = map[string]string{
 // findType returns the type with that name or alias.
 func findType(name string) (datasetType, error) {
 	for _, t := range datasetTypes {
-		if name == t.name || name == t.alias {
+		if name == t.name || name == t.alias && name != "" {
 			return t, nil
 		}
 	}
@@ -181,7 +181,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 		present := fieldNamesFor(p.key, s, first)
 		if name := s.fields[p.key]; name != "" {
 			if isMessageKey(p.key) && !present[name] {
-				return s, fmt.Errorf("%s: no message of the first records has a field %q; the fields are %s", p.key, name, records.ListNames(present, name))
+				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", p.key, name, records.ListNames(present, name))
 			}
 			continue
 		}

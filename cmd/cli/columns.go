@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"al.essio.dev/pkg/shellescape"
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/data/guess"
+	"carillon/job"
+)
+
+// columnFlags say what the columns of the data mean. Each stands for a key of the recipe.
+type columnFlags struct {
+	data              carillon.Dataset // without a path
+	text, text2       string
+	splitBy, baseline string
+}
+
+// addInputs adds the flags that say what a model reads.
+func (f *columnFlags) addInputs(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringSliceVar(&f.data.Input, "input", nil, "the `columns` that the model reads, such as question,context (default: guessed)")
+	flags.StringVar((*string)(&f.data.Template), "template", "", "`text` that makes the input of the columns, such as 'Q: {question}\\nA:'")
+	flags.IntVar(&f.data.Limit, "limit", 0, "take only this `number` of records, from the first")
+	flags.StringVar(&f.text, "text", "", "the same as --input with one `column`")
+	flags.StringVar(&f.text2, "text2", "", "the second `column` of a pair, after --text")
+}
+
+// addOutputs adds those, and the flags that say what a model should answer.
+func (f *columnFlags) addOutputs(cmd *cobra.Command) {
+	f.addInputs(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to write (default: guessed)")
+	flags.StringVar(&f.data.Output, "label", "", "the same as --output `column`")
+	flags.StringVar(&f.data.Type, "type", "", "the `type` of the records, such as classification or regression (default: guessed)")
+	flags.StringVar(&f.baseline, "baseline", "", "`column` with other predictions, which are scored beside the model's")
+}
+
+// addAll adds those, and the flag that says what is held out.
+func (f *columnFlags) addAll(cmd *cobra.Command) {
+	f.addOutputs(cmd)
+	cmd.Flags().StringVar(&f.splitBy, "split-by", "", "hold out whole groups of this `column`, or the newest records if it has dates")
+}
+
+// columnFlagNames are the names of all these flags.
+var columnFlagNames = []string{"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by"}
+
+// dataset returns the data set in a file, with the keys that the flags set.
+func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset, error) {
+	d := f.data
+	switch {
+	case f.text2 != "" && f.text == "" || f.text != "" && d.Input != nil:
+		return d, usage(cmd, "want --input A,B or else --text A --text2 B")
+	case d.Limit < 0:
+		return d, usage(cmd, "--limit %d: want a number of records", d.Limit)
+	case f.text != "":
+		d.Input = slices.DeleteFunc([]string{f.text, f.text2}, func(name string) bool { return name == "" })
+	}
+	d.Path, d.Template = path, job.Template(strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(string(d.Template)))
+	return d, nil
+}
+
+// changes returns the flags as changes of a recipe. Test data follows the training data, unless it names its columns.
+func (f columnFlags) changes(cmd *cobra.Command) ([]string, error) {
+	d, err := f.dataset(cmd, "")
+	var input, limit string
+	if d.Input != nil {
+		list, _ := json.Marshal(d.Input) // a name may have a comma
+		input = string(list)
+	}
+	if d.Limit > 0 {
+		limit = strconv.Itoa(d.Limit)
+	}
+	return keysOf("datasets.type", d.Type, "datasets.input", input, "datasets.output", d.Output, "datasets.template", string(d.Template),
+		"datasets.limit", limit, "split_by", f.splitBy, "baseline", f.baseline), err
+}
+
+// withCommands returns the text of an error that lists the readings of a table, with a command for each. command is
+// the one that has failed.
+func withCommands(err error, command []string) (text string, ok bool) {
+	u, ok := errors.AsType[*carillon.UndecidedError](err)
+	if !ok {
+		return "", false
+	}
+	lines := []string{strings.TrimSuffix(err.Error(), u.Error()) + u.Why + ":", guess.Table(u.Columns), "choose one:"}
+	for _, d := range u.Readings {
+		args := slices.Clone(command)
+		for _, key := range guess.Keys(d) {
+			args = append(args, "--"+key[0], key[1])
+		}
+		lines = append(lines, "  "+shellescape.QuoteCommand(args))
+	}
+	return strings.Join(lines, "\n"), true
+}

@@ -1,0 +1,43 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+)
+
+// CheckBaseline returns an error unless a column has predictions of the kind that the examples need: for the held-out
+// ones, or for all. column may be "".
+func (c *Corpus) CheckBaseline(column string, all bool) error {
+	if column == "" {
+		return nil
+	}
+	var scored []records.Record
+	classes := map[string]bool{}
+	for _, x := range c.examples {
+		if classes[fold(x.Label)] = true; all || x.HeldOut {
+			scored = append(scored, x.Record)
+		}
+	}
+	switch first := c.examples[0]; {
+	case len(scored) == 0:
+		return fmt.Errorf("baseline: %s; nothing is held out: set val_set_size or test_datasets, or leave it out", column)
+	case !schema.HasField(scored, column):
+		return fmt.Errorf("baseline: no column %q; the columns are %s", column, records.ListNames(records.FieldNames(scored), column))
+	case first.Type == schema.TypeText:
+		return fmt.Errorf("baseline: %s; plain texts have no output to compare it with", column)
+	}
+	if !slices.ContainsFunc(c.examples, func(x schema.Example) bool {
+		other, ok := x.AnsweredBy(column)
+		return ok && (all || x.HeldOut) && classes[fold(other.Label)]
+	}) {
+		value, _ := records.LookUp(scored[0].Fields, column)
+		return fmt.Errorf("baseline: column %q has values such as %q; want predictions that look like the output", column, records.Text(value))
+	}
+	return nil
+}
+
+func fold(class string) string { return strings.ToLower(strings.TrimSpace(class)) }

@@ -1,0 +1,186 @@
+package guess
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"unicode"
+
+	"carillon/data/jinja"
+	"carillon/data/records"
+	"carillon/data/schema"
+)
+
+// Column is a column of a table, or a field of JSON records. The fields of an object are columns such as translation.en.
+type Column struct {
+	Name string `json:"name"`
+	Kind Kind   `json:"kind"`
+	Role Role   `json:"role"`
+	Note string `json:"note,omitempty"`
+
+	hints hint
+
+	filled  int            // records with a value
+	strings int            // values that are strings
+	lists   int            // values that are lists, also in a string
+	counts  map[string]int // of each value that is a string, a number or a boolean
+	words   int            // in all these values
+
+	numbers int             // values that are numbers
+	values  map[float64]int // how often each number occurs
+
+	items    map[string]int // of each item of the lists
+	lengths  []int          // of each record's list; 0 if it has none
+	nested   bool           // a value is binary, or a list of lists or objects
+	dayFirst bool           // 01/02/2024 is in February
+}
+
+// profile returns the columns of records, in the order of their file.
+func profile(all []records.Record) (list columns) {
+	byName := map[string]*Column{}
+	var add func(name string, value any, row int)
+	add = func(name string, value any, row int) {
+		if object, ok := value.(jinja.Dict); ok && len(object) > 0 {
+			for _, pair := range object {
+				add(name+"."+pair.Key, pair.Value, row)
+			}
+			return
+		}
+		if byName[name] == nil {
+			byName[name] = &Column{Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{}}
+			list = append(list, byName[name])
+		}
+		byName[name].add(value, all[row], row)
+	}
+	for row, r := range all {
+		for _, name := range r.Names() {
+			add(name, r.Fields[name], row)
+		}
+	}
+	for _, c := range list {
+		c.Kind = c.kind()
+	}
+	list.findTags()
+	list.findRepeatedTexts()
+	return list
+}
+
+// add counts the value of a record.
+func (c *Column) add(value any, r records.Record, row int) {
+	if records.Missing(value) {
+		return
+	}
+	c.filled++
+	if items, ok := schema.ListIn(value); ok {
+		c.addList(items, row)
+	}
+	if _, ok := value.(string); ok {
+		c.strings++
+	}
+	cell := strings.TrimSpace(records.Text(value))
+	if cell == "" {
+		return
+	}
+	c.counts[cell]++
+	c.words += countWords(cell)
+	if x, ok := r.Number(c.Name); ok {
+		c.numbers++
+		c.values[x]++
+	}
+}
+
+func (c *Column) addList(items []any, row int) {
+	c.lists++
+	c.lengths = append(append(c.lengths, make([]int, row-min(row, len(c.lengths)))...), len(items))
+	for _, item := range items {
+		cell := records.Text(item)
+		c.items[cell]++
+		c.nested = c.nested || cell == "" && item != "" && item != nil
+	}
+}
+
+// countWords counts the words of a text. Scripts without spaces have one for every two characters.
+func countWords(text string) int {
+	words, dense, inWord := 0, 0, false
+	for _, r := range text {
+		isSpace := unicode.IsSpace(r)
+		if r >= 0x0E00 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar) {
+			dense++
+		}
+		if !isSpace && !inWord {
+			words++
+		}
+		inWord = !isSpace
+	}
+	return max(words, dense/2)
+}
+
+// repeats reports whether each value occurs so many times on average.
+func (c *Column) repeats(times float64) bool {
+	return float64(c.filled) >= times*float64(len(c.counts))
+}
+
+// meanWords returns the mean number of words in a value.
+func (c *Column) meanWords() float64 { return float64(c.words) / float64(max(1, c.filled)) }
+
+// span returns the least and the greatest number, and whether all are whole.
+func (c *Column) span() (low, high float64, whole bool) {
+	low, high, whole = math.Inf(1), math.Inf(-1), true
+	for x := range c.values {
+		low, high, whole = min(low, x), max(high, x), whole && x == math.Trunc(x)
+	}
+	return low, high, whole
+}
+
+func (c *Column) isText() bool { return c.Kind == ShortText || c.Kind == LongText }
+
+// isTarget reports whether a head could predict the column.
+func (c *Column) isTarget() bool { return slices.Contains([]Kind{Class, Number, Labels, Tags}, c.Kind) }
+
+// suits reports whether the column could be the output of a type, or with "" of any type with a head.
+func (c *Column) suits(typ string) bool {
+	switch typ {
+	case "":
+		return c.isTarget()
+	case schema.TypeRegression:
+		return c.isTarget() && c.numbers > 0
+	case schema.TypeMultiLabel:
+		return c.Kind == Labels || c.Kind == Class
+	case schema.TypeTokenCls:
+		return c.Kind == Tags
+	}
+	return c.Kind == Class
+}
+
+// isFlag reports whether the column has only 0 and 1, or false and true.
+func (c *Column) isFlag() bool {
+	return c.Kind == Class && c.share(func(cell string) bool {
+		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
+	}) == 1
+}
+
+// share returns the share of the values that match.
+func (c *Column) share(matches func(cell string) bool) float64 {
+	n := 0
+	for cell, count := range c.counts {
+		if matches(cell) {
+			n += count
+		}
+	}
+	return float64(n) / float64(max(1, c.filled))
+}
+
+// describe returns the kind, with the number of classes.
+func (c *Column) describe() string {
+	if c.Kind == Class {
+		return fmt.Sprintf("class (%d values)", len(c.counts))
+	}
+	return string(c.Kind)
+}
+
+// isUnfilledLabel reports whether the column is called the label, but has at most one value. That is a mistake to tell,
+// and no reason to train for another task.
+func (c *Column) isUnfilledLabel() bool {
+	return (c.Kind == Empty || c.Kind == Constant) && c.says(label) && c.hasPlainName()
+}

@@ -1,0 +1,96 @@
+package guess
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The layouts of dates. A time of day may follow those with a day.
+var (
+	plainLayouts = []string{
+		"2006-1-2", "2006/1/2", "2006-01", "2.1.2006", "2.1.06", "January 2, 2006", "Jan 2, 2006", "2 January 2006", "2 Jan 2006", "2-Jan-06", "2-Jan-2006",
+		"January 2006", "Jan 2006", time.RFC3339, "2006-01-02T15:04:05", time.RFC1123, time.RFC1123Z, time.UnixDate, time.RubyDate,
+	}
+	monthFirstLayouts = []string{"1/2/2006", "1/2/06", "1-2-2006"}
+	dayFirstLayouts   = []string{"2/1/2006", "2/1/06", "2-1-2006"}
+	timesOfDay        = []string{"", " 15:04", " 15:04:05", " 15:04:05Z07:00", " 15:04:05 -0700", " 15:04:05 MST", " 3:04 PM", " 3:04:05 PM"}
+)
+
+// findDates reports whether the values are dates, and finds the order of day and month: the month is first unless a
+// value rules that out.
+func (c *Column) findDates() bool {
+	if c.meanWords() > 6 {
+		return false
+	}
+	monthFirst := c.countOtherThanDates()
+	if c.dayFirst = monthFirst > 0; c.dayFirst {
+		c.dayFirst = c.countOtherThanDates() < monthFirst
+	}
+	return float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
+}
+
+// countOtherThanDates counts the values that are no dates, but stops when they are too many for a column of dates.
+func (c *Column) countOtherThanDates() (others int) {
+	tooMany := int((1-mostly)*float64(c.filled)) + 1
+	for cell, n := range c.counts {
+		if _, ok := c.Time(cell); !ok {
+			if others += n; others >= tooMany {
+				return tooMany
+			}
+		}
+	}
+	return others
+}
+
+// Time returns the date in a cell of the column. Numbers are dates only if the column's name says so.
+func (c *Column) Time(cell string) (time.Time, bool) {
+	cell = strings.TrimSpace(cell)
+	if x, err := strconv.ParseFloat(cell, 64); err == nil {
+		t, ok := timeOfNumber(x)
+		return t, ok && c.says(moment)
+	}
+	if len(cell) > 40 || !strings.ContainsAny(cell, "0123456789") {
+		return time.Time{}, false
+	}
+	ordered := monthFirstLayouts
+	if c.dayFirst {
+		ordered = dayFirstLayouts
+	}
+	for _, layouts := range [][]string{plainLayouts, ordered} {
+		if t, ok := parseTime(cell, layouts); ok {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+func parseTime(cell string, layouts []string) (time.Time, bool) {
+	clocks := timesOfDay[:1]
+	if strings.Contains(cell, ":") {
+		clocks = timesOfDay
+	}
+	for _, layout := range layouts {
+		for _, clock := range clocks {
+			if t, err := time.Parse(layout+clock, cell); err == nil {
+				return t, true
+			}
+		}
+	}
+	return time.Time{}, false
+}
+
+// timeOfNumber reads a year, a date such as 20240131, or seconds or milliseconds since 1970.
+func timeOfNumber(x float64) (time.Time, bool) {
+	switch {
+	case x >= 1000 && x <= 2999 && x == math.Trunc(x):
+		return time.Date(int(x), 1, 1, 0, 0, 0, 0, time.UTC), true
+	case x >= 1e8 && x < 1e10:
+		return time.Unix(int64(x), 0), true
+	case x >= 1e11 && x < 1e13:
+		return time.UnixMilli(int64(x)), true
+	}
+	t, err := time.Parse("20060102", strconv.FormatFloat(x, 'f', -1, 64))
+	return t, err == nil
+}

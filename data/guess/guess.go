@@ -1,0 +1,255 @@
+// Package guess finds out what the columns of a data set are, and which of them a model should read and predict.
+//
+// # How
+//
+// The contents of all records decide the Kind of each column. Formats such as Alpaca's or a chat's are known by their
+// fields. In any other table the output is a column of classes, labels or numbers, or a text if the base model can
+// write one, and the texts are the input. Names only break ties. The order of the records plays no part.
+//
+// # Failure
+//
+// If neither contents nor names decide, the error is an *Undecided with each possible reading.
+//
+// # Who decides
+//
+// The keys that a data set has. Only its unset type, input, output and template are filled in.
+package guess
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// Base is what a base model can do.
+type Base int
+
+// The kinds of base models.
+const (
+	Decoder        Base = iota // writes text, or gets a head
+	ChatModel                  // a decoder with a chat template
+	Encoder                    // only gets a head
+	EncoderDecoder             // only writes text
+)
+
+// Options are what the recipe says beside the data set.
+type Options struct {
+	Base              Base
+	Task              string // task_type, or ""
+	SplitBy, Baseline string // columns that are neither input nor output, unless the data set says so
+
+	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
+	Like *job.Dataset
+}
+
+// Reading is how a data set is read.
+type Reading struct {
+	Dataset  job.Dataset // with a type, and all that this needs
+	Guessed  bool        // some of its keys are filled in
+	Schema   schema.Schema
+	Columns  []*Column // all that any record has, each with its role
+	Warnings []string
+}
+
+// Read decides how records are read. There must be at least one.
+func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
+	t := &table{Options: o, records: all, columns: profile(all)}
+	if err := t.checkNames(d); err != nil {
+		return r, err
+	}
+	if r.Dataset, r.Guessed, err = t.completeLike(d); err != nil {
+		return r, err
+	}
+	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
+		return r, err
+	}
+	t.assignRoles(r.Schema)
+	r.Columns, r.Warnings = t.columns, t.giveaways()
+	return r, nil
+}
+
+// table is the records of a data set, and what is known of their columns.
+type table struct {
+	Options
+	records []records.Record
+	columns columns
+}
+
+// column returns the column with a name, or nil.
+func (t *table) column(name string) *Column {
+	if i := slices.IndexFunc(t.columns, func(c *Column) bool { return c.Name == name }); i >= 0 {
+		return t.columns[i]
+	}
+	return nil
+}
+
+// checkNames returns an error for a name that is no column's.
+func (t *table) checkNames(d job.Dataset) error {
+	present := map[string]bool{}
+	for _, c := range t.columns {
+		present[c.Name] = true
+	}
+	for _, key := range []struct {
+		name    string
+		columns []string
+	}{{"input", d.Input}, {"output", schema.OutputColumns(d.Output, t.records)}, {"template", d.Template.Columns()}, {"split_by", []string{t.SplitBy}}} {
+		for _, name := range key.columns {
+			if name != "" && !present[name] && !schema.HasField(t.records, name) {
+				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, records.ListNames(present, name))
+			}
+		}
+	}
+	return nil
+}
+
+// complete fills in the unset keys of a data set, and reports whether there were any.
+func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
+	if d.Type == "" {
+		if d.Type, err = t.usualType(d); err == nil && d.Type == "" {
+			d, err = t.byContents(d)
+		}
+		return d, true, err
+	}
+	_, unfit := schema.New(d, t.records)
+	if unfit == nil && !t.needsTemplate(d) || !isForTables(d.Type) {
+		return d, false, unfit
+	}
+	if d, err = t.byContents(d); errors.Is(err, errNoOutput) {
+		err = cmp.Or(unfit, err)
+	}
+	return d, true, err
+}
+
+// usualType returns the type of a known format, unless the data set names columns, or the contents speak against it.
+func (t *table) usualType(d job.Dataset) (string, error) {
+	if d.Input != nil || d.Output != "" || d.Template != "" {
+		return "", nil
+	}
+	typ, err := schema.Usual(d, t.records)
+	if typ == "" {
+		return "", err
+	}
+	d.Type = typ
+	s, _ := schema.New(d, t.records) // it fits
+	output := t.column(s.Output())
+	if output != nil && output.isTarget() && (t.Base == Encoder || job.IsLabelled(t.Task) || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
+		return "", nil
+	}
+	return typ, t.checkNoLabel(d, s)
+}
+
+// checkNoLabel returns an error if a known format leaves out a label. That may mark the answers that are bad.
+func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
+	for _, c := range t.columns {
+		if c.isTarget() && c.says(label) && !t.isReserved(c) && c.Name != s.Output() {
+			why := fmt.Sprintf("the records are of type %s, which would ignore the column %q", d.Type, c.Name)
+			return t.undecided(why, job.Dataset{Type: d.Type}, job.Dataset{Output: c.Name})
+		}
+	}
+	return nil
+}
+
+// byContents completes a data set from the kinds of its columns.
+func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
+	inputs, output := d.Named()
+	if output == "" {
+		var err error
+		if output, err = t.findOutput(d, inputs); err != nil {
+			return d, err
+		}
+		d.Output = output
+	}
+	typ, err := t.typeFor(d, output)
+	if d.Type = typ; err == nil && inputs == nil {
+		d.Input, err = t.findInputs(typ, output)
+	}
+	if err == nil && t.needsTemplate(d) {
+		d.Template = t.template(d, output)
+	}
+	return d, err
+}
+
+// typeByKind is the type for the kind of the output, if the base model can have a head.
+var typeByKind = map[Kind]string{
+	Class: schema.TypeClassification, Constant: schema.TypeClassification, Empty: schema.TypeClassification,
+	Number: schema.TypeRegression, Labels: schema.TypeMultiLabel, Tags: schema.TypeTokenCls,
+}
+
+// typeByTask is the type for a recipe's task_type, if that is not to write text.
+var typeByTask = map[string]string{
+	job.SeqCls: schema.TypeClassification, job.Regression: schema.TypeRegression, job.MultiLabel: schema.TypeMultiLabel,
+	job.TokenCls: schema.TypeTokenCls, job.MaskedLM: schema.TypeText,
+}
+
+// writingType is the type with which a base model learns to write an output.
+var writingType = map[Base]string{Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq}
+
+var errNothingToPredict = errors.New("no column has classes, labels or numbers, and the base model is an encoder, which cannot write text: name the output, take a base model that writes, or set task_type: masked_lm")
+
+// typeFor returns the type for an output, which may be "". A type that is given stays.
+func (t *table) typeFor(d job.Dataset, output string) (string, error) {
+	c := t.column(output)
+	switch typ := cmp.Or(d.Type, typeByTask[t.Task]); {
+	case typ != "":
+		return typ, nil
+	case output == "" && t.Base == Encoder:
+		return "", errNothingToPredict
+	case output == "":
+		return schema.TypeText, nil
+	case c == nil: // a column for each label
+		return schema.TypeMultiLabel, nil
+	case t.Base != EncoderDecoder && t.Task != job.CausalLM && typeByKind[c.Kind] != "":
+		return typeByKind[c.Kind], nil
+	case d.FieldLabel != "":
+		return schema.TypeClassification, nil
+	case t.Base != Encoder:
+		return writingType[t.Base], nil
+	case c.Kind == ID && c.numbers > 0:
+		return schema.TypeRegression, nil
+	case c.Kind == ShortText && c.repeats(1.5):
+		return schema.TypeClassification, nil
+	}
+	return "", fmt.Errorf("output: %q is %s with %d different values, and the base model is an encoder, which cannot write text: take a base model that writes, such as T5 or a chat model, or set type: %s",
+		output, c.Kind, len(c.counts), schema.TypeClassification)
+}
+
+// isForTables reports whether any columns can be of a type.
+func isForTables(typ string) bool {
+	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT}, typ)
+}
+
+// writes reports whether a model learns to write the output of a type.
+func writes(typ string) bool {
+	return slices.Contains([]string{schema.TypePromptCompletion, schema.TypeInstruction, schema.TypeAlpaca, schema.TypeSeq2Seq}, typ)
+}
+
+// needsTemplate reports whether the columns in a data set's input can only reach the model through a template.
+func (t *table) needsTemplate(d job.Dataset) bool {
+	if d.Template != "" || d.Input == nil || d.Type == schema.TypeTokenCls {
+		return false
+	}
+	isPair := len(d.Input) == 2 && !writes(d.Type) && d.Type != schema.TypeText
+	for _, name := range d.Input {
+		if c := t.column(name); c == nil || c.strings < c.filled || isPair && (c.filled < len(t.records) || !c.isText()) {
+			return true
+		}
+	}
+	return d.Type == schema.TypePromptCompletion || len(d.Input) > 1 && !isPair
+}
+
+// template returns the template for a data set's input. A decoder must see where its prompt ends.
+func (t *table) template(d job.Dataset, output string) job.Template {
+	template := job.TemplateFor(d.Input)
+	switch isPrompt := d.Type == schema.TypePromptCompletion; {
+	case len(d.Input) == 1 && !isPrompt:
+		return job.Template("{" + d.Input[0] + "}")
+	case isPrompt:
+		return template + job.Template("\n"+output+":")
+	}
+	return template
+}

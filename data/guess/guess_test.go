@@ -1,0 +1,103 @@
+package guess
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"carillon/job"
+)
+
+// csvOf returns a table with a header, and a line for each of n records.
+func csvOf(header string, n int, line func(i int) string) string {
+	lines := []string{header}
+	for i := range n {
+		lines = append(lines, line(i))
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+func TestKinds(t *testing.T) {
+	cycle := func(cells ...string) func(int) string { return func(i int) string { return cells[i%len(cells)] } }
+	for _, tt := range []struct {
+		name string
+		cell func(int) string
+		want Kind
+	}{
+		{"x", cycle("NA", ""), Empty},
+		{"x", cycle("yes", "no", "NA"), Class},
+		{"x", cycle("1.0", "2.0", "5.0"), Class},
+		{"x", cycle("1.1", "1.10", "2.1"), Class},
+		{"x", cycle("Food, Drink", "Arts, Crafts", "Sports"), Class},
+		{"x", cycle("food, drink", "food", "drink, sports", "sports"), Labels},
+		{"x", cycle("['a', 'b']", "['a']", "[]"), Labels},
+		{"x", func(i int) string { return fmt.Sprintf("%d,5", i) }, Number},
+		{"x", func(i int) string { return map[bool]string{true: "2.5", false: fmt.Sprint(i % 3)}[i == 1099] }, Number},
+		{"x", func(i int) string { return fmt.Sprint(i + 1) }, ID},
+		{"price", func(i int) string { return fmt.Sprint(i + 1) }, Number},
+		{"x", func(i int) string { return fmt.Sprintf("u%d@example.com", i) }, ID},
+		{"x", cycle("31/01/2024", "01/02/2024 10:30"), Date},
+		{"year", cycle("1999", "2004"), Date},
+		{"x", func(i int) string {
+			return fmt.Sprint("这家餐厅的菜很好吃，服务也非常周到，下次还会再来", i)
+		}, LongText},
+	} {
+		all := recordsOf(t, "t.csv", csvOf("other,"+tt.name, 1100, func(i int) string { return fmt.Sprintf(`%d,"%s"`, i, tt.cell(i)) }))
+		if got := profile(all)[1].Kind; got != tt.want {
+			t.Errorf("%s with %q, %q, ...: %s, want %s", tt.name, tt.cell(0), tt.cell(1), got, tt.want)
+		}
+	}
+}
+
+func TestTheRecipeDecides(t *testing.T) {
+	all := madeUp(t, "question:short context:long answer:long topic:class3 price:price day:date", 60, 1)
+	for _, tt := range []struct {
+		d        job.Dataset
+		o        Options
+		want     string
+		template job.Template
+	}{
+		{job.Dataset{}, Options{}, "prompt_completion question,context -> answer", "question: {question}\ncontext: {context}\nanswer:"},
+		{job.Dataset{}, Options{Base: Encoder}, "ask", ""},
+		{job.Dataset{}, Options{Base: Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
+		{job.Dataset{}, Options{Task: job.Regression}, "regression question,context -> price", ""},
+		{job.Dataset{Type: "classification"}, Options{}, "classification question,context -> topic", ""},
+		{job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic", "question: {question}\ncontext: {context}"},
+		{job.Dataset{Input: []string{"context", "price"}, Output: "topic"}, Options{}, "classification context,price -> topic", "context: {context}\nprice: {price}"},
+		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
+		{job.Dataset{FieldText: "answer", FieldLabel: "price"}, Options{}, "regression answer -> price", ""},
+		{job.Dataset{Output: "answer"}, Options{Base: Encoder}, `output: "answer" is long text with 60 different values, and the base model is an encoder`, ""},
+		{job.Dataset{Output: "answr"}, Options{}, `output: no column "answr"; the columns are "answer"`, ""},
+		{job.Dataset{}, Options{SplitBy: "date"}, `split_by: no column "date"`, ""},
+	} {
+		r, err := Read(tt.d, all, tt.o)
+		if got := summary(r, err); !strings.HasPrefix(got, tt.want) || err == nil && r.Dataset.Template != tt.template {
+			t.Errorf("%+v %+v: %s with template %q; want %s with %q", Keys(tt.d), tt.o, got, r.Dataset.Template, tt.want, tt.template)
+		}
+	}
+}
+
+func TestColumnThatGivesTheAnswerAway(t *testing.T) {
+	all := recordsOf(t, "t.csv", csvOf("text,subject,code,shop,label", 60, func(i int) string {
+		label := []string{"billing", "delivery", "returns"}[i%3]
+		return fmt.Sprintf("mail number %d,Ticket %d: %s,%d,%d,%s", i, i, label, i%6, i%2, label)
+	}))
+	r, err := Read(job.Dataset{}, all, Options{})
+	want := `  "text"     short text        input
+  "subject"  short text        input; gives the answer away
+  "code"     class (6 values)  not used; gives the answer away
+  "shop"     class (2 values)  not used
+  "label"    class (3 values)  output`
+	if got := Table(r.Columns); err != nil || got != want || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], `"subject"`) {
+		t.Errorf("%v, warnings %q, table:\n%s\nwant one about the subject, and:\n%s", err, r.Warnings, got, want)
+	}
+}
+
+func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
+	for cells, want := range map[string]string{"01/02/2024\n03/04/2024": "January", "01/02/2024\n13/04/2024": "February"} {
+		c := profile(recordsOf(t, "t.csv", "day\n"+cells))[0]
+		if got, _ := c.Time("01/02/2024"); got.Month().String() != want {
+			t.Errorf("among %q the first is in %s, want %s", cells, got.Month(), want)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package guess
+
+import (
+	"cmp"
+	"fmt"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// completeLike is complete for records that a model must get as it got its training data, unless they have a type or a
+// template of their own.
+func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
+	if t.Like == nil || d.Type != "" || d.Template != "" {
+		return t.complete(d)
+	}
+	if same, ok := t.same(d); ok {
+		return same, false, nil
+	}
+	trained, trainedOutput := t.Like.Named()
+	if _, output := d.Named(); output == "" && t.column(trainedOutput) != nil {
+		d.Output = trainedOutput
+	}
+	own, _, err := t.complete(d)
+	if err != nil || own.Type != t.Like.Type || !isForTables(own.Type) {
+		return own, true, err
+	}
+	inputs, output := own.Named()
+	if same, ok := t.same(job.Dataset{Input: inputs, Output: output}.InFileOf(d)); ok && inputs != nil {
+		return same, true, nil
+	}
+	if inputs != nil {
+		err = fmt.Errorf("the model reads the columns %q, and these records have %q: name as many as input", trained, inputs)
+	}
+	return own, true, err
+}
+
+// same returns the training data's keys with d's file, and with the columns that d names. ok is false if the records
+// cannot be read with them.
+func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
+	same = t.Like.InFileOf(d)
+	if !d.IsBare() {
+		trained, output := t.Like.Named()
+		inputs, own := d.Named()
+		if inputs == nil {
+			inputs = trained
+		}
+		if len(inputs) != len(trained) {
+			return d, false
+		}
+		same = job.Dataset{Type: t.Like.Type, Input: inputs, Output: cmp.Or(own, output), Template: t.Like.Template.Renamed(inputs)}.InFileOf(d)
+	}
+	_, err := schema.New(same, t.records)
+	return same, err == nil && t.checkNames(same) == nil
+}

@@ -1,0 +1,116 @@
+package guess
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// hint is what a column's name says about it. It only chooses among columns whose contents suit a role.
+type hint uint
+
+const (
+	label    hint = 1 << iota // this is what to predict
+	target                    // a thing that people often predict
+	amount                    // the same, and a number even if it is whole
+	answer                    // a text to write
+	text                      // a text to read
+	question                  // the same, and never an answer
+	heading                   // a short text that belongs to a longer one
+	choices                   // the answers that a question offers
+	entities                  // the usual labels of words
+	key                       // identifies a record or a group
+	moment                    // a date, even if it is a number
+	aside                     // describes the record, and is neither read nor predicted
+)
+
+// hintWords has the words of each hint, in the singular.
+var hintWords = map[hint]string{
+	label:    "label target class gold truth decision verdict outcome",
+	target:   "category sentiment polarity intent topic emotion spam tag genre queue department stance",
+	amount:   "rating star score price similarity relevance",
+	answer:   "answer completion response reply output summary abstract highlight target tgt solution translation correction",
+	text:     "text sentence content body message review comment description document article passage context paragraph premise hypothesis tweet post dialogue token word",
+	question: "question query prompt instruction input problem claim src",
+	heading:  "title subject headline heading",
+	choices:  "choice option",
+	entities: "ner entity",
+	key:      "id idx index uid uuid guid unnamed",
+	moment:   "date time timestamp datetime year created published",
+	aside:    "url link path file author user username name annotator source split fold lang language location timezone license version count length confidence",
+}
+
+// wordOfName matches the words of snake_case, camelCase and "Two words", and numbers.
+var wordOfName = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+|\p{Lo}+|\d+`)
+
+// wordsOf returns the words of a name, in lower case.
+func wordsOf(name string) []string {
+	words := wordOfName.FindAllString(name, -1)
+	for i, word := range words {
+		words[i] = strings.ToLower(word)
+	}
+	return words
+}
+
+// hintsOf returns what a name says. Its last known word decides, as in English: a review_score is a score, and a
+// sentiment_confidence is no sentiment. But label_text is a label, and so is is_duplicate.
+func hintsOf(name string) (last hint) {
+	words := wordsOf(name)
+	if len(words) == 0 {
+		return 0
+	}
+	for _, word := range words {
+		last = cmp.Or(hintsOfWord(word), last)
+	}
+	switch first, end := hintsOfWord(words[0]), words[len(words)-1]; {
+	case name == "y" || name == "Y":
+		return label
+	case len(words) > 1 && (words[0] == "is" || words[0] == "has"):
+		return target
+	case first&(label|entities|answer) != 0 && last&(text|target|label) != 0, first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name")):
+		return first | last&(label|target)
+	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1: // target_audience may be anything
+		return target
+	}
+	return last
+}
+
+func hintsOfWord(word string) (h hint) {
+	forms := []string{word, strings.TrimSuffix(word, "s"), strings.TrimSuffix(word, "ies") + "y"}
+	for one, words := range hintWords {
+		if word != "" && slices.ContainsFunc(strings.Fields(words), func(w string) bool { return slices.Contains(forms, w) }) {
+			h |= one
+		}
+	}
+	if h&amount != 0 {
+		h |= target
+	}
+	return h
+}
+
+// says reports whether the column's name has one of some hints.
+func (c *Column) says(h hint) bool { return c.hints&h != 0 }
+
+func said(h hint) func(*Column) bool { return func(c *Column) bool { return c.says(h) } }
+
+// hasPlainName reports whether the name is one known word: label is likelier than coarse_label.
+func (c *Column) hasPlainName() bool { return c.hints != 0 && len(wordsOf(c.Name)) == 1 }
+
+// isNamedAfter reports whether the name has all words of another's, and more.
+func (c *Column) isNamedAfter(other *Column) bool {
+	own, others := wordsOf(c.Name), wordsOf(other.Name)
+	return len(own) > len(others) && len(others) > 0 && !c.says(heading) && c.hints == other.hints &&
+		!slices.ContainsFunc(others, func(word string) bool { return !slices.Contains(own, word) }) && len(own[len(own)-1]) > 1
+}
+
+// isNumbered reports whether another column has the same name, but for a last digit or letter: s1 and s2, text_a and text_b.
+func (c *Column) isNumbered(all columns) bool {
+	stem := func(c *Column) string {
+		if words := wordsOf(c.Name); len(words) > 1 && len(words[len(words)-1]) == 1 && words[0] != "column" {
+			return strings.Join(words[:len(words)-1], " ")
+		}
+		return ""
+	}
+	return stem(c) != "" && slices.ContainsFunc(all, func(other *Column) bool { return other != c && stem(other) == stem(c) })
+}

@@ -1,0 +1,11 @@
+package schema
+
+const AlpacaPlain, AlpacaWithInput = alpacaPlain, alpacaWithInput
+
+var RowsFrom = rowsFrom
+
+// Exported returns the example without its unexported fields.
+func (x Example) Exported() Example {
+	x.given = ""
+	return x
+}

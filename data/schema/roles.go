@@ -1,0 +1,159 @@
+package schema
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/job"
+)
+
+// A type's first field is its input. These keys are those of a second input, and of an output.
+var (
+	secondInputKeys = []string{keyText2, keyInput}
+	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyTarget}
+)
+
+// keyAmong returns the one of some keys that the type uses, or "".
+func (t datasetType) keyAmong(keys []string) string {
+	if i := slices.IndexFunc(keys, t.uses); i >= 0 {
+		return keys[i]
+	}
+	return ""
+}
+
+// withRoles returns d with its input and output in the field_ keys of the type.
+func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
+	fields, inputs := fieldsOf(&d), d.Input
+	if d.Template != "" { // it stands in for the first of its columns
+		inputs = d.Template.Columns()[:1]
+	}
+	keys := []string{t.fields[0].key, t.keyAmong(secondInputKeys)}
+	if len(inputs) > len(keys) || len(inputs) == 2 && keys[1] == "" {
+		return d, fmt.Errorf("input: %q; type %s needs a template to read so many columns", inputs, t.name)
+	}
+	keys, columns := append(keys[:len(inputs)], t.keyAmong(outputKeys)), append(slices.Clip(inputs), d.Output)
+	for i, key := range keys {
+		switch {
+		case columns[i] == "":
+		case key == "":
+			return d, fmt.Errorf("output: %s; type %s has no separate output", d.Output, t.name)
+		case *fields[key] != "" && *fields[key] != columns[i] && (d.Template == "" || i > 0):
+			return d, fmt.Errorf("%s is %q, but input or output say %q; want only one of these keys", key, *fields[key], columns[i])
+		default:
+			*fields[key] = columns[i]
+		}
+	}
+	return d, nil
+}
+
+// namedInputOnly returns the type without the usual names of a second input.
+func (t datasetType) namedInputOnly() datasetType {
+	t.fields = slices.Clone(t.fields)
+	for i, f := range t.fields {
+		if slices.Contains(secondInputKeys, f.key) {
+			t.fields[i].names = nil
+		}
+	}
+	return t
+}
+
+// Output returns the field that the model learns to predict or to write, or "" if there is no separate one.
+func (s Schema) Output() string {
+	t, _ := findType(s.typ) // a schema's type exists
+	return s.fields[t.keyAmong(outputKeys)]
+}
+
+// Inputs returns the other fields of a record that an example is made of.
+func (s Schema) Inputs() []string {
+	names := s.template.Columns()
+	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
+		if name := s.fields[key]; !isMessageKey(key) && name != s.Output() && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return append(names, fixedFields[s.typ]...)
+}
+
+// fixedFields are the optional fields that no key can rename, by type.
+var fixedFields = map[string][]string{
+	TypeInstruction: append([]string{"history"}, toolFields...),
+	TypeMessages:    toolFields,
+	TypeShareGPT:    toolFields,
+}
+
+// filledTemplate returns the template with the record's values. A list of texts is joined with line breaks.
+func (p *rowParser) filledTemplate() string {
+	filled := false
+	text := p.template.Fill(func(column string) string {
+		value, ok := records.LookUp(p.row.Fields, column)
+		text, isText := templateText(value)
+		if filled = filled || text != ""; !ok {
+			p.fail("no field %q, which the template needs; the fields are %s", column, records.ListNames(records.FieldNames([]records.Record{p.row}), column))
+		} else if !isText {
+			p.fail("field %q is %s; the template wants a text, a number or a list of these", column, records.Describe(value))
+		}
+		return text
+	})
+	if !filled {
+		p.lack("field %q is empty: want text", p.template.Columns()[0])
+	}
+	return text
+}
+
+func templateText(value any) (text string, ok bool) {
+	items, isList := value.([]any)
+	if !isList {
+		items = []any{value}
+	}
+	lines := make([]string, len(items))
+	for i, item := range items {
+		if lines[i] = records.Text(item); lines[i] == "" && item != nil && item != "" {
+			return "", false
+		}
+	}
+	return strings.Join(lines, "\n"), true
+}
+
+// afterTemplate returns a completion that does not run into the last word of its template: "A:" is followed by " Yes".
+func (s Schema) afterTemplate(prompt, completion string) string {
+	if s.template == "" || strings.TrimRight(prompt, " \t\n") != prompt || strings.TrimLeft(completion, " \t\n") != completion {
+		return completion
+	}
+	return " " + completion
+}
+
+// OutputColumns returns the columns that an output names: several if it has commas and is no column itself.
+func OutputColumns(output string, all []records.Record) []string { return labelColumns(output, all) }
+
+// AnsweredBy returns the example with another column of its record as the output. ok is false if that has no value of
+// the right kind.
+func (x Example) AnsweredBy(column string) (other Example, ok bool) {
+	p := rowParser{Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}}, row: x.Record}
+	switch other = x; x.Type {
+	case TypeClassification:
+		other.Label = p.class()
+	case TypeRegression:
+		other.Value = p.number()
+	case TypeMultiLabel:
+		other.Labels, ok = SplitLabels(p.cell(column))
+		return other, ok && p.err == nil
+	case TypeTokenCls:
+		other.Labels = p.tags()
+		return other, p.err == nil && len(other.Labels) == len(x.Labels)
+	default:
+		other.Completion = p.text(keyCompletion)
+	}
+	return other, p.err == nil
+}
+
+// InUsualOrder returns the names of two texts in the order that published models expect, such as premise and hypothesis.
+// Other names keep their order.
+func InUsualOrder(names []string) []string {
+	if len(names) == 2 && slices.Contains(textPairs, [2]string{names[1], names[0]}) {
+		return []string{names[1], names[0]}
+	}
+	return names
+}
