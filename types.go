@@ -98,6 +98,7 @@ var (
 	ErrNeedsNoNodes  = launch.ErrNeedsNoNodes  // only Local trains with this method
 	ErrNoStore       = launch.ErrNoStore       // Hosts needs a store
 	ErrBadStore      = launch.ErrBadStore      // the store cannot keep checkpoints
+	ErrDataChanged   = eval.ErrDataChanged     // the held-out examples are no longer the run's
 	ErrNoBase        = eval.ErrNoBase          // an adapter's base model is not where it says
 	ErrNoText        = eval.ErrNoText          // the model predicts classes or numbers
 )

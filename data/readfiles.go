@@ -129,7 +129,7 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 	return nil
 }
 
-// groupOf returns a record's value in the column of split_by. A date is written so that a later one sorts after it.
+// groupOf returns a record's value in the column of split_by, whatever its case. A date is written so that a later one sorts after it.
 func groupOf(r records.Record, by *guess.Column) (string, error) {
 	value, ok := records.LookUp(r.Fields, by.Name)
 	group := records.Text(value)
@@ -141,7 +141,7 @@ func groupOf(r records.Record, by *guess.Column) (string, error) {
 	case group == "":
 		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: want a string or a number", by.Name, records.Describe(value))
 	case by.Kind != guess.Date:
-		return group, nil
+		return fold(group), nil
 	case !isDate:
 		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: want a date, as in the other records", by.Name, group)
 	default:

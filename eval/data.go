@@ -73,10 +73,13 @@ func (m *Model) load(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
 	return data.LoadFor(ctx, spec, base, m.loader.env)
 }
 
+// ErrDataChanged is in the chain of CheckUnchanged's error.
+var ErrDataChanged = errors.New("the data has changed since the run")
+
 // CheckUnchanged returns an error unless a corpus has a run's examples_sha256, or that is "".
 func CheckUnchanged(c *data.Corpus, hash string) error {
 	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
-		return fmt.Errorf("the data has changed since the run (hash %.12s, was %.12s), so the model may have been trained on examples that are held out now", now, hash)
+		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are held out now", ErrDataChanged, now, hash)
 	}
 	return nil
 }

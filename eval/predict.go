@@ -77,6 +77,7 @@ func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
 	case len(d.Input) != len(trained):
 		return d, fmt.Errorf("input: %q; the model was trained on %q: want as many columns", d.Input, trained)
 	}
+	d.Input = job.InPlaceOf(trained, d.Input)
 	d.Template = m.Input.ColumnTemplate().Renamed(d.Input)
 	return d, nil
 }

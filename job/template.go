@@ -65,3 +65,16 @@ func (t Template) Renamed(names []string) Template {
 		return "{" + names[slices.Index(old, part[1:len(part)-1])] + "}"
 	}))
 }
+
+// InPlaceOf returns the columns of new records in the order of as many that a model was trained on. A known name keeps
+// its place, and the others take the free places in their order.
+func InPlaceOf(trained, columns []string) []string {
+	others := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return slices.Contains(trained, name) })
+	placed := slices.Clone(trained)
+	for i, name := range trained {
+		if !slices.Contains(columns, name) && len(others) > 0 {
+			placed[i], others = others[0], others[1:]
+		}
+	}
+	return placed
+}

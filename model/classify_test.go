@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/guess"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
@@ -185,9 +186,9 @@ func TestClassifiersCannotGenerate(t *testing.T) {
 	}
 }
 
-func TestEncoderDecoder(t *testing.T) {
-	for dir, want := range map[string]bool{"gpt2": false, "bert-cls": false, "t5": true} {
-		if got, err := EncoderDecoder("testdata/" + dir); err != nil || got != want {
+func TestKindOf(t *testing.T) {
+	for dir, want := range map[string]guess.Base{"gpt2": guess.Decoder, "bert-cls": guess.Encoder, "t5": guess.EncoderDecoder} {
+		if got, err := KindOf("testdata/" + dir); err != nil || got != want {
 			t.Errorf("%s: %v, %v", dir, got, err)
 		}
 	}
@@ -196,12 +197,12 @@ func TestEncoderDecoder(t *testing.T) {
 		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: model_type "bart" is not known`,
 		`{"model_type": "t5", "architectures": ["T5EncoderModel"]}`: "T5EncoderModel has no decoder",
 	} {
-		if _, err := EncoderDecoder(withConfig(t, "testdata/gpt2", config)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := KindOf(withConfig(t, "testdata/gpt2", config)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: err = %v; want %q", config, err, want)
 		}
 	}
 	for _, dir := range []string{withConfig(t, "testdata/gpt2", "["), t.TempDir()} {
-		if _, err := EncoderDecoder(dir); err == nil || !strings.Contains(err.Error(), dir) {
+		if _, err := KindOf(dir); err == nil || !strings.Contains(err.Error(), dir) {
 			t.Errorf("%v: want an error that names %s", err, dir)
 		}
 	}

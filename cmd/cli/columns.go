@@ -92,7 +92,9 @@ func withCommands(err error, command []string) (text string, ok bool) {
 	for _, d := range u.Readings {
 		args := slices.Clone(command)
 		for _, key := range guess.Keys(d) {
-			args = append(args, "--"+key[0], key[1])
+			if at := slices.Index(args, "--"+key[0]); at < 0 || !slices.Contains(args[at:], key[1]) {
+				args = append(args, "--"+key[0], key[1])
+			}
 		}
 		lines = append(lines, "  "+shellescape.QuoteCommand(args))
 	}

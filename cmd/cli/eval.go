@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -150,8 +151,6 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	}, err
 }
 
-func changesExamples(change string) bool { return !strings.HasPrefix(change, "baseline=") }
-
 func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) {
 	r, err := carillon.OpenRun(dir)
 	if err != nil {
@@ -164,11 +163,14 @@ func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) 
 	if f.isEmpty() {
 		f.adapters = []string{dir}
 	}
-	if changes, _ := f.recipe.columns.changes(cmd); len(f.recipe.set) > 0 || slices.ContainsFunc(changes, changesExamples) { // the user wants other examples
-		r.ExamplesSHA256 = ""
-	}
+	changes, _ := f.recipe.columns.changes(cmd) // change has returned its error
 	return func(m *carillon.Model) (*carillon.Data, error) {
-		return m.ReadHeldOut(cmd.Context(), recipe, r.ExamplesSHA256)
+		d, err := m.ReadHeldOut(cmd.Context(), recipe, r.ExamplesSHA256)
+		if !errors.Is(err, carillon.ErrDataChanged) || len(changes)+len(f.recipe.set) == 0 {
+			return d, err
+		}
+		cmd.PrintErrln("warning: with these flags the held-out examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM")
+		return m.ReadHeldOut(cmd.Context(), recipe, "")
 	}, err
 }
 

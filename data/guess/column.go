@@ -60,6 +60,7 @@ func profile(all []records.Record) (list columns) {
 	}
 	for _, c := range list {
 		c.Kind = c.kind()
+		c.hints = c.speaker()
 	}
 	list.findTags()
 	list.findRepeatedTexts()

@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -59,6 +60,9 @@ type Reading struct {
 // Read decides how records are read. There must be at least one.
 func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
 	t := &table{Options: o, records: all, columns: profile(all)}
+	if whole := strings.Join(d.Input, ","); t.column(whole) != nil { // a name with a comma
+		d.Input = []string{whole}
+	}
 	if err := t.checkNames(d); err != nil {
 		return r, err
 	}
@@ -69,7 +73,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 		return r, err
 	}
 	t.assignRoles(r.Schema)
-	r.Columns, r.Warnings = t.columns, t.giveaways()
+	r.Columns, r.Warnings = t.columns, slices.Concat(t.giveaways(), t.doubts(d, r.Dataset))
 	return r, nil
 }
 
@@ -197,13 +201,15 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	switch typ := cmp.Or(d.Type, typeByTask[t.Task]); {
 	case typ != "":
 		return typ, nil
+	case output == "" && t.Base == Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
+		return "", fmt.Errorf("split_by: %s; it is the only column to predict: want a column of groups or dates", t.SplitBy)
 	case output == "" && t.Base == Encoder:
 		return "", errNothingToPredict
 	case output == "":
 		return schema.TypeText, nil
 	case c == nil: // a column for each label
 		return schema.TypeMultiLabel, nil
-	case t.Base != EncoderDecoder && t.Task != job.CausalLM && typeByKind[c.Kind] != "":
+	case t.Base != EncoderDecoder && t.Task != job.CausalLM && typeByKind[c.Kind] != "" && !(c.Kind == Number && c.says(answer) && t.Base != Encoder):
 		return typeByKind[c.Kind], nil
 	case d.FieldLabel != "":
 		return schema.TypeClassification, nil

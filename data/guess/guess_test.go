@@ -67,6 +67,7 @@ func TestTheRecipeDecides(t *testing.T) {
 		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
 		{job.Dataset{FieldText: "answer", FieldLabel: "price"}, Options{}, "regression answer -> price", ""},
 		{job.Dataset{Output: "answer"}, Options{Base: Encoder}, `output: "answer" is long text with 60 different values, and the base model is an encoder`, ""},
+		{job.Dataset{Template: "{question} {answer}"}, Options{}, "template: it makes only the input; remove {answer}", ""},
 		{job.Dataset{Output: "answr"}, Options{}, `output: no column "answr"; the columns are "answer"`, ""},
 		{job.Dataset{}, Options{SplitBy: "date"}, `split_by: no column "date"`, ""},
 	} {
@@ -98,6 +99,19 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 		c := profile(recordsOf(t, "t.csv", "day\n"+cells))[0]
 		if got, _ := c.Time("01/02/2024"); got.Month().String() != want {
 			t.Errorf("among %q the first is in %s, want %s", cells, got.Month(), want)
+		}
+	}
+}
+
+func TestDoubts(t *testing.T) {
+	for layout, want := range map[string]string{
+		"text:long label:int2":                    "",
+		"text:long reason:long label:int2":        `the texts in ["reason"] are not used`,
+		"anchor:class14 text:prompts score:float": "have the input of another one, but a different output",
+	} {
+		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
+		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: %v, warnings %q; want %q", layout, err, got, want)
 		}
 	}
 }

@@ -12,6 +12,7 @@ type hint uint
 
 const (
 	label    hint = 1 << iota // this is what to predict
+	vague                     // with label: the word has other meanings, too
 	target                    // a thing that people often predict
 	amount                    // the same, and a number even if it is whole
 	answer                    // a text to write
@@ -28,11 +29,12 @@ const (
 // hintWords has the words of each hint, in the singular.
 var hintWords = map[hint]string{
 	label:    "label target class gold truth decision verdict outcome",
+	vague:    "target class",
 	target:   "category sentiment polarity intent topic emotion spam tag genre queue department stance",
 	amount:   "rating star score price similarity relevance",
-	answer:   "answer completion response reply output summary abstract highlight target tgt solution translation correction",
+	answer:   "answer completion response reply assistant output summary abstract highlight target tgt solution translation correction",
 	text:     "text sentence content body message review comment description document article passage context paragraph premise hypothesis tweet post dialogue token word",
-	question: "question query prompt instruction input problem claim src",
+	question: "question query prompt instruction input problem claim src human",
 	heading:  "title subject headline heading",
 	choices:  "choice option",
 	entities: "ner entity",
@@ -64,12 +66,14 @@ func hintsOf(name string) (last hint) {
 		last = cmp.Or(hintsOfWord(word), last)
 	}
 	switch first, end := hintsOfWord(words[0]), words[len(words)-1]; {
+	case first&choices != 0:
+		return choices
 	case name == "y" || name == "Y":
 		return label
 	case len(words) > 1 && (words[0] == "is" || words[0] == "has"):
 		return target
 	case first&(label|entities|answer) != 0 && last&(text|target|label) != 0, first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name")):
-		return first | last&(label|target)
+		return first | last&(label|target)&^vague
 	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1: // target_audience may be anything
 		return target
 	}
@@ -104,13 +108,21 @@ func (c *Column) isNamedAfter(other *Column) bool {
 		!slices.ContainsFunc(others, func(word string) bool { return !slices.Contains(own, word) }) && len(own[len(own)-1]) > 1
 }
 
-// isNumbered reports whether another column has the same name, but for a last digit or letter: s1 and s2, text_a and text_b.
+// isNumbered reports whether another column has the same name, but for a last digit or letter: s1 and s2, or A and B.
 func (c *Column) isNumbered(all columns) bool {
 	stem := func(c *Column) string {
-		if words := wordsOf(c.Name); len(words) > 1 && len(words[len(words)-1]) == 1 && words[0] != "column" {
-			return strings.Join(words[:len(words)-1], " ")
+		if words := wordsOf(c.Name); len(words) > 0 && len(words[len(words)-1]) == 1 && words[0] != "column" {
+			return strings.Join(words[:len(words)-1], " ") + "_"
 		}
 		return ""
 	}
 	return stem(c) != "" && slices.ContainsFunc(all, func(other *Column) bool { return other != c && stem(other) == stem(c) })
+}
+
+// speaker returns the hints of a column that is called user: those of a name, or of what a user says.
+func (c *Column) speaker() hint {
+	if strings.EqualFold(c.Name, "user") && c.isText() && c.meanWords() > classWords {
+		return question
+	}
+	return c.hints
 }

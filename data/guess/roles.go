@@ -47,7 +47,7 @@ func (t *table) assignRoles(s schema.Schema) {
 
 // giveaways notes the columns from which the output can be read off, and returns a warning for those that are inputs.
 func (t *table) giveaways() (warnings []string) {
-	outputs := t.columns.where(func(c *Column) bool { return c.Role == Output })
+	outputs := t.columns.where(hasRole(Output))
 	if len(outputs) != 1 || len(outputs[0].counts) < 2 || outputs[0].filled < minEvidence {
 		return nil
 	}

@@ -49,11 +49,11 @@ func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
 	return d, nil
 }
 
-// namedInputOnly returns the type without the usual names of a second input.
-func (t datasetType) namedInputOnly() datasetType {
+// namedInputOnly returns the type without the usual names of a second input, and of what is among the named inputs.
+func (t datasetType) namedInputOnly(inputs []string) datasetType {
 	t.fields = slices.Clone(t.fields)
 	for i, f := range t.fields {
-		if slices.Contains(secondInputKeys, f.key) {
+		if slices.Contains(secondInputKeys, f.key) || f.key == keySystem && slices.Contains(inputs, f.names[0]) {
 			t.fields[i].names = nil
 		}
 	}

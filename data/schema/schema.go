@@ -91,7 +91,7 @@ func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 		return s, err
 	}
 	if d.Input != nil || d.Template != "" {
-		t = t.namedInputOnly()
+		t = t.namedInputOnly(slices.Concat(d.Input, d.Template.Columns()))
 	}
 	return t.schema(d, all)
 }

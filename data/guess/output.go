@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -40,10 +41,10 @@ func (t *table) free(taken ...string) columns {
 	return t.columns.where(func(c *Column) bool { return !t.isReserved(c) && !slices.Contains(taken, c.Name) })
 }
 
-// texts returns the texts among some columns. Those that only describe a record, such as its author, count if there
-// are no others.
+// texts returns the texts among some columns. Those that only describe a record, such as its author or a code, count
+// if there are no others.
 func (all columns) texts() columns {
-	return all.where((*Column).isText).prefer(func(c *Column) bool { return !c.says(aside) })
+	return all.where((*Column).isText).prefer(func(c *Column) bool { return !c.says(aside) && !(c.meanWords() <= 1 && c.repeats(5)) })
 }
 
 var errNoOutput = errors.New("no column suits the task as its output: name one")
@@ -58,12 +59,17 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if d.FieldText != "" { // no type with an answer has this key
 		answers = nil
 	}
-	switch {
+	if err := t.checkTemplate(d); err != nil {
+		return "", err
+	}
+	switch flags := targets.where((*Column).isFlag); {
+	case len(flags) >= minFlags && t.Task != job.CausalLM && t.Base != EncoderDecoder && !writes(typ):
+		return t.chooseTarget(targets)
 	case len(answers.where(said(answer))) > 0:
 		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
 	case len(targets) == 0 || t.Task == job.CausalLM:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
-		return "", t.askWhatToLearn(slices.Concat(targets, answers), free)
+		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
 	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && slices.ContainsFunc(free.texts(), said(answer)):
 		return "", t.undecided("the records seem to have a text to write, which an encoder cannot do; take a base model that writes, or predict another column", outputs(targets)...)
 	default:
@@ -74,6 +80,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return answers[0].Name, nil
 	case len(answers) > 1:
 		return "", t.askWhatToLearn(answers, free)
+	case slices.Contains(slices.Collect(maps.Values(typeByTask)), typ) && len(free) > 1:
+		return "", t.undecided("no column has the values that type "+typ+" predicts", outputs(free.where(func(c *Column) bool { return c.Kind != LongText }))...)
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == EncoderDecoder:
@@ -82,11 +90,23 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	return "", nil
 }
 
+// checkTemplate returns an error for a template that has the answer, as those of other trainers do.
+func (t *table) checkTemplate(d job.Dataset) error {
+	names := d.Template.Columns()
+	if len(names) < 2 || slices.ContainsFunc(t.free(names...), said(label|answer)) {
+		return nil
+	}
+	if last := names[len(names)-1]; hintsOf(last)&(label|answer) != 0 {
+		return fmt.Errorf("template: it makes only the input; remove {%s} from it, and name that column as the output", last)
+	}
+	return nil
+}
+
 // isClear reports whether a model that could also write is to predict a target. Many corpora have numbers beside
 // their texts.
 func (t *table) isClear(c *Column, answers columns) bool {
 	if c.Kind == Number {
-		return c.says(label) || c.hasPlainName()
+		return c.says(label|answer) || c.hasPlainName()
 	}
 	return len(answers) == 0 || c.says(label|target|answer|entities)
 }
@@ -105,7 +125,7 @@ func (t *table) askWhatToLearn(candidates, free columns) error {
 // a usual thing to predict, else any that does not only describe its record.
 func (t *table) targets(free columns, typ string) columns {
 	all := free.where(func(c *Column) bool {
-		return (c.suits(typ) || c.isUnfilledLabel()) && (c.says(label|target) || 2*c.filled > len(t.records))
+		return (c.suits(typ) || writes(typ) && c.isTarget() || c.isUnfilledLabel()) && (c.says(label|target) || 2*c.filled > len(t.records))
 	})
 	if words := all.where(func(c *Column) bool { return c.Kind == Tags }); len(words) > 0 {
 		return words.prefer(said(entities)).prefer(said(label))
@@ -116,7 +136,7 @@ func (t *table) targets(free columns, typ string) columns {
 	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != Encoder && typ == "" {
 		all = described
 	}
-	return all.prefer(said(label | target | answer)).prefer(said(label)).prefer((*Column).hasPlainName)
+	return all.prefer(said(label | target | answer)).prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) }).prefer((*Column).hasPlainName)
 }
 
 // minFlags is how many columns of 0 and 1 are taken for the labels of one task.
@@ -163,81 +183,4 @@ func outputs(candidates columns) (readings []job.Dataset) {
 		readings = append(readings, job.Dataset{Output: c.Name})
 	}
 	return readings
-}
-
-// findInputs returns the columns that the model reads.
-func (t *table) findInputs(typ, output string) ([]string, error) {
-	free := t.free(schema.OutputColumns(output, t.records)...)
-	texts := free.texts()
-	switch typ {
-	case schema.TypeTokenCls:
-		texts = free.where(func(c *Column) bool { return c.Kind == Words }).prefer(said(text))
-	case schema.TypeText, "completion":
-		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
-	}
-	texts = likeliest(texts)
-	if writes(typ) {
-		texts = withChoices(texts, free)
-	}
-	switch most := map[bool]int{false: 3, true: 1}[output == "" || typ == schema.TypeTokenCls]; {
-	case len(texts) == 0:
-		return nil, t.undecided("no column has texts", inputs(free.where(func(c *Column) bool { return c.Kind != Empty }), output)...)
-	case len(texts) > most && !(output != "" && texts[0].says(text|question)):
-		return nil, t.undecided("several columns could be the input", append(inputs(texts, output), job.Dataset{Input: texts.names(), Output: output})...)
-	}
-	return schema.InUsualOrder(texts.names()), nil
-}
-
-// likeliest returns the texts that are called an input or a title; without such names, the long ones. A text that is
-// named after another, as sentence_parse is, is made from it.
-func likeliest(texts columns) columns {
-	if slices.ContainsFunc(texts, said(text|question)) {
-		texts = texts.where(func(c *Column) bool { return c.says(text|question|heading) || c.isNumbered(texts) })
-	} else if !slices.ContainsFunc(texts, func(c *Column) bool { return c.isNumbered(texts) }) {
-		texts = texts.prefer(func(c *Column) bool { return c.Kind == LongText || c.says(heading) })
-	}
-	return texts.where(func(c *Column) bool { return !slices.ContainsFunc(texts, c.isNamedAfter) })
-}
-
-// withChoices adds the answers that a question offers: without them it cannot be answered.
-func withChoices(texts, free columns) columns {
-	return free.where(func(c *Column) bool {
-		return slices.Contains(texts, c) || c.says(choices) && c.Kind != Empty && c.Kind != Other
-	})
-}
-
-func inputs(candidates columns, output string) (readings []job.Dataset) {
-	for _, c := range candidates {
-		readings = append(readings, job.Dataset{Input: []string{c.Name}, Output: output})
-	}
-	return readings
-}
-
-// Undecided says that records can be read in several ways.
-type Undecided struct {
-	Why      string
-	Columns  []*Column
-	Readings []job.Dataset // each has only the keys that select it
-}
-
-func (t *table) undecided(why string, readings ...job.Dataset) error {
-	return &Undecided{why, t.columns, readings}
-}
-
-func (u *Undecided) Error() string {
-	lines := []string{u.Why + ":", Table(u.Columns), "choose one of these in the data set's keys:"}
-	for _, d := range u.Readings {
-		var keys []string
-		for _, key := range Keys(d) {
-			keys = append(keys, fmt.Sprintf("%s: %s", key[0], key[1]))
-		}
-		lines = append(lines, "  "+strings.Join(keys, "; "))
-	}
-	return strings.Join(lines, "\n")
-}
-
-// Keys returns the type, the input and the output of a data set, as pairs of key and value, without those that are unset.
-func Keys(d job.Dataset) [][2]string {
-	all := [][2]string{{"type", d.Type}, {"input", strings.Join(d.Input, ",")}, {"output", d.Output}}
-	return slices.DeleteFunc(all, func(key [2]string) bool { return key[1] == "" })
 }

@@ -1,0 +1,61 @@
+package guess
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/job"
+)
+
+// doubts returns warnings if the input may lack a column. given is the data set as the recipe has it, and read as it
+// is read.
+func (t *table) doubts(given, read job.Dataset) (warnings []string) {
+	inputs, outputs := t.columns.where(hasRole(Input)), t.columns.where(hasRole(Output))
+	if len(outputs) == 0 || t.Like != nil {
+		return nil
+	}
+	if named, _ := given.Named(); named == nil && read.Input != nil {
+		if texts := t.unusedTexts(inputs); len(texts) > 0 {
+			warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if the model should read them, add them to input", texts.names()))
+		}
+	}
+	if n := t.countConflicts(inputs, outputs); !writes(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d of %d records have the input of another one, but a different output; the input %q may lack a column", n, len(t.records), inputs.names()))
+	}
+	return warnings
+}
+
+func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { return c.Role == role } }
+
+// unusedTexts returns the texts that are not used, unless their names say why.
+func (t *table) unusedTexts(inputs columns) columns {
+	return t.columns.where(func(c *Column) bool {
+		return c.Role == NotUsed && (c.isText() || c.Kind == List) && !c.says(aside|answer) && 2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
+	})
+}
+
+// countConflicts counts the records that no model can get right, because most others with their input have another
+// output. It is 0 for too few records, and for inputs that are lists.
+func (t *table) countConflicts(inputs, outputs columns) (n int) {
+	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
+		return 0
+	}
+	counts, most := map[[2]string]int{}, map[string]int{}
+	for _, r := range t.records {
+		var cells [2]strings.Builder
+		for i, side := range []columns{inputs, outputs} {
+			for _, c := range side {
+				cells[i].WriteString(c.cell(r) + "\x00")
+			}
+		}
+		pair := [2]string{cells[0].String(), cells[1].String()}
+		counts[pair]++
+		most[pair[0]] = max(most[pair[0]], counts[pair])
+	}
+	n = len(t.records)
+	for _, right := range most {
+		n -= right
+	}
+	return n
+}
