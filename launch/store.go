@@ -102,7 +102,11 @@ func (t *training) openStore(ctx context.Context) (err error) {
 	if t.store, err = open.Interactive(ctx, t.storeAddr); err != nil {
 		return err
 	}
-	switch err := objstore.Broken(objstore.Probe(ctx, t.store)); {
+	probe := objstore.ProbeFolder
+	if !open.IsLocal(t.storeAddr) {
+		probe = objstore.Probe
+	}
+	switch err := objstore.Broken(probe(ctx, t.store)); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err == nil || errors.Is(err, objstore.ErrTemporary):

@@ -24,7 +24,13 @@ type Promise struct {
 // of the tests. Documentation is not enough: some servers accept conditional requests and
 // ignore the condition, some only under concurrent requests, and then a checkpoint is lost.
 // Probe writes about 9 MB under "store-check/" and removes them.
-func Probe(ctx context.Context, s Store) []Promise {
+func Probe(ctx context.Context, s Store) []Promise { return probe(ctx, s, true) }
+
+// ProbeFolder is Probe without its large object: only a bucket takes another way for those.
+func ProbeFolder(ctx context.Context, s Store) []Promise { return probe(ctx, s, false) }
+
+func probe(ctx context.Context, s Store, withLarge bool) []Promise {
+	const large = "an existing object of 8 MiB is not overwritten"
 	p := prober{Store: s, prefix: "store-check/" + nonce() + "/"}
 	var all []Promise
 	for _, tt := range []struct {
@@ -39,9 +45,12 @@ func Probe(ctx context.Context, s Store) []Promise {
 		{"of concurrent swaps, one succeeds", p.raceSwap},
 		{"a range of bytes can be read", p.ranged},
 		{"a listing is complete and in order", p.list},
-		{"an existing object of 8 MiB is not overwritten", p.large},
+		{large, p.large},
 		{"a removed object is gone", p.remove},
 	} {
+		if tt.name == large && !withLarge {
+			continue
+		}
 		start := time.Now()
 		err := tt.do(ctx)
 		all = append(all, Promise{tt.name, time.Since(start), err})
