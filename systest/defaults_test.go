@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
 )
 
 // With nothing but a base model and data, a model learns which words are kind, and knows them in texts that it
@@ -22,7 +24,11 @@ func TestDefaultsLearn(t *testing.T) {
 	for i, name := range []string{"train.jsonl", "test.jsonl"} {
 		write(t, filepath.Join(dir, name), files[i].String())
 	}
-	recipe := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\n", base(t), filepath.Join(dir, "train.jsonl"), filepath.Join(dir, "test.jsonl"))
+	base := filepath.Join(dir, "base")
+	if err := infertest.Make(backendtest.Go(t), base, strings.Replace(tiny, `"n_layer": 1`, `"n_layer": 2`, 1), 280, 1); err != nil {
+		t.Fatal(err)
+	}
+	recipe := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\ntest_datasets: [{path: %q}]\nmethod: lora\n", base, filepath.Join(dir, "train.jsonl"), filepath.Join(dir, "test.jsonl"))
 	r := start(t, job.Spec{}, 2, "")
 	parsed, err := job.ParseRecipe("recipe.yaml", fmt.Appendf(nil, "%snodes: 2\noutput_dir: %q\n", recipe, r.Spec.OutputDir))
 	if err != nil {

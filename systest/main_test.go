@@ -79,9 +79,9 @@ func tokenize(dir string) error {
 	return lines.Err()
 }
 
-// tiny is the configuration of a GPT-2 with two layers and 32 channels.
+// tiny is the configuration of a GPT-2 with one layer and 32 channels.
 const tiny = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"], "vocab_size": 280, "n_embd": 32, "n_head": 4,
-"n_layer": 2, "n_positions": 64, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
+"n_layer": 1, "n_positions": 64, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
 "initializer_range": 0.02, "tie_word_embeddings": true, "bos_token_id": 279, "eos_token_id": 279}`
 
 // baseModel is the base model of all tests, created once.

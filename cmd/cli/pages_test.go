@@ -85,7 +85,11 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 // typeLine gives a command of carillon to the shell.
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	if verb := strings.Fields(line)[1]; !*realModels {
-		line = strings.Replace(line, " "+verb, " "+verb+" "+shortFlags[verb], 1)
+		flags := shortFlags[verb]
+		if (verb == "train" || verb == "compare") && strings.Contains(line, "mails") { // a token of a stand-in is one byte
+			flags += " --set sequence_len=16"
+		}
+		line = strings.Replace(line, " "+verb, " "+verb+" "+flags, 1)
 	}
 	ts.Logf("$ %s", line)
 	if err := ts.Exec("sh", "-c", line); (err != nil) != fails {

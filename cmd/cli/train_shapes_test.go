@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,10 +38,10 @@ func randomBase(t *testing.T, config string) string {
 	return base
 }
 
-// The program trains on each file format and record type.
+// The program trains on each type of records. TestPreviewOfEachShape has the formats of files.
 func TestTrainReadsEveryShape(t *testing.T) {
 	base := wideBase(t)
-	for _, s := range shapes {
+	for _, s := range slices.CompactFunc(slices.Clone(shapes), func(a, b shapeOf) bool { return a.guess == b.guess && a.whole == b.whole }) {
 		t.Run(s.file, func(t *testing.T) {
 			t.Parallel()
 			checkTrained(t, recipeOf(t, base, s, "lanes: 2\nmax_steps: 2"), s)
