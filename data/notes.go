@@ -39,7 +39,8 @@ func (r Report) incomplete() (n, all int) {
 type tally struct {
 	files                      []records.Record // the first record of each file
 	firstIncomplete, firstForm string
-	otherForms                 int // numbers with a decimal comma or separators of thousands
+	unit                       string // of the first number in another form
+	otherForms                 int    // numbers with a decimal comma or separators of thousands
 }
 
 func (t *tally) seeFile(r records.Record) {
@@ -56,6 +57,7 @@ func (t *tally) seeNumber(x schema.Example, field string) {
 		return
 	}
 	if t.otherForms++; t.otherForms == 1 {
+		t.unit = x.Record.Unit(field)
 		t.firstForm = fmt.Sprintf("%s: %q is %s", x.From, text, strconv.FormatFloat(x.Value, 'f', -1, 64))
 	}
 }
@@ -77,9 +79,13 @@ func (c *collector) finish() error {
 	if len(c.examples) == 0 && len(s.Incomplete) > 0 {
 		return fmt.Errorf("no examples: %s with a missing value; the first: %s", plural(len(s.Incomplete), "record"), c.firstIncomplete)
 	}
+	form := "with a decimal comma or separators of thousands"
+	if c.unit != "" {
+		form = "read without the unit " + c.unit
+	}
 	s.Notes = slices.DeleteFunc(append(records.Notes(c.files),
 		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
-		countedIfAny(c.otherForms, "number", "with a decimal comma or separators of thousands; the first: "+c.firstForm),
+		countedIfAny(c.otherForms, "number", form+"; the first: "+c.firstForm),
 	), func(note string) bool { return note == "" })
 	return nil
 }

@@ -24,6 +24,7 @@ func Missing(value any) bool {
 
 // Number returns a field as a finite number. A text may have a decimal comma and separators of thousands: 3,5 and
 // 1.234,5 and 1,234.5 are numbers. Whether 1,234 and 1.234 are above 1000 follows from the other cells of the column.
+// The column's Unit is ignored: 12% is 12.
 func (r Record) Number(field string) (x float64, ok bool) {
 	switch value, _ := LookUp(r.Fields, field); v := value.(type) {
 	case json.Number:
@@ -32,6 +33,9 @@ func (r Record) Number(field string) (x float64, ok bool) {
 		var mark byte
 		if r.File != nil {
 			mark = r.File.decimalMarks[field]
+		}
+		if unit := r.Unit(field); unit != "" {
+			return parseAmount(strings.TrimSpace(v), unit, mark)
 		}
 		return parseNumber(strings.TrimSpace(v), mark)
 	}

@@ -15,7 +15,8 @@ type File struct {
 	Classes map[string][]string // Parquet only: for each field with named classes, their names by number
 
 	plainText    bool
-	decimalMarks map[string]byte // tables only: '.' or ',' by column; missing if a column has both
+	decimalMarks map[string]byte   // tables only: '.' or ',' by column; missing if a column has both
+	units        map[string]string // tables only: see Record.Unit
 }
 
 func (f *File) note(format string, args ...any) {

@@ -30,10 +30,10 @@ var formats = []fileFormat{
 	{"json", []string{".json"}, "encoding", opensText(newJSON, false)}, // an array of objects, or JSON lines
 	{"jsonl", []string{".jsonl", ".ndjson"}, "encoding", opensText(newJSONLines, false)},
 	{"csv", []string{".csv"}, tableKeys, opensText(newCSV, true)},
-	{"tsv", []string{".tsv"}, tableKeys, opensText(newTSV, true)},
+	{"tsv", []string{".tsv"}, tableKeys, opensText(orCoNLL(newTSV), true)},
 	{"xlsx", []string{".xlsx"}, "columns header sheet", openXLSX},
 	{"parquet", []string{".parquet"}, "", openParquet},
-	{"text", []string{".txt", ".text"}, tableKeys, opensText(newTextOrTable, true)},
+	{"text", []string{".txt", ".text"}, tableKeys, opensText(orCoNLL(newTextOrTable), true)},
 }
 
 // checkKeys returns an error if a data set has a key about files that is not among these.

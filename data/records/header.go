@@ -9,16 +9,37 @@ import (
 // hasHeader reports whether the first row has the names of the columns. It has, unless its cells look more like those
 // below them than they differ.
 func hasHeader(rows []row) bool {
+	votes, body := firstRowVotes(rows)
+	return votes >= 0 || body > 0 && areCounted(rows[0].cells)
+}
+
+// titleRows returns the number of rows that are mostly empty, and stand above one that is clearly a header.
+func titleRows(rows []row) int {
+	const maxTitle, minBody = 5, 2
+	widest := 0
+	for i, r := range rows[:min(len(rows), maxTitle+1)] {
+		filled := len(slices.DeleteFunc(slices.Clone(r.cells), isBlank))
+		if i > 0 && filled >= 2*widest && !slices.ContainsFunc(r.cells, startsLikeNumber) {
+			if votes, body := firstRowVotes(rows[i:]); votes > 1 && body >= minBody {
+				return i
+			}
+		}
+		widest = max(widest, filled)
+	}
+	return 0
+}
+
+// firstRowVotes returns the sum of the headerVotes of the first row, and the number of rows that it is compared with.
+func firstRowVotes(rows []row) (votes, compared int) {
 	const enough = 1000
 	first := rows[0].cells
 	body := slices.DeleteFunc(slices.Clone(rows[1:min(len(rows), enough)]), func(r row) bool { return slices.Equal(r.cells, first) })
-	votes := 0
 	for i, cell := range first {
 		if !Missing(cell) {
 			votes += headerVotes(strings.TrimSpace(cell), valuesOf(body, i))
 		}
 	}
-	return votes >= 0 || len(body) > 0 && areCounted(first)
+	return votes, len(body)
 }
 
 // headerVotes says whether a cell is the name of the values below it (above 0), or one of them (below 0).

@@ -36,8 +36,18 @@ func (j *jsonLinesReader) next() (Record, error) {
 		if err != nil {
 			return Record{}, Errorf(j.from(), "%w: %s", err, j.want)
 		}
-		return Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}, nil
+		isFirst := j.order == nil
+		r := Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}
+		if isFirst && isDataFrame(fields) && j.onlySpaceFollows() {
+			return Record{}, fmt.Errorf("%s: one object with a whole table: want an object for each record; %s", j.name, pandasHint)
+		}
+		return r, nil
 	}
+}
+
+func (j *jsonLinesReader) onlySpaceFollows() bool {
+	rest, err := j.r.Peek(64)
+	return err == io.EOF && len(bytes.TrimSpace(rest)) == 0
 }
 
 // newJSON reads an array of objects if the file starts with a bracket, else one object
@@ -57,7 +67,7 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			return &jsonArrayReader{name: name, r: r, line: line}, nil
 		default:
 			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{lineReader: l, want: "want an array of objects, or one object per line"}, r.UnreadByte()
+			return &jsonLinesReader{lineReader: l, want: "want an array of objects, or one object per line; " + pandasHint}, r.UnreadByte()
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet and text, also compressed, on
+// Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet, CoNLL and text, also compressed, on
 // this machine or on the Hugging Face Hub. It does not know what their fields mean.
 //
 // Tables and texts are read whole. What the recipe does not say of them follows from their contents: the encoding, the
@@ -135,8 +135,11 @@ func (f fileReader) next() (Record, error) {
 	return r, err
 }
 
+// textOpener opens a file of a format of text.
+type textOpener func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error)
+
 // opensText returns the function that opens a format of text, which may be compressed. For legacy see toUTF8.
-func opensText(newReader func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error), legacy bool) opener {
+func opensText(newReader textOpener, legacy bool) opener {
 	return func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
 		decompressed, err := decompress(f.Name, in)
 		if err != nil {

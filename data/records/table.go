@@ -27,6 +27,9 @@ func newTable(f *File, rows []row, d job.Dataset) (*table, error) {
 	if t.dropEmptyRows(); len(t.rows) == 0 {
 		return nil, fmt.Errorf("%s: empty", f.Name)
 	}
+	if d.Header == nil && len(d.Columns) == 0 {
+		t.dropTitle()
+	}
 	if err := t.findHeader(d); err != nil {
 		return nil, err
 	}
@@ -43,6 +46,14 @@ func (t *table) dropEmptyRows() {
 	t.rows = slices.DeleteFunc(t.rows, func(r row) bool { return len(r.cells) > 1 && areBlank(r.cells) })
 	if n > len(t.rows) {
 		t.file.note("%s left out", plural(n-len(t.rows), "empty row"))
+	}
+}
+
+// dropTitle drops the rows above the header.
+func (t *table) dropTitle() {
+	if n := titleRows(t.rows); n > 0 {
+		t.file.note("the header is line %d; %s above it left out as a title (header: true takes the first line)", t.rows[n].line, plural(n, "row"))
+		t.rows = t.rows[n:]
 	}
 }
 
@@ -124,9 +135,13 @@ func (t *table) findDecimalMarks(delimiter string) {
 	if delimiter == ";" {
 		usual = ','
 	}
-	t.file.decimalMarks = map[string]byte{}
+	t.file.decimalMarks, t.file.units = map[string]byte{}, map[string]string{}
 	for k, name := range t.columns {
-		t.file.decimalMarks[name] = decimalMark(column(t.rows, t.places[k]), usual)
+		cells := column(t.rows, t.places[k])
+		if unit, numbers := commonUnit(cells); unit != "" {
+			t.file.units[name], cells = unit, numbers
+		}
+		t.file.decimalMarks[name] = decimalMark(cells, usual)
 	}
 }
 

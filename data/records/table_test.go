@@ -67,6 +67,9 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"index.csv", ",a\n7,x\n3,y\n", job.Dataset{}, "index|a / 7|x / 3|y", []string{"row numbers"}},
 		{"again.csv", "Unnamed: 0,index\n0,x\n", job.Dataset{}, "index_|index / 0|x", []string{"is called index_"}},
 
+		{"title.csv", "Report,\ntext,n\nx y z w,1\nw x y z,2\n", job.Dataset{}, "text|n / x y z w|1 / w x y z|2", []string{"header is line 2"}},
+		{"unnamed.csv", "a,\nx,u\ny,v\nz,w\n", job.Dataset{}, "a|column2 / x|u / y|v / z|w", []string{"column 2 has no name"}},
+
 		{"headless.csv", "x,1\ny,2\n", job.Dataset{}, "column1|column2 / x|1 / y|2", []string{"no header"}},
 		{"years.csv", "x,2019\ny,2\n", job.Dataset{Header: new(true)}, "x|2019 / y|2", nil},
 		{"words.csv", "cat,Katze\n", job.Dataset{Header: new(false)}, "column1|column2 / cat|Katze", nil},

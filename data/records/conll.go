@@ -1,0 +1,93 @@
+package records
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"regexp"
+	"strings"
+
+	"carillon/job"
+)
+
+var entityTag = regexp.MustCompile(`^(O|[BIESLU]-\S+)$`)
+
+// IsEntityTag reports whether a label is one that words get in the IOB scheme or its kin: O, B-PER, I-PER.
+func IsEntityTag(label string) bool { return entityTag.MatchString(label) }
+
+// conllReader reads the format of the CoNLL-2003 task: a line for each word, with the word first and its tag last, and an
+// empty line after each sentence. A sentence is a record.
+type conllReader struct {
+	lineReader
+	width int // cells of a line
+}
+
+const documentMark = "-DOCSTART-"
+
+// orCoNLL reads a file as CoNLL if it looks so and the recipe does not say what else it is.
+func orCoNLL(other textOpener) textOpener {
+	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+		start, _ := r.Peek(bufferSize)
+		width := conllWidth(string(start))
+		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.Type != "" && d.Type != "token_cls" {
+			return other(f, r, d)
+		}
+		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type sets another format)")
+		return &conllReader{lineReader{name: f.Name, r: r}, width}, nil
+	}
+}
+
+// conllWidth returns the number of cells in the lines of a text that begins like CoNLL with entities, or else 0.
+func conllWidth(start string) (width int) {
+	hasGap, hasEntity := false, false
+	for line := range strings.Lines(start[:strings.LastIndexByte(start, '\n')+1]) {
+		switch cells := conllCells(line); {
+		case len(cells) == 0:
+			hasGap = hasGap || width > 0
+		case len(cells) < 2 || width > 0 && len(cells) != width || !IsEntityTag(cells[len(cells)-1]):
+			return 0
+		default:
+			width, hasEntity = len(cells), hasEntity || cells[len(cells)-1] != "O"
+		}
+	}
+	if !hasGap || !hasEntity {
+		return 0
+	}
+	return width
+}
+
+// conllCells returns the cells of a line; none for one between sentences or documents.
+func conllCells(line string) []string {
+	if strings.HasPrefix(line, documentMark) {
+		return nil
+	}
+	return strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(" \t\r\n", r) })
+}
+
+// next reads a sentence to its end, even if a line of it is bad.
+func (c *conllReader) next() (Record, error) {
+	var words, tags []any
+	var from string
+	var bad error
+	for {
+		line, err := c.lineReader.next()
+		switch cells := conllCells(string(line)); {
+		case errors.As(err, new(*Error)):
+			bad = err
+		case err != nil && err != io.EOF:
+			return Record{}, err
+		case len(cells) == c.width:
+			if words, tags = append(words, cells[0]), append(tags, cells[c.width-1]); from == "" {
+				from = c.from()
+			}
+		case len(cells) > 0:
+			bad = Errorf(c.from(), "%s, want %d: a word first and its tag last", plural(len(cells), "cell"), c.width)
+		case bad != nil:
+			return Record{}, bad
+		case words != nil:
+			return Record{Fields: map[string]any{"tokens": words, "ner_tags": tags}, Columns: []string{"tokens", "ner_tags"}, From: from}, nil
+		case err == io.EOF:
+			return Record{}, err
+		}
+	}
+}
