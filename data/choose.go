@@ -39,6 +39,10 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 			}
 		}
 	}
+	if len(facts.Lengths) > 0 { // even the shortest texts need a valid sequence_len
+		longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
+		facts.Lengths[longest] = max(facts.Lengths[longest], minSequenceLen(base.Tokenizer))
+	}
 	spec = spec.Choose(facts)
 	return spec, spec.CheckChosen()
 }

@@ -58,3 +58,21 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 		}
 	}
 }
+
+func TestChosenLengthIsValidForSingleWords(t *testing.T) {
+	spec, err := job.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q}]", file(t, "x.csv", "text,label\na,yes\nthe,no\n")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := Load(t.Context(), spec, nil)
+	if err == nil {
+		spec, err = c.Resolve(spec, false)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	tok := fixture(t, "bert-uncased")
+	if spec, err = c.Choose(t.Context(), spec, Model{Tokenizer: tok}, nil); err != nil || spec.SequenceLen < minSequenceLen(tok) {
+		t.Errorf("sequence_len %d, error %v; want at least %d", spec.SequenceLen, err, minSequenceLen(tok))
+	}
+}

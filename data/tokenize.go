@@ -105,11 +105,16 @@ func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, exa
 	return t, nil
 }
 
+// minSequenceLen returns the length that has room for the special tokens, and for one token of each text of a pair.
+func minSequenceLen(tok *tokenizer.Tokenizer) int {
+	return max(2, specialTokensOf(tok, false).len()+1, specialTokensOf(tok, true).len()+2)
+}
+
 func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	n := t.spec.SequenceLen
 	masked := t.spec.TaskType == job.MaskedLM
 	needsEOS := types[schema.TypeText] && !masked || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq]
-	minLen := max(2, t.single.len()+1, t.double.len()+2)
+	minLen := minSequenceLen(t.tok)
 	switch {
 	case needsEOS && t.eos < 0:
 		return errors.New("the base model has no end-of-text token: add eos_token to its tokenizer_config.json; an encoder such as BERT cannot write text, only learn classes, numbers or task_type: masked_lm")
