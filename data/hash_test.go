@@ -17,7 +17,7 @@ func TestHashIncludesEveryField(t *testing.T) {
 	for i := range reflect.TypeFor[schema.Example]().NumField() {
 		var x schema.Example
 		name := reflect.TypeFor[schema.Example]().Field(i).Name
-		if name == "given" { // a part of Prompt
+		if name == "given" || name == "separator" { // a part of Prompt; how Record writes Labels
 			continue
 		}
 		change(t, reflect.ValueOf(&x).Elem().Field(i))

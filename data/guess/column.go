@@ -29,9 +29,16 @@ type Column struct {
 
 	numbers int             // values that are numbers
 	values  map[float64]int // how often each number occurs
+	hasUnit bool            // they are amounts of money, or percentages
+
+	minusOnes  []int // the records with -1
+	unlabelled bool  // the column has 0 and 1, and -1 for the records without labels
 
 	items    map[string]int // of each item of the lists
 	lengths  []int          // of each record's list; 0 if it has none
+	whole    map[string]int // of each list, by its joined items
+	spans    bool           // an item is a labelled part of a text
+	tagged   bool           // another column has a label for each word
 	nested   bool           // a value is binary, or a list of lists or objects
 	dayFirst bool           // 01/02/2024 is in February
 }
@@ -48,7 +55,7 @@ func profile(all []records.Record) (list columns) {
 			return
 		}
 		if byName[name] == nil {
-			byName[name] = &Column{Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{}}
+			byName[name] = &Column{Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{}, whole: map[string]int{}}
 			list = append(list, byName[name])
 		}
 		byName[name].add(value, all[row], row)
@@ -64,6 +71,8 @@ func profile(all []records.Record) (list columns) {
 	}
 	list.findTags()
 	list.findRepeatedTexts()
+	list.findTagsOfTexts(all)
+	list.findFlags(len(all))
 	return list
 }
 
@@ -88,17 +97,24 @@ func (c *Column) add(value any, r records.Record, row int) {
 	if x, ok := r.Number(c.Name); ok {
 		c.numbers++
 		c.values[x]++
+		c.hasUnit = c.hasUnit || r.Unit(c.Name) != ""
+		if x == -1 {
+			c.minusOnes = append(c.minusOnes, row)
+		}
 	}
 }
 
 func (c *Column) addList(items []any, row int) {
 	c.lists++
 	c.lengths = append(append(c.lengths, make([]int, row-min(row, len(c.lengths)))...), len(items))
+	var cells []string
 	for _, item := range items {
 		cell := records.Text(item)
+		cells, c.spans = append(cells, cell), c.spans || isSpan(item)
 		c.items[cell]++
 		c.nested = c.nested || cell == "" && item != "" && item != nil
 	}
+	c.whole[strings.Join(cells, "\n")]++
 }
 
 // countWords counts the words of a text. Scripts without spaces have one for every two characters.
@@ -156,7 +172,7 @@ func (c *Column) suits(typ string) bool {
 
 // isFlag reports whether the column has only 0 and 1, or false and true.
 func (c *Column) isFlag() bool {
-	return c.Kind == Class && c.share(func(cell string) bool {
+	return c.unlabelled || c.Kind == Class && c.share(func(cell string) bool {
 		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
 	}) == 1
 }

@@ -63,7 +63,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	if whole := strings.Join(d.Input, ","); t.column(whole) != nil { // a name with a comma
 		d.Input = []string{whole}
 	}
-	if err := t.checkNames(d); err != nil {
+	if err := cmp.Or(t.checkNames(d), t.checkEntities(d)); err != nil {
 		return r, err
 	}
 	if r.Dataset, r.Guessed, err = t.completeLike(d); err != nil {

@@ -13,7 +13,7 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 	texts := free.texts()
 	switch typ {
 	case schema.TypeTokenCls:
-		texts = free.where(func(c *Column) bool { return c.Kind == Words }).prefer(said(text))
+		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(said(text))
 	case schema.TypeText, "completion":
 		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
 	}

@@ -1,6 +1,7 @@
 package guess
 
 import (
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,8 +55,17 @@ func (c *Column) kind() Kind {
 		return Date
 	case float64(c.numbers) >= mostly*float64(c.filled):
 		return c.kindOfNumbers()
+	case c.hasPlaceholders() && c.kindOfNumbers() == Number:
+		return Number
 	}
 	return c.kindOfStrings()
+}
+
+// hasPlaceholders reports whether most values are numbers, and the others a few words such as "unknown", or amounts in
+// another unit.
+func (c *Column) hasPlaceholders() bool {
+	const fewWords = 3
+	return 2*c.numbers >= c.filled && len(c.values) > fewWords && !c.says(text|question|answer) && (c.hasUnit || len(c.counts)-len(c.values) <= fewWords)
 }
 
 func (c *Column) kindOfLists() Kind {
@@ -70,6 +80,10 @@ func (c *Column) kindOfLists() Kind {
 		return Empty
 	case c.says(text) && words <= items:
 		return Words
+	case len(c.whole) == 1 && c.filled > 1 && !c.says(choices|answer):
+		return Constant
+	case letters && c.hasUsualList() && !c.hasPlainName():
+		return List
 	case len(c.items) <= min(manyClasses, max(items/3, fewClasses)) && words <= classWords*items && !c.says(choices|answer) || c.says(label|target):
 		return Labels
 	case !letters:
@@ -78,6 +92,16 @@ func (c *Column) kindOfLists() Kind {
 		return Words
 	}
 	return List
+}
+
+// hasUsualList reports whether nearly all records have the same several items, such as the letters of a question's choices.
+func (c *Column) hasUsualList() bool {
+	for items, n := range c.whole {
+		if 10*n >= 9*c.filled && strings.Count(items, "\n") > 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // findTags marks the lists of labels that are in each record as long as a list of words.
@@ -117,10 +141,12 @@ func (c *Column) kindOfNumbers() Kind {
 	switch isTarget := c.says(label | target); {
 	case !whole && c.hasSections():
 		return Class
-	case !whole:
+	case !whole || c.hasUnit:
 		return Number
 	case c.says(key):
 		return ID
+	case c.areFarApart():
+		return Number
 	case n <= fewClasses && (c.repeats(2) || isTarget && high <= fewClasses && low >= -1):
 		return Class
 	case n == c.numbers && !isTarget && (isDense || low >= 1e6):
@@ -129,6 +155,21 @@ func (c *Column) kindOfNumbers() Kind {
 		return Class
 	}
 	return Number
+}
+
+// areFarApart reports whether whole numbers are amounts, however few they are: they have wide gaps, and are called an
+// amount, or are large and round. The codes of categories may be so too.
+func (c *Column) areFarApart() bool {
+	low, high, _ := c.span()
+	if n := float64(len(c.values)); n < 3 || high-low < 10*(n-1) {
+		return false
+	}
+	for x := range c.values {
+		if math.Mod(x, 100) != 0 {
+			return c.says(amount)
+		}
+	}
+	return c.says(amount) || high >= 1000 && (c.says(label) || !c.says(target))
 }
 
 // hasSections reports whether the numbers are those of sections: 1.1 and 1.10 are two of them.
@@ -172,8 +213,9 @@ func (c *Column) hasSeveralLabels() bool {
 		return false
 	}
 	cells, several, words := map[string]int{}, 0, 0 // cells: the different ones that a label is in
+	separator := schema.SeparatorOf(c.counts)
 	for cell, n := range c.counts {
-		labels, _ := schema.SplitLabels(cell)
+		labels, _ := separator.Labels(cell)
 		for _, name := range labels {
 			if cells[name]++; cells[name] == 1 {
 				words += countWords(name)

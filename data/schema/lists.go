@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -9,7 +10,7 @@ import (
 )
 
 // ListIn returns the items of a cell with a list. That is a list itself, or a text as JSON, Python or NumPy write one:
-// ["a", "b"], ['a', 'b'], ('a',), {'a', 'b'}, ['a' 'b'], [1 2] or [a, b].
+// ["a", "b"], ['a', 'b'], ('a',), {'a', 'b'}, ['a' 'b'], [1 2], [a, b], [np.str_('a')] or set().
 func ListIn(cell any) (items []any, ok bool) {
 	if items, ok := records.ListOf(cell); ok {
 		return items, true
@@ -18,7 +19,13 @@ func ListIn(cell any) (items []any, ok bool) {
 	if text = strings.TrimSpace(text); len(text) < 2 {
 		return nil, false
 	}
+	if text == "set()" {
+		return nil, true
+	}
 	inner := strings.TrimSpace(text[1 : len(text)-1])
+	if strings.Contains(inner, "np.") {
+		inner = numpyScalar.ReplaceAllString(inner, "$1")
+	}
 	switch brackets := text[:1] + text[len(text)-1:]; {
 	case brackets != "[]" && brackets != "()" && brackets != "{}":
 		return nil, false
@@ -29,6 +36,9 @@ func ListIn(cell any) (items []any, ok bool) {
 	}
 	return nil, false
 }
+
+// numpyScalar is an item of a list as NumPy 2 writes it: np.str_('a'), np.int64(3).
+var numpyScalar = regexp.MustCompile(`\bnp\.(?:str_|u?int\d+|float\d+)\(('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|[^()]*)\)`)
 
 func isQuote(b byte) bool { return b == '\'' || b == '"' }
 

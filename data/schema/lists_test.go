@@ -10,11 +10,17 @@ import (
 	"carillon/job"
 )
 
+// splitAlone returns the labels of a column's only cell.
+func splitAlone(cell any) ([]string, bool) {
+	text, _ := cell.(string)
+	return SeparatorOf(map[string]int{text: 1}).Labels(cell)
+}
+
 func TestSplitLabels(t *testing.T) {
 	for want, cells := range map[string][]any{
-		"a+b":     {"a, b", "b|a", "a;b;", " a ,b,a", "['a','b']", `["b", "a"]`, "['a' 'b']", "{'a', 'b'}", "('a', 'b')", "[a, b]", []any{"b", " a"}},
-		"":        {"", " ", "[]", "[ ]", nil, []any{}},
-		"0+3":     {"[0, 3]", "[0 3]", "[0. 3.]", "0,3.0", []any{json.Number("3"), json.Number("0")}},
+		"a+b":     {"a, b", "b|a", "a;b;", " a ,b,a", "['a','b']", `["b", "a"]`, "['a' 'b']", "{'a', 'b'}", "('a', 'b')", "[a, b]", "<a><b>", `[np.str_('a'), np.str_("b")]`, []any{"b", " a"}},
+		"":        {"", " ", "[]", "[ ]", "set()", nil, []any{}},
+		"0+3":     {"[0, 3]", "[0 3]", "[np.int64(0), np.int64(3)]", "[0. 3.]", "0,3.0", []any{json.Number("3"), json.Number("0")}},
 		"3":       {json.Number("3")},
 		"a, b+c":  {"a, b|c", "['a, b', 'c']"},
 		"it's+é":  {`["it's", 'é']`, `['it\'s', '\xe9']`},
@@ -23,7 +29,7 @@ func TestSplitLabels(t *testing.T) {
 		"refused": {"['a', 'b", `[["a"]]`, `{"a": 1}`, []any{nil}},
 	} {
 		for _, cell := range cells {
-			labels, ok := SplitLabels(cell)
+			labels, ok := splitAlone(cell)
 			if got := map[bool]string{true: strings.Join(labels, "+"), false: "refused"}[ok]; got != want {
 				t.Errorf("%#v: %q, want %q", cell, got, want)
 			}
@@ -37,8 +43,8 @@ func FuzzSplitLabels(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, cell string) {
-		labels, _ := SplitLabels(cell)
-		if again, ok := SplitLabels(anyOf(labels)); !ok || !slices.Equal(again, labels) {
+		labels, _ := splitAlone(cell)
+		if again, ok := splitAlone(anyOf(labels)); !ok || !slices.Equal(again, labels) {
 			t.Errorf("%q has %q, and these have %q", cell, labels, again)
 		}
 	})
@@ -56,6 +62,14 @@ func TestRecordsWithListsOfLabels(t *testing.T) {
 		{sets, `{"text":"x","labels":[1]} {"text":"x","labels":[0,1]}`, `[] ["0" "1"] []`},
 		{sets, `{"text":"x","labels":"a"} {"text":"x"}`, `x.jsonl:2: no field "labels"`},
 		{sets, `{"text":"x","labels":"NA"}`, `field "labels" is NA`},
+		{sets, `{"text":"x","labels":"a|b, c"} {"text":"x","labels":"b, c"}`, `[] ["b, c"] []`},
+		{sets, `{"text":"x","labels":"a"} {"text":"x","labels":"b"} {"text":"x","labels":"b a"}`, `[] ["a" "b"] []`},
+		{sets, `{"text":"x","labels":"a"} {"text":"x","labels":"b a"}`, `[] ["b a"] []`},
+		{columns, `{"text":"x","a":"","b":1}`, `[] ["b"] ["a"]`},
+		{columns, `{"text":"x","a":-1,"b":"-1.0"}`, `all labels are -1`},
+		{words, `{"tokens":"a b","tags":"B-X,O"}`, `["a" "b"] ["B-X" "O"] []`},
+		{words, `{"tokens":"a b","tags":"B-X, O"}`, `["a" "b"] ["B-X" "O"] []`},
+		{words, `{"tokens":"a ,","tags":"DT ,"}`, `["a" ","] ["DT" ","] []`},
 		{columns, `{"text":"x","a":"","b":0}`, `field "a" has no value`},
 		{sets, `{"text":"x","labels":{"a":1}}`, `field "labels" is an object, want a list of labels`},
 		{columns, `{"text":"x","a":"1","b":false}`, `[] ["a"] ["b"]`},

@@ -8,20 +8,17 @@ import (
 	"carillon/data/records"
 )
 
-// labelSeparators stand between the labels in a text. Only the first that a text has separates them.
-const labelSeparators = "|;,"
-
-// SplitLabels returns the labels in a cell, sorted and each once. The cell is a list (see ListIn), a text such as
-// "a, b", "a|b" or "a;b", or a single label. An empty cell, or null, has none. ok is false for anything else: an object,
+// Labels returns the labels in a cell, sorted and each once. The cell is a list (see ListIn), a text with
+// s between the labels, or a single label. An empty cell, or null, has none. ok is false for anything else: an object,
 // a list of lists, or a list of quoted labels that is cut short.
-func SplitLabels(cell any) (labels []string, ok bool) {
+func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	items, isList := ListIn(cell)
 	switch text, isText := cell.(string); {
 	case isList || cell == nil:
 	case isText && beginsList(text):
 		return nil, false
 	case isText:
-		items = anyOf(splitAtSeparator(text))
+		items = anyOf(s.split(text))
 	default:
 		items = []any{cell}
 	}
@@ -36,25 +33,17 @@ func beginsList(text string) bool {
 	return len(text) > 1 && (text[0] == '[' || text[0] == '{') && (isQuote(text[1]) || text[1] == '[' || text[1] == '{')
 }
 
-func splitAtSeparator(text string) []string {
-	for _, separator := range labelSeparators {
-		if strings.ContainsRune(text, separator) {
-			return strings.Split(text, string(separator))
-		}
-	}
-	return []string{text}
-}
-
 // labelFlags says where records have a 0 or a 1 for each label. It is empty if they name their labels.
 type labelFlags struct {
 	names  []string // of the labels
 	inList bool     // the flags are the items of one field, and names their places; else names are fields
+	ticked []string // the fields in which an empty cell is a 0
 }
 
 // findFlags returns the flags of the first records: several fields, or lists of one length that have only 0 and 1.
 func findFlags(field string, first []records.Record) labelFlags {
 	if columns := labelColumns(field, first); len(columns) > 1 {
-		return labelFlags{names: columns}
+		return labelFlags{names: columns, ticked: tickedColumns(columns, first)}
 	}
 	f := labelFlags{inList: true}
 	for _, r := range first {
@@ -68,6 +57,27 @@ func findFlags(field string, first []records.Record) labelFlags {
 		}
 	}
 	return f
+}
+
+// tickedColumns returns the columns that have a 1 or nothing. One without any value counts if no other has a 0.
+func tickedColumns(columns []string, all []records.Record) []string {
+	has := func(column string, flag bool) bool {
+		return slices.ContainsFunc(all, func(r records.Record) bool {
+			value, _ := records.LookUp(r.Fields, column)
+			on, err := isOn(value)
+			return err == nil && on == flag
+		})
+	}
+	ticked := slices.DeleteFunc(slices.Clone(columns), func(column string) bool { return has(column, false) })
+	if len(ticked) == len(columns) {
+		return ticked
+	}
+	return slices.DeleteFunc(ticked, func(column string) bool { return !has(column, true) })
+}
+
+// areUnlabelled reports whether all flags of a record are -1, as in the test data of Kaggle's toxic comments.
+func areUnlabelled(flags []any) bool {
+	return len(flags) > 0 && !slices.ContainsFunc(flags, func(value any) bool { name, _ := className(value); return name != "-1" })
 }
 
 func isNoFlag(value any) bool { _, err := isOn(value); return err != nil }
@@ -111,7 +121,8 @@ func (p *rowParser) multiLabel(x *Example) {
 		cell = p.label()
 	}
 	var ok bool
-	if x.Labels, ok = SplitLabels(cell); !ok {
+	x.separator = p.separator
+	if x.Labels, ok = p.separator.forKnown(p.Classes, cell).Labels(cell); !ok {
 		p.fail(`field %q is %s, want a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
 	}
 }
@@ -127,11 +138,17 @@ func (p *rowParser) cell(name string) any {
 
 // flaggedLabels returns the labels that the record marks with 1, sorted, and those with 0.
 func (p *rowParser) flaggedLabels() (present, absent []string) {
-	for i, value := range p.flagValues() {
+	values := p.flagValues()
+	if areUnlabelled(values) {
+		p.lack("all labels are -1, want 0 or 1")
+	}
+	for i, value := range values {
 		name := p.flags.names[i]
 		switch on, err := isOn(value); {
 		case err != nil && p.flags.inList:
 			p.fail("field %q, item %d: %w", p.fields[keyLabel], i+1, err)
+		case records.Missing(value) && slices.Contains(p.flags.ticked, name):
+			absent = append(absent, name)
 		case err != nil && records.Missing(value):
 			p.lack("field %q has no value, want 0 or 1", name)
 		case err != nil:

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -138,7 +139,9 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	case TypeRegression:
 		other.Value = p.number()
 	case TypeMultiLabel:
-		other.Labels, ok = SplitLabels(p.cell(column))
+		cell := p.cell(column)
+		own := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
+		other.Labels, ok = cmp.Or(own, x.separator).forKnown(x.Labels, cell).Labels(cell)
 		return other, ok && p.err == nil
 	case TypeTokenCls:
 		other.Labels = p.tags()

@@ -46,8 +46,9 @@ type Example struct {
 	From      string // file and line, for errors
 	HeldOut   bool
 
-	Record records.Record // the example's source record
-	given  string         // Alpaca's instruction and input, without the prompt around them
+	Record    records.Record // the example's source record
+	given     string         // Alpaca's instruction and input, without the prompt around them
+	separator Separator      // of Labels in the record
 }
 
 // Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
@@ -79,6 +80,7 @@ type Schema struct {
 
 	rolesToTrain []string   // roles of chat templates; none: the assistant
 	flags        labelFlags // multi_label
+	separator    Separator  // multi_label
 
 	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
 	Classes []string
@@ -117,6 +119,7 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 	}
 	if s.typ == TypeMultiLabel {
 		s.flags = findFlags(s.fields[keyLabel], all)
+		s.separator = findSeparator(s.fields[keyLabel], all)
 	}
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err

@@ -25,12 +25,14 @@ func (p *rowParser) list(key string) ([]any, bool) {
 	return ListIn(value)
 }
 
-// items returns the items of a part that is a list, or a text with white space between them.
+// items returns the items of a part that is a list, or a text with white space between them; for labels see SplitTags.
 func (p *rowParser) items(key string) []any {
 	value := p.value(key)
 	items, isList := p.list(key)
 	switch text, isText := value.(string); {
 	case isList:
+	case isText && !beginsList(text) && key == keyLabel:
+		items = anyOf(SplitTags(text))
 	case isText && !beginsList(text):
 		items = anyOf(strings.Fields(text))
 	default:
