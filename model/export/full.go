@@ -77,7 +77,7 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
+		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
 			return err
 		}
 		return writeStopTokens(tmp)
