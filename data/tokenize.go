@@ -36,7 +36,7 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 		b.add(x, all[i])
 	}
 	rows, report := b.finish()
-	report.ContextLength, report.ModelWarnings = limit, slices.Concat(report.ModelWarnings, m.unknownWarnings(c.examples, all))
+	report.ContextLength, report.ModelWarnings = limit, slices.Concat(report.ModelWarnings, m.unknownWarnings(c.examples, all), m.layoutWarnings(c.examples))
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}

@@ -1,0 +1,39 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// layouts are kinds of white space, and what a tokenizer that loses them, such as T5's, reads instead.
+var layouts = []struct{ name, text, instead string }{
+	{"line breaks", "\n", " "}, {"indentation", "\n  ", "\n "}, {"tabs", "\t", " "},
+}
+
+// layoutWarnings warns of white space in the targets that the model cannot learn to write.
+func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
+	if t.spec.TaskType != job.Seq2SeqLM && t.spec.TaskType != job.CausalLM {
+		return nil
+	}
+	var lost []string
+	affected := map[int]bool{}
+	for _, l := range layouts {
+		if !slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.instead+"a", nil)) {
+			continue
+		}
+		for i, x := range examples {
+			if _, _, answer, _ := x.Question(); strings.Contains(strings.TrimSpace(answer+x.Text), l.text) {
+				affected[i], lost = true, slices.Compact(append(lost, l.name))
+			}
+		}
+	}
+	if lost == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d of %d targets have %s, which the tokenizer loses, so the model cannot learn to write them; replace them by a mark, or take another base model",
+		len(affected), len(examples), strings.Join(lost, " or "))}
+}
