@@ -23,6 +23,7 @@ type Report struct {
 
 	Task, Method, Balance string // task_type, method and balance of the recipe
 	SequenceLen           int
+	Truncates             bool    // excess_length_strategy is truncate
 	MaxTargetLength       int     // max_target_length, for seq2seq_lm
 	MLMProbability        float64 // mlm_probability, for masked_lm
 
@@ -83,7 +84,7 @@ type Source struct {
 	BadRowErrors []string         // the first few errors
 	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
 	Incomplete   []records.Record // left out, because a value that an example needs is missing
-	Classes      []string         // the file's own names of its classes, by number
+	Classes      []string         // the file's own names of its classes, by number, or its columns of 0 and 1
 	Notes        []string         // what was decided about its files and cells
 }
 
@@ -169,7 +170,7 @@ func (r Report) whyEmpty() string {
 	if r.OverlapDropped {
 		add(r.Overlap, "removed by remove_overlap, because their input is held out too")
 	}
-	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it", r.limits(), r.LongestLeftOut)
+	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it%s", r.limits(), r.LongestLeftOut, r.whyNotCut())
 	add(r.Unusable, "unusable, the first: %s", r.FirstUnusable)
 	return strings.Join(reasons, ", ")
 }

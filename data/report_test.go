@@ -43,6 +43,13 @@ warning: more than half of the computed tokens are padding: consider length_buck
 	}
 }
 
+func TestWhoTruncatesIsNotToldToTruncate(t *testing.T) {
+	r := Report{Examples: 50, Dropped: 50, SequenceLen: 64, Truncates: true}
+	if got := strings.Join(r.Warnings(), "\n"); strings.Contains(got, "excess_length_strategy") || !strings.Contains(got, "no room for the answer") {
+		t.Error(got)
+	}
+}
+
 func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 	for _, tt := range []struct {
 		dropped, truncated, context int

@@ -32,6 +32,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	report.Balance = spec.Balance
 	report.Scale = spec.TargetScale
 	report.SequenceLen = spec.SequenceLen
+	report.Truncates = spec.ExcessLengthStrategy == "truncate"
 	report.MaxTargetLength = spec.MaxTargetLength
 	report.MLMProbability = spec.MLMProbability
 	for _, name := range spec.Labels {

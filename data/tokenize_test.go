@@ -120,7 +120,7 @@ func TestTokenize(t *testing.T) {
 		{"drop", long, job.Spec{SequenceLen: 6}, []string{"[a]b<end>"},
 			Report{Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, PaddedTokens: 6, LongestAnswer: 2, Dropped: 2, LongestLeftOut: 8}},
 		{"truncate", long, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "truncate"}, []string{"[a][b][c]def", "[a]b<end>"},
-			Report{Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, PaddedTokens: 12, Dropped: 1, LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8}},
+			Report{Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, PaddedTokens: 12, Dropped: 1, LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8}},
 		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5, PaddedTokens: 20, TextBytes: 13}},

@@ -79,7 +79,18 @@ func (r Report) lessTooLong() string {
 	if r.SequenceLen == r.ContextLength {
 		return "the base model takes no more, so shorten or divide them, or take another"
 	}
+	if r.Truncates {
+		return "raise it, or shorten them" + r.whyNotCut()
+	}
 	return "raise it, or set excess_length_strategy"
+}
+
+// whyNotCut explains why examples are dropped although the recipe truncates, or returns "".
+func (r Report) whyNotCut() string {
+	if !r.Truncates || r.Dropped == 0 {
+		return ""
+	}
+	return " (truncate cuts the end, so an example whose prompt leaves no room for the answer is dropped)"
 }
 
 func (r Report) lessPadding() string {
