@@ -43,13 +43,13 @@ func (c *Corpus) listedLabels() map[string]string {
 }
 
 // NameLabelLists is NameClasses for multi_label and token_cls.
-func (c *Corpus) NameLabelLists(names []string) {
+func (c *Corpus) NameLabelLists(names []string) bool {
 	found := map[string]bool{}
 	for label := range c.listedLabels() {
 		found[label] = true
 	}
 	if !areNumbered(found, len(names)) || slices.ContainsFunc(names, isNumber) {
-		return
+		return false
 	}
 	for _, x := range c.examples {
 		for _, list := range [][]string{x.Labels, x.Absent} {
@@ -59,6 +59,7 @@ func (c *Corpus) NameLabelLists(names []string) {
 			}
 		}
 	}
+	return len(found) > 0
 }
 
 // labelListWarnings returns the Warnings about the labels of multi_label and token_cls.

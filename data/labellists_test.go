@@ -53,3 +53,14 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 		t.Errorf("no warning of numbers:\n%s", withWarnings(report))
 	}
 }
+
+func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
+	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: job.MultiLabel, FieldLabel: "z,a"}}}
+	c, err := Load(t.Context(), spec, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if spec, err = c.Resolve(spec, false); err != nil || !slices.Equal(spec.Labels, []string{"z", "a"}) {
+		t.Errorf("labels %q, %v", spec.Labels, err)
+	}
+}

@@ -35,34 +35,37 @@ func (c *Corpus) dropUnlabelled(labels []string) {
 
 // NameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
 // has only numbers, from 0. Labels also replace a file's own names, by number, if they are as many and all differ.
-func (c *Corpus) NameClasses(labels []string) {
-	c.renameFileClasses(labels)
+// It reports whether it has replaced any.
+func (c *Corpus) NameClasses(labels []string) bool {
+	renamed := c.renameFileClasses(labels)
 	found := map[string]bool{}
 	for _, x := range c.examples {
 		found[x.Label] = true
 	}
 	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, func(name string) bool { return found[name] || isNumber(name) }) {
-		return
+		return renamed
 	}
 	for i, x := range c.examples {
 		number, _ := strconv.Atoi(x.Label)
 		c.examples[i].Label = labels[number]
 	}
+	return true
 }
 
-func (c *Corpus) renameFileClasses(labels []string) {
+func (c *Corpus) renameFileClasses(labels []string) (renamed bool) {
 	own := c.fileClasses()
 	isShared := func(name string) bool {
 		return slices.ContainsFunc(labels, func(label string) bool { return spellingKey(label) == spellingKey(name) })
 	}
 	if len(own) != len(labels) || slices.ContainsFunc(own, isShared) {
-		return
+		return false
 	}
 	for i, x := range c.examples {
 		if number := slices.Index(own, x.Label); number >= 0 {
-			c.examples[i].Label = labels[number]
+			c.examples[i].Label, renamed = labels[number], true
 		}
 	}
+	return renamed
 }
 
 // fileClasses returns the names that the first data set's file has for its classes, by number, or nil.

@@ -89,6 +89,9 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 	}
 	c.schema, c.source.Reading, c.source.Dataset = reading.Schema, reading, reading.Schema.Dataset(d)
 	c.source.Classes = good[0].Classes(c.source.FieldLabel)
+	if columns := schema.OutputColumns(c.source.FieldLabel, good); c.source.Type == schema.TypeMultiLabel && len(columns) > 1 {
+		c.source.Classes = columns
+	}
 	c.schema.Classes = slices.Concat(labels, c.source.Classes)
 	if c.splitBy = reading.Column(o.SplitBy); o.SplitBy != "" && c.splitBy == nil {
 		return fmt.Errorf("split_by: %s; it is an object: want a column of texts, numbers or dates", o.SplitBy)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"carillon/data"
 	"carillon/data/guess"
@@ -12,6 +13,7 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model"
+	"carillon/run"
 )
 
 // Data is records with known answers.
@@ -99,17 +101,39 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 	for _, note := range c.Notes() {
 		m.loader.env.Note(note)
 	}
-	if m.Task == job.SeqCls {
-		c.NameClasses(m.Labels)
-	}
-	if job.HasLabelLists(m.Task) { // numbers in the file may be in another order than the model's
-		c.NameLabelLists(spec.Labels)
-		c.NameLabelLists(m.Labels)
-	}
+	m.nameLabels(c, spec.Labels)
 	if spec.Input = m.Input; !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}
 	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
+}
+
+// nameLabels replaces numbers in a file by the given labels. Without those it must assume the model's order, and says so.
+func (m *Model) nameLabels(c *data.Corpus, given []string) {
+	name := c.NameLabelLists
+	if m.Task == job.SeqCls {
+		name = c.NameClasses
+	}
+	if !job.HasLabels(m.Task) {
+		return
+	}
+	if name(given); name(m.Labels) && m.Labels[0] != "LABEL_0" { // such names say no more than numbers
+		m.loader.env.Emit(run.Warning{Text: "the file numbers its labels, and they are read in the model's order: " + numberedLabels(m.Labels) +
+			"; if the file has another order, set labels to the names in that order"})
+	}
+}
+
+// numberedLabels returns the first labels with their numbers: "0 = bad, 1 = good".
+func numberedLabels(labels []string) string {
+	const shown = 20
+	var all []string
+	for i, label := range labels[:min(shown, len(labels))] {
+		all = append(all, fmt.Sprintf("%d = %s", i, label))
+	}
+	if len(labels) > shown {
+		all = append(all, "…")
+	}
+	return strings.Join(all, ", ")
 }
 
 // readAsTrained reads a spec's only data set for the model's task, if possible with the columns of its training data.

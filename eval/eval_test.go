@@ -91,3 +91,21 @@ func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 		}
 	}
 }
+
+func TestNumbersInAFileAreReadInAKnownOrder(t *testing.T) {
+	var warned string
+	env.OnEvent = func(e run.Event) {
+		if w, ok := e.(run.Warning); ok {
+			warned += w.Text
+		}
+	}
+	defer func() { env.OnEvent = nil }()
+	m, d := open(t, "bad", "good"), job.Dataset{Path: file(t, "a.csv", "text,label\nx,0\ny,1\n")}
+	m.Labels = []string{"bad", "good"} // the adapter has no names
+	if got := must(m.ReadFile(t.Context(), d, "labels=good,bad")).Examples[0].Label; got != "good" || warned != "" {
+		t.Errorf("with labels, 0 is %s; warning %q", got, warned)
+	}
+	if got := must(m.ReadFile(t.Context(), d)).Examples[0].Label; got != "bad" || !strings.Contains(warned, "0 = bad, 1 = good") {
+		t.Errorf("without labels, 0 is %s; warning %q", got, warned)
+	}
+}
