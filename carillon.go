@@ -15,6 +15,7 @@ import (
 
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/translate"
 	"carillon/launch"
 	"carillon/plan"
 	"carillon/run"
@@ -30,6 +31,12 @@ func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 // NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. The columns that data does not
 // name, the task and all other settings are left to Plan.
 func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
+
+// Import converts the text of a recipe of Axolotl or LLaMA-Factory, from the file at path, and says what became of each
+// key (docs/import.md). It reads the data that is on this machine, and may fetch the base model's tokenizer.
+func (e Env) Import(ctx context.Context, path string, text []byte) (recipe []byte, notes []translate.Note, err error) {
+	return plan.Import(ctx, run.Env(e), path, text)
+}
 
 // Plan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and refuses what could
 // not be trained.

@@ -35,7 +35,9 @@ func importRecipe(cmd *cobra.Command, path, out string) error {
 	if err != nil {
 		return err
 	}
-	recipe, notes, err := translate.Recipe(path, text)
+	env, v := envFlags{}.env(cmd)
+	recipe, notes, err := env.Import(cmd.Context(), path, text)
+	v.end()
 	if err != nil {
 		return err
 	}

@@ -176,7 +176,7 @@ func FuzzRecipe(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if result, _, err := Recipe("r.yaml", text); (err == nil) == (len(result) == 0) {
+		if result, _, err := Recipe("r.yaml", text, inMemory{}); (err == nil) == (len(result) == 0) {
 			t.Errorf("result %q with error %v", result, err)
 		}
 	})

@@ -21,8 +21,7 @@ var chatTemplates = []chatTemplate{
 	{both, "gemma", "", "gemma"},
 	{both, "alpaca", "", "alpaca"},
 	{both, "qwen3", "qwen3", ""},
-	{both, "qwen qwen_25", "qwen2.5", turns("<|im_start|>system\n%s<|im_end|>\n", "<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n",
-		"You are Qwen, created by Alibaba Cloud. You are a helpful assistant.")},
+	{both, "qwen qwen_25", "qwen2.5", chatML("You are Qwen, created by Alibaba Cloud. You are a helpful assistant.")},
 	{axolotl, "mistral_v1", "", "mistral"},
 	{both, "mistral mistral_v2v3 mistral_v3_tekken", "mistral", ""},
 	{llamaFactory, "llama2", "", "llama2"},
@@ -50,22 +49,55 @@ func turns(system, user, assistant, usualSystem string) string {
 
 var ownTemplate = harmless("the base model's own is used")
 
+// templateNamed returns the other program's chat template of a name, or the zero value.
+func (r *recipe) templateNamed(name string) chatTemplate {
+	for _, t := range chatTemplates {
+		if t.of&r.program != 0 && slices.Contains(strings.Fields(t.names), name) {
+			return t
+		}
+	}
+	return chatTemplate{}
+}
+
+// isOwnTemplate reports whether a name stands for the base model's own chat template.
+func (r *recipe) isOwnTemplate(name string) bool {
+	base, family := cmp.Or(textOf(r.top.from["model_name_or_path"]), textOf(r.top.from["base_model"])), r.templateNamed(name).family
+	return strings.HasPrefix(name, "tokenizer_default") || family != "" && strings.Contains(strings.ToLower(base), family)
+}
+
 // keepTemplate translates the name of a chat template.
 func (k key) keepTemplate(name string) Note {
-	var t chatTemplate
-	if i := slices.IndexFunc(chatTemplates, func(t chatTemplate) bool {
-		return t.of&k.program != 0 && slices.Contains(strings.Fields(t.names), name)
-	}); i >= 0 {
-		t = chatTemplates[i]
-	}
-	base := cmp.Or(textOf(k.top.from["model_name_or_path"]), textOf(k.top.from["base_model"]))
+	here := k.templateNamed(name).here
 	switch {
-	case strings.HasPrefix(name, "tokenizer_default"), t.family != "" && strings.Contains(strings.ToLower(base), t.family):
+	case k.isOwnTemplate(name):
 		return ownTemplate
-	case t.here == "":
+	case here == "":
 		return refused("this chat template is not known here; remove the key to use the base model's own")
 	}
-	return k.top.keep("chat_template", t.here, "")
+	return k.top.keep("chat_template", here, "")
+}
+
+// chatML returns the template ChatML with a system message for conversations without one.
+func chatML(usualSystem string) string {
+	return turns("<|im_start|>system\n%s<|im_end|>\n", "<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n", usualSystem)
+}
+
+// shareGPT translates the type sharegpt of Axolotl 0.4, whose key conversation names the template.
+func shareGPT(k key) Note {
+	if others, _ := k.chatChoices(); k.from["conversation"] != "chatml" || len(others) > 0 {
+		return refused("it is known only with conversation: chatml, for all conversations; or take type: chat_template, with field_messages: conversations and message_property_mappings: {role: from, content: value}")
+	}
+	if n := k.top.keep("chat_template", chatML("You are a helpful assistant."), ""); n.Fate == Refused {
+		return n
+	}
+	return k.keep("type", "sharegpt", "")
+}
+
+func conversation(k key) Note {
+	if k.from["type"] != "sharegpt" {
+		return harmless("only type sharegpt uses it")
+	}
+	return Note{Fate: Kept, Here: "chat_template"}
 }
 
 // choice is what some keys of Axolotl say about the chat template. Without a name, they say nothing.

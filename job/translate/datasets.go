@@ -33,6 +33,7 @@ func datasets(k key) Note {
 	for i, item := range listOf(k.value) {
 		from := item.(values)
 		s := k.dataset("datasets", fmt.Sprintf("%s[%d]", k.name, i), fmt.Sprintf("%s[%d]", k.name, len(all)), from)
+		s.surveyAxolotl()
 		s.translate()
 		all = append(all, s.forEachFile()...)
 	}
@@ -53,7 +54,12 @@ func (s *section) forEachFile() (all []values) {
 }
 
 func datasetPath(k key) Note {
-	return k.keep("path", withRevision(k.value, k.from["revision"]), "")
+	var unread map[string]string
+	if k.from["type"] == "alpaca" {
+		const advice = "remove it from the data, or write the prompt as a type with the keys format and field_instruction"
+		unread = map[string]string{"system": advice, "context": advice, "history": advice}
+	}
+	return k.keepPath(withRevision(k.value, k.from["revision"]), unread)
 }
 
 // dataFiles accepts files of this machine: path is then a folder, or a file format as in load_dataset.
@@ -84,6 +90,10 @@ func split(k key) Note {
 		return harmless("it is the default")
 	case !splitName.MatchString(k.text()):
 		return refused("want one split, or a slice of it such as train[:10%%]; list a data set twice for two")
+	case k.namesFiles() && !isSlice(k.text()):
+		return harmless("files have no splits")
+	case k.namesFiles():
+		return k.keep("split", "train"+splitName.FindStringSubmatch(k.text())[1], "")
 	}
 	return k.keep("split", k.text(), "")
 }
@@ -94,6 +104,9 @@ var datasetTypes = map[string]string{"alpaca": "alpaca", "chat_template": "messa
 func datasetType(k key) Note {
 	if _, isOwn := k.value.(values); isOwn {
 		return promptFormat(k)
+	}
+	if k.value == "sharegpt" {
+		return shareGPT(k)
 	}
 	return oneOf("type", datasetTypes, "this prompt format is not known here, but type can have the keys format, field_instruction and field_output")(k)
 }

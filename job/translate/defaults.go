@@ -46,9 +46,16 @@ func (r *recipe) assumeDefaults() {
 	for _, a := range assumptions {
 		if value := a.value(r); a.of&r.program != 0 && value != nil && r.top.to[a.here] == nil {
 			r.top.to[a.here] = value
-			r.notes = append(r.notes, Note{Key: a.there, Value: short(value), Fate: Assumed, Here: a.here, Why: "the default of " + r.program.String()})
+			r.notes = append(r.notes, Note{Key: a.there, Value: short(value), Fate: Assumed, Here: a.here, Why: r.whyAssumed(a)})
 		}
 	}
+}
+
+func (r *recipe) whyAssumed(a assumption) string {
+	if a.here == "excess_length_strategy" && !r.pretrains() {
+		return "DIFFERS: LLaMA-Factory shortens prompt and answer; here the end is cut, and an example is dropped if its prompt leaves no room"
+	}
+	return "the default of " + r.program.String()
 }
 
 func always(value any) func(*recipe) any { return func(*recipe) any { return value } }

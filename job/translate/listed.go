@@ -1,11 +1,9 @@
 package translate
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 )
@@ -98,6 +96,9 @@ func (s *section) translateEntry() values {
 	if limit := s.top.from["max_samples"]; !isOff(limit) {
 		s.to["limit"] = limit
 	}
+	if s.namesFiles() {
+		s.survey("", s.filePath())
+	}
 	s.translate()
 	if s.pretrains() && s.to["field_text"] == nil {
 		s.to["field_text"] = "instruction" // the default of the column prompt
@@ -139,41 +140,37 @@ var usualColumns = []struct{ field, column, onlyType string }{
 	{"input", "query", "instruction"}, {"context", "query", "instruction"}, {"history", "history", "instruction"}, {"system", "system", ""}, {"tools", "tools", ""},
 }
 
-// fileName translates the file of an entry. It refuses one with a field that only Carillon would train on.
-func fileName(k key) Note {
-	path := filepath.Join(k.dataDir(), k.text())
-	if filepath.IsAbs(k.text()) {
-		path = k.text()
-	}
-	record := firstRecord(path)
-	columns, named := k.from["columns"].(values)
-	if !named && record["input"] != nil {
+// unnamedColumns returns the usualColumns that an entry does not name, each with what to do.
+func (s *section) unnamedColumns() map[string]string {
+	columns, named := s.from["columns"].(values)
+	if !named && (s.data.present["input"] > 0 || s.data.records == 0) {
 		columns = values{"query": "input"} // a default only if no column is named
 	}
+	unnamed := map[string]string{}
 	for _, c := range usualColumns {
-		if record[c.field] != nil && columns[c.column] == nil && !k.pretrains() && (c.onlyType == "" || k.to["type"] == c.onlyType) {
-			return refused("its field %s is used here, but not there; add \"%s\": \"%[1]s\" to the columns in %[3]s, or remove the field", c.field, c.column, infoFile)
+		if columns[c.column] == nil && !s.pretrains() && (c.onlyType == "" || s.to["type"] == c.onlyType) {
+			unnamed[c.field] = fmt.Sprintf("add %q: %q to the columns in %s, or remove the field", c.column, c.field, infoFile)
 		}
 	}
-	return k.keep("path", path, "")
+	return unnamed
 }
 
-// maxRecord is how many bytes of a file firstRecord reads.
-const maxRecord = 16 << 20
+// filePath returns the path of an entry's file.
+func (s *section) filePath() string {
+	name := fmt.Sprint(s.from["file_name"])
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(s.dataDir(), name)
+}
 
-// firstRecord returns the first object of a JSON array or of JSON lines, or nil. What is wrong with a file shows when it is read.
-func firstRecord(path string) (record values) {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return nil
+func fileName(k key) Note { return k.keepPath(k.filePath(), k.unnamedColumns()) }
+
+// toolsColumn accepts tools only with the base model's own chat template: the others here do not write them as there.
+func toolsColumn(k key) Note {
+	name := textOf(k.top.from["template"])
+	if hasTools := k.data.records == 0 || k.data.filled[k.text()] > 0; hasTools && name != "" && !k.isOwnTemplate(name) {
+		return refused("template %s cannot write tools here; remove the key template to use the base model's own, which must know tools", name)
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	in := bufio.NewReader(io.LimitReader(f, maxRecord))
-	if _, err := in.ReadSlice('{'); err != nil || in.UnreadByte() != nil || json.NewDecoder(in).Decode(&record) != nil {
-		return nil
-	}
-	return record
+	return fixedColumn(k)
 }

@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 )
@@ -11,6 +12,25 @@ import (
 type format values
 
 func (f format) get(name, otherwise string) string { return cmp.Or(textOf(f[name]), otherwise) }
+
+// format returns a format for the section's data. As in Axolotl, records without the field of the system message get system_prompt.
+func (s *section) format(keys values) format {
+	f := format(maps.Clone(keys))
+	switch name := f.get("field_system", "system"); {
+	case s.data.present[name] > 0:
+		f["field_system"] = name
+	case s.data.records > 0:
+		delete(f, "field_system")
+	}
+	return f
+}
+
+// fitsAll reports whether one template writes the system messages of all records as Axolotl does, which leaves out
+// system_format around an empty one.
+func (f format) fitsAll(data Survey) bool {
+	name := f.get("field_system", "")
+	return name == "" || data.filled[name] == data.records || data.present[name] == data.records && f.get("system_format", "{system}") == "{system}"
+}
 
 // hasInput reports whether the records have an input beside their instruction.
 func (f format) hasInput() bool {
@@ -63,7 +83,10 @@ func fill(text string, with map[string]string) (_ string, err error) {
 
 // promptFormat translates a type that has keys.
 func promptFormat(k key) Note {
-	f := format(k.value.(values))
+	f := k.format(k.value.(values))
+	if !f.fitsAll(k.data) {
+		return refused("only some records have a system message in the field %s, and all get one template; want two data sets", f["field_system"])
+	}
 	template, err := f.template()
 	if err != nil {
 		return refused("%v", err)
@@ -78,7 +101,7 @@ func promptFormat(k key) Note {
 
 // promptPart says what became of a key of a format, which promptFormat has translated as a whole.
 func promptPart(k key) Note {
-	f := format(k.from)
+	f := k.format(k.from)
 	turn, text := f.turn()
 	switch _, isText := k.value.(string); {
 	case !isText:
@@ -89,6 +112,8 @@ func promptPart(k key) Note {
 		return refused("all records get one template; remove this key to use format for all, or make two data sets")
 	case strings.HasSuffix(k.name, "format") && k.name != "system_format" && k.name != turn:
 		return harmless(turn + " is used for all records")
+	case k.name == "field_system" && f["field_system"] == nil:
+		return harmless("no record has this field")
 	case k.name == "system_prompt" && f["field_system"] != nil:
 		return harmless("field_system decides")
 	case k.name == "system_format" && f.system() == "":

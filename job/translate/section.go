@@ -23,6 +23,7 @@ type section struct {
 	from values
 	to   values // the result: the recipe, or a data set of it
 	here string // the path of to in the result
+	data Survey // of a data set's files
 }
 
 // key is a key with a value.

@@ -54,6 +54,7 @@ func (p program) String() string {
 type recipe struct {
 	program program
 	path    string
+	files   Files
 	lines   map[string]int // of keys, by their paths
 	top     *section
 	notes   []Note
@@ -62,11 +63,12 @@ type recipe struct {
 // Recipe translates the text of a recipe in the file at path. It returns a note for each key that has a value, and for each
 // default that it writes. If keys are Refused there is no result, and the error has a line for each. Whether the values in
 // the result are valid is for job.Parse to find.
-func Recipe(path string, text []byte) (result []byte, notes []Note, err error) {
+func Recipe(path string, text []byte, files Files) (result []byte, notes []Note, err error) {
 	r, err := read(path, text)
 	if err != nil {
 		return nil, nil, job.BadInput(fmt.Errorf("%s: %w", path, err))
 	}
+	r.files = files
 	r.top.translate()
 	if err := r.refusals(); err != nil {
 		return nil, r.notes, job.BadInput(err)

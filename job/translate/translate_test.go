@@ -26,8 +26,27 @@ const info = `{
 	"pictures": {"file_name": "a.json", "columns": {"images": "images"}},
 	"drawn": {"file_name": "a.json", "num_samples": 5},
 	"swapped": {"file_name": "a.json", "formatting": "sharegpt", "tags": {"user_tag": "gpt"}},
+	"lines": {"file_name": "a.txt", "columns": {"prompt": "text"}},
 	"script": {"script_url": "a"}
 }`
+
+// inMemory has the records of some files, and a base model whose end of text is </s>.
+type inMemory struct{}
+
+func (inMemory) Survey(d job.Dataset, s *Survey) {
+	for _, record := range map[string][]values{
+		"data/plain.json": {{"instruction": "a", "input": "b", "output": "c", "history": []any{}}},
+		"data/turns.json": {{"instruction": "a", "output": "b"}, {"instruction": "a", "output": "b", "history": []any{"c"}}},
+		"all.json":        {{"instruction": "a", "output": "b", "system": "c"}},
+		"some.json":       {{"instruction": "a", "output": "b"}, {"instruction": "a", "output": "b", "system": "c"}},
+	}[d.Path] {
+		s.Add(record)
+	}
+}
+
+func (inMemory) SpecialToken(_, role string) (string, error) {
+	return map[string]string{"eos_token": "</s>"}[role], nil
+}
 
 // inProject changes to a folder with LLaMA-Factory's data.
 func inProject(t testing.TB) {
@@ -36,8 +55,7 @@ func inProject(t testing.TB) {
 	if err := os.CopyFS(dir, fstest.MapFS{
 		"data/dataset_info.json":  {Data: []byte(info)},
 		"other/dataset_info.json": {Data: []byte(info)},
-		"data/plain.json":         {Data: []byte(`[{"instruction": "a", "input": "b", "output": "c"}]`)},
-		"data/turns.json":         {Data: []byte(`[{"instruction": "a", "output": "b", "history": [["c", "d"]]}]`)},
+		"b.jsonl":                 {},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +81,7 @@ func imported(t testing.TB, from values) (result string, notes []Note, err error
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, notes, err = Recipe("r.yaml", text)
+	text, notes, err = Recipe("r.yaml", text, inMemory{})
 	return string(text), notes, err
 }
 
@@ -102,6 +120,10 @@ func TestMeaningIsKept(t *testing.T) {
 		{ax, "datasets: [{path: a, type: {field_instruction: q, field_output: r}}]", "datasets: [{path: a, type: prompt_completion, template: '{q} ', output: r}]"},
 		{ax, "datasets: [{path: a, type: {field_instruction: input, field_input: instruction, system_prompt: 'Say {x}.', system_format: '<{system}>', format: '{{{instruction}}} {input}:'}}]",
 			"datasets: [{path: a, type: prompt_completion, template: '<Say {{x}}.>{{{input}}} {instruction}:', output: output}]"},
+		{ax, "datasets: [{path: data/plain.json, type: {field_system: system, system_prompt: 'S '}}]", "datasets: [{path: data/plain.json, type: prompt_completion, template: 'S {instruction} ', output: output}]"},
+		{ax, "datasets: [{path: all.json, type: {system_prompt: S}}]", "datasets: [{path: all.json, type: prompt_completion, template: '{system}{instruction} ', output: output}]"},
+		{ax, "test_datasets: [{path: b.jsonl, split: test}, {path: b.jsonl, split: 'test[:5]'}]", "test_datasets: [{path: b.jsonl}, {path: b.jsonl, split: 'train[:5]'}]"},
+		{ax, "special_tokens: {eos_token: </s>}, datasets: [{path: a, type: sharegpt, conversation: chatml}]", "special_tokens: null, datasets: [{path: a, type: sharegpt}]"},
 
 		{lf, "", "method: lora, lora: {r: 8, lora_alpha: 16}, lanes: 1, micro_batch_size: 8, sequence_len: 2048, excess_length_strategy: truncate, learning_rate: 0.00005, " +
 			"lr_scheduler: linear, num_epochs: 3, warmup_ratio: 0, datasets: [{path: data/plain.json, type: instruction}]"},
@@ -151,6 +173,13 @@ func TestAnotherMeaningIsRefused(t *testing.T) {
 		{ax, "datasets: [{path: a, split: train+test}]", "datasets[0].split"},
 		{ax, "datasets: [{path: me/a, data_files: a.json}]", "datasets[0].data_files"},
 		{ax, "datasets: [{path: data, data_files: [a, b], split: 'train[:5]'}]", "datasets[0].data_files"},
+		{ax, "datasets: [{path: a.txt, type: completion}]", "datasets[0].path"},
+		{ax, "datasets: [{path: text, data_files: a, type: completion}]", "datasets[0].path"},
+		{ax, "datasets: [{path: some.json, type: alpaca}]", "datasets[0].path"},
+		{ax, "datasets: [{path: some.json, type: {field_system: system}}]", "datasets[0].type"},
+		{ax, "datasets: [{path: a, type: sharegpt, conversation: vicuna_v1.1}]", "datasets[0].type"},
+		{lf, "stage: pt, dataset: lines", "dataset[lines].file_name"},
+		{lf, "dataset: talks, template: qwen", "dataset[talks].columns.tools"},
 		{lf, "stage: kto", "stage"},
 		{lf, "finetuning_type: freeze", "finetuning_type"},
 		{lf, "template: qwen2_vl", "template"},
@@ -179,7 +208,7 @@ func TestErrors(t *testing.T) {
 		"{model: b, train_dataset: a}":                         "format v1",
 		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; want a slice",
 	} {
-		if _, _, err := Recipe("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := Recipe("r.yaml", []byte(text), inMemory{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v; want %q", text, err, want)
 		}
 	}
