@@ -3,6 +3,7 @@ package carillon_test
 import (
 	"math"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"carillon"
@@ -63,6 +64,12 @@ func TestARegressionContinuesInItsUnit(t *testing.T) {
 	for _, from := range [][]string{{"init_from=" + first.Export}, {"base_model=" + merged, "method=full", "save_dtype=float16"}} {
 		still := must(recipe.With(append(from, "learning_rate=1e-9", "max_steps=1", "output_dir="+filepath.Join(t.TempDir(), "run"))...))
 		checkSameR2(t, from[0], trained(t, still), first)
+	}
+	stars := inUnit(encoder, 1, 0)
+	for _, from := range [][]string{{"init_from=" + first.Export, "base_model=" + recipe.Spec().BaseModel}, {"base_model=" + merged}} {
+		if p := must(env.Plan(t.Context(), stars.recipe(t, stars.file(t, 20, 12, ""), from...))); !strings.Contains(p.Init.Note+p.Base.HeadNote, "unit") {
+			t.Errorf("%s: the head is kept for another unit: %q, %q", from[0], p.Init.Note, p.Base.HeadNote)
+		}
 	}
 	short := must(recipe.With("max_steps=2", "output_dir="+filepath.Join(t.TempDir(), "run")))
 	trained(t, short)

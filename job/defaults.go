@@ -139,7 +139,7 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.MLMProbability = cmp.Or(s.MLMProbability, saved.MLMProbability)
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, saved.ExcessLengthStrategy)
 	s = s.withChosen(saved)
-	s.Input, s.TargetScale = saved.Input, saved.TargetScale
+	s.Input, s.TargetScale, s.NewHead = saved.Input, saved.TargetScale, saved.NewHead
 	s.Datasets, s.TestDatasets = withGuessed(s.Datasets, saved.Datasets), withGuessed(s.TestDatasets, saved.TestDatasets)
 	if s.Labels == nil {
 		s.Labels = saved.Labels

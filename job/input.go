@@ -20,6 +20,9 @@ type InputFormat struct {
 	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it; 0: only the model limits a text
 	AnswerLength int `json:"answer_length,omitempty"` // tokens of the longest answer in the data; 0: unknown
 
+	// Unit is the scale of a regression's targets. The result predicts in it already; a later job can tell whether it has the same.
+	Unit Scale `json:"unit,omitzero"`
+
 	// These are the recipe's keys. They say which tokens have a loss.
 	MaxTargetLength int     `json:"max_target_length,omitempty"`
 	MaskHistory     bool    `json:"mask_history,omitempty"`

@@ -1,6 +1,9 @@
 package job
 
-import "cmp"
+import (
+	"cmp"
+	"math"
+)
 
 // Scale standardizes the targets of a regression: the model is trained on (y - Mean) / Std, so that the same settings
 // suit every unit. The zero value changes nothing.
@@ -20,3 +23,10 @@ func (s Scale) InUnit(z float64) float64 { return float64(z*s.Factor()) + float6
 
 // Loss returns a squared error in the targets' unit as the loss that training minimizes.
 func (s Scale) Loss(squared float64) float64 { return squared / s.Factor() / s.Factor() }
+
+// Near reports whether targets of the scale o are in about the unit of s: the spreads differ at most by a factor of 3,
+// and the means by twice the spread of s. No scale is near the zero Scale, which is unknown.
+func (s Scale) Near(o Scale) bool {
+	ratio := float64(o.Std) / s.Factor()
+	return ratio >= 1.0/3 && ratio <= 3 && math.Abs(s.Standardize(float64(o.Mean))) <= 2
+}

@@ -11,6 +11,8 @@ type Spec struct {
 	Input InputFormat `json:"input,omitzero" yaml:"-"`
 	// TargetScale is not a recipe key either: it is derived from the training targets of a regression.
 	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
+	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
+	NewHead bool `json:"new_head,omitempty" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
 	// USER/NAME@REVISION), a directory in Hugging Face's format (config.json, model.safetensors,
@@ -53,7 +55,7 @@ type Spec struct {
 	// found from the data, except masked_lm, which you must set.
 	TaskType string `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the
-	// training data, sorted (as numbers if all are numbers); the labels of InitFrom or BaseModel if that is a
+	// training data, sorted (as numbers if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a
 	// classifier that knows all of them, unless classes are balanced or weighted.
 	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to balance classes of different size: none, weights (in the loss:
@@ -116,7 +118,7 @@ type Spec struct {
 	// InitFrom is the adapter to continue from: a directory in the format of PEFT or AdapterHub, or
 	// a name on the Hugging Face Hub. It must be of the same Method. Leave out the method's section (such as
 	// `lora`) to take the adapter's; a section in the recipe must agree with it. A
-	// classification head for other classes is initialized anew. Default: none.
+	// head for other classes, or for numbers in another unit, is initialized anew. Default: none.
 	InitFrom string `json:"init_from,omitempty" yaml:"init_from"`
 	// InitSHA256 is the expected SHA-256 of the adapter in InitFrom, as `carillon inspect`
 	// prints it. Any other adapter is refused. Default: whatever is there.

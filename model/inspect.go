@@ -85,6 +85,12 @@ func Classes(dir string) []string {
 	return nil
 }
 
+// IsRegression reports whether the model in dir predicts one number.
+func IsRegression(dir string) bool {
+	arch, _ := architectureIn(dir)
+	return arch != nil && ownTask(arch).name == job.Regression
+}
+
 // IsTuned reports whether the model in dir has another head than a language model's.
 func IsTuned(dir string) bool {
 	arch, _ := architectureIn(dir)

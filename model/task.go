@@ -17,6 +17,7 @@ type task struct {
 	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
 	scale      job.Scale // regression: the head predicts standardized targets
+	newHead    bool      // regression: the base model's head is not known to have the targets' unit
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
@@ -71,7 +72,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 	}
 	switch {
 	case t.name == job.Regression:
-		t.labels, t.outputs, t.scale = nil, 1, spec.TargetScale
+		t.labels, t.outputs, t.scale, t.newHead = nil, 1, spec.TargetScale, spec.NewHead
 	case job.HasLabels(t.name) && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}

@@ -30,8 +30,28 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	}
 	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
+		p.Spec.Input.Unit = p.Spec.TargetScale
+		p.Spec.NewHead, err = needsNewHead(p.Spec, env)
 	}
 	return err
+}
+
+// needsNewHead reports whether a regression must not keep the head that it starts from: one in another unit takes
+// long to unlearn. If the unit is unknown, only an adapter's head is kept, because init_from asks to continue.
+func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
+	if spec.InitFrom == "" {
+		if spec.ReinitWeights || !model.IsRegression(spec.BaseModel) {
+			return false, nil
+		}
+		from, err := export.ReadInputFormat(spec.BaseModel)
+		return !spec.TargetScale.Near(from.Unit), err
+	}
+	info, _, err := export.Open(spec.InitFrom)
+	if err == nil && info.Spec.TaskType == job.Regression && info.Spec.Input.Unit == (job.Scale{}) {
+		env.Emit(run.Warning{Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; if your targets have another unit, leave init_from out"})
+		return false, nil
+	}
+	return !spec.TargetScale.Near(info.Spec.Input.Unit), err
 }
 
 // resolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of

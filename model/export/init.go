@@ -51,7 +51,7 @@ func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
 // LoadInitWeights returns what a job starts from, made from its init_from adapter. The
 // adapter must have all of the job's trainables, in their shapes, and compute what the
 // job's section says. base is the base hash of the job. If a classifier's head is
-// missing, or for other classes, the job starts with a new one.
+// missing, or for other classes or another unit, the job starts with a new one.
 func LoadInitWeights(spec job.Spec, base [sha256.Size]byte, trainables []checkpoint.Param) (InitWeights, error) {
 	if spec.InitFrom == "" {
 		return InitWeights{}, nil
@@ -107,7 +107,7 @@ func matchHead(spec, from job.Spec, tensors []safetensors.Tensor, trainables []c
 	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
 	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
 	ours := slices.DeleteFunc(slices.Clone(trainables), func(p checkpoint.Param) bool { return !inHead(p) })
-	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, spec.Labels) {
+	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, spec.Labels) && !spec.NewHead {
 		return tensors, trainables, ""
 	}
 	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q", spec.InitFrom, from.Labels, spec.Labels)
@@ -116,6 +116,8 @@ func matchHead(spec, from job.Spec, tensors []safetensors.Tensor, trainables []c
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", spec.InitFrom)
 	case len(ours) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", spec.InitFrom)
+	case spec.NewHead && from.TaskType == job.Regression:
+		note = fmt.Sprintf("the head of %s is not used: it predicts in another unit than that of these targets", spec.InitFrom)
 	}
 	return adapter, others, note
 }
