@@ -5,15 +5,19 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
-// doubts returns warnings if the input may lack a column. given is the data set as the recipe has it, and read as it
+// doubts returns warnings where another reading may be meant. given is the data set as the recipe has it, and read as it
 // is read.
 func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	inputs, outputs := t.columns.where(hasRole(Input)), t.columns.where(hasRole(Output))
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
+	}
+	if c := outputs[0]; given.Type == "" && t.Task == "" && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 && len(c.values) > 2 {
+		warnings = append(warnings, fmt.Sprintf("the numbers in %q are taken for classes, which have no order; to predict them as numbers, set type: %s", c.Name, schema.TypeRegression))
 	}
 	if named, _ := given.Named(); named == nil && read.Input != nil {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {

@@ -115,6 +115,7 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
 		"text:long label:int2":                    "",
+		"text:long score:stars":                   "to predict them as numbers, set type: regression",
 		"text:long reason:long label:int2":        `the texts in ["reason"] are not used`,
 		"anchor:class14 text:prompts score:float": "have the input of another one, but a different output",
 	} {

@@ -11,10 +11,10 @@ import (
 func (t *table) findInputs(typ, output string) ([]string, error) {
 	free := t.free(schema.OutputColumns(output, t.records)...)
 	texts := free.texts()
-	switch typ {
-	case schema.TypeTokenCls:
+	if typ == schema.TypeTokenCls {
 		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(said(text))
-	case schema.TypeText, "completion":
+	}
+	if output == "" || hintsOf(output)&digest != 0 { // a title is a summary itself
 		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
 	}
 	texts = likeliest(texts)

@@ -16,6 +16,7 @@ const (
 	target                    // a thing that people often predict
 	amount                    // the same, and a number even if it is whole
 	answer                    // a text to write
+	digest                    // with answer: it is the short form of another text
 	text                      // a text to read
 	question                  // the same, and never an answer
 	heading                   // a short text that belongs to a longer one
@@ -33,6 +34,7 @@ var hintWords = map[hint]string{
 	target:   "category sentiment polarity intent topic emotion spam tag genre queue department stance",
 	amount:   "rating star score price similarity relevance",
 	answer:   "answer completion response reply assistant output summary abstract highlight target tgt solution translation correction",
+	digest:   "summary abstract highlight",
 	text:     "text sentence content body message review comment description document article passage context paragraph premise hypothesis tweet post dialogue token word",
 	question: "question query prompt instruction input problem claim src human",
 	heading:  "title subject headline heading",

@@ -70,7 +70,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case len(targets) == 0 || t.Task == job.CausalLM:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
-	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && slices.ContainsFunc(free.texts(), said(answer)):
+	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels && slices.ContainsFunc(free.texts(), said(answer)):
 		return "", t.undecided("the records seem to have a text to write, which an encoder cannot do; take a base model that writes, or predict another column", outputs(targets)...)
 	default:
 		return t.chooseTarget(targets)
