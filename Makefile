@@ -1,4 +1,4 @@
-# make check             format, vet, staticcheck and tests: run it before you commit (CI runs more: .ci/run)
+# make check             format, vet, staticcheck and all tests, the long ones too: run it before you commit (CI runs more: .ci/run)
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
@@ -15,6 +15,8 @@
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
 RACE = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
+
+check chaos: export CARILLON_LONG_TESTS = 1
 
 check: format vet staticcheck
 	go test $(RACE) ./...

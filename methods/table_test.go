@@ -10,6 +10,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
@@ -24,11 +25,12 @@ import (
 // end in the same bits as one node, export and import give the same bits, merging works
 // where it is supported, and the base model does not change.
 func TestEveryMethodInEveryFamily(t *testing.T) {
+	all := testtool.WithLongTests() && !raceDetector // otherwise the main rows
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			f.runVariants(t, backendtest.Go(t), func(v variant) bool { return !raceDetector || f.isMain(v) })
-			if !raceDetector || f.name == "gpt2" {
+			f.runVariants(t, backendtest.Go(t), func(v variant) bool { return all || f.isMain(v) })
+			if all || f.name == "gpt2" {
 				t.Run("feature", func(t *testing.T) { testFeature(t, f, backendtest.Go(t)) })
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/run"
 	"carillon/train"
 )
@@ -16,6 +17,7 @@ var early = []string{"load_best_model_at_end=true", "early_stopping_patience=2",
 // The job exports its best state, not the last one, and ends when the held-out loss stops
 // improving. The bits are the same on any number of nodes, with nodes killed or not.
 func TestBestStateHasSameBits(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := start(t, spec(t, early...), 1, "")
 	res, want := r.runToEnd(t)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/internal/testtool"
 	"carillon/run"
 )
 
@@ -120,6 +121,7 @@ func killEverything(t *testing.T, r *trial, ready func(progress) bool) {
 
 // The machine sleeps for longer than a node may be silent: all processes stop at once, and go on.
 func TestSameBitsAfterTheMachineSleeps(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
@@ -170,6 +172,7 @@ func TestSameBitsAfterCtrlC(t *testing.T) {
 // A run with a constant learning rate that has ended goes on with more steps, as if they had been
 // asked for at the start.
 func TestSameBitsAfterTrainingLonger(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	constant := []string{"lr_scheduler=constant", "warmup_steps=2"}
 	_, want := start(t, spec(t, append(constant, "max_steps=16")...), 1, "").runToEnd(t)

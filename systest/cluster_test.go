@@ -190,6 +190,7 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 
 // Machines that accept no connections train with others through the hub, even if a node is lost.
 func TestMachinesBehindTheHub(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	c := startCluster(t)
@@ -212,6 +213,7 @@ var oneNode = append([]string{"max_nodes=1"}, long...)
 // The only node dies, and the newest checkpoint is damaged. The job goes on from the one before,
 // to the same bits, and the queued job runs after it.
 func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	c := startCluster(t)
@@ -230,6 +232,7 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 
 // The newest checkpoint of a cancelled job is damaged. A submission resumes it from the one before.
 func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	c := startCluster(t)

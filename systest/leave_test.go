@@ -14,6 +14,7 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/model/backend"
 )
 
@@ -21,6 +22,7 @@ import (
 // different moments: while it fetches, compiles, synchronizes, trains, evaluates or stores.
 // Each time the others must let it go, and the result must not change.
 func TestLeavingAtAnyMoment(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	set := append(slices.Clone(long), "eval_steps=3", "save_steps=3")
 	want := undisturbedOutcome(t, spec(t, set...))

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && programs[os.Args[1]] != nil {
 		exit(programs[os.Args[1]](os.Args[2]))
 	}
-	testtool.Overlap()
+	testtool.Overlap(4)
 	flag.Parse()
 	testtool.NoRaceExitDelay()
 	code := m.Run()

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 		runAsChild(cfg)
 		return
 	}
-	testtool.Overlap()
+	testtool.Overlap(8)
 	goleak.VerifyTestMain(m)
 }
 

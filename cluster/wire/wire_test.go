@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 		runChild(job.NodeID(id))
 		return
 	}
-	testtool.Overlap()
+	testtool.Overlap(4)
 	goleak.VerifyTestMain(m)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"carillon/hub"
+	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
 )
@@ -131,10 +132,11 @@ func python(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(ts.Exec(cmp.Or(os.Getenv("CARILLON_PYTHON"), "python3"), "-c", code))
 }
 
-// isReal is the condition [real] of scripts.
-func isReal(condition string) (bool, error) {
-	if condition != "real" {
+// holds answers the conditions [real] and [long] of scripts.
+func holds(condition string) (bool, error) {
+	is, known := map[string]bool{"real": *realModels, "long": *realModels || testtool.WithLongTests()}[condition]
+	if !known {
 		return false, fmt.Errorf("unknown condition %q", condition)
 	}
-	return *realModels, nil
+	return is, nil
 }

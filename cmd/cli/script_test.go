@@ -33,6 +33,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testtool.NoRaceExitDelay()
+	testtool.Overlap(3)
 	testscript.Main(m, map[string]func(){"carillon": func() { Main(Carillon()) }})
 }
 
@@ -81,7 +82,7 @@ func TestScripts(t *testing.T) {
 
 			"probabilities": probabilities,
 		},
-		Condition: isReal,
+		Condition: holds,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -92,6 +93,20 @@ func SkipWithout(t testing.TB, what, why string) {
 	t.Skipf("%s is not available: %s", what, why)
 }
 
+// LongEnv is an environment variable. If it is set, the long tests run, too. make check and CI set it.
+const LongEnv = "CARILLON_LONG_TESTS"
+
+// WithLongTests reports whether LongEnv is set.
+func WithLongTests() bool { return os.Getenv(LongEnv) != "" }
+
+// Long skips a test that takes long, unless LongEnv is set.
+func Long(t testing.TB) {
+	t.Helper()
+	if !WithLongTests() {
+		t.Skip("it takes long: set " + LongEnv + "=1, or run make check")
+	}
+}
+
 // NoRaceExitDelay lets child processes exit at once. By default a program built with the
 // race detector sleeps for a second before it exits, to find more races.
 func NoRaceExitDelay() {
@@ -103,8 +118,8 @@ func NoRaceExitDelay() {
 const raceOptions = "GORACE"
 
 // Overlap runs more tests at once than there are cores, for a package whose tests mostly wait. Call it in TestMain.
-func Overlap() {
-	if err := flag.Set("test.parallel", "4"); err != nil {
+func Overlap(tests int) {
+	if err := flag.Set("test.parallel", strconv.Itoa(tests)); err != nil {
 		panic(err)
 	}
 }
