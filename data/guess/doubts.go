@@ -21,7 +21,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	}
 	if named, _ := given.Named(); named == nil && read.Input != nil {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
-			warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if the model should read them, add them to input", texts.names()))
+			warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, add them to input", texts.names()))
 		}
 	}
 	if n := t.countConflicts(inputs, outputs); !writes(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
@@ -32,10 +32,10 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 
 func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { return c.Role == role } }
 
-// unusedTexts returns the texts that are not used, unless their names say why.
+// unusedTexts returns the texts that are not used, unless they only describe a record or are made from an input.
 func (t *table) unusedTexts(inputs columns) columns {
 	return t.columns.where(func(c *Column) bool {
-		return c.Role == NotUsed && (c.isText() || c.Kind == List) && !c.says(aside|answer) && 2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
+		return c.Role == NotUsed && (c.isText() || c.Kind == List) && !c.says(aside) && 2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
 	})
 }
 

@@ -114,10 +114,11 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
-		"text:long label:int2":                    "",
-		"text:long score:stars":                   "to predict them as numbers, set type: regression",
-		"text:long reason:long label:int2":        `the texts in ["reason"] are not used`,
-		"anchor:class14 text:prompts score:float": "have the input of another one, but a different output",
+		"text:long label:int2":                        "",
+		"text:long score:stars":                       "to predict them as numbers, set type: regression",
+		"question:long best_answer:long topic:class3": `the texts in ["best_answer"] are not used`,
+		"text:long reason:long label:int2":            `the texts in ["reason"] are not used`,
+		"anchor:class14 text:prompts score:float":     "have the input of another one, but a different output",
 	} {
 		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
 		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
