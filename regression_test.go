@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/export"
@@ -56,6 +57,7 @@ func TestTheUnitOfARegressionDoesNotMatter(t *testing.T) {
 
 // A job that learns next to nothing ends with the predictions that it starts from.
 func TestARegressionContinuesInItsUnit(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	k := inUnit(encoder, 1e4, 3e5)
 	recipe := k.recipe(t, k.file(t, 100, 12, ""), "lr_scheduler=constant")
