@@ -60,7 +60,7 @@ type Reading struct {
 // Read decides how records are read. There must be at least one.
 func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
 	t := &table{Options: o, records: all, columns: profile(all)}
-	if whole := strings.Join(d.Input, ","); t.column(whole) != nil { // a name with a comma
+	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil { // a name with a comma
 		d.Input = []string{whole}
 	}
 	if err := cmp.Or(t.checkNames(d), t.checkEntities(d)); err != nil {
@@ -173,7 +173,7 @@ func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 		d.Input, err = t.findInputs(typ, output)
 	}
 	if err == nil && t.needsTemplate(d) {
-		d.Template = t.template(d, output)
+		d.Template, err = t.template(d, output), checkPlaceable(append([]string{cmp.Or(output, "text")}, d.Input...))
 	}
 	return d, err
 }
@@ -258,4 +258,14 @@ func (t *table) template(d job.Dataset, output string) job.Template {
 		return template + job.Template("\n"+output+":")
 	}
 	return template
+}
+
+// checkPlaceable returns an error for a column whose name a template cannot have.
+func checkPlaceable(names []string) error {
+	for _, name := range names {
+		if name == "" || strings.ContainsAny(name, "{}") {
+			return fmt.Errorf("column %q: it is needed in a template; want a name without braces", name)
+		}
+	}
+	return nil
 }

@@ -2,9 +2,11 @@ package guess
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"carillon/data/records"
 	"carillon/job"
 )
 
@@ -114,15 +116,40 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
-		"text:long label:int2":                        "",
-		"text:long score:stars":                       "to predict them as numbers, set type: regression",
-		"question:long best_answer:long topic:class3": `the texts in ["best_answer"] are not used`,
-		"text:long reason:long label:int2":            `the texts in ["reason"] are not used`,
-		"anchor:class14 text:prompts score:float":     "have the input of another one, but a different output",
+		"text:long label:int2":                                "",
+		"text:long score:stars":                               "to predict them as numbers, set type: regression",
+		"question:long best_answer:long topic:class3":         `the texts in ["best_answer"] are not used`,
+		"name:short author:name description:long price:price": `the texts in ["name"] are not used`,
+		"text:long reason:long label:int2":                    `the texts in ["reason"] are not used`,
+		"anchor:class14 text:prompts score:float":             "have the input of another one, but a different output",
 	} {
 		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
 		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %v, warnings %q; want %q", layout, err, got, want)
 		}
 	}
+}
+
+func FuzzRead(f *testing.F) {
+	f.Add(`{"question":"a b","answer":"c d"}`, `{"question":"e","answer":["f"],"day":"1/2/2024"}`, uint8(0))
+	f.Add(`{"{":"a b","answer":"c d"}`, `{"":1,"tokens":["a"],"tags":[1]}`, uint8(0))
+	f.Add(`{"text":"a","label":"x|y","m":{"n":1}}`, `{"text":"b","label":"x","m":2}`, uint8(2))
+	f.Fuzz(func(t *testing.T, first, second string, base uint8) {
+		var all []records.Record
+		for _, text := range []string{first, second, first} {
+			fields, err := records.ParseObject([]byte(text))
+			if err != nil {
+				return
+			}
+			all = append(all, records.Record{Fields: fields})
+		}
+		r, err := Read(job.Dataset{}, all, Options{Base: Base(base % 4)})
+		if err != nil {
+			return
+		}
+		_, _ = r.Schema.Example(all[1]) // it may be a bad record
+		if !slices.ContainsFunc(r.Columns, hasRole(Input)) {
+			t.Errorf("no column is the input:\n%s", Table(r.Columns))
+		}
+	})
 }
