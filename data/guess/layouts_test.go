@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"unicode"
 
 	"carillon/data/records"
 	"carillon/hub"
@@ -88,7 +89,7 @@ func (m maker) value(kind string) any {
 	if f := values[kind]; f != nil {
 		return f(m)
 	}
-	n, _ := strconv.Atoi(strings.TrimLeft(kind, "classint"))
+	n, _ := strconv.Atoi(strings.TrimLeftFunc(kind, unicode.IsLetter))
 	if strings.HasPrefix(kind, "class") {
 		return className(m.IntN(n))
 	}
