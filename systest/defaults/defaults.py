@@ -7,7 +7,7 @@ usage: defaults.py --bases DIR --data DIR [--tasks news,chats] [--methods lora,f
 
 --bases holds minilm, multilingual-minilm, smollm2 and t5-small; --data what tasks.py needs. What RESULTS has already is
 not run again. Needs carillon in PATH, and torch, transformers and peft."""
-import argparse, json, os, statistics, subprocess, sys, tempfile
+import argparse, json, os, re, statistics, subprocess, sys, tempfile
 
 import tasks
 
@@ -26,7 +26,8 @@ def ours(recipe, folder):
     out = os.path.join(folder, "out")
     export = run("train", recipe, "--set", "eval_examples=4", "--coordinators", "1", "--answers", "0", "--json", "--out", out)["export"]
     with open(os.path.join(out, "recipe.yaml")) as f:
-        settings = yaml.safe_load(f)
+        text = f.read()
+    settings = {**yaml.safe_load(text), "sequence_len": int(re.search(r"chosen from the data: sequence_len (\d+)", text)[1])}
     return export, {key: settings[key] for key in CHOSEN}
 
 
@@ -73,7 +74,7 @@ def chat(tok, messages):
 def measure(task, recipe, spec, out):
     adapter = os.path.exists(os.path.join(out, "adapter_config.json")) or os.path.exists(os.path.join(out, "feature.json"))
     result = run("eval", recipe, "--json", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
-    return result[tasks.METRICS.get(task, "accuracy")], result["examples"]
+    return result["metrics"][tasks.METRICS.get(task, "accuracy").removeprefix("held_out_")], result["examples"]
 
 
 def facts(spec):
