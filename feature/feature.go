@@ -64,7 +64,7 @@ func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
 		return Result{}, err
 	}
 	defer m.Close()
-	t := &training{Job: j, model: m, backend: fmt.Sprint(be.Kind(), " ", be.Threads())}
+	t := &training{Job: j, model: m, backend: fmt.Sprint(be.Kind())}
 	if job.IsLabelled(j.Spec.TaskType) {
 		return t.trainClassifier(ctx)
 	}
@@ -82,7 +82,7 @@ type training struct {
 // vectors returns n vectors of a kind from the cache. If they are not there, compute returns them for one range of
 // examples at a time.
 func (t *training) vectors(kind string, n int, compute func(from, to int) ([]float32, error)) (*Vectors, error) {
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 2\nbase %x\ndata %s\nkind %s\nbackend %s\n", t.Base.Hash, t.Data.Hash(), kind, t.backend))
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\n", t.Base.Hash, t.Data.Hash(), kind, t.backend))
 	path := filepath.Join(t.Cache, fmt.Sprintf("%x.features", key[:16]))
 	if v, err := openVectors(path, n, t.Base.Width); err == nil {
 		return v, nil

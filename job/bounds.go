@@ -52,7 +52,7 @@ func (s Spec) bounds() []bound {
 		{"nodes", float64(s.Nodes), 1, 1 << 12, false, false},
 		{"min_nodes", float64(s.MinNodes), 1, 1 << 12, false, false},
 		{"max_nodes", float64(s.MaxNodes), 0, 1 << 12, false, false},
-		{"cpu_threads", float64(s.CPUThreads), 1, 256, false, false},
+		{"cpu_threads", float64(s.CPUThreads), 0, 256, false, false},
 	}
 	for i, w := range s.ClassWeights {
 		b = append(b, bound{fmt.Sprintf("class_weights[%d]", i), w, 0, 1e6, true, false})

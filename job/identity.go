@@ -13,13 +13,13 @@ import (
 )
 
 // identityFormat is the version of what Identity hashes, and of the numbers that a job computes.
-const identityFormat = 3
+const identityFormat = 4
 
 // keysOutsideIdentity are the keys that cannot change the trained weights. They may change
 // when a job is resumed. save_dtype only rounds what method full exports.
 var keysOutsideIdentity = []string{
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
-	"save_dtype", "logging_steps", "output_dir", "baseline",
+	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads",
 }
 
 // Identity returns the hash that names a job: two jobs with the same identity train the same

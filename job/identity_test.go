@@ -25,7 +25,7 @@ func whole(t *testing.T) Spec {
 // its meaning, raise identityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	id := whole(t).Identity([32]byte{1}, [32]byte{2})
-	const want = "a030821f4f561d266e739b4a191676baa84f2e75fc73d33c1c647497bf7ccde7"
+	const want = "d7d0f773ab805762b7422f8e728e78877ab74701679ec5956a51620ea50f2328"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
@@ -35,7 +35,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 	base := whole(t)
 	free := map[string]string{
 		"nodes": "4", "min_nodes": "1", "max_nodes": "0", "algorithm": "twoshot", "store": "x", "save_steps": "1",
-		"save_minutes": "0", "mixed": "false", "save_total_limit": "9", "save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
+		"save_minutes": "0", "cpu_threads": "4", "mixed": "false", "save_total_limit": "9", "save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
 		"datasets":      "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: [words, kind], field_text: words, field_label: kind}]",
 		"test_datasets": "[{path: moved}]",
 	}
@@ -43,7 +43,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"seed": "1", "lanes": "4", "micro_batch_size": "1", "sequence_len": "300", "length_buckets": "256", "max_steps": "201",
 		"learning_rate": "1e-3", "lr_scheduler": "cosine", "warmup_ratio": "0", "weight_decay": "0", "adam_beta1": "0.9",
 		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "false",
-		"val_set_size": "0", "excess_length_strategy": "drop", "cpu_threads": "4", "eval_steps": "0",
+		"val_set_size": "0", "excess_length_strategy": "drop", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
 		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",
 		"mask_history": "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false", "gradient_checkpointing": "false", "source_prefix": "", "chat_template": "zephyr",

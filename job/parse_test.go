@@ -26,7 +26,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		Optimizer: "adamw", LearningRate: 7.5e-4, LRScheduler: "cosine",
 		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
 		Compression: "q8", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
-		OutputDir: "runs/mine", Nodes: 1, MinNodes: 1, CPUThreads: 4,
+		OutputDir: "runs/mine", Nodes: 1, MinNodes: 1,
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
@@ -280,7 +280,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 		Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42, Optimizer: "adamw", LearningRate: 1.5e-3,
 		LRScheduler: "cosine", WarmupSteps: 100, WeightDecay: 0.1, AdamBeta1: 0.9, AdamBeta2: 0.95, AdamEpsilon: 1e-8,
 		MaxGradNorm: 1, Compression: "q16", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3,
-		EvalExamples: 400, SaveDtype: "float16", OutputDir: "out/base", Nodes: 1, MinNodes: 1, CPUThreads: 4,
+		EvalExamples: 400, SaveDtype: "float16", OutputDir: "out/base", Nodes: 1, MinNodes: 1,
 	}
 	if !reflect.DeepEqual(base, want) {
 		t.Errorf("base.yaml: %+v\nwant       %+v", base, want)

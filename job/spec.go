@@ -246,8 +246,8 @@ type Spec struct {
 	// (For mixed precision, set BF16.)
 	// Default: false.
 	Mixed bool `json:"mixed" yaml:"mixed"`
-	// CPUThreads is the size of XLA's thread pool on CPUs. It changes the bits of the
-	// result, so it is the same on all nodes, whatever their number of cores. Default: 4.
+	// CPUThreads is the number of threads that a node computes with on CPUs. It does not change
+	// the bits of the result. Default: 0, all cores of the machine.
 	CPUThreads int `json:"cpu_threads" yaml:"cpu_threads"`
 }
 

@@ -168,7 +168,7 @@ func (n *node) work(ctx context.Context) error {
 func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
 	identity := spec.Identity(m.BaseHash, data.Hash())
 	if got := hex.EncodeToString(identity[:]); got != info.Identity {
-		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines", got, info.Identity, spec.BaseModel)
+		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines, and that this version of carillon has submitted the job", got, info.Identity, spec.BaseModel)
 	}
 	restore := func(ctx context.Context, received func(), w []float32) (train.State, error) {
 		s, err := loadCheckpoint(ctx, progressStore{store, received}, info, w)
