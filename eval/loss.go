@@ -81,7 +81,7 @@ func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
 
 // measureAll fills in the outcomes, on all cores.
 func (m *Model) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
-	target := min(model.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
 	for i, o := range outcomes {

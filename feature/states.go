@@ -54,7 +54,7 @@ func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 // states computes the vectors of the examples [from, to). hidden returns the states of all tokens of a batch.
 func (t *training) states(ctx context.Context, hidden func(model.Input) ([]float32, error), from, to int) ([]float32, error) {
 	examples, width, done := t.examples(from, to), t.Base.Width, from
-	byExample, target := make([][]float32, len(examples)), model.PaddedLength(t.Data.MaxTarget())
+	byExample, target := make([][]float32, len(examples)), job.PaddedLength(t.Data.MaxTarget())
 	for batch, in := range model.Batches(examples, t.Base.Context, max(1, model.BatchTokens/target)) {
 		t.Progress("encoding", done, t.Data.Len())
 		if t.Spec.TaskType == job.Seq2SeqLM {

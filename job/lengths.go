@@ -10,12 +10,12 @@ import (
 // tenth of the computation.
 const maxLengths = 4
 
-// chooseLengths returns the length of the longest example, after shorter ones if they save enough. None
+// chooseLengths returns the padded length of the longest example, after shorter ones if they save enough. None
 // is above maxLen.
 func chooseLengths(lengths []int, maxLen int) []int {
 	count := map[int]int{} // number of examples, by rounded length
 	for _, n := range lengths {
-		count[min(roundLength(n), maxLen)]++
+		count[min(PaddedLength(n), maxLen)]++
 	}
 	sorted := slices.Sorted(maps.Keys(count))
 	chosen := sorted[len(sorted)-1:]
@@ -35,13 +35,15 @@ func chooseLengths(lengths []int, maxLen int) []int {
 	return chosen
 }
 
-// roundLength rounds a length up, because processors work on several numbers at once.
-func roundLength(n int) int {
+// PaddedLength returns the length that n tokens are padded to: the next of 8, 16, ..., 64, and then of four steps to
+// each doubling: 80, 96, 112, 128, 160, and so on. Each length needs a compiled program. All lengths that Carillon
+// chooses come from this list, unless a limit is lower, so that other data finds the programs in the cache.
+func PaddedLength(n int) int {
 	step := 8
-	if n <= 64 {
-		step = 4 // 8 would be much of a short text
+	for 8*step < n {
+		step *= 2
 	}
-	return (n + step - 1) / step * step
+	return max(1, (n+step-1)/step) * step
 }
 
 // computed returns the number of tokens if each example is padded to the shortest length that fits.

@@ -20,7 +20,7 @@ func TestWithResolvedTakesUnsetKeysFromTheSavedSpec(t *testing.T) {
 func TestWithResolvedTakesWhatWasChosen(t *testing.T) {
 	s := parsed(t, small)
 	saved := s.Choose(Facts{Width: 384, Examples: 60, Lengths: []int{20}})
-	if got := s.WithResolved(saved); !reflect.DeepEqual(got, saved) || saved.NumEpochs != 10 || saved.SequenceLen != 20 {
+	if got := s.WithResolved(saved); !reflect.DeepEqual(got, saved) || saved.NumEpochs != 10 || saved.SequenceLen != 24 {
 		t.Errorf("got %+v, want %+v", got, saved)
 	}
 }

@@ -76,7 +76,8 @@ type Spec struct {
 	// "summarize: ". Default: none.
 	SourcePrefix string `json:"source_prefix,omitempty" yaml:"source_prefix"`
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also cuts
-	// the texts that the result gets later. Default: the longest example's length, at most 512.
+	// the texts that the result gets later. Default: the longest example's length,
+	// [rounded up](settings.md), at most 512.
 	SequenceLen int `json:"sequence_len" yaml:"sequence_len"`
 	// LengthBuckets are the lengths that batches are padded to, in tokens: at most four,
 	// ascending, and the last one is SequenceLen. Each batch takes the shortest that fits.

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"carillon/job"
 	"carillon/shard"
 )
 
@@ -18,7 +19,7 @@ func Batches(examples []shard.Example, longest, maxRows int) iter.Seq2[[]int, In
 		}
 		slices.SortStableFunc(order, func(a, b int) int { return len(examples[b].Tokens) - len(examples[a].Tokens) })
 		for len(order) > 0 {
-			length := min(PaddedLength(len(examples[order[0]].Tokens)), longest)
+			length := min(job.PaddedLength(len(examples[order[0]].Tokens)), longest)
 			rows := min(max(1, BatchTokens/length), maxRows)
 			batch := order[:min(rows, len(order))]
 			order = order[len(batch):]
@@ -31,19 +32,6 @@ func Batches(examples []shard.Example, longest, maxRows int) iter.Seq2[[]int, In
 
 // BatchTokens is about the number of tokens in a batch.
 const BatchTokens = 2048
-
-// PaddedLength returns the length that n tokens are padded to: a power of two, or 1.5 times
-// one. There are few lengths because each needs a compiled program.
-func PaddedLength(n int) int {
-	for length := 8; ; length *= 2 {
-		switch {
-		case n <= length:
-			return length
-		case n <= length+length/2 && length >= 16:
-			return length + length/2
-		}
-	}
-}
 
 // PadRows returns the tokens and the mask of some examples, by their indexes. The rows after them are empty.
 func PadRows(examples []shard.Example, batch []int, rows, length int) Input {

@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"carillon/job"
 )
 
 // Prompts are processed in batches of at most generateRows rows. Rows are padded on the
-// right to a multiple of generateStep tokens, long ones to a multiple of an eighth to a
-// quarter of their length, so that few programs are compiled.
+// right to a job.PaddedLength that is a multiple of generateStep, so that few programs are compiled.
 const (
 	generateRows = 16
 	generateStep = 16
@@ -97,11 +98,7 @@ func (s *Session) checkGeneration(prompts [][]int32, c GenerationConfig) error {
 
 // roundUp returns the padded length of rows for n tokens.
 func (s *Session) roundUp(n int) int {
-	step := generateStep
-	for 8*step <= n {
-		step *= 2
-	}
-	return min((n+step-1)/step*step, s.Context())
+	return min(job.PaddedLength((n+generateStep-1)/generateStep*generateStep), s.Context())
 }
 
 // generator chooses the new tokens of one prompt, by sampling or beam search.
