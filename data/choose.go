@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
+	"carillon/data/tokenizer"
 	"carillon/job"
 )
 
@@ -20,29 +21,32 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
 		facts.HeldOut = heldOut
 	}
-	if spec.Auto.Lengths {
-		if base.ContextLength > 0 {
-			spec.SequenceLen = min(spec.SequenceLen, base.ContextLength-spec.VirtualTokens())
-			spec.LengthBuckets = []int{spec.SequenceLen}
-		}
-		if !spec.SamplePacking {
-			rows, _, err := c.tokenizeRows(ctx, spec, base.Tokenizer, base.ContextLength, env)
-			if err != nil {
-				return spec, err
-			}
-			for _, x := range rows {
-				n := len(x.Tokens)
-				if spec.TaskType == job.Seq2SeqLM && spec.MaxTargetLength == 0 {
-					n = max(n, len(x.Labels))
-				}
-				facts.Lengths = append(facts.Lengths, n)
-			}
-		}
+	if spec.Auto.Lengths && base.ContextLength > 0 {
+		spec.SequenceLen = min(spec.SequenceLen, base.ContextLength-spec.VirtualTokens())
+		spec.LengthBuckets = []int{spec.SequenceLen}
 	}
-	if len(facts.Lengths) > 0 { // even the shortest texts need a valid sequence_len
-		longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
-		facts.Lengths[longest] = max(facts.Lengths[longest], minSequenceLen(base.Tokenizer))
+	if facts.Lengths, facts.Target, err = c.measure(ctx, spec, base.Tokenizer, env); err != nil {
+		return spec, err
 	}
 	spec = spec.Choose(facts)
 	return spec, spec.CheckChosen()
+}
+
+// measure returns the length of each example and of the longest target, after the spec's limits have dropped or cut
+// what is too long. It returns nothing if no length is to be chosen.
+func (c *Corpus) measure(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) (lengths []int, target int, err error) {
+	needsTarget := spec.TaskType == job.Seq2SeqLM && spec.MaxTargetLength == 0
+	if spec.SamplePacking || !spec.Auto.Lengths && !needsTarget {
+		return nil, 0, nil
+	}
+	rows, report, err := c.tokenizeRows(ctx, spec, tok, 0, env) // a sequence_len beyond the model's context is refused later
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, x := range rows {
+		lengths = append(lengths, len(x.Tokens))
+	}
+	longest := slices.Index(lengths, slices.Max(lengths))
+	lengths[longest] = max(lengths[longest], minSequenceLen(tok)) // even the shortest texts need a valid sequence_len
+	return lengths, report.LongestTarget, nil
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 
 	"carillon/data/schema"
@@ -74,5 +75,42 @@ func TestChosenLengthIsValidForSingleWords(t *testing.T) {
 	tok := fixture(t, "bert-uncased")
 	if spec, err = c.Choose(t.Context(), spec, Model{Tokenizer: tok}, nil); err != nil || spec.SequenceLen < minSequenceLen(tok) {
 		t.Errorf("sequence_len %d, error %v; want at least %d", spec.SequenceLen, err, minSequenceLen(tok))
+	}
+}
+
+// The sources have 3 and 21 tokens, the targets 3 and 35.
+func TestTargetsGetALengthOfTheirOwn(t *testing.T) {
+	rows := fmt.Sprintf("source,target\nabc,ab\n%s,%s\n", strings.Repeat("s", 21), strings.Repeat("t", 34))
+	model := Model{Tokenizer: byteTokenizer(t, end)}
+	for keys, want := range map[string]struct{ source, target, tooLong int }{
+		"":                      {24, 40, 0},
+		"max_target_length: 0":  {24, 40, 0},
+		"max_target_length: 99": {24, 99, 0},
+		"sequence_len: 200":     {200, 40, 0},
+		"sequence_len: 36":      {36, 36, 0},
+		"sequence_len: 30":      {30, 8, 1},
+		"sequence_len: 30\nexcess_length_strategy: truncate": {30, 30, 1},
+	} {
+		spec, err := job.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q, type: seq2seq}]\n%s", file(t, "x.csv", rows), keys))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := Load(t.Context(), spec, nil)
+		if err == nil {
+			spec, err = c.Resolve(spec, true)
+		}
+		if err == nil {
+			spec, err = c.Choose(t.Context(), spec, model, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, r, err := rowsOf(t, c, spec, model.Tokenizer, 0)
+		if err != nil || spec.SequenceLen != want.source || spec.MaxTargetLength != want.target || r.Dropped+r.Truncated != want.tooLong {
+			t.Errorf("%q: lengths %d and %d, %d too long, error %v; want %+v", keys, spec.SequenceLen, spec.MaxTargetLength, r.Dropped+r.Truncated, err, want)
+		}
+		if spec.Auto.Target && spec.Input.MaxTargetLength != 0 {
+			t.Errorf("%q: the chosen length would cut the targets of later evaluations", keys)
+		}
 	}
 }

@@ -9,7 +9,11 @@ import (
 )
 
 // Auto marks the unset keys of a recipe that Choose decides.
-type Auto struct{ Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps bool }
+type Auto struct {
+	Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps bool
+	// Target is true only after max_target_length was chosen. Until then its value 0 says that it is unset.
+	Target bool
+}
 
 // close takes a key as given, and what must fit to it.
 func (o *Auto) close(key string) {
@@ -30,6 +34,8 @@ func (o *Auto) close(key string) {
 		o.EvalSteps = false
 	case "sequence_len", "length_buckets":
 		o.Lengths = false
+	case "max_target_length":
+		o.Target = false
 	}
 }
 
@@ -40,6 +46,7 @@ type Facts struct {
 	Examples int   // for training
 	Lengths  []int // every example's length, in tokens; not needed if the recipe sets the lengths
 	HeldOut  int   // examples for evaluation; 0: none, or examples are not rows
+	Target   int   // the longest target's length, in tokens; only for seq2seq_lm
 }
 
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
@@ -67,10 +74,7 @@ func (s Spec) Choose(f Facts) Spec {
 	if s.Auto.Warmup {
 		s.WarmupRatio = warmup
 	}
-	if s.Auto.Lengths && len(f.Lengths) > 0 {
-		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)
-		s.SequenceLen = slices.Max(s.LengthBuckets)
-	}
+	s = s.withLengths(f)
 	if s.Auto.Batch && !s.SamplePacking { // a packed row has several examples already
 		s.MicroBatchSize = max(1, min(maxRows, f.Examples/(stepsPerEpoch*s.Lanes), laneTokens/(s.SequenceLen+s.MaxTargetLength)))
 	}
@@ -83,6 +87,18 @@ func (s Spec) Choose(f Facts) Spec {
 	}
 	if s.Auto.EvalSteps && f.Examples > 0 && f.HeldOut > 0 {
 		s.EvalSteps = s.chooseEvalSteps(f)
+	}
+	return s
+}
+
+// withLengths chooses the unset lengths. Until then sequence_len is the limit of both sources and targets.
+func (s Spec) withLengths(f Facts) Spec {
+	if s.MaxTargetLength == 0 && f.Target > 0 {
+		s.MaxTargetLength, s.Auto.Target = min(PaddedLength(f.Target), s.SequenceLen), true
+	}
+	if s.Auto.Lengths && len(f.Lengths) > 0 {
+		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)
+		s.SequenceLen = slices.Max(s.LengthBuckets)
 	}
 	return s
 }
@@ -135,6 +151,7 @@ func (s Spec) Chosen() string {
 	add(s.Auto.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
 	add(s.Auto.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)
+	add(s.Auto.Target, "max_target_length %d (for the longest target)", s.MaxTargetLength)
 	return strings.Join(all, ", ")
 }
 
@@ -162,6 +179,9 @@ func (s Spec) withChosen(saved Spec) Spec {
 	}
 	if s.Auto.Lengths {
 		s.SequenceLen, s.LengthBuckets = saved.SequenceLen, saved.LengthBuckets
+	}
+	if s.MaxTargetLength == 0 && saved.MaxTargetLength > 0 {
+		s.MaxTargetLength, s.Auto.Target = saved.MaxTargetLength, true
 	}
 	if s.Auto.Batch {
 		s.MicroBatchSize = saved.MicroBatchSize

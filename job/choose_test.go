@@ -24,19 +24,19 @@ func TestChoose(t *testing.T) {
 		facts  Facts
 		want   settings
 	}{
-		{"lora", Facts{384, 240, mails, 60}, settings{1.5e-3, 0.1, 4, 1, 30, []int{24, 32, 40}}},
-		{"lora", Facts{64, 240, short, 0}, settings{3e-3, 0.1, 4, 1, 0, []int{24}}},
-		{"lora", Facts{384, 16, short, 0}, settings{3e-3, 0.1, 10, 1, 0, []int{24}}},
-		{"full\nsample_packing: true\nsequence_len: 64", Facts{768, 5000, nil, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{64}}},
-		{"full", Facts{384, 240, short, 500}, settings{1e-4, 0.1, 4, 1, 188, []int{24}}},
-		{"full", Facts{768, 2000, short, 100}, settings{5e-5, 0.1, 3, 2, 125, []int{24}}},
-		{"full", Facts{768, 5000, short, 0}, settings{5e-5, 0.1, 3, 4, 0, []int{24}}},
-		{"full", Facts{768, 5000, []int{510}, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{512}}},
-		{"full\nlanes: 2\neval_steps: 0", Facts{768, 5000, short, 500}, settings{5e-5, 0.1, 3, 1, 0, []int{24}}},
-		{"full\nnum_epochs: 100", Facts{768, 80, short, 20}, settings{5e-5, 0.1, 100, 1, 50, []int{24}}},
-		{"lora", Facts{4096, 60, append(short, 500), 0}, settings{1.9e-4, 0.1, 10, 1, 0, []int{24, 512}}},
-		{"lora\nlearning_rate: 1e-5", Facts{384, 500, append(short, 25), 0}, settings{1e-5, 0, 3, 1, 0, []int{24, 32}}},
-		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", Facts{384, 5000, short, 60}, settings{1e-4, 0, 0, 1, 0, []int{64}}},
+		{"lora", Facts{384, 240, mails, 60, 0}, settings{1.5e-3, 0.1, 4, 1, 30, []int{24, 32, 40}}},
+		{"lora", Facts{64, 240, short, 0, 0}, settings{3e-3, 0.1, 4, 1, 0, []int{24}}},
+		{"lora", Facts{384, 16, short, 0, 0}, settings{3e-3, 0.1, 10, 1, 0, []int{24}}},
+		{"full\nsample_packing: true\nsequence_len: 64", Facts{768, 5000, nil, 0, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{64}}},
+		{"full", Facts{384, 240, short, 500, 0}, settings{1e-4, 0.1, 4, 1, 188, []int{24}}},
+		{"full", Facts{768, 2000, short, 100, 0}, settings{5e-5, 0.1, 3, 2, 125, []int{24}}},
+		{"full", Facts{768, 5000, short, 0, 0}, settings{5e-5, 0.1, 3, 4, 0, []int{24}}},
+		{"full", Facts{768, 5000, []int{510}, 0, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{512}}},
+		{"full\nlanes: 2\neval_steps: 0", Facts{768, 5000, short, 500, 0}, settings{5e-5, 0.1, 3, 1, 0, []int{24}}},
+		{"full\nnum_epochs: 100", Facts{768, 80, short, 20, 0}, settings{5e-5, 0.1, 100, 1, 50, []int{24}}},
+		{"lora", Facts{4096, 60, append(short, 500), 0, 0}, settings{1.9e-4, 0.1, 10, 1, 0, []int{24, 512}}},
+		{"lora\nlearning_rate: 1e-5", Facts{384, 500, append(short, 25), 0, 0}, settings{1e-5, 0, 3, 1, 0, []int{24, 32}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", Facts{384, 5000, short, 60, 0}, settings{1e-4, 0, 0, 1, 0, []int{64}}},
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := parsed(t, recipe+tt.recipe+machines).Choose(tt.facts)
@@ -57,7 +57,7 @@ func TestChosen(t *testing.T) {
 			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
 	} {
 		want += "length_buckets [24] (the lengths of the data, in tokens)"
-		if got := parsed(t, strings.Replace(small, "lora", method, 1)).Choose(Facts{384, 240, []int{20}, 60}).Chosen(); got != want {
+		if got := parsed(t, strings.Replace(small, "lora", method, 1)).Choose(Facts{384, 240, []int{20}, 60, 0}).Chosen(); got != want {
 			t.Errorf("%s\nwant %s", got, want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestChooseKeepsWhatIsGiven(t *testing.T) {
 	if err := s.Set("warmup_ratio", "0"); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Choose(Facts{384, 240, []int{20}, 60}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 || got.SequenceLen != 512 || got.WarmupRatio != 0 {
+	if got := s.Choose(Facts{384, 240, []int{20}, 60, 0}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 || got.SequenceLen != 512 || got.WarmupRatio != 0 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -97,5 +97,20 @@ func TestPaddedLengthsComeFromOneList(t *testing.T) {
 	}
 	if got := chooseLengths([]int{7, 490}, 492); !slices.Equal(got, []int{8, 492}) {
 		t.Errorf("lengths %v for a model that has room for 492 tokens", got)
+	}
+}
+
+// A chosen max_target_length is said, comes back on resuming, and is no key of the written recipe.
+func TestChosenTargetLengthIsKept(t *testing.T) {
+	recipe := parsed(t, small)
+	chosen := recipe.Choose(Facts{Examples: 100, Lengths: []int{50}, Target: 11})
+	if !strings.Contains(chosen.Chosen(), "max_target_length 16 ") {
+		t.Error(chosen.Chosen())
+	}
+	for _, s := range []Spec{chosen, recipe.WithResolved(chosen)} {
+		text, err := s.YAML()
+		if err != nil || parsed(t, string(text)).MaxTargetLength != 0 || !strings.HasSuffix(string(text), "# chosen from the data: max_target_length 16\n") {
+			t.Errorf("%v\n%s", err, text)
+		}
 	}
 }

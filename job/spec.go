@@ -85,7 +85,8 @@ type Spec struct {
 	// SequenceLen alone if you set that.
 	LengthBuckets []int `json:"length_buckets" yaml:"length_buckets"`
 	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens.
-	// Default: 0, the same as SequenceLen.
+	// All targets are padded to it. Default: 0, the longest target's length, [rounded up](settings.md), at most
+	// SequenceLen if you set that, else 512.
 	MaxTargetLength int `json:"max_target_length,omitempty" yaml:"max_target_length"`
 	// ExcessLengthStrategy says what to do with examples that are too long: drop, truncate
 	// or error. Default: truncate for seq_cls, multi_label and regression, drop for causal_lm and

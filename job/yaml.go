@@ -15,14 +15,25 @@ func (s Spec) YAML() ([]byte, error) {
 		return nil, err
 	}
 	prune(&n)
-	if !s.Auto.Lengths {
-		return yaml.Marshal(&n)
-	}
+	keys, comment := s.chosenLengths()
 	n.Content = slices.Concat(slices.DeleteFunc(slices.Collect(slices.Chunk(n.Content, 2)), func(pair []*yaml.Node) bool {
-		return pair[0].Value == "sequence_len" || pair[0].Value == "length_buckets"
+		return slices.Contains(keys, pair[0].Value)
 	})...)
 	text, err := yaml.Marshal(&n)
-	return fmt.Appendf(text, "# chosen from the data: sequence_len %d, length_buckets %v\n", s.SequenceLen, s.LengthBuckets), err
+	return append(text, comment...), err
+}
+
+// chosenLengths returns the keys of the automatic lengths, and comment lines with their values.
+func (s Spec) chosenLengths() (keys []string, comment string) {
+	if s.Auto.Lengths {
+		keys = append(keys, "sequence_len", "length_buckets")
+		comment += fmt.Sprintf("# chosen from the data: sequence_len %d, length_buckets %v\n", s.SequenceLen, s.LengthBuckets)
+	}
+	if s.Auto.Target {
+		keys = append(keys, "max_target_length")
+		comment += fmt.Sprintf("# chosen from the data: max_target_length %d\n", s.MaxTargetLength)
+	}
+	return keys, comment
 }
 
 // prune removes the keys of a mapping, and of those in it, that have no value.

@@ -40,6 +40,9 @@ val_set_size: {{.Spec.ValSetSize}} # this part of the {{.Examples}} examples onl
 method: {{.Spec.Method}}
 # sequence_len: {{.Spec.SequenceLen}} # tokens, chosen from the data; if you set it, it also cuts new texts
 # length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the next of these
+{{- if .Spec.Auto.Target}}
+# max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this
+{{- end}}
 {{- if .Trains}}
 learning_rate: {{short .Spec.LearningRate}} # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: {{.Spec.WarmupRatio}}
