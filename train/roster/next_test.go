@@ -199,26 +199,32 @@ func TestNextNumbersWithTheLedgersIncarnation(t *testing.T) {
 	}
 }
 
-func TestLanesAreEvenAndAdjacent(t *testing.T) {
+func TestLanesAreEvenAndAscend(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v, n := rapid.IntRange(1, 200).Draw(t, "lanes"), rapid.IntRange(1, 200).Draw(t, "nodes")
 		got := AssignLanes(v, n)
-		lane := 0
 		for i, lanes := range got {
-			if d := len(lanes) - v/n; d != 0 && (d != 1 || i >= v%n) {
-				t.Fatalf("rank %d has %d of %d lanes on %d nodes", i, len(lanes), v, n)
-			}
-			for _, l := range lanes {
-				if l != lane {
-					t.Fatalf("rank %d has lane %d, want %d", i, l, lane)
-				}
-				lane++
+			if d := len(lanes) - v/n; d != 0 && (d != 1 || i >= v%n) || !slices.IsSorted(lanes) {
+				t.Fatalf("rank %d has %v of %d lanes on %d nodes", i, lanes, v, n)
 			}
 		}
-		if lane != v {
-			t.Fatalf("%d lanes are assigned, want %d", lane, v)
+		all := slices.Sorted(slices.Values(slices.Concat(got...)))
+		if len(all) != v || all[0] != 0 || all[v-1] != v-1 || len(slices.Compact(all)) != v {
+			t.Fatalf("%v; want each of %d lanes once", got, v)
 		}
 	})
+}
+
+func TestEachNodeGetsLongAndShortLanes(t *testing.T) {
+	for _, want := range [][][]int{
+		{{1, 2, 5, 6}, {0, 3, 4, 7}},
+		{{2, 3, 6}, {1, 4, 7}, {0, 5}},
+		{{3, 4}, {2, 5}, {1, 6}, {0, 7}},
+	} {
+		if got := AssignLanes(8, len(want)); !slices.EqualFunc(got, want, slices.Equal) {
+			t.Errorf("%v, want %v", got, want)
+		}
+	}
 }
 
 // For any heartbeats, the next roster has a higher number and all lanes, and no lost

@@ -82,16 +82,17 @@ func (r Roster) Emptied() Roster {
 	return r
 }
 
-// AssignLanes spreads lanes evenly over members. Each gets consecutive lanes, and the
-// first members get one more if the lanes do not divide evenly.
+// AssignLanes spreads lanes evenly over members; the first members get one more if the lanes do not
+// divide evenly. The examples of a step get shorter from lane to lane, so the lanes are dealt back and
+// forth (snake order), from the last member on. Each member's lanes ascend.
 func AssignLanes(lanes, members int) [][]int {
 	out := make([][]int, members)
-	next := 0
-	for i := range out {
-		for range lanes/members + min(1, max(0, lanes%members-i)) {
-			out[i] = append(out[i], next)
-			next++
+	for lane := range lanes {
+		round, i := lane/members, lane%members
+		if round%2 == 0 && round < lanes/members {
+			i = members - 1 - i
 		}
+		out[i] = append(out[i], lane)
 	}
 	return out
 }
