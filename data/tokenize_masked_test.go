@@ -109,7 +109,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		r.examples = append(r.examples, text(words))
 	}
 	r.examples[4].HeldOut = true
-	spec, err := r.Resolve(job.Spec{TaskType: job.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 4, MaxSteps: 1}, false)
+	spec, err := r.Resolve(job.Spec{TaskType: job.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,18 +133,15 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	if len(rows) != 5 {
 		t.Fatalf("%d rows", len(rows))
 	}
-	var b, held shard.Batch
-	s.Batch(&b, shard.PlanOf(spec), 0, 0)
-	s.EvalBatch(&held, shard.PlanOf(spec), 0)
 	for i, row := range rows {
-		in, at := &b, int(shard.FirstPosition(5, uint64(i)%4, 4))
+		var b shard.Batch // of one row, so that the step is the position
 		if row.HeldOut {
-			in, at = &held, 0
+			s.EvalBatch(&b, shard.PlanOf(spec), 0)
+		} else {
+			s.Batch(&b, shard.PlanOf(spec), shard.FirstPosition(5, uint64(i), 4), 0)
 		}
-		at *= in.Len
-		n := len(row.Tokens)
-		if !slices.Equal(row.Tokens, in.Tokens[at:at+n]) || !slices.Equal(row.Labels, in.Labels[at:at+n]) {
-			t.Errorf("row %d: tokens %v, labels %v; the batch has %v, %v", i, row.Tokens, row.Labels, in.Tokens[at:at+n], in.Labels[at:at+n])
+		if n := len(row.Tokens); !slices.Equal(row.Tokens, b.Tokens[:n]) || !slices.Equal(row.Labels, b.Labels[:n]) {
+			t.Errorf("row %d: tokens %v, labels %v; the batch has %v, %v", i, row.Tokens, row.Labels, b.Tokens[:n], b.Labels[:n])
 		}
 		if row.TrainedTokens() == 0 || textOf(row.Target) != "[CLS]"+r.examples[i].Text+"[SEP]" {
 			t.Errorf("row %d: %d tokens are masked of %q", i, row.TrainedTokens(), textOf(row.Target))

@@ -32,24 +32,25 @@ type Batch struct {
 	// Face's T5. Empty for other tasks.
 	DecoderTokens []int32
 
-	task Task
+	task  Task
+	picks []pick // the examples of the real rows
 }
 
-// Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. Row i
-// holds position (step*Lanes + lane)*MicroBatch + i. It allocates only if b is too small.
-// The plan must have passed Check.
+// Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. A step has the
+// examples of the Lanes*MicroBatch positions from step*Lanes*MicroBatch on. They are sorted by
+// length, equal ones by position: lane 0 gets the longest, and empty rows come last.
+//
+// The lanes of a step share one sort, and need no new memory after the first steps. Calls with
+// different b may run at the same time. The plan must have passed Check.
 func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
-	first := (step*uint64(p.Lanes) + uint64(lane)) * uint64(p.MicroBatch)
-	left := s.endPosition(p)
-	left -= min(left, first)
-	real := int(min(left, uint64(p.MicroBatch)))
-	s.rows(b, p, real, func(i int) int { return s.example(p, first+uint64(i)) })
-	for i := range real {
-		switch position := first + uint64(i); {
+	b.picks = s.lanePicks(b.picks, p, step, lane)
+	s.rows(b, p)
+	for i, x := range b.picks {
+		switch {
 		case b.task == MaskedLM:
-			s.maskRow(b, i, p, MaskKey(p.Seed, position))
+			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
-			s.dropTokens(b, i, p, position)
+			s.dropTokens(b, i, p, x.position)
 		}
 	}
 }
@@ -68,36 +69,35 @@ func (s *Set) EvalBatches(p Plan) int {
 	return (s.EvalLen(p) + p.MicroBatch - 1) / p.MicroBatch
 }
 
-// EvalBatch fills b with evaluation batch j. Neither the examples nor their masked tokens
-// depend on the seed. The last batch may have empty rows.
+// EvalBatch fills b with evaluation batch j. The evaluated examples are sorted as those of a step
+// are. Neither they nor their masked tokens depend on the seed. The last batch may have empty rows.
 func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
-	first := j * p.MicroBatch
-	real := max(min(s.EvalLen(p)-first, p.MicroBatch), 0)
-	s.rows(b, p, real, func(i int) int { return s.evalExample(first + i) })
+	b.picks = s.evalPicks(b.picks, p, j)
+	s.rows(b, p)
 	if b.task != MaskedLM {
 		return
 	}
-	for i := range real {
-		n := s.entry(s.evalExample(first + i)).tokens
-		s.maskRow(b, i, p, HeldOutMaskKey(b.Tokens[i*b.Len:i*b.Len+n]))
+	for i, x := range b.picks {
+		s.maskRow(b, i, p, HeldOutMaskKey(b.Tokens[i*b.Len:][:x.tokens]))
 	}
 }
 
-// EvalExample returns a copy of the i-th held-out example in EvalBatch's order, i in
-// [0, HeldOutLen).
-func (s *Set) EvalExample(i int) Example { return s.copyOf(s.evalExample(i), true) }
-
-// rows fills the first rows of b with examples; pick returns the example of a row.
-func (s *Set) rows(b *Batch, p Plan, real int, pick func(row int) int) {
-	longest := 0
-	for i := range real {
-		longest = max(longest, s.entry(pick(i)).tokens)
-	}
-	b.reset(p.MicroBatch, bucket(p.Buckets, longest), real)
+// rows fills the first rows of b with its picks.
+func (s *Set) rows(b *Batch, p Plan) {
+	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
 	b.resetTargets(s.header.info, p)
-	for i := range real {
-		s.fill(b, i, s.entry(pick(i)))
+	for i, x := range b.picks {
+		s.fill(b, i, s.entry(x.example))
 	}
+}
+
+// length returns the length of a batch of examples.
+func (p Plan) length(picks []pick) int {
+	longest := 0
+	for _, x := range picks {
+		longest = max(longest, x.tokens)
+	}
+	return bucket(p.Buckets, longest)
 }
 
 // bucket returns the smallest bucket that holds n tokens.
@@ -188,7 +188,7 @@ func (s *Set) ShiftRight(dst, target []int32) {
 	}
 }
 
-// dropTokens replaces a random share of a row's tokens by Blank. The row's position decides
+// dropTokens replaces a random share of a row's tokens by Blank. The example's position decides
 // which. The first token of each segment stays, because it may mark the start of a text.
 func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
 	key := job.NewRandomKey(p.Seed, job.ForTokenDropout, position)

@@ -131,13 +131,12 @@ func TestEvalBatchesHoldEveryHeldOutExampleOnce(t *testing.T) {
 		if s.EvalBatches(p) != tt.batches || len(all) != tt.want {
 			t.Errorf("eval_examples %d: %d examples in %d batches, want %d in %d", tt.limit, len(all), s.EvalBatches(p), tt.want, tt.batches)
 		}
-		for i, name := range all {
-			if name%5 != 4 {
-				t.Errorf("example %d is not held out", name)
-			}
-			if want := s.EvalExample(i).Tokens[0]; want != name {
-				t.Errorf("eval example %d is %d in a batch, %d alone", i, name, want)
-			}
+		var want []int32
+		for k := range tt.want {
+			want = append(want, s.HeldOut(EvalOrder(k, 10)).Tokens[0])
+		}
+		if slices.SortStableFunc(want, byLength); !slices.Equal(all, want) {
+			t.Errorf("eval_examples %d: examples %v, want %v", tt.limit, all, want)
 		}
 		slices.Sort(all)
 		if len(slices.Compact(all)) != tt.want {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The batches decide a job's weights, so these hashes must never change. They date from
-// format version 1.
+// The batches decide a job's weights, so these hashes may change only with the format of the
+// job's identity. They date from format 4.
 func TestBatchesNeverChange(t *testing.T) {
 	s := build(t, append(pairs(53), Example{Tokens: []int32{900, 901, 902}})) // the last is text
 	p := Plan{Seed: 42, Lanes: 8, MicroBatch: 2, Epochs: 2.5, Buckets: []int{2, 4, 7}, EvalExamples: 7}
@@ -16,7 +16,7 @@ func TestBatchesNeverChange(t *testing.T) {
 		name, want string
 		run        func(b *Batch, add func())
 	}{
-		{"training", "43fb276d45892e21", func(b *Batch, add func()) {
+		{"training", "e009e787b4993b49", func(b *Batch, add func()) {
 			for step := range uint64(8) { // the last one is after the last epoch
 				for lane := range p.Lanes {
 					s.Batch(b, p, step, lane)
@@ -24,7 +24,7 @@ func TestBatchesNeverChange(t *testing.T) {
 				}
 			}
 		}},
-		{"held out", "74b8eb1abba330b7", func(b *Batch, add func()) {
+		{"held out", "0459f4946c25d8e4", func(b *Batch, add func()) {
 			for j := range s.EvalBatches(p) {
 				s.EvalBatch(b, p, j)
 				add()

@@ -7,14 +7,17 @@
 // everything before, the data hash. Open maps the file into memory and checks the hash and
 // every number in one pass.
 //
-// Batch needs no shuffled list and no state. The example in a row is a pure function of the
-// seed and the row's position in the job: a keyed permutation of each epoch (position.go).
+// Batch needs no shuffled list and no saved state. The example at a position of the job is a pure
+// function of the seed and that position: a keyed permutation of each epoch (position.go). A step
+// takes the next positions, and sorts their examples by length, so that the rows of a lane need
+// little padding (order.go).
 // So a batch costs the same at step ten million as at step 0, and is the same on every node.
-// The same holds for the class and example of a balanced row, for token dropout, and for the
+// The position, not the row, also decides the example of balanced sampling, token dropout, and the
 // masked tokens of MaskedLM (mask.go). The masked tokens of a held-out example depend only on
 // the example, so that evaluations can be compared.
 //
-// Only the mapped file grows with the number of examples. Training examples are sorted by
+// Only the mapped file grows with the number of training examples.
+// Training examples are sorted by
 // class, so balanced sampling needs no list of each class's examples.
 //
 // # Failure

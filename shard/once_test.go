@@ -46,7 +46,7 @@ type simulation struct {
 	named  int      // number of names given to nodes
 	batch  shard.Batch
 	lanes  [][]int32 // the examples of each lane at this step
-	seen   []int32   // the examples of all finished steps, in order of position
+	seen   [][]int32 // the examples of each finished step
 	void   int       // steps that a forced roster cancelled
 	rounds int       // number of rosters
 }
@@ -116,7 +116,7 @@ func (s *simulation) advance(leaving int, failed bool, computed int) {
 		s.void++
 	} else {
 		s.attempt(len(s.cur.Members))
-		s.seen = append(s.seen, slices.Concat(s.lanes...)...)
+		s.seen = append(s.seen, slices.Concat(s.lanes...))
 		s.step++
 	}
 	if changed {
@@ -131,18 +131,22 @@ func (s *simulation) steps() uint64 {
 	return uint64((int(float64(s.set.Len())*s.plan.Epochs+1) + perStep - 1) / perStep)
 }
 
-// epochError returns a message if an epoch does not have every example exactly once, else "".
-func epochError(seen []int32, n int, epochs float64) string {
-	if want := int(math.Ceil(float64(n) * epochs)); len(seen) != want {
-		return fmt.Sprintf("%d examples in %v epochs of %d, want %d", len(seen), epochs, n, want)
+// epochError returns a message if an epoch does not have every example exactly once, else "". A step may hold
+// parts of several epochs, in any order. So after each step no example may be two uses ahead of another.
+func epochError(steps [][]int32, n int, epochs float64) string {
+	if got, want := len(slices.Concat(steps...)), int(math.Ceil(float64(n)*epochs)); got != want {
+		return fmt.Sprintf("%d examples in %v epochs of %d, want %d", got, epochs, n, want)
 	}
-	for epoch := range (len(seen) + n - 1) / n {
-		examples := slices.Sorted(slices.Values(seen[epoch*n : min(len(seen), (epoch+1)*n)]))
-		if last := examples[len(examples)-1]; int(last) >= n {
-			return fmt.Sprintf("epoch %d has example %d, which is held out", epoch, last)
+	uses := make([]int, n)
+	for step, examples := range steps {
+		for _, x := range examples {
+			if int(x) >= n {
+				return fmt.Sprintf("step %d has example %d, which is held out", step, x)
+			}
+			uses[x]++
 		}
-		if len(slices.Compact(examples)) != min(n, len(seen)-epoch*n) { // n different ones of n: each once
-			return fmt.Sprintf("epoch %d has an example twice: %v", epoch, examples)
+		if slices.Max(uses) > slices.Min(uses)+1 {
+			return fmt.Sprintf("after step %d the examples were used %v times", step, uses)
 		}
 	}
 	return ""
@@ -206,7 +210,7 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 		for alone.step < alone.steps() {
 			alone.advance(-1, false, 0)
 		}
-		if !slices.Equal(s.seen, alone.seen) {
+		if !slices.EqualFunc(s.seen, alone.seen, slices.Equal) {
 			t.Fatalf("examples %v; one node alone has %v", s.seen, alone.seen)
 		}
 		if f := epochError(s.seen, set.Len(), plan.Epochs); f != "" {

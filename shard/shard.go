@@ -25,6 +25,8 @@ type Set struct {
 	data    []byte
 	hash    Hash
 	unmap   func() error
+
+	steps, evaluations sorter
 }
 
 // class is the range of a class's training examples.

@@ -27,7 +27,10 @@ func inFileOrder(t *testing.T, s *Set, p Plan) *Batch {
 		t.Fatal(err)
 	}
 	var b Batch
-	s.rows(&b, p, min(s.Len(), p.MicroBatch), func(i int) int { return i })
+	for i := range min(s.Len(), p.MicroBatch) {
+		b.picks = append(b.picks, s.pick(0, i))
+	}
+	s.rows(&b, p)
 	return &b
 }
 

@@ -1,0 +1,70 @@
+package shard
+
+import (
+	"slices"
+	"sync"
+	"testing"
+)
+
+// byLength compares two examples of pairs by their first tokens: the longer one comes first.
+func byLength(a, b int32) int { return int(b%7 - a%7) }
+
+// Lanes of different steps and seeds are filled at the same time. The last step has empty rows.
+func TestAStepIsSortedByLength(t *testing.T) {
+	s := build(t, pairs(53)) // 43 for training
+	var wg sync.WaitGroup
+	for i := range uint64(12) {
+		wg.Go(func() {
+			p, step := Plan{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}, i/2
+			var got, want []int32
+			for position := 15 * step; position < min(15*step+15, 86); position++ {
+				_, example := s.Epoch(p.Seed, position)
+				want = append(want, s.Example(example).Tokens[0])
+			}
+			for lane := range p.Lanes {
+				var b Batch
+				s.Batch(&b, p, step, lane)
+				got = append(got, firstTokens(&b)...)
+			}
+			if slices.SortStableFunc(want, byLength); !slices.Equal(got, want) {
+				t.Errorf("seed %d, step %d: examples %v, want %v", p.Seed, step, got, want)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func TestTheLanesOfAStepSortOnce(t *testing.T) {
+	const lanes = 4096
+	var o sorter
+	picked := 0
+	for lane := range lanes {
+		o.batch(nil, span{n: 2 * lanes}, lane, 2, func(uint64) pick { picked++; return pick{} })
+	}
+	if picked != 2*lanes {
+		t.Errorf("%d examples are looked up for a step of %d", picked, 2*lanes)
+	}
+}
+
+// With one row in a step nothing is sorted. A sorted step has the same rows, with the same replaced tokens.
+func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
+	examples := []Example{maskable(0, 20, false), maskable(30, 40, false), maskable(80, 30, false)}
+	for s, p := range map[*Set]Plan{
+		maskedSet(t, examples...):                            {MLMProbability: 0.3},
+		buildAs(t, Info{Vocab: 2000, Blank: 1999}, examples): {TokenDropout: 0.3},
+	} {
+		p.MicroBatch, p.Buckets = 1, []int{42}
+		rows := func(lanes int) (all []string) {
+			p.Lanes = lanes
+			for i := range 6 {
+				var b Batch
+				s.Batch(&b, p, uint64(i/lanes), i%lanes)
+				all = append(all, text(b.Tokens))
+			}
+			return slices.Sorted(slices.Values(all))
+		}
+		if !slices.Equal(rows(1), rows(6)) {
+			t.Errorf("%v: sorting changes the rows", s.Info().Task)
+		}
+	}
+}
