@@ -6,8 +6,8 @@ datasets:
     type: messages
 val_set_size: 0.2 # this part of the 60 examples only measures how good the model is
 method: lora
-# sequence_len: 72 # tokens, chosen from the data; if you set it, it also cuts new texts
-# length_buckets: [60, 72] # each example is padded to the next of these
+# sequence_len: 80 # tokens, chosen from the data; if you set it, it also cuts new texts
+# length_buckets: [64, 80] # each example is padded to the next of these
 learning_rate: 0.0017 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 10 # more for little data

@@ -8,8 +8,8 @@ datasets:
     output: category
 val_set_size: 0.2 # this part of the 300 examples only measures how good the model is
 method: lora
-# sequence_len: 44 # tokens, chosen from the data; if you set it, it also cuts new texts
-# length_buckets: [32, 44] # each example is padded to the next of these
+# sequence_len: 48 # tokens, chosen from the data; if you set it, it also cuts new texts
+# length_buckets: [32, 48] # each example is padded to the next of these
 learning_rate: 0.0015 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 4 # more for little data

@@ -8,8 +8,8 @@ datasets:
     output: sentiment
 val_set_size: 0.2 # this part of the 120 examples only measures how good the model is
 method: lora
-# sequence_len: 20 # tokens, chosen from the data; if you set it, it also cuts new texts
-# length_buckets: [12, 16, 20] # each example is padded to the next of these
+# sequence_len: 24 # tokens, chosen from the data; if you set it, it also cuts new texts
+# length_buckets: [16, 24] # each example is padded to the next of these
 learning_rate: 0.0015 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 9 # more for little data

@@ -6,8 +6,9 @@ datasets:
     type: seq2seq
 val_set_size: 0.2 # this part of the 120 examples only measures how good the model is
 method: lora
-# sequence_len: 52 # tokens, chosen from the data; if you set it, it also cuts new texts
-# length_buckets: [44, 52] # each example is padded to the next of these
+# sequence_len: 56 # tokens, chosen from the data; if you set it, it also cuts new texts
+# length_buckets: [48, 56] # each example is padded to the next of these
+# max_target_length: 16 # each target is padded to this
 learning_rate: 0.0011 # of all settings this one matters most; it suits the method and the model's size
 warmup_ratio: 0.1
 num_epochs: 9 # more for little data
