@@ -35,8 +35,13 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
 		return nil, err
 	}
-	t.info, err = shardInfo(spec, m)
-	return t, err
+	if t.info, err = shardInfo(spec, m); err != nil || job.MethodNamed(spec.Method).Fitted {
+		return t, err
+	}
+	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.PlanOf(spec), spec.TotalSteps(t.Report.Train)); err != nil {
+		return nil, fmt.Errorf("tokenized data: %w", err)
+	}
+	return t, nil
 }
 
 // Write writes the rows to path as a shard, and returns its hash.

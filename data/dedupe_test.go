@@ -78,7 +78,7 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 		t.Errorf("%d rows, %d duplicates, overlap %d; want 2, 1 and 1", len(out), report.Duplicates, report.Overlap)
 	}
 	for _, want := range []string{"duplicates  1 example equal to an earlier one, dropped\n", "overlap     1 training example with an input that is held out too, dropped\n"} {
-		if !strings.Contains(report.String(), want) {
+		if !strings.Contains(report.String()+"\n", want) {
 			t.Errorf("the report lacks %q:\n%s", want, report)
 		}
 	}

@@ -192,7 +192,8 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok}, nil)
+	spec.Lanes, spec.MicroBatchSize = 1, 1
+	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize()}, nil)
 	if err != nil {
 		return "error: " + err.Error()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"carillon/job"
+	"carillon/shard"
 )
 
 // Report counts what was read, used and dropped. Concatenated texts count as the pieces
@@ -48,9 +49,10 @@ type Report struct {
 	WithoutLabels    int    // multi_label: training examples that have none of the labels
 	Unlabelled       int    // examples with the label -1, dropped
 	MaybeUnlabelled  bool   // the labels are -1, 0 and 1
-	PaddedTokens     int    // tokens of the training rows, including padding
 	TextBytes        int    // bytes of the training text, for bits per byte
 	HeldOutTextBytes int
+
+	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
 	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
 	HeldOutHow string // what split_by has done
@@ -88,13 +90,9 @@ type Source struct {
 	Notes        []string         // what was decided about its files and cells
 }
 
-// Fill returns the share of the training rows' tokens that are not padding, if each row
-// is padded to the smallest bucket that holds it.
-func (r Report) Fill() float64 {
-	if r.PaddedTokens == 0 {
-		return 1
-	}
-	return float64(r.Tokens) / float64(r.PaddedTokens)
+// Fill returns the share of the computed tokens that are not padding, and whether it is known.
+func (r Report) Fill() (share float64, known bool) {
+	return float64(r.Padding.Text) / float64(max(1, r.Padding.Computed)), r.Padding.Computed > 0
 }
 
 // String returns a line for each source and each of the Notes, then one for each non-empty fact. It leaves out the Warnings.
@@ -222,14 +220,14 @@ func (r Report) tooLongLine() string {
 }
 
 func (r Report) rowsLine() string {
-	if r.PaddedTokens == 0 {
-		return ""
-	}
-	text := percent(r.Tokens, r.PaddedTokens) + " of the computed tokens are text, the rest is padding"
+	var parts []string
 	if r.Train != r.Examples {
-		text = fmt.Sprintf("%s of %s; %s", plural(r.Train, "pack"), plural(r.Examples, "example"), text)
+		parts = append(parts, plural(r.Train, "pack")+" of "+plural(r.Examples, "example"))
 	}
-	return text
+	if fill, known := r.Fill(); known {
+		parts = append(parts, fmt.Sprintf("%.1f %% of the computed tokens are text, the rest is padding", 100*fill))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.

@@ -7,6 +7,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/schema"
 	"carillon/job"
+	"carillon/shard"
 )
 
 func withWarnings(r Report) string {
@@ -21,7 +22,7 @@ func TestReport(t *testing.T) {
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, HeldOut: 10, HeldOutExamples: 10, Tokens: 400, HeldOutTokens: 90, P50: 7, P95: 20, Longest: 32,
-		Truncated: 12, LongestLeftOut: 44, PaddedTokens: 1600, Duplicates: 4, Overlap: 1,
+		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600}, Duplicates: 4, Overlap: 1,
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
 	want := `train.csv: 61 examples of type classification (guessed), 2 bad, skipped
@@ -67,7 +68,7 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 }
 
 func TestReportOfTexts(t *testing.T) {
-	r := Report{Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4, Longest: 4, PaddedTokens: 16, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why"}
+	r := Report{Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4, Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why"}
 	want := `training  5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
 held out  none
 unusable  2 examples dropped; the first: x:1: why

@@ -190,19 +190,9 @@ func (b *rowBuilder) finish() ([]shardRow, Report) {
 			continue
 		}
 		r.Train++
-		r.PaddedTokens += b.paddedLen(len(row.Tokens))
 	}
 	r.setLengths(b.lengths)
 	return b.rows, b.report
-}
-
-// paddedLen returns the length of the smallest bucket for n tokens.
-func (b *rowBuilder) paddedLen(n int) int {
-	i, _ := slices.BinarySearch(b.spec.LengthBuckets, n)
-	if i == len(b.spec.LengthBuckets) {
-		return b.spec.SequenceLen
-	}
-	return b.spec.LengthBuckets[i]
 }
 
 func countTrained(x shard.Example) int {

@@ -41,7 +41,8 @@ func (r Report) Warnings() []string {
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
 	others := r.Removed() - r.Dropped
 	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which", percent(others, all+others))
-	warn(r.Fill() < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
+	fill, known := r.Fill()
+	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out
 }
 
@@ -97,6 +98,8 @@ func (r Report) lessPadding() string {
 	switch {
 	case r.Train != r.Examples:
 		return "sequence_len is longer than the data needs"
+	case r.Task == job.Seq2SeqLM:
+		return "consider length_buckets, or a smaller max_target_length"
 	case r.Task == job.CausalLM:
 		return "consider sample_packing: true, or length_buckets"
 	}

@@ -84,12 +84,16 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	}
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
-	return e.Encode(map[string]any{
+	all := map[string]any{
 		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples, "warnings": append([]string{}, report.Warnings()...),
 		"training_examples": report.Examples, "held_out_examples": report.HeldOutExamples, "training_rows": report.Train, "held_out_rows": report.HeldOut,
 		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
-		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap, "fill": report.Fill(),
-	})
+		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap,
+	}
+	if fill, known := report.Fill(); known {
+		all["fill"] = fill
+	}
+	return e.Encode(all)
 }
 
 // palette has the marks that a preview puts before and after a stretch of tokens: tokens

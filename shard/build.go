@@ -76,12 +76,7 @@ func (x *Example) sortKey(task Task) int64 {
 func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	sum := sha256.New()
 	b := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<20)
-	b.Write(h.encode()) // the Flush below reports the first error of all writes
-	end := uint64(0)
-	for _, x := range order {
-		end += uint64(len(x.Tokens) + len(x.Labels) + len(x.Starts))
-		b.Write(x.appendRow(b.AvailableBuffer(), end))
-	}
+	b.Write(appendIndex(h.encode(), order)) // the Flush below reports the first error of all writes
 	for _, x := range order {
 		for _, words := range [][]int32{x.Tokens, x.Labels, x.Starts} {
 			writeInts(b, words)
@@ -93,6 +88,17 @@ func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	hash := Hash(sum.Sum(nil))
 	_, err := w.Write(hash[:])
 	return hash, err
+}
+
+// appendIndex appends a row for each example.
+func appendIndex(b []byte, order []*Example) []byte {
+	b = slices.Grow(b, entrySize*len(order))
+	end := uint64(0)
+	for _, x := range order {
+		end += uint64(len(x.Tokens) + len(x.Labels) + len(x.Starts))
+		b = x.appendRow(b, end)
+	}
+	return b
 }
 
 // appendRow appends the example's row of the index. end is the word at which the example ends.

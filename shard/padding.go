@@ -1,0 +1,62 @@
+package shard
+
+// Padding counts the tokens of training batches, in the encoder and the decoder together.
+type Padding struct {
+	Text     int // tokens of examples
+	Computed int // tokens of the batches, including padding and empty rows
+}
+
+// maxCountedRows limits the time that counting takes. Later steps are like the earlier ones.
+const maxCountedRows = 1 << 18
+
+// CountPadding counts the tokens of the batches that a job of some steps makes of the shard that Build would
+// write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
+func CountPadding(info Info, examples []Example, p Plan, steps uint64) (Padding, error) {
+	s, err := indexOf(info, examples)
+	if err == nil {
+		err = s.Check(p)
+	}
+	if err != nil {
+		return Padding{}, err
+	}
+	var count Padding
+	var picks []pick
+	for step := range min(steps, uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch)))) {
+		for lane := range p.Lanes {
+			picks = s.lanePicks(picks, p, step, lane)
+			count.add(s, p, picks)
+		}
+	}
+	return count, nil
+}
+
+// add counts a lane's batch. A lane without examples computes nothing.
+func (c *Padding) add(s *Set, p Plan, picks []pick) {
+	if len(picks) == 0 {
+		return
+	}
+	c.Computed += p.MicroBatch * p.length(picks)
+	for _, x := range picks {
+		c.Text += x.tokens
+	}
+	if s.header.info.Task == Seq2SeqLM {
+		c.Computed += p.MicroBatch * p.TargetLen
+		for _, x := range picks {
+			c.Text += s.entry(x.example).labels
+		}
+	}
+}
+
+// indexOf returns a set that has the header, the index and the classes of a shard, but not its words. It can
+// pick examples, but not fill a batch.
+func indexOf(info Info, examples []Example) (*Set, error) {
+	h, order, err := prepare(info, examples)
+	if err != nil {
+		return nil, err
+	}
+	s := &Set{header: h, data: appendIndex(h.encode(), order)}
+	for i := 0; info.Task == SeqCls && i < s.Len() && err == nil; i++ {
+		err = s.addClass(i, order[i].Labels[0])
+	}
+	return s, err
+}
