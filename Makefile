@@ -2,6 +2,7 @@
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
+# make bench-jobs        writes the first section of docs/bench.md: default jobs beside Trainer; needs the same as bench, and SMS=FILE for one row
 # make chaos             a cluster trains for MINUTES under the random faults of SEED (as root)
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
@@ -45,6 +46,13 @@ fuzz:
 
 bench:
 	go run ./systest/bench -out docs/bench.md
+
+# SMS is the file of the SMS Spam Collection (docs/bench.md has its address). ROWS is a regular expression.
+ROWS = .
+PAIRS = 5
+
+bench-jobs:
+	go run ./systest/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/bench.md
 
 bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
@@ -97,4 +105,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu chaos lives mutants resilience interop published newcomer cluster-test
+.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop published newcomer cluster-test

@@ -1,8 +1,12 @@
 package main
 
 import (
+	"io"
 	"slices"
+	"strings"
 	"testing"
+
+	"carillon/job"
 )
 
 func TestParseBenchmark(t *testing.T) {
@@ -26,6 +30,47 @@ func TestMerge(t *testing.T) {
 	} {
 		if got := merge(tt.page, fresh); got != tt.want {
 			t.Errorf("%q becomes %q, want %q", tt.page, got, tt.want)
+		}
+	}
+}
+
+func TestDefaultJobsComeFirstAndStayThere(t *testing.T) {
+	const jobs = "## " + jobsTitle + "\n\njobs\n"
+	page := merge(merge("# All\n\n## A\n\nold\n", jobs), "# All\n\n## A\n\nnew\n")
+	if want := "# All\n\n" + jobs + "\n## A\n\nnew\n"; page != want {
+		t.Errorf("the page is %q, want %q", page, want)
+	}
+}
+
+func TestWindowsLeaveOutEvaluationsAndCheckpoints(t *testing.T) {
+	spec := job.Spec{EvalSteps: 6, SaveSteps: 9}
+	if got, err := windows(spec, 17, 2, 4); err != nil || !slices.Equal(got, []uint64{2, 6, 9, 12}) {
+		t.Errorf("windows begin after %v, %v", got, err)
+	}
+	if got, err := windows(spec, 16, 2, 5); err == nil {
+		t.Errorf("windows begin after %v, so one has the last step", got)
+	}
+}
+
+func TestTheSideThatBeginsChanges(t *testing.T) {
+	var order string
+	side := func(name string, wall float64) func(int) (usage, error) {
+		return func(int) (usage, error) { order += name; return usage{wall: wall}, nil }
+	}
+	all, err := inTurns(3, side("o", 1), side("t", 4))
+	if share := all.cell("%.2f", pair.share); err != nil || order != "ottoot" || share != "0.25" {
+		t.Errorf("order %s, share %s, %v", order, share, err)
+	}
+}
+
+func TestAnAnswerCountsOnlyIfItIsTheSameAndComesTokenByToken(t *testing.T) {
+	for written, ok := range map[string]bool{"A| b| c|\n": true, "A| b c\n": true, "A b| c|\n": false, "A| x| c|\n": false, "A| b|\n": false, "A| b| c| d": false} {
+		var writes []io.Reader
+		for text := range strings.SplitSeq(written, "|") {
+			writes = append(writes, strings.NewReader(text))
+		}
+		if _, err := timeAnswer(io.MultiReader(writes...), []string{"A", " b", " c"}); (err == nil) != ok {
+			t.Errorf("%q: %v", written, err)
 		}
 	}
 }

@@ -6,6 +6,8 @@
 // median of the ratios. So it does not matter if the machine is busy for a while.
 // Absolute times depend on the processor, which is named beside them, and are no goals.
 //
+//   - default jobs beside Trainer (make bench-jobs): a built carillon, in 5 pairs, because a pair takes up to
+//     a minute (jobs.go, systest/bench/jobs.py)
 //   - gradient and optimizer: the benchmarks of their packages (gotest.go)
 //   - the rest of a step: processes that do everything in a step except the gradient (overhead.go)
 //   - startup: a built carillon (startup.go)
@@ -41,9 +43,20 @@ func main() {
 	quick := flag.Bool("quick", false, "run only a few pairs, to test the program; the results mean nothing")
 	only := flag.String("methods", "", "measure only methods beside PyTorch whose model/method, such as gpt2/lora, matches this `regexp`")
 	base := flag.String("model", "", "measure only LoRA and answers on the causal language model in this `directory`, such as SmolLM2-135M-Instruct")
+	var j jobs
+	flag.Func("jobs", "measure only default jobs beside Trainer whose name, such as mails-full or chat, matches this `regexp`", func(s string) (err error) {
+		j.only, err = regexp.Compile(s)
+		return err
+	})
+	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
+	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
+	flag.IntVar(&j.pairs, "pairs", 5, "with -jobs: the `number` of pairs")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+	if j.only != nil {
+		exit(runSection(*out, func(r *report) error { return j.section(ctx, r) }))
+	}
 	if *only != "" {
 		pattern, err := regexp.Compile(*only)
 		if err == nil {
@@ -113,11 +126,14 @@ func (r *report) write(out string) error {
 }
 
 // merge returns a page with the sections of another, which replace those with the same title.
+// New ones come last, except that of the default jobs, which comes first.
 func merge(page, fresh string) string {
 	all := sections(page)
 	for _, s := range sections(fresh) {
 		if i := slices.IndexFunc(all, func(old string) bool { return title(old) == title(s) }); i >= 0 {
 			all[i] = s
+		} else if i := slices.IndexFunc(all, func(old string) bool { return strings.HasPrefix(old, "## ") }); i >= 0 && title(s) == "## "+jobsTitle {
+			all = slices.Insert(all, i, s)
 		} else {
 			all = append(all, s)
 		}

@@ -142,7 +142,10 @@ func startNode(ctx context.Context) (*childNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(ctx, exe, overheadVerb)
+	return startChild(exec.CommandContext(ctx, exe, overheadVerb))
+}
+
+func startChild(cmd *exec.Cmd) (*childNode, error) {
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

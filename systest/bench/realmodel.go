@@ -143,8 +143,8 @@ func firstStepInPython(ctx context.Context, base string) (float64, error) {
 	return time.Since(start).Seconds(), theirs.end()
 }
 
-// emptyCache makes a cache for the user, in dir, that has XLA's plugin, but no compiled programs. It
-// returns the environment variable for it.
+// emptyCache makes a cache for the user, in dir, that has XLA's plugin and the models, but no compiled
+// programs. It returns the environment variable for it.
 func emptyCache(dir string) (env string, err error) {
 	real, err := os.UserCacheDir()
 	if err == nil {
@@ -156,7 +156,8 @@ func emptyCache(dir string) (env string, err error) {
 	if err := os.MkdirAll(filepath.Join(dir, "carillon"), 0o755); err != nil {
 		return "", err
 	}
-	return "XDG_CACHE_HOME=" + dir, os.Symlink(filepath.Join(real, "carillon", "xla"), filepath.Join(dir, "carillon", "xla"))
+	link := func(name string) error { return os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)) }
+	return "XDG_CACHE_HOME=" + dir, errors.Join(link("carillon/xla"), link("huggingface"))
 }
 
 func timeOf(cmd *exec.Cmd) (float64, error) {

@@ -30,6 +30,8 @@ type stepReport struct {
 	Seconds  float64 `json:"seconds,omitempty"`
 	CPU      float64 `json:"cpu,omitempty"`  // seconds of all threads
 	Peak     float64 `json:"peak,omitempty"` // bytes
+
+	Pieces []string `json:"pieces,omitempty"` // of an answer in a chat: the text of each token
 }
 
 // methodStep runs a step of a method for each line of input: a forward and a backward

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const (
+	commandTitle = "the README's first command, whole, s"
+	chatTitle    = "`chat` with SmolLM2, tokens/s"
+)
+
+// command measures the README's first command. Its first run fills an empty cache of compiled
+// programs, which the later ones use.
+func (j *jobs) command(ctx context.Context) ([][]string, error) {
+	if _, err := timeOf(j.train(ctx, mails, "--dry-run", "--out", filepath.Join(j.dir, "dry"))); err != nil { // fetches the model and XLA
+		return nil, err
+	}
+	cache, err := emptyCache(j.dir)
+	if err != nil {
+		return nil, err
+	}
+	out := func(side string, i int) string { return filepath.Join(j.dir, fmt.Sprint(side, i)) }
+	ours := func(i int) (usage, error) {
+		cmd := j.train(ctx, mails, "--out", out("ours", i))
+		cmd.Env = append(cmd.Environ(), cache)
+		return wallTime(cmd)
+	}
+	first, err := ours(j.pairs)
+	if err != nil {
+		return nil, err
+	}
+	same, err := trainerJobOf(out("ours", j.pairs))
+	if err != nil {
+		return nil, err
+	}
+	all, err := inTurns(j.pairs, ours, func(i int) (usage, error) { return same.whole(ctx, out("theirs", i)) })
+	if err != nil {
+		return nil, err
+	}
+	return commandLines(all, first), nil
+}
+
+// whole measures Trainer's whole script.
+func (t *trainerJob) whole(ctx context.Context, out string) (usage, error) {
+	text, err := json.Marshal(t)
+	if err != nil {
+		return usage{}, err
+	}
+	cmd := trainerCommand(ctx, "whole", out)
+	cmd.Stdin = bytes.NewReader(text)
+	return wallTime(cmd)
+}
+
+func wallTime(cmd *exec.Cmd) (usage, error) {
+	seconds, err := timeOf(cmd)
+	return usage{wall: seconds}, err
+}
+
+func commandLines(all pairs, first usage) [][]string {
+	theirs := all.cell("%.1f", func(p pair) float64 { return p.theirs.wall })
+	return [][]string{
+		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.cell("%.2f", pair.share), "at most 0.6"},
+		{"the same, the first time, s", fmt.Sprintf("%.1f", first.wall), theirs, all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall }), "-"},
+	}
+}
+
+// question has an answer that ends by itself, after two dozen tokens.
+const question = "Describe a church bell in one sentence."
+
+// chat measures decoding. Each side is started once, and its first answer is left out.
+func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
+	theirs, err := startStepper(ctx, nil, os.Getenv(python), jobsScript, "chat", smolLM, question)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, theirs.end()) }()
+	ours, err := startChild(exec.CommandContext(ctx, j.exe, "chat", "--base", smolLM))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, ours.end()) }()
+	pieces := theirs.first.Pieces
+	if _, err := ask(ours, pieces); err != nil {
+		return nil, err
+	}
+	all, err := inTurns(j.pairs, func(int) (usage, error) { return ask(ours, pieces) }, func(int) (usage, error) {
+		err := theirs.step()
+		return usage{wall: theirs.last.Seconds}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return [][]string{chatLine(all, float64(len(pieces)-1))}, nil
+}
+
+// ask asks the question in a new conversation.
+func ask(chat *childNode, pieces []string) (usage, error) {
+	if _, err := fmt.Fprintf(chat.in, "/new\n%s\n", question); err != nil {
+		return usage{}, err
+	}
+	return timeAnswer(chat.out, pieces)
+}
+
+// timeAnswer reads an answer that must have the given tokens, and returns the time from the first to the last.
+func timeAnswer(r io.Reader, pieces []string) (u usage, err error) {
+	want, got, buf := strings.Join(pieces, "")+"\n", "", make([]byte, 4096)
+	var start time.Time
+	for got != want {
+		n, err := r.Read(buf)
+		if got += string(buf[:n]); err != nil || !strings.HasPrefix(want, got) {
+			return u, errors.Join(fmt.Errorf("the answer begins with %q, but that of transformers is %q", got, want), err)
+		}
+		if start.IsZero() {
+			if start = time.Now(); got != pieces[0] { // else the clock would start late
+				return u, fmt.Errorf("the answer begins with %q at once, not with its first token", got)
+			}
+		}
+		if len(got)-n < len(want)-1 { // more than the newline has come
+			u.wall = time.Since(start).Seconds()
+		}
+	}
+	return u, nil
+}
+
+func chatLine(all pairs, tokens float64) []string {
+	return []string{
+		chatTitle,
+		all.cell("%.1f", func(p pair) float64 { return tokens / p.ours.wall }),
+		all.cell("%.1f", func(p pair) float64 { return tokens / p.theirs.wall }),
+		all.cell("%.2f", func(p pair) float64 { return 1 / p.share() }), "at least 1.3",
+	}
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"carillon/job"
+)
+
+// training is a job whose steps are measured.
+type training struct {
+	name, title, goal string
+	args              []string // of carillon train
+	window            uint64   // the steps of one turn
+	avx2              bool     // both sides use no newer instructions than AVX2
+}
+
+// warmUpSteps are left out at the start: they allocate memory, and fill caches.
+const warmUpSteps = 2
+
+// maxISA is the environment variable that limits Carillon's instructions.
+const maxISA = "CARILLON_MAX_ISA"
+
+// env returns the environment variables of both sides.
+func (t training) env() []string {
+	if !t.avx2 {
+		return nil
+	}
+	return []string{maxISA + "=avx2", "ATEN_CPU_CAPABILITY=avx2", "ONEDNN_MAX_CPU_ISA=AVX2", "MKL_ENABLE_INSTRUCTIONS=AVX2"}
+}
+
+// steps starts each side once, and lets them take turns.
+func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
+	if err := j.canMeasure(t); err != nil {
+		return nil, err
+	}
+	ours, theirs := &trainee{dir: filepath.Join(j.dir, "ours")}, &trainee{dir: filepath.Join(j.dir, "theirs")}
+	defer ours.end()
+	defer theirs.end()
+	same, err := j.warmUp(ctx, t, ours, theirs)
+	if err != nil {
+		return nil, err
+	}
+	starts, err := windows(same.Spec, uint64(len(same.Steps)), t.window, j.pairs)
+	if err != nil {
+		return nil, err
+	}
+	all, err := inTurns(j.pairs,
+		func(i int) (usage, error) { return ours.measure(ctx, starts[i], t.window) },
+		func(i int) (usage, error) { return theirs.measure(ctx, starts[i], t.window) })
+	if err != nil {
+		return nil, err
+	}
+	return [][]string{t.line(all)}, ours.checkUndisturbed()
+}
+
+func (j *jobs) canMeasure(t training) error {
+	if slices.Contains(t.args, "") {
+		return notMeasured("no file with the data was named")
+	}
+	if !t.avx2 {
+		return nil
+	}
+	program, err := os.ReadFile(j.exe)
+	if err == nil && !bytes.Contains(program, []byte(maxISA)) { // it would use all instructions, and Trainer would not
+		return notMeasured("this carillon does not know " + maxISA)
+	}
+	return err
+}
+
+// warmUp starts both sides, and pauses them after their first steps. Python loads its libraries while
+// Carillon starts, and then waits for the job that Carillon has chosen.
+func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *trainee) (*trainerJob, error) {
+	script := trainerCommand(ctx, "steps", theirs.dir)
+	input, err := script.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(ours.start(j.train(ctx, t.args, "--out", ours.dir), t.env()), theirs.start(script, t.env())); err != nil {
+		return nil, err
+	}
+	if err := ours.warmUp(ctx); err != nil {
+		return nil, err
+	}
+	same, err := trainerJobOf(ours.dir)
+	if err != nil {
+		return nil, err
+	}
+	return same, errors.Join(json.NewEncoder(input).Encode(same), input.Close(), theirs.warmUp(ctx))
+}
+
+// train returns the command carillon train.
+func (j *jobs) train(ctx context.Context, args []string, more ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, j.exe, slices.Concat([]string{"train"}, args, more)...)
+}
+
+// windows returns the steps after which n windows of size steps begin. No window has a step with an
+// evaluation or a checkpoint, such as the last of the job's total steps.
+func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err error) {
+	due := func(step uint64, every int) bool { return every > 0 && step%uint64(every) == 0 }
+	start := uint64(warmUpSteps)
+	for step := start + 1; step < total && len(starts) < n; step++ {
+		if due(step, spec.EvalSteps) || due(step, spec.SaveSteps) {
+			start = step
+		} else if step == start+size {
+			starts, start = append(starts, start), step
+		}
+	}
+	if len(starts) < n {
+		return nil, fmt.Errorf("the job's %d steps are enough for %d pairs, not for %d", total, len(starts), n)
+	}
+	return starts, nil
+}
+
+func (t training) line(all pairs) []string {
+	return []string{
+		t.title,
+		all.cell("%.3f", func(p pair) float64 { return p.ours.wall }),
+		all.cell("%.3f", func(p pair) float64 { return p.theirs.wall }),
+		all.cell("%.2f", pair.share), t.goal,
+		all.cell("%.2f", func(p pair) float64 { return p.ours.cpu / p.ours.wall }),
+		all.cell("%.2f", func(p pair) float64 { return p.theirs.cpu / p.theirs.wall }),
+	}
+}
