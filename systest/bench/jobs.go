@@ -95,11 +95,8 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 	for _, row := range append(j.stepRows(), j.commandRows()...) {
 		names = append(names, row.name)
 	}
-	switch {
-	case !slices.ContainsFunc(names, j.only.MatchString):
+	if !slices.ContainsFunc(names, j.only.MatchString) {
 		return "", fmt.Errorf("%q matches none of the rows %s", j.only, strings.Join(names, ", "))
-	case j.pairs < 1:
-		return "", fmt.Errorf("the number of pairs is %d; want at least 1", j.pairs)
 	}
 	out, err := exec.CommandContext(ctx, os.Getenv(python), jobsScript, "versions").CombinedOutput()
 	if err != nil {

@@ -20,6 +20,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -50,17 +51,20 @@ func main() {
 	})
 	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
 	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
-	flag.IntVar(&j.pairs, "pairs", 5, "with -jobs: the `number` of pairs")
+	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if j.only != nil {
+		j.pairs = cmp.Or(int(*pairs), 5)
 		exit(runSection(*out, func(r *report) error { return j.section(ctx, r) }))
 	}
 	if *only != "" {
 		pattern, err := regexp.Compile(*only)
 		if err == nil {
-			err = runSection(*out, func(r *report) error { return methodsSection(ctx, r, *quick, pattern) })
+			err = runSection(*out, func(r *report) error {
+				return methodsSection(ctx, r, cmp.Or(int(*pairs), methodPairs(*quick)), pattern)
+			})
 		}
 		exit(err)
 	}
@@ -92,7 +96,7 @@ func run(ctx context.Context, out string, quick bool) error {
 		},
 		adamSection, startupSection,
 		func(ctx context.Context, r *report, quick bool) error {
-			return methodsSection(ctx, r, quick, everyMethod)
+			return methodsSection(ctx, r, methodPairs(quick), everyMethod)
 		},
 	} {
 		if err := section(ctx, &r, quick); err != nil {

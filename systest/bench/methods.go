@@ -32,16 +32,20 @@ type measured struct {
 	versions        string
 }
 
-// methodsSection measures the methods whose "shape/method" matches only.
-func methodsSection(ctx context.Context, r *report, quick bool, only *regexp.Regexp) error {
+// methodPairs returns the usual number of pairs for a method.
+func methodPairs(quick bool) int {
+	if quick {
+		return 2
+	}
+	return 10
+}
+
+// methodsSection measures the methods whose "shape/method" matches only, in so many pairs of steps.
+func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Regexp) error {
 	r.section("Each method beside PyTorch")
 	if os.Getenv(python) == "" {
 		r.printf("Not measured: %s does not name a Python with torch, peft and adapters.\n", python)
 		return nil
-	}
-	turns := 10
-	if quick {
-		turns = 2
 	}
 	rows := [][]string{{"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by processor time", "carillon, MiB", "PyTorch, MiB"}}
 	var versions string
