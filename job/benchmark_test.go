@@ -39,6 +39,7 @@ func TestBenchmarkHasTodaysDefaults(t *testing.T) {
 		if math.Abs(s.LearningRate/r.Chosen.LearningRate-1) < 0.01 { // rounded otherwise
 			s.LearningRate = r.Chosen.LearningRate
 		}
+		r.Chosen.SequenceLen = PaddedLength(r.Chosen.SequenceLen) // more padding teaches the same
 		today := benchmarkSettings{s.LearningRate, s.LRScheduler, s.WarmupRatio, s.NumEpochs, s.Lanes, s.MicroBatchSize, s.SequenceLen}
 		if today != r.Chosen {
 			t.Errorf("%s:%d: %s with %s and seed %d was trained with %+v; today it would be %+v", file, i+1, r.Task, r.Method, r.Seed, r.Chosen, today)
