@@ -77,9 +77,26 @@ func geluTanh(x *Node) *Node {
 	return MulScalar(Mul(x, AddScalar(t, 1.0)), 0.5)
 }
 
-// gelu is x times the normal distribution function of x.
+// gelu is x times the normal distribution function of x. Its gradient is written by hand, to use the density twice.
 func gelu(x *Node) *Node {
-	return MulScalar(Mul(x, AddScalar(Erf(MulScalar(x, math.Sqrt2/2)), 1.0)), 0.5)
+	var cdf, pdf *Node
+	return customGradient(x, func(x *Node) []*Node {
+		cdf, pdf = normalDistribution(x)
+		return []*Node{Mul(x, cdf)}
+	}, func(_, dy []*Node) *Node { return Mul(dy[0], Add(cdf, Mul(x, pdf))) })[0]
+}
+
+// normalDistribution returns the distribution function, within 7.5e-8, and the density (Abramowitz and Stegun, 1964,
+// formula 26.2.17; PyTorch's erf on the CPU is the same). XLA's own Erf would call the C library, see package backend.
+func normalDistribution(x *Node) (cdf, pdf *Node) {
+	pdf = MulScalar(Exp(MulScalar(Mul(x, x), -0.5)), 1/math.Sqrt(2*math.Pi))
+	t := Inverse(AddScalar(MulScalar(Abs(x), 0.2316419), 1.0))
+	series := MulScalar(t, 1.330274429)
+	for _, b := range []float64{-1.821255978, 1.781477937, -0.356563782, 0.319381530} {
+		series = Mul(t, AddScalar(series, b))
+	}
+	tail := Mul(pdf, series)
+	return Where(LessThan(x, ZerosLike(x)), tail, OneMinus(tail)), pdf
 }
 
 // silu is x times its logistic function.

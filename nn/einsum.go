@@ -17,30 +17,26 @@ func (p Params) UseBF16() Params {
 	return p
 }
 
-func usesBF16(g *Graph) bool { return g.GetNodeByAlias(bf16Alias) != nil }
-
-// toBF16 rounds x. If x was converted from bfloat16, it returns the original.
-func toBF16(x *Node) *Node {
-	if x.Type() == NodeTypeConvertDType && x.Inputs()[0].DType() == dtypes.BFloat16 {
-		return x.Inputs()[0]
+// factor returns x as a product reads it: rounded to bfloat16, if the graph uses that. XLA removes a conversion
+// from bfloat16 and back.
+func factor(x *Node) *Node {
+	if x.Graph().GetNodeByAlias(bf16Alias) == nil {
+		return x
 	}
 	return ConvertDType(x, dtypes.BFloat16)
 }
 
 // einsum multiplies a and b and sums over the axes that out lacks, like torch.einsum:
 // axes are letters, "td", "sd" and "ts" are x·yᵀ. Axes that are in a, b and out must come
-// first in out.
+// first in out. Its gradients are written by hand: the derived ones would transpose whole weight gradients, and
+// would not round their factors to bfloat16.
 func einsum(a, b *Node, left, right, out string) *Node {
-	if !usesBF16(a.Graph()) {
-		return dotGeneral(a, b, left, right, out)
-	}
-	ha, hb := toBF16(a), toBF16(b)
-	return customGradients([]*Node{a, b}, func([]*Node) []*Node {
-		return []*Node{dotGeneral(ha, hb, left, right, out)}
+	return customGradients([]*Node{a, b}, func(x []*Node) []*Node {
+		return []*Node{dotGeneral(factor(x[0]), factor(x[1]), left, right, out)}
 	}, func(_, dy []*Node) *Node {
-		return dotGeneral(toBF16(dy[0]), hb, out, right, left)
+		return dotGeneral(factor(dy[0]), factor(b), out, right, left)
 	}, func(_, dy []*Node) *Node {
-		return dotGeneral(toBF16(dy[0]), ha, out, left, right)
+		return dotGeneral(factor(dy[0]), factor(a), out, left, right)
 	})[0]
 }
 
