@@ -1,6 +1,7 @@
 package nn
 
 import (
+	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
@@ -52,7 +53,13 @@ func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 // write puts x [B, KV, 1, hd] into the new tokens' slots of all [B, KV, slots, hd].
 func (c *KVCache) write(all, x *Node) *Node {
 	g, dims := all.Graph(), all.Shape().Dimensions
-	at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
-	here := Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at)
-	return Where(here, BroadcastToDims(x, dims...), all)
+	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] { // the Go backend
+		at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
+		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), all)
+	}
+	zero := Const(g, int32(0))
+	for row := range dims[0] {
+		all = DynamicUpdateSlice(all, Slice(x, AxisElem(row)), []*Node{Const(g, int32(row)), zero, element(c.Slot, row), zero})
+	}
+	return all
 }
