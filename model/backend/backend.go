@@ -11,11 +11,11 @@
 // in go-xla's search path. If the user named a device that has no plugin yet, Open
 // downloads it, with NVIDIA's libraries.
 //
-// The bits that XLA computes depend on the size of its thread pool, on its flags and on
-// GoMLX's switches. Open therefore sets all of them in the process's environment before
-// it opens the plugin, whatever the machine's cores and the user's settings, and logs
-// what it overrides. Two backends of the same kind and number of threads give the same
-// bits on like machines. The model's fingerprint tells whether two machines are alike.
+// The bits that XLA computes depend on its flags and on GoMLX's switches. Open therefore
+// sets all of them in the process's environment before it opens the plugin, and logs what it
+// overrides. On the CPU, products and sums are those of package kernels, and XLA's other loops are the same
+// code on all x86-64 processors. So all that have AVX2 and FMA give the same bits, with any number
+// of threads. For other machines the model's fingerprint tells whether two are alike.
 //
 // A device is tried first: a separate process (Options.Prober) opens the plugin, runs one
 // graph three times under the same flags and compares the results with the Go backend's.
@@ -44,6 +44,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 
 	"github.com/gomlx/compute"
@@ -60,16 +61,17 @@ const (
 	Go   = "go"   // GoMLX's pure Go backend
 )
 
-// DefaultThreads is the size of XLA's thread pool if the recipe sets none. It is the same
-// on every machine because the bits depend on it. The plugin's pool never has fewer than
-// 4 threads.
-const DefaultThreads = 4
+// ShareOfCores returns the Threads for each of several processes that compute on this machine.
+func ShareOfCores(processes int) int {
+	return min(1+(runtime.GOMAXPROCS(0)-1)/max(1, processes), 256)
+}
 
 // Options say which backend to open and where its files are. The zero value opens the
 // best backend that needs no trial, and prints and logs nothing.
 type Options struct {
 	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library; "" means Auto
-	Threads  int          // XLA's thread pool, 1 to 256; 0 means DefaultThreads
+	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
+	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
 	CacheDir string       // where plugins are stored; "" means carillon's folder in the user's cache
 	Offline  bool         // use what is installed, never the network
 	Progress io.Writer    // messages for a person while a plugin is fetched or tried; nil: none
@@ -89,7 +91,6 @@ type Options struct {
 type Backend struct {
 	compute compute.Backend
 	choice  Choice
-	threads int
 }
 
 // A Choice is a backend that can be opened here.
@@ -97,6 +98,7 @@ type Choice struct {
 	Kind     string // CUDA, TPU, CPU or Go
 	Name     string // the Options.Name that opens exactly this one in another process
 	Why      string // in one line what it is and why it was taken; if Fallback, also how to get a better one
+	Threads  int    // see Backend.Threads
 	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
 }
 
@@ -105,6 +107,9 @@ func (c Choice) Flags() []string {
 	flags := []string{"--backend", c.Name, "--offline"}
 	if c.Name != c.Kind {
 		flags = append(flags, "--tried")
+	}
+	if c.Threads > 0 {
+		flags = append(flags, "--threads", strconv.Itoa(c.Threads))
 	}
 	return flags
 }
@@ -123,9 +128,9 @@ func (b *Backend) Kind() string { return b.choice.Kind }
 // better backend.
 func (b *Backend) Why() string { return b.choice.Why }
 
-// Threads returns the size of XLA's thread pool on the CPU, and 0 for other backends,
-// whose bits do not depend on it.
-func (b *Backend) Threads() int { return b.threads }
+// Threads returns how many cores XLA uses on the CPU, and so how many programs are worth running at
+// the same time. It is 0 for other backends.
+func (b *Backend) Threads() int { return b.choice.Threads }
 
 // Close frees the engine. Nothing that was made with it may be used afterwards.
 func (b *Backend) Close() { b.compute.Finalize() }
@@ -218,7 +223,7 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 // withDefaults checks o and returns it with its defaults in place.
 func (o Options) withDefaults() (Options, error) {
 	o.root = cmp.Or(o.root, "/")
-	o.Threads = cmp.Or(o.Threads, DefaultThreads)
+	o.Threads = cmp.Or(o.Threads, ShareOfCores(1))
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Progress == nil {
 		o.Progress = io.Discard

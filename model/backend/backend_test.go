@@ -224,7 +224,7 @@ func TestWhatIsOverriddenIsLogged(t *testing.T) {
 	t.Setenv("XLA_FLAGS", "--xla_cpu_max_isa=SSE4_2")
 	t.Setenv("NPROC", "4") // the value that Open sets: not logged
 	var lines bytes.Buffer
-	_, err := backend.Open(t.Context(), backend.Options{Name: backend.Go, Log: slog.New(slog.NewTextHandler(&lines, nil))})
+	_, err := backend.Open(t.Context(), backend.Options{Name: backend.Go, Threads: 4, Log: slog.New(slog.NewTextHandler(&lines, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

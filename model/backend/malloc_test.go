@@ -6,12 +6,13 @@ import (
 )
 
 func TestTheUsersOwnSettingsOfTheCLibraryStay(t *testing.T) {
+	ours := strings.Join(tunables[:2], ":")
 	for _, tt := range []struct {
 		had, want string
 	}{
-		{"", "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"},
-		{"glibc.rtld.nns=4", "GLIBC_TUNABLES=glibc.rtld.nns=4:glibc.malloc.hugetlb=1"},
-		{"glibc.malloc.hugetlb=0", ""},
+		{"", "GLIBC_TUNABLES=" + ours + ":glibc.malloc.hugetlb=1"},
+		{"glibc.rtld.nns=4", "GLIBC_TUNABLES=glibc.rtld.nns=4:" + ours + ":glibc.malloc.hugetlb=1"},
+		{"glibc.malloc.hugetlb=0", "GLIBC_TUNABLES=glibc.malloc.hugetlb=0:" + ours},
 	} {
 		t.Setenv(tunablesVar, tt.had)
 		env := MallocEnv()

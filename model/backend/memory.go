@@ -40,14 +40,22 @@ func firstMebibytes(out string) int64 {
 // tunablesVar holds the C library's settings, which it reads when a process starts.
 const tunablesVar = "GLIBC_TUNABLES"
 
-// MallocEnv returns what to add to the environment of a process that trains. XLA frees its
-// memory after each program, and gets other memory from the system for the next one, which the
-// system clears page by page. With huge pages (glibc 2.35 and later, Linux) that takes little time:
-// a step is a fifth faster. MallocEnv returns nil if the user has set this himself.
+// tunables make the C library's malloc suit XLA, which frees its memory after each program. By default malloc gives that
+// back to the system, which clears other memory for the next one, page by page: a quarter of a step of full fine-tuning.
+var tunables = []string{
+	"glibc.malloc.mmap_threshold=33554432",  // blocks of up to 32 MiB are used again
+	"glibc.malloc.trim_threshold=134217728", // and up to 128 MiB of them are kept
+	"glibc.malloc.hugetlb=1",                // huge pages for the rest (glibc 2.35 and later)
+}
+
+// MallocEnv returns what to add to the environment of a process that trains. It keeps the tunables that the user
+// has set.
 func MallocEnv() []string {
-	had := os.Getenv(tunablesVar)
-	if strings.Contains(had, "glibc.malloc.hugetlb") {
-		return nil
+	all := os.Getenv(tunablesVar)
+	for _, t := range tunables {
+		if name, _, _ := strings.Cut(t, "="); !strings.Contains(all, name+"=") {
+			all += ":" + t
+		}
 	}
-	return []string{tunablesVar + "=" + strings.TrimPrefix(had+":glibc.malloc.hugetlb=1", ":")}
+	return []string{tunablesVar + "=" + strings.TrimPrefix(all, ":")}
 }

@@ -36,6 +36,9 @@ package backend
 //	copy->functions[destroy] = carillonDestroy;
 //	return copy;
 // }
+//
+// // run_on_caller clears xla::PjRtCpuClient::asynchronous_, see keeper.create.
+// static void run_on_caller(void *client, size_t offset) { (*(char **)client)[offset] = 0; }
 import "C"
 
 import (
@@ -47,6 +50,8 @@ import (
 	"unsafe"
 
 	"github.com/gomlx/go-xla/pjrt"
+
+	"carillon/model/backend/kernels"
 )
 
 // Places of functions in PJRT's API.
@@ -61,6 +66,9 @@ const (
 	deserializeAndLoad  = 56
 )
 
+// asynchronousOffset is the place of the field asynchronous_ in the pinned plugin's client, on amd64 and arm64.
+const asynchronousOffset = 464
+
 // keeper compiles programs for a plugin, and keeps them in a cache. Programs with the same text,
 // such as a model's block programs, are compiled and in memory once.
 type keeper struct {
@@ -72,6 +80,7 @@ type keeper struct {
 	clients map[unsafe.Pointer]programCache // what a client compiles depends on when it was created
 	shared  map[programID]unsafe.Pointer
 	users   map[unsafe.Pointer]int // each shared program's reference count
+	foreign []string               // see MachineDependent
 }
 
 // programID names a program in this process.
@@ -84,8 +93,8 @@ type programID struct {
 var kept *keeper
 
 // keepPrograms makes go-xla use a plugin with a function to compile that keeps what it
-// has compiled, because go-xla itself cannot. The next client uses the given cache. A plugin that
-// is too old is left as it is.
+// has compiled, because go-xla itself cannot. The next client uses the given cache. The first call registers
+// the kernels.
 func keepPrograms(path string, cache programCache) error {
 	if kept != nil {
 		kept.mu.Lock()
@@ -105,22 +114,29 @@ func keepPrograms(path string, cache programCache) error {
 		return fmt.Errorf("%s has no %s", path, pjrt.GetPJRTApiFunctionName)
 	}
 	api := C.api_of(get)
-	if api.size < C.size_t(unsafe.Sizeof(*api)+(deserializeAndLoad+1)*unsafe.Sizeof(uintptr(0))) {
-		return nil
+	if err := kernels.Register(unsafe.Pointer(api)); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	kept = &keeper{api: api, next: cache, clients: map[unsafe.Pointer]programCache{}, shared: map[programID]unsafe.Pointer{}, users: map[unsafe.Pointer]int{}}
 	return pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy))))
 }
 
-// create creates a client. It returns PJRT's error, or nil.
+// create creates a client that runs each program on the thread that calls it. It returns PJRT's error, or nil.
+//
+// By default a client queues its programs for a thread of its own. So one runs at a time, and handing over takes
+// a quarter of a step with short texts. XLA has a switch for that (in JAX: jax_cpu_enable_async_dispatch), but this
+// plugin's C API lacks it. The plugin is pinned by its hash, so the switch is set in its memory;
+// TestProgramsRunOnTheCallersThread fails for a plugin that has it elsewhere.
 func (k *keeper) create(args unsafe.Pointer) unsafe.Pointer {
-	failure := C.call(k.api, clientCreate, args)
-	if failure == nil {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.clients[(*C.create_args)(args).client] = k.next
+	if failure := C.call(k.api, clientCreate, args); failure != nil {
+		return failure
 	}
-	return failure
+	client := (*C.create_args)(args).client
+	C.run_on_caller(client, asynchronousOffset)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.clients[client] = k.next
+	return nil
 }
 
 func (k *keeper) cacheOf(client unsafe.Pointer) programCache {
@@ -141,13 +157,17 @@ func (k *keeper) compile(args unsafe.Pointer) unsafe.Pointer {
 	}
 	if data := file.read(); data != nil && k.load(a, data) {
 		k.share(id, a.loaded)
+		k.audit(data)
 		return nil
 	}
 	if failure := C.call(k.api, clientCompile, args); failure != nil {
 		return failure
 	}
 	k.share(id, a.loaded)
-	k.serialize(a.loaded, file.write)
+	k.serialize(a.loaded, func(data []byte) {
+		file.write(data)
+		k.audit(data)
+	})
 	return nil
 }
 

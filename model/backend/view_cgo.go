@@ -19,9 +19,18 @@ import (
 // which has the client, offers that only for memory that it allocated. So this file reads
 // and sets its unexported fields, if this version has them; a test fails if it does not.
 
+// xla returns go-xla's backend, if this is one.
+func (b *Backend) xla() (*xla.Backend, bool) {
+	if o, ok := b.compute.(ordered); ok {
+		return o.Backend, true
+	}
+	be, ok := b.compute.(*xla.Backend)
+	return be, ok
+}
+
 // CanView reports whether View works.
 func (b *Backend) CanView() bool {
-	be, ok := b.compute.(*xla.Backend)
+	be, ok := b.xla()
 	return ok && b.Kind() == CPU && be.HasSharedBuffers() &&
 		has[xla.Backend, *pjrt.Client]("client") && has[xla.Buffer, *pjrt.Buffer]("pjrtBuffer") && has[xla.Buffer, *xla.Backend]("backend")
 }
@@ -37,7 +46,7 @@ func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) 
 	if shape.DType != dtypes.Float32 || shape.Size() != len(x) || at%ViewAlignment != 0 {
 		return nil, fmt.Errorf("view of %d numbers at address %#x as %v: want as many float32, at a multiple of %d", len(x), at, shape, ViewAlignment)
 	}
-	be := b.compute.(*xla.Backend)
+	be, _ := b.xla()
 	client := *field[*pjrt.Client](be, "client")
 	view, err := client.CreateViewOfDeviceBuffer(unsafe.Pointer(unsafe.SliceData(x)), shape.DType, shape.Dimensions)
 	if err != nil {

@@ -7,14 +7,37 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/gomlx/go-xla/compute/xla"
+	"github.com/gomlx/go-xla/pjrt"
+
+	"carillon/model/backend/kernels"
 )
 
 // cpuFlags are for XLA's CPU plugin.
 var cpuFlags = []xlaFlag{
 	{"xla_cpu_use_xnnpack", "false", "XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there"},
+	{"xla_cpu_enable_concurrency_optimized_scheduler", "false", "lanes keep the cores busy; a program that stays on its thread needs less memory and time"},
+}
+
+// sameCodeFlags make XLA's own loops give the same bits on every x86-64 processor. Products and sums are not among
+// these loops, see ordered.
+var sameCodeFlags = map[string][]xlaFlag{"amd64": {
+	{"xla_cpu_max_isa", "AVX", "all processors run the same code, and it has no fused multiply-adds, which the compiler would place as it likes"},
+	{"xla_backend_extra_options", "xla_cpu_disable_platform_dependent_math", "no rsqrtps, an approximation that Intel and AMD compute differently"},
+}}[runtime.GOARCH]
+
+// serialLoops is for a process that has a batch for each thread.
+var serialLoops = xlaFlag{"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "to cut a loop into pieces for other threads would only disturb their batches"}
+
+// Computing says that a thread is busy with a batch, until done is called. The threads that are not share the products.
+func Computing() (done func()) {
+	kernels.Count(1)
+	return func() { kernels.Count(-1) }
 }
 
 // openCPU opens XLA's CPU plugin, which it installs first if needed.
@@ -23,9 +46,17 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
+	isa, err := kernels.Best()
+	if err != nil {
+		return nil, err
+	}
 	openMu.Lock()
 	defer openMu.Unlock()
-	environment := withFlags(settings(o.Threads, os.Environ()), cpuFlags)
+	flags := slices.Concat(cpuFlags, sameCodeFlags)
+	if o.Batches >= o.Threads {
+		flags = append(flags, serialLoops)
+	}
+	environment := withFlags(settings(o.Threads, os.Environ()), flags)
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
@@ -34,12 +65,18 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 		return nil, err
 	}
 	// An absolute path keeps go-xla from looking for other plugins.
-	be, err := xla.NewWithOptions(path, nil)
+	be, err := xla.NewWithOptions(path, pjrt.NamedValuesMap{"cpu_device_count": int64(1)}) // the pool has a thread for each device
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	why := fmt.Sprintf("cpu: XLA with %d threads, plugin %s", o.Threads, path)
-	return &Backend{compute: be, choice: Choice{Kind: CPU, Name: CPU, Why: why}, threads: o.Threads}, nil
+	b := &Backend{compute: be, choice: Choice{Kind: CPU, Name: CPU, Threads: o.Threads}}
+	with := "no AVX2: its bits differ from those of other processors"
+	if isa != nil {
+		isa.Use()
+		b.compute, with = ordered{be}, isa.Name
+	}
+	b.choice.Why = fmt.Sprintf("cpu: XLA with %s and %s, plugin %s", english.Plural(o.Threads, "thread", ""), with, path)
+	return b, nil
 }
 
 // processor describes this machine's processor: compiled programs use its instructions.

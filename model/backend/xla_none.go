@@ -38,3 +38,9 @@ func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 
 // ProgramID returns 0: only XLA compiles equal programs once.
 func (b *Backend) ProgramID(compute.Executable) uintptr { return 0 }
+
+// MachineDependent returns nil: it is about XLA's programs.
+func MachineDependent() []string { return nil }
+
+// Computing does nothing: it is for XLA's threads.
+func Computing() (done func()) { return func() {} }

@@ -1,0 +1,27 @@
+// What kernels.go, ffi.c and the files for each instruction set share. doc.go defines the results.
+
+// product is c [m, n] = a [m, k] · b [k, n]. am, ak, bk and bn are strides, and one of each pair is 1.
+typedef struct { const float *a, *b; float *c; long m, n, k, am, ak, bk, bn; } product;
+
+// sum is y [outer, inner] = the sum of x [outer, k, inner] over k.
+typedef struct { const float *x; float *y; long outer, k, inner; } sum;
+
+// kernels are the functions for one instruction set. multiply computes columns [from, to) of c, and
+// uses SCRATCH floats of scratch, aligned to 64 bytes.
+typedef struct {
+	void (*multiply)(const product *p, long from, long to, float *scratch);
+	void (*add_up)(const sum *s);
+} kernels;
+
+enum { MAX_DEPTH = 384, MAX_BLOCK = 96 * 1024, SCRATCH = MAX_BLOCK + 8 * MAX_DEPTH };
+
+extern const kernels carillon_avx2, carillon_avx512, carillon_neon;
+
+// carillon_register makes the kernels custom calls of a PJRT plugin. It returns 0 if the plugin refuses.
+int carillon_register(void *pjrt_api);
+
+// carillon_use sets the kernels that the calls use from now on.
+void carillon_use(const kernels *k);
+
+// carillon_count changes the number of threads that are busy with batches.
+void carillon_count(long change);

@@ -1,0 +1,171 @@
+// The matrix product, for any instruction set. The file that includes this one defines:
+//
+//	TARGET                the attribute that allows its instructions
+//	vec, WIDTH            a vector of WIDTH floats
+//	VECTORS               how many vectors a row of a tile has; ROWS such rows must fit into the registers
+//	broadcast, fused      a float in all lanes; a·b + c, rounded once
+//	load, store           the first n floats of a vector, for any n
+//	load_quads            WIDTH/4 groups of four floats, a stride apart
+//	zip_low, zip_high     within each group of four: a0 b0 a1 b1; a2 b2 a3 b3
+//
+// A vector holds neighbouring columns of c, never terms of one sum, so its width changes no bit.
+//
+// The method is that of Goto and van de Geijn (2008, https://doi.org/10.1145/1356052.1356053): copy a
+// block of b into panels of COLUMNS columns, and multiply each panel with ROWS rows of a at a time, with
+// their sums in registers. A lane has few rows, so the time goes into fetching b, the weights. They are
+// read once, where they lie, and the next block is prefetched while this one is multiplied.
+
+enum { ROWS = 6, COLUMNS = VECTORS * WIDTH, LINE = 16 /* floats in a cache line */ };
+enum { FEW_ROWS = 96, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
+
+#define UNROLL _Pragma("GCC unroll 8")
+
+INLINE long least(long a, long b) { return a < b ? a : b; }
+INLINE long divide_up(long a, long b) { return (a + b - 1) / b; }
+
+// block is depth rows and width columns of b, from row k and column n on.
+typedef struct { long k, n, depth, width; } block;
+
+// prefetcher walks over runs of floats that are a stride apart, pace cache lines at a time.
+typedef struct { const float *run; long runs, length, stride, pace, at; } prefetcher;
+
+INLINE void prefetch(prefetcher *f) {
+	for (long i = 0; i < f->pace && f->runs > 0; i++) {
+		__builtin_prefetch(f->run + f->at, 0, 2);
+		if ((f->at += LINE) >= f->length) f->at = 0, f->run += f->stride, f->runs--;
+	}
+}
+
+// prefetcher_of returns one that gets through a block with a number of calls.
+INLINE prefetcher prefetcher_of(const product *p, block b, long calls) {
+	prefetcher f = {p->b + b.k * p->bk + b.n * p->bn, b.depth, b.width, p->bk};
+	if (p->bn != 1) f.runs = b.width, f.length = b.depth, f.stride = p->bn;
+	f.pace = divide_up(f.runs * divide_up(f.length, LINE), calls);
+	return f;
+}
+
+// transpose reads four floats from each of WIDTH rows, and returns them as four vectors.
+INLINE void transpose(vec out[4], const float *rows, long stride) {
+	vec x[4];
+	UNROLL for (int i = 0; i < 4; i++) x[i] = load_quads(rows + i * stride, 4 * stride);
+	vec a = zip_low(x[0], x[2]), b = zip_high(x[0], x[2]), c = zip_low(x[1], x[3]), d = zip_high(x[1], x[3]);
+	out[0] = zip_low(a, c), out[1] = zip_high(a, c), out[2] = zip_low(b, d), out[3] = zip_high(b, d);
+}
+
+// pack_transposed copies up to WIDTH columns into a panel, if each lies in memory as a row.
+INLINE void pack_transposed(float *to, const float *from, long stride, long depth, long columns) {
+	long k = 0;
+	for (vec x[4]; columns >= WIDTH && k + 4 <= depth; k += 4) {
+		transpose(x, from + k, stride);
+		UNROLL for (int i = 0; i < 4; i++) store(to + (k + i) * COLUMNS, x[i], WIDTH);
+	}
+	for (; k < depth; k++) {
+		store(to + k * COLUMNS, broadcast(0), WIDTH);
+		for (long j = 0; j < least(columns, WIDTH); j++) to[k * COLUMNS + j] = from[j * stride + k];
+	}
+}
+
+// pack copies a block into panels [width / COLUMNS, depth, COLUMNS].
+TARGET static void pack(float *panels, const product *p, block b) {
+	const float *from = p->b + b.k * p->bk + b.n * p->bn;
+	const long bk = p->bk, bn = p->bn;
+#define COLUMN(j) (panels + (unsigned long)(j) / COLUMNS * COLUMNS * b.depth + (unsigned long)(j) % COLUMNS)
+	if (bn != 1)
+		for (long j = 0; j < b.width; j += WIDTH) pack_transposed(COLUMN(j), from + j * bn, bn, b.depth, b.width - j);
+	else
+		for (long k = 0; k < b.depth; k++)
+			for (long j = 0; j < b.width; j += WIDTH) store(COLUMN(j) + k * COLUMNS, load(from + k * bk + j, b.width - j), WIDTH);
+}
+
+// tile is some rows of a, a panel, and the part of c that their product is added to.
+typedef struct { const float *a, *panel; float *c; long am, ak, bk, cm, depth, columns; int first; } tile;
+
+// multiply_tile is compiled for each number of rows and vectors, so that s stays in registers.
+INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefetcher *next) {
+#define EACH UNROLL for (int r = 0; r < rows; r++) UNROLL for (int v = 0; v < vectors; v++)
+#define FLOATS (v < vectors - 1 ? WIDTH : t.columns - v * WIDTH)
+	vec s[ROWS][VECTORS];
+	prefetcher f = *next;
+	const float *a = t.a, *b = t.panel;
+	EACH s[r][v] = t.first ? broadcast(0) : load(t.c + r * t.cm + v * WIDTH, FLOATS);
+	for (long k = 0; k < t.depth;) {
+		prefetch(&f);
+		for (long end = least(k + 8, t.depth); k < end; k++, a += t.ak, b += t.bk)
+			EACH s[r][v] = fused(broadcast(a[r * t.am]), load(b + v * WIDTH, WIDTH), s[r][v]);
+	}
+	EACH store(t.c + r * t.cm + v * WIDTH, s[r][v], FLOATS);
+	*next = f;
+}
+
+TARGET static __attribute__((noinline)) void multiply_any_tile(long rows, const tile *t, prefetcher *next) {
+#define CASE(R, V) case R * 4 + V: if (V <= VECTORS) multiply_tile(R, V, *t, next); break;
+#define CASES(R) CASE(R, 1) CASE(R, 2) CASE(R, 3) CASE(R, 4)
+	switch (rows * 4 + divide_up(t->columns, WIDTH)) { CASES(1) CASES(2) CASES(3) CASES(4) CASES(5) CASES(6) }
+}
+
+// pack_rows copies the rows of a tile if they lie in memory as columns: else each term would be in another page.
+INLINE void pack_rows(tile *t, long rows, float *to) {
+	for (long k = 0; k < t->depth; k++)
+		for (long r = 0; r < rows; r += WIDTH) store(to + k * 8 + r, load(t->a + k * t->ak + r, rows - r), least(WIDTH, 8));
+	t->a = to, t->ak = 8;
+}
+
+// multiply_block adds a block's terms to c. The rows are spread evenly over the tiles.
+TARGET static void multiply_block(const product *p, block b, block next, float *scratch) {
+	long tiles = divide_up(p->m, ROWS);
+	prefetcher f = prefetcher_of(p, next, tiles * divide_up(b.width, COLUMNS) * divide_up(b.depth, 8));
+	const int in_place = tiles == 1 && p->bn == 1 && b.width % WIDTH == 0; // a copy would be read only once
+	if (!in_place) pack(scratch, p, b);
+	for (long m = 0, rows; m < p->m; m += rows, tiles--) {
+		rows = p->m - m > (ROWS - 1) * tiles ? ROWS : divide_up(p->m - m, tiles);
+		tile t = {p->a + m * p->am + b.k * p->ak, .am = p->am, .ak = p->ak, .bk = in_place ? p->bk : COLUMNS, .cm = p->n, .depth = b.depth, .first = b.k == 0};
+		if (p->ak != 1 && b.width > COLUMNS) pack_rows(&t, rows, scratch + MAX_BLOCK);
+		for (long j = 0; j < b.width; j += COLUMNS) {
+			t.panel = in_place ? p->b + b.k * p->bk + b.n + j : scratch + j * b.depth;
+			t.c = p->c + m * p->n + b.n + j, t.columns = least(COLUMNS, b.width - j);
+			multiply_any_tile(rows, &t, &f);
+		}
+	}
+}
+
+// block_size returns the largest block. With many rows it fills the second-level cache, so that a is read
+// few times. With few rows it is smaller, and long in the direction in which b lies in memory.
+INLINE block block_size(const product *p) {
+	const int many = p->m > FEW_ROWS;
+	long depth = many || p->bn != 1 ? MAX_DEPTH : SHALLOW, floats = many ? MAX_BLOCK : SMALL_BLOCK;
+	depth = divide_up(divide_up(p->k, divide_up(p->k, depth)), LINE) * LINE;
+	return (block){.depth = depth, .width = divide_up(floats / depth - COLUMNS + 1, COLUMNS) * COLUMNS};
+}
+
+// next_block returns the block that follows b in memory, within columns [from, to). After the last, it is empty.
+INLINE block next_block(const product *p, block b, block size, long from, long to) {
+	if (p->bn == 1 && p->m <= FEW_ROWS) {
+		if ((b.n += b.width) == to) b.n = from, b.k += b.depth;
+	} else if ((b.k += b.depth) == p->k) {
+		b.k = 0, b.n += b.width;
+	}
+	return (block){b.k, b.n, least(size.depth, p->k - b.k), least(size.width, to - b.n)};
+}
+
+// multiply_row computes WIDTH columns for one row of a, if they lie in memory as rows. This is a step of
+// generation, which is as fast as b can be read, so nothing is copied.
+INLINE void multiply_row(const product *p, long n) {
+	const float *b = p->b + n * p->bn;
+	vec s = broadcast(0), x[4];
+	for (long k = 0; k < p->k; k += 4) {
+		UNROLL for (int i = 0; i < 4 * WIDTH; i += LINE) __builtin_prefetch(b + WIDTH * p->bn + k * WIDTH + i, 0, 2);
+		transpose(x, b + k, p->bn);
+		UNROLL for (int i = 0; i < 4; i++) s = fused(broadcast(p->a[k + i]), x[i], s);
+	}
+	store(p->c + n, s, WIDTH);
+}
+
+TARGET static void multiply(const product *p, long from, long to, float *scratch) {
+	if (p->m == 1 && p->bn != 1 && p->k % 4 == 0)
+		for (; from + WIDTH <= to; from += WIDTH) multiply_row(p, from);
+	const block size = block_size(p);
+	for (block b = {0, from, least(size.depth, p->k), least(size.width, to - from)}, next; b.depth > 0 && b.width > 0; b = next) {
+		next = next_block(p, b, size, from, to);
+		multiply_block(p, b, next, scratch);
+	}
+}

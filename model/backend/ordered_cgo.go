@@ -1,0 +1,142 @@
+//go:build cgo && linux && (amd64 || arm64)
+
+package backend
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/go-xla/compute/xla"
+	"github.com/gomlx/go-xla/stablehlo"
+	xlashapes "github.com/gomlx/go-xla/types/shapes"
+
+	"carillon/model/backend/kernels"
+)
+
+// ordered is XLA with float32 products and sums by package kernels, whose order of additions is defined.
+type ordered struct{ *xla.Backend }
+
+func (o ordered) Builder(name string) compute.Builder { return orderedBuilder{o.Backend.Builder(name)} }
+
+type orderedBuilder struct{ compute.Builder }
+
+func (b orderedBuilder) Main() compute.Function { return orderedFunction{b.Builder.Main()} }
+
+type orderedFunction struct{ compute.Function }
+
+// DotGeneral implements compute.Function.
+func (f orderedFunction) DotGeneral(lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig) (compute.Value, error) {
+	result, err := f.Function.DotGeneral(lhs, lhsSummed, lhsBatch, rhs, rhsSummed, rhsBatch, config)
+	if err != nil || !f.areFloat32(lhs, rhs, result) {
+		return result, err
+	}
+	a, err := f.arrange(lhs, lhsBatch, lhsSummed)
+	if err != nil {
+		return nil, err
+	}
+	b, err := f.arrange(rhs, rhsBatch, rhsSummed)
+	if err != nil {
+		return nil, err
+	}
+	return result, replace(result, kernels.Product(a.batch, a.free, b.free, a.summed, a.summedFirst, !b.summedFirst), a.value, b.value)
+}
+
+// ReduceSum implements compute.Function. No axes means all.
+func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value, error) {
+	result, err := f.Function.ReduceSum(x, axes...)
+	if err != nil || !f.areFloat32(x) {
+		return result, err
+	}
+	if axes = slices.Sorted(slices.Values(axes)); len(axes) == 0 {
+		axes = sequence(f.shape(x).Rank())
+	}
+	if len(axes) == 0 {
+		return x, nil
+	}
+	a, err := f.arrange(x, sequence(axes[0]), axes)
+	if err != nil {
+		return nil, err
+	}
+	if !a.summedFirst {
+		a.batch, a.free = a.batch*a.free, 1
+	}
+	return result, replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
+}
+
+// shape returns the shape of a value that an operation has accepted.
+func (f orderedFunction) shape(x compute.Value) shapes.Shape {
+	shape, _ := f.Shape(x)
+	return shape
+}
+
+// areFloat32 reports whether all values are float32, and not empty.
+func (f orderedFunction) areFloat32(values ...compute.Value) bool {
+	return !slices.ContainsFunc(values, func(x compute.Value) bool { return f.shape(x).DType != dtypes.Float32 || f.shape(x).IsZeroSize() })
+}
+
+// operand is a tensor that lies in memory as [batch, free, summed] or, with summedFirst, [batch, summed, free].
+type operand struct {
+	value               compute.Value
+	batch, free, summed int
+	summedFirst         bool
+}
+
+// arrange returns x as an operand. It transposes x only if its axes are in neither order.
+func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operand, err error) {
+	shape := f.shape(x)
+	size := func(axes []int) int {
+		n := 1
+		for _, axis := range axes {
+			n *= shape.Dim(axis)
+		}
+		return n
+	}
+	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool { return slices.Contains(batch, axis) || slices.Contains(summed, axis) })
+	a = operand{x, size(batch), size(free), size(summed), slices.IsSorted(slices.Concat(batch, summed, free))}
+	if order := slices.Concat(batch, free, summed); !a.summedFirst && !slices.IsSorted(order) {
+		a.value, err = f.Transpose(x, order...)
+	}
+	return a, err
+}
+
+// sequence returns 0, 1, ..., n-1.
+func sequence(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
+// typedFFI is the api_version of custom calls that use XLA's foreign function interface.
+const typedFFI = 4
+
+// replace makes a new node the result of a custom call. XLA removes the operation that it stood for.
+func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
+	valueOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
+	var inputs []*stablehlo.Value
+	for _, x := range operands {
+		inputs = append(inputs, *valueOf(x))
+	}
+	rowMajor := make([][]int, len(inputs))
+	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*valueOf(node)).Shape()}, rowMajor[:1])
+	if err != nil {
+		return err
+	}
+	attributes := (*field[*stablehlo.Statement](outputs[0], "stmt")).Attributes
+	attributes["api_version"], attributes["backend_config"] = int32(typedFFI), sizes(call.Sizes)
+	*valueOf(node) = outputs[0]
+	return nil
+}
+
+// sizes is the attribute of a kernel's call.
+type sizes []int
+
+// ToStableHLO returns the attribute's text.
+func (s sizes) ToStableHLO() string {
+	return "{sizes = array<i64: " + strings.ReplaceAll(strings.Trim(fmt.Sprint([]int(s)), "[]"), " ", ", ") + ">}"
+}

@@ -1,0 +1,165 @@
+//go:build cgo && linux && (amd64 || arm64)
+
+package backend_test
+
+import (
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/gomlx/compute/dtypes"
+	. "github.com/gomlx/gomlx/core/graph"
+	"golang.org/x/sys/unix"
+
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+)
+
+// productSizes are batch, m, n and k: around the edges of vectors, tiles and blocks, and large enough to be shared
+// by threads.
+var productSizes = [][4]int{
+	{1, 1, 1, 1}, {1, 1, 1, 9}, {1, 5, 1, 1}, {1, 1, 37, 12}, {1, 1, 64, 7}, {1, 1, 700, 400}, {2, 3, 48, 70}, {1, 6, 8, 385},
+	{3, 7, 17, 5}, {1, 13, 65, 66}, {1, 33, 450, 401}, {12, 40, 40, 200}, {1, 97, 300, 390}, {1, 101, 7, 3}, {1, 8, 1700, 8},
+}
+
+// Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
+func TestProductsAreAsDefined(t *testing.T) {
+	for _, size := range productSizes {
+		batch, m, n, k := size[0], size[1], size[2], size[3]
+		a, b := randomTensor(1, batch, m, k), randomTensor(2, batch, k, n)
+		want := make([]float32, batch*m*n)
+		for i := range want {
+			for j := range k { // rounding twice changes one result in 2^29
+				want[i] = float32(math.FMA(float64(a.values[i/n*k+j]), float64(b.values[(i/(m*n)*k+j)*n+i%n]), float64(want[i])))
+			}
+		}
+		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
+			for layout, got := range compile(t, be, productsInAllLayouts, a, b)() {
+				if !slices.Equal(got, want) {
+					t.Errorf("layout %d differs from the definition", layout)
+				}
+			}
+		})
+	}
+}
+
+func productsInAllLayouts(x []*Node) (all []*Node) {
+	layouts := func(x *Node, axes string) map[string]*Node {
+		return map[string]*Node{axes: x, axes[:1] + axes[2:] + axes[1:2]: Transpose(x, 1, 2), axes[1:2] + axes[:1] + axes[2:]: Transpose(x, 0, 1)}
+	}
+	for _, left := range []string{"bmk", "bkm", "mbk"} {
+		for _, right := range []string{"bkn", "bnk"} {
+			at := func(axes, axis string) []int { return []int{strings.Index(axes, axis)} }
+			all = append(all, Dot(layouts(x[0], "bmk")[left], layouts(x[1], "bkn")[right]).General(at(left, "k"), at(left, "b"), at(right, "k"), at(right, "b")))
+		}
+	}
+	return all
+}
+
+func TestSumsAreAsDefined(t *testing.T) {
+	for _, size := range [][3]int{{1, 1, 1}, {3, 15, 1}, {2, 1000, 1}, {2, 33, 5}, {1, 7, 300}} {
+		outer, k, inner := size[0], size[1], size[2]
+		x, want := randomTensor(3, outer, k, inner), make([]float32, outer*inner)
+		for i := 0; i < len(x.values); i += 3 { // terms that cancel, so that the order shows even in float64
+			x.values[i] = 1e15 * float32(1-2*(i/3/inner%2))
+		}
+		for i := range want {
+			want[i] = definedSum(x.values[i/inner*k*inner+i%inner:], k, inner)
+		}
+		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
+			if got := compile(t, be, func(x []*Node) []*Node { return []*Node{ReduceSum(x[0], 1)} }, x)()[0]; !slices.Equal(got, want) {
+				t.Errorf("%v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func definedSum(x []float32, k, stride int) float32 {
+	partial := make([]float64, 1)
+	if stride == 1 {
+		partial = make([]float64, 16)
+	}
+	for j := range k {
+		partial[j%len(partial)] += float64(x[j*stride])
+	}
+	for _, s := range partial[1:] {
+		partial[0] += s
+	}
+	return float32(partial[0])
+}
+
+// Small integers add up exactly, so the Go backend is the reference for which terms a sum has.
+func TestSumsOverAnyAxes(t *testing.T) {
+	x := randomTensor(4, 2, 3, 4, 5)
+	sums := func(x []*Node) (all []*Node) {
+		for _, axes := range [][]int{nil, {0}, {3}, {1, 2}, {0, 2}, {3, 1}, {0, 1, 3}} {
+			all = append(all, ReduceSum(Floor(MulScalar(x[0], 100)), axes...))
+		}
+		return all
+	}
+	if got, want := compile(t, backendtest.CPU(t), sums, x)(), compile(t, backendtest.Go(t), sums, x)(); !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+// Programs that run at the same time give the bits that each gives alone.
+func TestProgramsRunAtTheSameTime(t *testing.T) {
+	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
+		run := compile(t, be, productsInAllLayouts, randomTensor(1, 1, 33, 401), randomTensor(2, 1, 401, 450))
+		want := run()
+		var lanes sync.WaitGroup
+		for range 5 {
+			lanes.Go(func() {
+				if !slices.EqualFunc(run(), want, slices.Equal) {
+					t.Error("other bits than alone")
+				}
+			})
+		}
+		lanes.Wait()
+	})
+}
+
+func TestMachineDependentOperationsAreFound(t *testing.T) {
+	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
+		before := len(backend.MachineDependent())
+		compile(t, be, func(x []*Node) []*Node {
+			wide := ConvertDType(x[0], dtypes.Float64)
+			return []*Node{Sin(x[0]), ConvertDType(Einsum("ij,jk->ik", wide, wide), dtypes.Float32)}
+		}, randomTensor(1, 8, 8))
+		if found := backend.MachineDependent()[before:]; !slices.Equal(found, []string{"dot", "sinf"}) {
+			t.Errorf("found %q, want dot and sinf", found)
+		}
+	})
+}
+
+// A program runs on the thread that calls it, and so uses that thread's processor time.
+func TestProgramsRunOnTheCallersThread(t *testing.T) {
+	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
+		if be.Threads() > 1 {
+			return // other threads help
+		}
+		x := randomTensor(1, 512, 512)
+		run := compile(t, be, func(x []*Node) []*Node {
+			return []*Node{ReduceAllSum(Einsum("ij,jk->ik", Einsum("ij,jk->ik", x[0], x[0]), x[0]))}
+		}, x)
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		thread, process := processorTime(unix.CLOCK_THREAD_CPUTIME_ID), processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
+		for range 10 {
+			run()
+		}
+		if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) / (processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.2 {
+			t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see keeper.create", 100*share)
+		}
+	})
+}
+
+func processorTime(clock int32) float64 {
+	var now unix.Timespec
+	_ = unix.ClockGettime(clock, &now)
+	return float64(now.Nano())
+}
