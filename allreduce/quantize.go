@@ -58,6 +58,8 @@ func (q Quantizer) Bits() int { return q.bits }
 type Lane struct {
 	Gradient []float32
 	Noise    job.RandomKey // job.NewRandomKey(seed, job.ForRounding, step, lane)
+
+	exps []byte // if not nil: the lane's own exponents; absent blocks of Gradient count as zero
 }
 
 // SumLanes rounds each lane's gradient to integers q, and sets sum to their sum:
@@ -80,7 +82,9 @@ func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
 				continue
 			}
 			for _, l := range lanes {
-				q.addBlock(s, int(exps[b]), block(l.Gradient, b), l.Noise, uint64(b)*Block)
+				if l.exps == nil || l.exps[b] != absent {
+					q.addBlock(s, int(exps[b]), block(l.Gradient, b), l.Noise, uint64(b)*Block)
+				}
 			}
 		}
 	})

@@ -72,6 +72,7 @@ TEXT ·addNoisyAVX2(SB), NOSPLIT, $0-32
 	VPBROADCASTD numbers<>+12(SB), Y9
 
 addEight:
+	PREFETCHT0 2048(SI) // this lane's next blocks: the processor does not foresee that many streams
 	NOISE
 	VMOVDQU    (SI), Y13
 	VPAND      Y8, Y13, Y14

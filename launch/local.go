@@ -121,13 +121,14 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 // predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes compute
 // activations again, the flags say so.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
-	choice, err := backend.Choose(ctx, env.BackendOptions(p.Spec.CPUThreads))
+	threads := cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
+	choice, err := backend.Choose(ctx, env.BackendOptions(threads))
 	if err != nil {
 		return Prediction{}, nil, err
 	}
 	env.Note("backend: " + choice.Why)
 	machine, flags := LocalMemory(ctx, choice.Kind), choice.Flags()
-	fitted, err := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Kind: choice.Kind}.Fit(ctx, machine)
+	fitted, err := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Kind: choice.Kind, Threads: threads}.Fit(ctx, machine)
 	prediction := fitted.Predict()
 	env.Note(prediction.String() + prediction.unchecked(machine))
 	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {

@@ -90,17 +90,20 @@ func (j MemoryPlan) deviceWeights(flat int64) int64 {
 	return flat
 }
 
-// activationBytes is the memory of activations. If the gradient is computed in parts, all lanes keep
-// theirs until the last part.
+// activationBytes is the memory of activations: of the lanes that run at the same time and, if the gradient is
+// computed in parts, what the others keep until the last part.
 func (j MemoryPlan) activationBytes(lanes int) int64 {
-	m, others := j.Base.Memory, int64(0)
+	m, running, others := j.Base.Memory, int64(1), int64(0)
+	if j.Kind == backend.CPU {
+		running = int64(max(1, min(lanes, j.Threads)))
+	}
 	if m.Parts > 1 {
-		others = int64(lanes-1) * m.Kept
+		others = (int64(lanes) - running) * m.Kept
 	}
 	if j.Kind == backend.Go {
 		return m.Unfused + others
 	}
-	return int64(fragmentation * float64(m.Activations+others))
+	return int64(fragmentation * float64(running*m.Activations+others))
 }
 
 // sumBytes is the memory of gradient sums: one part of this step's, converted from integers to
@@ -140,6 +143,7 @@ type MemoryPlan struct {
 	Coordinators int
 	Drills       []job.Drill
 	Kind         string // of backend
+	Threads      int    // of each node on the CPU: as many lanes run at the same time; 0 means 1
 }
 
 // Prediction is the predicted memory of a job on one machine.

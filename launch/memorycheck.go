@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 
-	"github.com/shirou/gopsutil/v4/mem"
-
+	"carillon/internal/hostmemory"
 	"carillon/model"
 	"carillon/model/backend"
 )
@@ -24,20 +20,7 @@ type MachineMemory struct {
 // LocalMemory returns the memory of this machine, or its container's limit, and that of
 // the device that a kind of backend computes on.
 func LocalMemory(ctx context.Context, kind string) MachineMemory {
-	m := MachineMemory{Device: backend.DeviceBytes(ctx, kind)}
-	if v, err := mem.VirtualMemory(); err == nil {
-		m.Host = int64(v.Total)
-	}
-	for _, file := range []string{"/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"} {
-		b, err := os.ReadFile(file)
-		if err != nil {
-			continue
-		}
-		if limit, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil && limit > 0 {
-			m.Host = min(m.Host, limit)
-		}
-	}
-	return m
+	return MachineMemory{Host: hostmemory.Total(), Device: backend.DeviceBytes(ctx, kind)}
 }
 
 // TooLargeError says that a job needs more memory than a machine has.
@@ -76,9 +59,13 @@ func (j MemoryPlan) Check(m MachineMemory) error {
 	return e
 }
 
-// Fit returns j if the job fits a machine, and else with gradient_checkpointing, if it fits then. That
-// gives the same bits on the CPU, and is slower. Otherwise the error is Check's.
+// Fit returns j if the job fits a machine. Else it returns j with one lane at a time, which nodes see by themselves,
+// or also with gradient_checkpointing, if it fits then. Both give the same bits on the CPU, and are slower.
+// Otherwise the error is Check's.
 func (j MemoryPlan) Fit(ctx context.Context, m MachineMemory) (MemoryPlan, error) {
+	if j.Check(m) != nil {
+		j.Threads = 1
+	}
 	tooLarge := j.Check(m)
 	if tooLarge == nil || j.Kind != backend.CPU || j.Spec.GradientCheckpointing {
 		return j, tooLarge

@@ -120,6 +120,8 @@ func copyOf(s train.State) train.State {
 // Upload copies, because several nodes may have one session.
 func (m *member) Upload(flat []float32) ([]float32, error) { return flat, m.session.Upload(flat) }
 
+func (m *member) Concurrency() int { return 1 + m.rank }
+
 func (m *member) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
 	return m.session.Start(model.InputOf(b), dropout)
 }

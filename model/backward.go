@@ -2,12 +2,12 @@ package model
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/gomlx/compute"
 
 	"carillon/job"
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
@@ -16,11 +16,11 @@ import (
 // Close.
 type Backward struct {
 	*pass
-	parts   int                      // parts remaining
-	visits  int                      // units remaining
-	loss    float32                  // known after the first Next
-	dy      []compute.Buffer         // the output gradient of the next unit to process
-	pending map[int][]compute.Buffer // partial gradients of packs shared with an earlier unit, by pack
+	parts   int                    // parts remaining
+	visits  int                    // units remaining
+	loss    float32                // known after the first Next
+	dy      []compute.Buffer       // the output gradient of the next unit to process
+	pending map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
 }
 
 // Start runs a batch. dropout is the random key of its dropout; the zero key turns dropout off.
@@ -40,7 +40,7 @@ func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, 
 		return nil, err
 	}
 	r.once = once
-	b := &Backward{pass: r, parts: len(s.parts), pending: map[int][]compute.Buffer{}}
+	b := &Backward{pass: r, parts: len(s.parts), pending: map[int][]packGradient{}}
 	if b.dy, err = r.forward(); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
@@ -48,20 +48,20 @@ func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, 
 	return b, nil
 }
 
-// Next fills grad with the gradient of the next part, and returns the loss of the batch, summed over
-// its labelled tokens (for a classifier, over its rows).
-func (b *Backward) Next(grad []float32) (loss float32, err error) {
+// Next computes the gradient of the next part. It is the sum of the pieces that add gets, each with its index in
+// the part. Pieces lie in the engine's memory, so add may not keep them. Next returns the loss of the
+// batch, summed over its labelled tokens (for a classifier, over its rows).
+func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
+	defer backend.Computing()()
 	b.parts--
 	p := b.session.parts[b.parts]
-	if len(grad) != p.to-p.from {
-		return 0, fmt.Errorf("the gradient of parameters %d to %d does not fit a buffer of length %d", p.from, p.to, len(grad))
-	}
+	inPart := func(at int, piece []float32) { add(at-p.from, piece) }
 	if b.parts == len(b.session.parts)-1 {
-		err = b.last(b.dy, grad, p.from)
+		err = b.last(b.dy, inPart)
 	}
 	for err == nil && b.visits > 0 && !before(b.visited[b.visits-1].unit, p.unit) {
 		b.visits--
-		err = b.unit(b.visited[b.visits], grad, p.from)
+		err = b.unit(b.visited[b.visits], inPart)
 	}
 	return b.loss, err
 }
@@ -74,7 +74,7 @@ func (b *Backward) Close() error {
 
 // last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the
 // gradients.
-func (b *Backward) last(x []compute.Buffer, grad []float32, begin int) error {
+func (b *Backward) last(x []compute.Buffer, add adder) error {
 	u := b.session.lastUnit(b.key.kind)
 	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.wanted(u, len(x))}
 	sums, err := b.zeros(b.session.sumShapes(key, shapesOf(x)))
@@ -95,12 +95,12 @@ func (b *Backward) last(x []compute.Buffer, grad []float32, begin int) error {
 		return err
 	}
 	b.dy = sums[:key.wanted]
-	return b.fetch(u, p, sums[key.wanted:], grad, begin)
+	return b.fetch(u, p, sums[key.wanted:], add)
 }
 
 // unit computes a unit's input gradient from its output gradient. An input that the blocks of
 // a stack share has one gradient, which accumulates over the blocks.
-func (b *Backward) unit(v visit, grad []float32, begin int) error {
+func (b *Backward) unit(v visit, add adder) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.wanted(v.unit, len(v.in))}
 	missing, err := b.zeros(shapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
 	if err != nil {
@@ -112,7 +112,7 @@ func (b *Backward) unit(v visit, grad []float32, begin int) error {
 		return err
 	}
 	b.dy = all[:key.wanted]
-	return errors.Join(b.drop(append(dy, v.kept...)...), b.fetch(v.unit, p, all[key.wanted:], grad, begin))
+	return errors.Join(b.drop(append(dy, v.kept...)...), b.fetch(v.unit, p, all[key.wanted:], add))
 }
 
 // wanted returns how many of a unit's n inputs need a gradient. A block always returns
@@ -127,20 +127,18 @@ func (s *Session) wanted(u nn.Unit, n int) int {
 	return n
 }
 
-// fetch copies the gradients of the packs that a unit reads into grad, which begins at index begin of
-// the flat vector. A shared pack's gradient is copied after its last use in the backward pass.
-func (b *Backward) fetch(u nn.Unit, p *program, gradients []compute.Buffer, grad []float32, begin int) (err error) {
-	shared := b.session.model.compute.HasSharedBuffers()
+// fetch gives add the gradients of the packs that a unit reads. A shared pack's gradients wait for its last use in
+// the backward pass, because it belongs to that unit's part.
+func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, add adder) (err error) {
 	for k, i := range p.packs {
-		pack := b.session.packs[i]
-		b.pending[i] = append(b.pending[i], gradients[k])
-		if !pack.last(u) {
-			continue
+		n := p.packOutputs[k]
+		b.pending[i], outputs = append(b.pending[i], outputs[:n]), outputs[n:]
+		if pack := b.session.packs[i]; pack.last(u) {
+			for _, g := range b.pending[i] {
+				err = errors.Join(err, g.addTo(add, pack, b.session.model.compute.HasSharedBuffers()), b.drop(g...))
+			}
+			delete(b.pending, i)
 		}
-		for n, part := range b.pending[i] {
-			err = errors.Join(err, fetch(pack.of(grad, begin), part, shared, n > 0), b.drop(part))
-		}
-		delete(b.pending, i)
 	}
 	return err
 }

@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/gomlx/core/graph"
+
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
@@ -15,6 +18,7 @@ import (
 // With bfloat16 products loss and gradient are off by their rounding (2^-9 of each
 // factor), not by more.
 func TestBF16IsNearTheReference(t *testing.T) {
+	defer func(before int) { bf16Products += len(backend.MachineDependent()) - before }(len(backend.MachineDependent()))
 	for _, tt := range []struct {
 		model, fixture string
 		method         nn.Method
@@ -92,5 +96,22 @@ func TestBF16IsForGPUs(t *testing.T) {
 	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(job.Spec{Method: "full", BF16: true})
 	if err == nil || !strings.Contains(err.Error(), "bf16 is true, and the backend is go") {
 		t.Errorf("error %v, want one that names bf16 and the backend", err)
+	}
+}
+
+// With bf16 the backward pass, too, multiplies only bfloat16.
+func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
+	s := startTask(t, openModel(t, backendtest.Go(t), "llama"), methods.Full{}, task{name: job.CausalLM, bf16: true})
+	products := map[dtypes.DType]int{}
+	s.eachGradient(programKey{kind: gradients, rows: 1, len: 8}, func(g *graph.Graph, outputs []*graph.Node) {
+		for _, n := range newLiveness(g.Nodes(), outputs, true).nodes {
+			if n.Type() == graph.NodeTypeDotGeneral {
+				products[n.Inputs()[0].DType()]++
+				products[n.Inputs()[1].DType()]++
+			}
+		}
+	})
+	if len(products) != 1 || products[dtypes.BFloat16] == 0 {
+		t.Errorf("factors by type: %v, want only bfloat16", products)
 	}
 }

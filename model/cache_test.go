@@ -125,13 +125,7 @@ func TestFewProgramsAreCompiledForGeneration(t *testing.T) {
 }
 
 // countRuns returns the number of different runs that the session has programs for.
-func (s *Session) countRuns() int {
-	runs := map[programKey]bool{}
-	for key := range s.programs {
-		runs[key.programKey] = true
-	}
-	return len(runs)
-}
+func (s *Session) countRuns() int { return len(s.programs) }
 
 func TestLongTextsShareLengths(t *testing.T) {
 	s := full("t5", "base").start(t, openModel(t, backendtest.Go(t), "t5"), openFixture(t, "t5/base"))

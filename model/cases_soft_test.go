@@ -53,7 +53,7 @@ var softCases = []refCase{
 func TestVirtualTokensShortenTheContext(t *testing.T) {
 	for _, c := range []refCase{prompt("gpt2"), prefix("gpt2")} {
 		s := c.start(t, openModel(t, backendtest.Go(t), c.model), openFixture(t, c.model+"/"+c.name))
-		_, err := s.Fingerprint(1, 61, 0, 1)
+		_, err := s.Fingerprint(1, []int{61}, 0, 1, 1)
 		if err == nil || !strings.Contains(err.Error(), "virtual tokens exceed the model's context of 64") {
 			t.Errorf("%s: 61 tokens: %v", c.name, err)
 		}

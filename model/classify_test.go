@@ -50,7 +50,7 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 		if loss, err := s.Loss(in); err != nil || math.Abs(float64(loss)-2*math.Ln2) > 0.3 {
 			t.Errorf("%s: loss %v (%v), want about that of guessing, 2·ln 2", method, loss, err)
 		}
-		if sum, err := s.Fingerprint(2, 16, 0, 1); err != nil || sum == [32]byte{} {
+		if sum, err := s.Fingerprint(2, []int{16}, 0, 1, 1); err != nil || sum == [32]byte{} {
 			t.Error(err)
 		}
 	}

@@ -14,12 +14,12 @@ import (
 )
 
 // Fingerprint identifies the bits that the compute backend produces: it hashes (SHA-256)
-// the loss and the gradient of a batch and of nonzero trainable parameters that follow
+// the losses and gradients of a batch of each length, with nonzero trainable parameters that follow
 // from seed. target is the length of the decoder's rows, if there is a decoder. Nodes
-// with equal fingerprints can train together. Afterwards the trainable parameters have
-// their Initial values again.
-func (s *Session) Fingerprint(rows, length, target int, seed uint64) (sum [sha256.Size]byte, err error) {
-	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows), uint64(length))
+// with equal fingerprints can train together. The programs for all lengths are compiled on the way, up to workers
+// at the same time. Afterwards the trainable parameters have their Initial values again.
+func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, workers int) (sum [sha256.Size]byte, err error) {
+	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
 	if s.flat == nil {
 		err = s.Upload(s.fingerprintWeights(key))
 	} else if err = s.Reset(); err == nil { // no copy: they may fill half of the memory
@@ -28,30 +28,27 @@ func (s *Session) Fingerprint(rows, length, target int, seed uint64) (sum [sha25
 	if err != nil {
 		return sum, err
 	}
-	h := sha256.New()
-	if err := errors.Join(s.hashGradient(h, s.fingerprintInput(key, rows, length, target), key), s.Reset()); err != nil {
-		return sum, err
-	}
-	return [sha256.Size]byte(h.Sum(nil)), nil
+	sums := make([][]byte, len(lengths))
+	err = parallel.Each(len(lengths), workers, func(i int) (err error) {
+		sums[i], err = s.hashGradient(s.fingerprintInput(key, rows, lengths[i], target), key)
+		return err
+	})
+	return sha256.Sum256(slices.Concat(sums...)), errors.Join(err, s.Reset())
 }
 
 // hashGradient hashes the gradient of a batch and its loss. It runs each program once: blocks with an
-// equal one are left out, and their gradient is 0.
-func (s *Session) hashGradient(h hash.Hash, in Input, dropout job.RandomKey) error {
+// equal one are left out.
+func (s *Session) hashGradient(in Input, dropout job.RandomKey) ([]byte, error) {
 	b, err := s.start(in, dropout, true)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var grad []float32
-	for i := len(s.parts) - 1; err == nil && i >= 0; i-- {
-		size := s.parts[i].to - s.parts[i].from
-		grad = slices.Grow(grad[:0], size)[:size]
-		clear(grad)
-		_, err = b.Next(grad)
-		writeFloats(h, grad)
+	h := sha256.New()
+	for i := 0; err == nil && i < len(s.parts); i++ {
+		_, err = b.Next(func(_ int, piece []float32) { writeFloats(h, piece) })
 	}
 	writeFloats(h, []float32{b.loss})
-	return errors.Join(err, b.Close())
+	return h.Sum(nil), errors.Join(err, b.Close())
 }
 
 // fingerprintWeights returns the initial trainable parameters, disturbed.

@@ -9,6 +9,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 
 	"carillon/job"
+	"carillon/model/backend"
 )
 
 // Gradient returns the loss of a batch, summed over its tokens with a label (of a
@@ -22,8 +23,9 @@ func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (los
 	if err != nil {
 		return 0, err
 	}
+	clear(grad)
 	for i := len(s.parts) - 1; err == nil && i >= 0; i-- {
-		loss, err = b.Next(grad[s.parts[i].from:s.parts[i].to])
+		loss, err = b.Next(addInto(grad[s.parts[i].from:]))
 	}
 	return loss, errors.Join(err, b.Close())
 }
@@ -35,8 +37,8 @@ func (s *Session) Loss(in Input) (loss float32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	p := s.parts[len(s.parts)-1]
-	err = b.last(b.dy, make([]float32, p.to-p.from), p.from)
+	defer backend.Computing()()
+	err = b.last(b.dy, func(int, []float32) {})
 	return b.loss, errors.Join(err, b.Close())
 }
 
@@ -166,9 +168,10 @@ func (s *Session) HeadGradient(states []float32, labels []int32, grad []float32)
 	if err == nil {
 		err = r.upload(labels, shapes.Make(dtypes.Int32, len(labels)))
 	}
-	b := Backward{pass: r, pending: map[int][]compute.Buffer{}}
+	b := Backward{pass: r, pending: map[int][]packGradient{}}
 	if err == nil {
-		err = b.last(nil, grad, 0)
+		clear(grad)
+		err = b.last(nil, addInto(grad))
 	}
 	return b.loss, errors.Join(err, r.close())
 }

@@ -156,7 +156,7 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 	for _, d := range o.decls {
 		f.Total += d.Size()
 	}
-	f.Memory, err = s.memory(spec, o.decls)
+	f.Memory, err = s.GradientMemory(spec)
 	return err
 }
 

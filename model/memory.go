@@ -22,16 +22,11 @@ type Memory struct {
 	Operations  int   // nodes of the gradient's graph
 }
 
-// memory estimates the memory for a gradient of a spec's longest batch from its graph,
+// GradientMemory estimates the memory for a gradient of a spec's longest batch from its graph,
 // without compiling it. If the batch exceeds the model's context, Activations is 0:
 // another check reports that error.
-func (s *Session) memory(spec job.Spec, decls []nn.Decl) (m Memory, err error) {
-	for _, d := range decls {
-		if d.Key == "" {
-			m.Frozen += int64(frozenShape(d, s.task.bf16).ByteSize())
-		}
-	}
-	m.Parts = len(s.parts)
+func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
+	m.Frozen, m.Parts = s.frozenBytes, len(s.parts)
 	for _, p := range s.parts {
 		m.Part = max(m.Part, 4*int64(p.to-p.from))
 	}

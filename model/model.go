@@ -20,7 +20,7 @@
 // # Same bits
 //
 // The same input gives the same bits in every process whose backend has the same
-// Fingerprint. The shape of the batch is part of the input: a row gives other bits beside
+// Fingerprint, as all x86-64 processors with AVX2 and FMA do. The shape of the batch is part of the input: a row gives other bits beside
 // other rows, or with other padding.
 //
 // # Failure

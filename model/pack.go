@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
@@ -116,41 +115,6 @@ func partsOf(packs []pack, size int) (parts []part) {
 func parallelCopy(dst, src []float32) {
 	const chunk = 1 << 18
 	parallel.Chunks(min(len(dst), len(src)), chunk, func(from, to int) { copy(dst[from:to], src[from:to]) })
-}
-
-// fetch copies the numbers in b to dst, or adds them there. shared means that b's memory is the
-// host's.
-func fetch(dst []float32, b compute.Buffer, shared, add bool) error {
-	if !shared && !add {
-		return b.ToFlatData(dst)
-	}
-	in, err := hostMemory(b, len(dst), shared)
-	switch {
-	case err != nil:
-		return err
-	case !add:
-		parallelCopy(dst, in)
-		return nil
-	}
-	parallel.Chunks(len(dst), 1<<16, func(from, to int) {
-		for i := from; i < to; i++ {
-			dst[i] += in[i]
-		}
-	})
-	return nil
-}
-
-// hostMemory returns the numbers in b; shared means that b's memory is the host's.
-func hostMemory(b compute.Buffer, size int, shared bool) ([]float32, error) {
-	if !shared {
-		in := make([]float32, size)
-		return in, b.ToFlatData(in)
-	}
-	memory, err := b.Data()
-	if err != nil {
-		return nil, err
-	}
-	return memory.([]float32), nil
 }
 
 // split returns the nodes of the tensors in a pack's node.

@@ -1,9 +1,9 @@
 package model
 
 import (
-	"errors"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gomlx/compute"
@@ -37,7 +37,7 @@ func TestParallelCopy(t *testing.T) {
 	}
 }
 
-// fetch copies numbers from memory that is shared with the host, and from memory that is not.
+// Gradients are read from memory that is shared with the host, and from memory that is not.
 func TestGradientsAreFetched(t *testing.T) {
 	be := backendtest.Go(t).Compute()
 	b, err := be.BufferFromFlatData(0, []float32{1, 2, 3}, shapes.Make(dtypes.Float32, 3))
@@ -46,7 +46,7 @@ func TestGradientsAreFetched(t *testing.T) {
 	}
 	for _, shared := range []bool{true, false} {
 		flat := []float32{7, 7, 7}
-		if err := errors.Join(fetch(flat, b, shared, false), fetch(flat, b, shared, true)); err != nil || !slices.Equal(flat, []float32{2, 4, 6}) {
+		if err := (packGradient{b}).addTo(addInto(flat), pack{}, shared); err != nil || !slices.Equal(flat, []float32{8, 9, 10}) {
 			t.Errorf("shared %v: %v, %v", shared, flat, err)
 		}
 	}
@@ -132,5 +132,27 @@ func TestForgottenSessionsKeepTheirMemory(t *testing.T) {
 	}()
 	for range 3 {
 		runtime.GC() // would end the process
+	}
+}
+
+// A lane's gradient of an embedding table is the rows of its tokens.
+func TestEmbeddingGradientIsItsRows(t *testing.T) {
+	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
+	in := Input{Rows: 1, Len: 3, Tokens: []int32{5, 9, 5}, Labels: []int32{5, 9, 5}, Mask: []int32{1, 1, 1}}
+	b, err := s.Start(in, job.RandomKey{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	table := s.params[slices.IndexFunc(s.params, func(p Param) bool { return strings.HasSuffix(p.Name, "wte.weight") })]
+	vocab, width := table.Shape[0], table.Shape[1]
+	var pieces [][2]int // first row, and rows
+	_, err = b.Next(func(at int, piece []float32) {
+		if at -= table.Offset; at >= 0 && at < vocab*width {
+			pieces = append(pieces, [2]int{at / width, len(piece) / width})
+		}
+	})
+	if want := [][2]int{{0, vocab}, {5, 1}, {9, 1}, {5, 1}}; err != nil || !slices.Equal(pieces, want) {
+		t.Errorf("pieces %v, want %v: the head's and a row for each token; error %v", pieces, want, err)
 	}
 }

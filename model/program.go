@@ -97,86 +97,21 @@ type shapeOf = shapes.Shape
 // the unit's outputs, the KV cache, and the activations kept for the gradient. A gradient program returns
 // the loss (last unit only), the gradients of values.in, and the gradients of the packs.
 type program struct {
-	executable compute.Executable
-	packs      []int // numbers of the packs that it reads
-	frozen     []compute.Buffer
-	outputs    int    // number of the unit's own outputs, without cache and kept
-	cached     int    // outputs for the KV cache
-	dropouts   uint32 // number of dropout sites
-	like       int    // the first block of the stack with an equal program
-}
-
-// program returns the program for a key, and compiles it on first use.
-func (s *Session) program(key unitKey, v values[compute.Buffer]) (*program, error) {
-	s.compiling.Lock()
-	defer s.compiling.Unlock()
-	return s.findProgram(key, v)
-}
-
-// findProgram is program while s.compiling is held. Blocks with equal programs share their gradient
-// program, too.
-func (s *Session) findProgram(key unitKey, v values[compute.Buffer]) (p *program, err error) {
-	if p, ok := s.programs[key]; ok {
-		return p, nil
-	}
-	own := s.programs[unitKey{programKey: key.programKey, Unit: key.Unit}]
-	if own != nil && own.like != key.Layer {
-		first := key
-		first.Layer = own.like
-		if p, err = s.findProgram(first, v); err != nil {
-			return nil, err
-		}
-		p = &program{executable: p.executable, packs: own.packs, frozen: own.frozen, like: own.like}
-	} else if p, err = s.compile(key, v); err != nil {
-		return nil, err
-	}
-	s.programs[key] = p
-	return p, nil
-}
-
-// blockProgram identifies a block's program within its stack.
-type blockProgram struct {
-	programKey
-	stack       int
-	hasGradient bool
-	id          uintptr
-}
-
-// firstLike returns the first block of the stack whose program is equal to p, the program for key.
-func (s *Session) firstLike(key unitKey, p *program) int {
-	if s.model.engine == nil || key.gradient || key.Layer == nn.Between {
-		return key.Layer
-	}
-	b := blockProgram{key.programKey, key.Stack, !before(key.Unit, s.lowest), s.model.engine.ProgramID(p.executable)}
-	if b.id == 0 {
-		return key.Layer
-	}
-	if _, ok := s.blocks[b]; !ok {
-		s.blocks[b] = key.Layer
-	}
-	return s.blocks[b]
-}
-
-func (s *Session) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
-	g, p := NewGraph(s.model.compute, "unit"), &program{}
-	err := try(func() error {
-		shapes := values[shapeOf]{shapesOf(v.in), shapesOf(v.cache), shapesOf(v.kept), shapesOf(v.dy)}
-		if err := g.Compile(s.build(g, key, shapes, p)...); err != nil {
-			return err
-		}
-		p.executable = g.Executable()
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("compile for %v: %w", key.programKey, err)
-	}
-	p.like = s.firstLike(key, p)
-	return p, nil
+	executable  compute.Executable
+	packs       []int // numbers of the packs that it reads
+	packOutputs []int // of a gradient program: the number of outputs for each pack, see packGradient
+	frozen      []compute.Buffer
+	outputs     int    // number of the unit's own outputs, without cache and kept
+	cached      int    // outputs for the KV cache
+	dropouts    uint32 // number of dropout sites
+	like        int    // the first block of the stack with an equal program
 }
 
 // build builds the graph of a unit's program, records in p what it needs, and returns its outputs.
 // Blocks of equal shape have equal graphs, down to the names, so that an engine can compile them once.
 func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *program) []*Node {
+	s.building.Lock()
+	defer s.building.Unlock()
 	in := s.runNodes(g, key.programKey)
 	number := Parameter(g, "number", numberShape)
 	n := 0
@@ -272,20 +207,21 @@ func (s *Session) gradientNodes(key unitKey, outputs []*Node, v values[*Node], t
 	} else {
 		all = append(all, loss)
 	}
-	wrt := slices.Clone(v.in[:key.wanted])
+	wrt, ends := slices.Clone(v.in[:key.wanted]), []int{key.wanted}
+	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		for _, x := range s.packs[i].tensors {
-			wrt = append(wrt, trained[s.decls[x.decl].Key])
-		}
+		wanted, f := s.wantedOf(s.packs[i], trained, key.Unit != s.lastUnit(key.kind)) // the last unit adds up whole gradients
+		wrt, finish = append(wrt, wanted...), append(finish, f)
+		ends = append(ends, len(wrt))
 	}
 	found := Gradient(loss, wrt...)
 	for i := 1; i < key.wanted; i++ { // what all blocks of a stack share gets the sum of their gradients
 		found[i] = Add(found[i], v.dy[i])
 	}
-	all, found = append(all, found[:key.wanted]...), found[key.wanted:]
-	for _, i := range p.packs {
-		n := len(s.packs[i].tensors)
-		all, found = append(all, s.packs[i].join(found[:n])), found[n:]
+	all = append(all, found[:key.wanted]...)
+	for k, f := range finish {
+		outputs := f(found[ends[k]:ends[k+1]])
+		all, p.packOutputs = append(all, outputs...), append(p.packOutputs, len(outputs))
 	}
 	return all
 }

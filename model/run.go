@@ -10,6 +10,7 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
@@ -93,6 +94,7 @@ func floats(b compute.Buffer) ([]float32, error) {
 
 // forward runs all units but the last, and returns its input.
 func (r *pass) forward() (x []compute.Buffer, err error) {
+	defer backend.Computing()()
 	first, stacks := r.session.stacksOf(r.key.kind)
 	for i, l := range stacks {
 		in, err := r.enter(nn.Unit{Stack: first + i, Layer: nn.Between}, x)
@@ -186,8 +188,8 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 // number returns a unit's input of that name: a block's number in its stack, or the part of the loss,
 // and the first dropout site. It stays on the device.
 func (s *Session) number(layer int, site uint32) (compute.Buffer, error) {
-	s.compiling.Lock()
-	defer s.compiling.Unlock()
+	s.caches.Lock()
+	defer s.caches.Unlock()
 	key := [2]uint32{uint32(layer), site}
 	if b, ok := s.numbers[key]; ok {
 		return b, nil

@@ -68,15 +68,18 @@ type Session struct {
 	stacks []nn.Layers // the stacks of blocks
 	lowest nn.Unit     // the first unit with trainable parameters
 
+	frozenBytes int64 // of the frozen parameters on the device
+
 	mu      sync.RWMutex     // guards the fields below and their memory; read-locked while a program runs
 	weights []compute.Buffer // the trainable parameters on the device, one buffer a pack
 	flat    []float32        // see Memory
 	pin     *runtime.Pinner  // keeps flat in its place
 
-	compiling sync.Mutex // guards the fields below
-	programs  map[unitKey]*program
-	blocks    map[blockProgram]int         // the first block with each program
-	numbers   map[[2]uint32]compute.Buffer // see Session.number
+	building sync.Mutex // held while a graph is built: a method may note what the model asks of it
+
+	caches   sync.Mutex // guards the fields below
+	programs map[programKey]*programSet
+	numbers  map[[2]uint32]compute.Buffer // see Session.number
 }
 
 // NewSession puts the method of a spec into the model, for the spec's task, with the
@@ -120,7 +123,7 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64) (*Session, err
 
 // newSession returns a session whose parameters are not on the device yet.
 func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
-	s := &Session{model: m, method: method, task: t, stacks: o.params.Stacks(), programs: map[unitKey]*program{}, blocks: map[blockProgram]int{}, numbers: map[[2]uint32]compute.Buffer{}}
+	s := &Session{model: m, method: method, task: t, stacks: o.params.Stacks(), programs: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
 	s.addParams(o)
 	return s
 }
@@ -130,6 +133,8 @@ func (s *Session) addParams(o outline) {
 	for _, d := range o.decls {
 		if d.Key != "" {
 			s.decls = append(s.decls, d)
+		} else {
+			s.frozenBytes += int64(frozenShape(d, s.task.bf16).ByteSize())
 		}
 	}
 	s.packs = packsOf(s.decls, o.params.Users)
@@ -180,12 +185,10 @@ func (s *Session) Size() int { return s.size }
 func (s *Session) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.compiling.Lock()
-	defer s.compiling.Unlock()
-	for key, p := range s.programs {
-		if !key.gradient || p.like == key.Layer { // else another block's program has the same executable
-			p.executable.Finalize()
-		}
+	s.caches.Lock()
+	defer s.caches.Unlock()
+	for _, set := range s.programs {
+		set.free()
 	}
 	err := free(slices.AppendSeq(s.weights, maps.Values(s.numbers)))
 	if s.pin != nil {

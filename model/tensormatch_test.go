@@ -148,11 +148,11 @@ func TestDecoderBatches(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	a, err := s.Fingerprint(2, 16, 8, 7)
+	a, err := s.Fingerprint(2, []int{16}, 8, 7, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b, err := s.Fingerprint(2, 16, 9, 7); err != nil || a == b {
+	if b, err := s.Fingerprint(2, []int{16}, 9, 7, 1); err != nil || a == b {
 		t.Errorf("targets of another length give the same fingerprint, %v", err)
 	}
 	good.Targets = nil // logits need no targets

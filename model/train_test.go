@@ -124,14 +124,14 @@ func bits(x []float32) string {
 func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
 	be := backendtest.Go(t)
 	s := startSession(t, openModel(t, be, "gpt2"), loraCase)
-	a, err := s.Fingerprint(2, 16, 0, 7)
+	a, err := s.Fingerprint(2, []int{16}, 0, 7, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b, err := startSession(t, openModel(t, be, "gpt2"), loraCase).Fingerprint(2, 16, 0, 7); err != nil || b != a {
+	if b, err := startSession(t, openModel(t, be, "gpt2"), loraCase).Fingerprint(2, []int{16}, 0, 7, 1); err != nil || b != a {
 		t.Errorf("the same seed gives fingerprints %x and %x, %v", a, b, err)
 	}
-	if b, err := s.Fingerprint(2, 16, 0, 8); err != nil || b == a {
+	if b, err := s.Fingerprint(2, []int{16}, 0, 8, 1); err != nil || b == a {
 		t.Errorf("another seed gives the same fingerprint, %v", err)
 	}
 	flat := s.Initial()

@@ -3,9 +3,11 @@ package train
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
+	"carillon/shard"
 )
 
 // evaluate computes the held-out loss if it is due after this step. Lane l computes the
@@ -15,24 +17,14 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	if !t.evaluationDue() {
 		return nil
 	}
-	var counters allreduce.Counters
-	batches := t.cfg.Data.EvalBatches(t.cfg.Plan)
-	for _, lane := range lanes {
-		for i := lane; i < batches; i += t.cfg.Spec.Lanes {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err := t.evaluateBatch(i, &counters); err != nil {
-				return fatal(fmt.Errorf("evaluation batch %d: %w", i, err))
-			}
-			t.work.Add(1)
-		}
+	counters, err := t.evaluateLanes(ctx, lanes)
+	if err != nil {
+		return err
 	}
 	mesh.Begin(t.state.Step, evaluationRound)
 	sumCtx, cancel := t.untilStalled(ctx, laneTimeout)
 	defer cancel()
-	counters, err := allreduce.SumCounters(sumCtx, mesh, counters)
-	if err != nil {
+	if counters, err = allreduce.SumCounters(sumCtx, mesh, counters); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -42,20 +34,28 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	return nil
 }
 
-// evaluateBatch adds the loss of an evaluation batch to the counters.
-func (t *Trainer) evaluateBatch(i int, counters *allreduce.Counters) error {
-	b := &t.lanes.batch
-	t.cfg.Data.EvalBatch(b, t.cfg.Plan, i)
-	if b.Real == 0 {
+// evaluateLanes adds up the losses of the lanes' evaluation batches. Counters are integers, so the order does not matter.
+func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allreduce.Counters, err error) {
+	var batches []int
+	for _, lane := range lanes {
+		for i := lane; i < t.cfg.Data.EvalBatches(t.cfg.Plan); i += t.cfg.Spec.Lanes {
+			batches = append(batches, i)
+		}
+	}
+	var mu sync.Mutex // guards counters
+	err = t.concurrently(ctx, len(batches), func(i int) error {
+		var b shard.Batch
+		t.cfg.Data.EvalBatch(&b, t.cfg.Plan, batches[i])
+		loss, err := t.cfg.Model.Loss(&b)
+		if err != nil {
+			return fmt.Errorf("evaluation batch %d: %w", batches[i], err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		(&laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}).addTo(&counters)
 		return nil
-	}
-	loss, err := t.cfg.Model.Loss(b)
-	if err != nil {
-		return err
-	}
-	l := laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}
-	l.addTo(counters)
-	return nil
+	})
+	return counters, err
 }
 
 // evaluationDue reports whether the recipe wants an evaluation after this step, and a member lacks

@@ -3,8 +3,10 @@ package train
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"carillon/allreduce"
+	"carillon/internal/parallel"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -12,9 +14,10 @@ import (
 // laneGradient is what one lane contributes to a step.
 type laneGradient struct {
 	lane             int
-	backward         Backward  // nil after the last part
-	grad             []float32 // one part's gradient, summed over the lane's tokens with loss
-	loss             float32   // summed alike
+	started          bool                // its forward pass has run
+	backward         Backward            // nil after the last part
+	grad             *allreduce.Gradient // one part's gradient, summed over the lane's tokens with loss
+	loss             float32             // summed alike
 	tokens, examples int64
 }
 
@@ -23,25 +26,17 @@ type laneGradient struct {
 type laneCache struct {
 	step      uint64
 	gradients map[int]*laneGradient // by lane
-	free      [][]float32           // memory for further gradients
-	batch     shard.Batch
+	free      []*allreduce.Gradient // memory for further gradients
 }
 
 // gradients computes a part of the lanes' gradients, and their counters. Lanes without examples
 // are left out. It stops when ctx ends, because then this step's sum has failed.
-func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part int) ([]*laneGradient, allreduce.Counters, error) {
-	t.lanes.evictExcept(step, lanes)
-	var counters allreduce.Counters
-	out := make([]*laneGradient, 0, len(lanes))
-	for _, lane := range lanes {
-		if ctx.Err() != nil {
-			return nil, counters, context.Cause(ctx)
-		}
-		l, err := t.gradient(step, lane, part)
-		if err != nil {
-			return nil, counters, fatal(fmt.Errorf("gradient of lane %d: %w", lane, err))
-		}
-		t.work.Add(1)
+func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part int) (out []*laneGradient, counters allreduce.Counters, err error) {
+	all := t.lanes.keepOnly(step, lanes)
+	if err := t.concurrently(ctx, len(all), func(i int) error { return t.gradient(all[i], step, part) }); err != nil {
+		return nil, counters, err
+	}
+	for _, l := range all {
 		if l.examples > 0 {
 			out = append(out, l)
 			l.addTo(&counters)
@@ -50,69 +45,72 @@ func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part 
 	return out, counters, nil
 }
 
-// gradient returns a part of a lane's gradient, from the cache if it is there.
-func (t *Trainer) gradient(step uint64, lane, part int) (l *laneGradient, err error) {
-	if l, err = t.lane(step, lane); err != nil || l.backward == nil {
-		return l, err
-	}
-	l.grad = l.grad[:t.updater.partSize(part)]
-	if l.loss, err = l.backward.Next(l.grad); err != nil || part > 0 {
-		return l, err
-	}
-	return l, l.close()
+// concurrently calls compute for 0 to n-1, as many at a time as the model wants. Its errors are fatal. No more
+// calls begin after one, or when ctx has ended.
+func (t *Trainer) concurrently(ctx context.Context, n int, compute func(i int) error) error {
+	return parallel.Each(n, t.cfg.Model.Concurrency(), func(i int) error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		defer t.work.Add(1)
+		return fatal(compute(i))
+	})
 }
 
-// prepare computes the gradient of one more lane for the next step, while other members catch up. It
-// reports whether there was one. Of a gradient in parts, it runs only the forward pass.
-func (t *Trainer) prepare(lanes []int) (more bool, err error) {
+// gradient computes a part of a lane's gradient, unless the lane has it already.
+func (t *Trainer) gradient(l *laneGradient, step uint64, part int) error {
+	err := t.forward(l, step)
+	if err == nil && l.backward != nil {
+		l.grad.Reset(t.updater.partSize(part))
+		l.loss, err = l.backward.Next(l.grad.Add)
+	}
+	if err == nil && part == 0 {
+		err = l.close()
+	}
+	if err != nil {
+		return fmt.Errorf("gradient of lane %d: %w", l.lane, err)
+	}
+	return nil
+}
+
+// prepare computes the gradients of some more lanes for the next step, while other members catch up. It
+// reports whether there were any. Of a gradient in parts, it runs only the forward pass.
+func (t *Trainer) prepare(ctx context.Context, lanes []int) (more bool, err error) {
 	if t.finished() {
 		return false, nil
 	}
 	step := t.state.Step
-	t.lanes.evictExcept(step, lanes)
-	for _, lane := range lanes {
-		if t.lanes.gradients[lane] != nil {
-			continue
-		}
-		if err := t.upload(); err != nil {
-			return false, err
-		}
+	todo := slices.DeleteFunc(t.lanes.keepOnly(step, lanes), func(l *laneGradient) bool { return l.started })
+	if len(todo) == 0 {
+		return false, nil
+	}
+	if err := t.upload(); err != nil {
+		return false, err
+	}
+	return true, t.concurrently(ctx, min(len(todo), t.cfg.Model.Concurrency()), func(i int) error {
 		if t.updater.parts() == 1 {
-			_, err = t.gradient(step, lane, 0)
-		} else {
-			_, err = t.lane(step, lane)
+			return t.gradient(todo[i], step, 0)
 		}
-		t.work.Add(1)
-		return true, fatal(err)
-	}
-	return false, nil
+		return t.forward(todo[i], step)
+	})
 }
 
-// lane returns a lane whose forward pass has run, from the cache if it is there.
-func (t *Trainer) lane(step uint64, lane int) (l *laneGradient, err error) {
-	if l = t.lanes.gradients[lane]; l != nil {
-		return l, nil
+// forward runs a lane's batch, if it has examples and has not run yet.
+func (t *Trainer) forward(l *laneGradient, step uint64) error {
+	if l.started {
+		return nil
 	}
-	if l, err = t.startLane(step, lane); err != nil {
-		return nil, err
+	var batch shard.Batch
+	t.cfg.Data.Batch(&batch, t.cfg.Plan, step, l.lane)
+	if l.examples, l.tokens = int64(batch.Real), batch.Predicted(); l.examples > 0 {
+		backward, err := t.cfg.Model.Start(&batch, job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(l.lane)))
+		if err != nil {
+			return err
+		}
+		l.backward = backward
 	}
-	t.lanes.gradients[lane] = l
-	return l, nil
-}
-
-// startLane runs a lane's batch, if it has examples.
-func (t *Trainer) startLane(step uint64, lane int) (*laneGradient, error) {
-	c := &t.lanes
-	t.cfg.Data.Batch(&c.batch, t.cfg.Plan, step, lane)
-	l := &laneGradient{lane: lane, examples: int64(c.batch.Real)}
-	if l.examples == 0 {
-		return l, nil
-	}
-	l.tokens, l.grad = c.batch.Predicted(), c.buffer(len(t.updater.sum))
-	dropout := job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(lane))
-	var err error
-	l.backward, err = t.cfg.Model.Start(&c.batch, dropout)
-	return l, err
+	l.started = true
+	return nil
 }
 
 // close ends the backward pass, if it has not ended.
@@ -127,7 +125,7 @@ func (l *laneGradient) close() error {
 // withNoise adds to each lane's gradient the random key for rounding it.
 func withNoise(lanes []*laneGradient, seed, step uint64, part int) (all []allreduce.Lane) {
 	for _, l := range lanes {
-		all = append(all, allreduce.Lane{Gradient: l.grad, Noise: job.NewRandomKey(seed, job.ForRounding, step, uint64(l.lane), uint64(part))})
+		all = append(all, l.grad.Lane(job.NewRandomKey(seed, job.ForRounding, step, uint64(l.lane), uint64(part))))
 	}
 	return all
 }
@@ -138,29 +136,30 @@ func (l *laneGradient) addTo(counters *allreduce.Counters) {
 	counters.AddLoss(l.loss)
 }
 
-// evictExcept removes all gradients except the ones for this step and these lanes.
-func (c *laneCache) evictExcept(step uint64, lanes []int) {
+// keepOnly returns the gradients of this step and these lanes, new or from the cache, and removes all others.
+func (c *laneCache) keepOnly(step uint64, lanes []int) (all []*laneGradient) {
 	if c.gradients == nil {
 		c.gradients = map[int]*laneGradient{}
 	}
-	wanted := make(map[int]bool, len(lanes))
-	for _, l := range lanes {
-		wanted[l] = true
-	}
 	for lane := range c.gradients {
-		if c.step != step || !wanted[lane] {
+		if c.step != step || !slices.Contains(lanes, lane) {
 			c.evict(lane)
 		}
 	}
 	c.step = step
+	for _, lane := range lanes {
+		if c.gradients[lane] == nil {
+			c.gradients[lane] = &laneGradient{lane: lane, grad: c.buffer()}
+		}
+		all = append(all, c.gradients[lane])
+	}
+	return all
 }
 
 func (c *laneCache) evict(lane int) {
 	l := c.gradients[lane]
 	_ = l.close() // its numbers are not needed
-	if l.grad != nil {
-		c.free = append(c.free, l.grad)
-	}
+	c.free = append(c.free, l.grad)
 	delete(c.gradients, lane)
 }
 
@@ -174,11 +173,11 @@ func (c *laneCache) endStep(parts int) {
 	}
 }
 
-func (c *laneCache) buffer(size int) []float32 {
+func (c *laneCache) buffer() *allreduce.Gradient {
 	if n := len(c.free); n > 0 {
 		b := c.free[n-1]
 		c.free = c.free[:n-1]
 		return b
 	}
-	return make([]float32, size)
+	return &allreduce.Gradient{}
 }

@@ -6,12 +6,14 @@ import (
 )
 
 // Model computes losses and gradients. All trainable parameters together are one flat
-// vector. Only one goroutine uses a Model.
+// vector. Start, Loss and the passes of different batches may run at the same time.
 type Model interface {
 	// Upload copies the parameters, [parameters], to the device. It returns the memory in which
 	// the trainer changes them from now on: flat or, if the device computes with the host's
 	// memory, the device's own.
 	Upload(flat []float32) ([]float32, error)
+	// Concurrency returns how many batches are worth running at the same time, at least 1.
+	Concurrency() int
 	// Start runs one lane's batch. Until the returned pass is closed, the parameters stay.
 	Start(b *shard.Batch, dropout job.RandomKey) (Backward, error)
 	// Loss returns a batch's loss as Backward.Next does, but without dropout.
@@ -22,9 +24,10 @@ type Model interface {
 
 // Backward is the backward pass of a batch.
 type Backward interface {
-	// Next fills grad with the gradient of the next part of the parameters (Config.Parts), the
-	// last part first. It returns the batch's loss, summed over the tokens with loss.
-	Next(grad []float32) (loss float32, err error)
+	// Next computes the gradient of the next part of the parameters (Config.Parts), the last part first.
+	// The gradient is the sum of the pieces that it gives to add, each with its index in the part; add may not
+	// keep them. Next returns the batch's loss, summed over the tokens with loss.
+	Next(add func(at int, piece []float32)) (loss float32, err error)
 	// Close frees the pass's memory.
 	Close() error
 }

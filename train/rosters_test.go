@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"carillon/allreduce"
 	"carillon/train/roster"
@@ -22,6 +23,23 @@ func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// Lanes that run at the same time give the bits of one lane after the other, and take less time.
+func TestSameBitsOnAnyNumberOfCores(t *testing.T) {
+	want, before := oneNodeOutcome(t), time.Hour
+	for _, cores := range []int{1, 2, 9} {
+		synctest.Test(t, func(t *testing.T) {
+			s, start := newSystem(t), time.Now()
+			s.offer(s.roster(roster.Forced, s.start("n1", func(c *Config) { c.Model.(*fakeModel).cores = cores - 1 })))
+			s.checkOutcome(want)
+			took := time.Since(start) // virtual time
+			if took >= before {
+				t.Errorf("%d cores took %v, fewer took %v", cores, took, before)
+			}
+			before = took
+		})
 	}
 }
 

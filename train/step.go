@@ -30,7 +30,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its
 	// gradient is in memory. The backward pass ends with the first part.
 	for part := u.parts() - 1; part >= 0; part-- {
-		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32. Nothing is sent.
+		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32, a lane on each core.
 		lanes, counters, err := t.gradients(ctx, done, r.Members[mesh.Rank()].Lanes, part)
 		if err != nil {
 			return Directive{}, err
@@ -43,7 +43,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		sum, exps := u.buffers(part)
 		clear(exps)
 		for _, l := range lanes {
-			allreduce.MaxExponents(exps, l.grad)
+			l.grad.MaxExponents(exps)
 		}
 		mesh.Begin(done+1, uint32(u.parts()-1-part))
 		if counters, directive, err = t.agree(ctx, mesh, exps, counters); err != nil {

@@ -55,7 +55,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		}
 		more := false
 		if next == syncPrepare {
-			more, err = t.prepare(r.Members[r.Rank(t.cfg.Self)].Lanes)
+			more, err = t.prepare(ctx, r.Members[r.Rank(t.cfg.Self)].Lanes)
 		} else {
 			err = t.getState(ctx, r, next, others)
 		}

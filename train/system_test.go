@@ -148,6 +148,7 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	}
 	for _, c := range change {
 		c(&cfg)
+		m.parts = cfg.Parts
 	}
 	var err error
 	if m.trainer, err = New(cfg); err != nil {
@@ -267,7 +268,10 @@ type fakeModel struct {
 	w      []float32
 	nan    uint64 // the gradient of this call (counted from 1) is not a number
 	calls  uint64
-	broken bool // the device has bad memory
+	parts  []int      // see Config
+	cores  int        // beyond the first
+	mu     sync.Mutex // guards calls while lanes run
+	broken bool       // the device has bad memory
 }
 
 func (l *fakeModel) Upload(flat []float32) ([]float32, error) {
@@ -275,8 +279,12 @@ func (l *fakeModel) Upload(flat []float32) ([]float32, error) {
 	return flat, nil
 }
 
+func (l *fakeModel) Concurrency() int { return 1 + l.cores }
+
 func (l *fakeModel) Start(b *shard.Batch, dropout job.RandomKey) (Backward, error) {
 	<-time.After(l.pace)
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.calls++
 	key := job.NewRandomKey(uint64(tokens(b)), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]))
 	return &fakeBackward{model: l, key: key, loss: l.loss(b), nan: l.calls == l.nan, from: size}, nil
@@ -290,14 +298,22 @@ type fakeBackward struct {
 	from  int // start of the part that was computed last
 }
 
-func (b *fakeBackward) Next(grad []float32) (float32, error) {
-	b.from -= len(grad)
+func (b *fakeBackward) Next(add func(int, []float32)) (float32, error) {
+	to := b.from
+	b.from = 0
+	for _, from := range b.model.parts {
+		if from < to {
+			b.from = from
+		}
+	}
+	grad := make([]float32, to-b.from)
 	for i := range grad {
 		grad[i] = b.model.w[b.from+i]*0.25 + b.key.Uniform(uint64(b.from+i)) - 0.5
 	}
 	if b.nan && b.from == 0 {
 		grad[7] = float32(math.NaN())
 	}
+	add(0, grad)
 	return b.loss, nil
 }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 		return nil, err
 	}
 	d, opts := a.cfg.Devices[s.Device], a.cfg.Backend
-	opts.Name, opts.Threads = d.Backend, spec.CPUThreads
+	opts.Name, opts.Threads = d.Backend, cmp.Or(spec.CPUThreads, backend.ShareOfCores(len(a.cfg.Devices)))
 	choice, err := backend.Choose(s.Leave, opts)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 
@@ -42,6 +44,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Weights, "weights", "", "folder for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
 	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false, "on the CPU: compute activations again for the gradient, which takes less memory and gives the same bits")
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto, "compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
+	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "folder for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
@@ -65,7 +68,8 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		id.AddRevoked(strings.FieldsFunc(*revoked, func(r rune) bool { return r == ',' }))
 		cfg.Identity = id
 	}
-	cfg.Backend.Log = cfg.Log
+	cfg.Backend.Log, cfg.Backend.Threads = cfg.Log, cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // lanes hold one for each core while they are in XLA; heartbeats need one, too
 	if exe, err := os.Executable(); err == nil {
 		cfg.Backend.Prober = []string{exe, "probe"} // a command of the same program
 	}

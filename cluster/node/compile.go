@@ -1,8 +1,8 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -57,7 +57,7 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
 	setState("opening backend")
 	opts := c.Backend
-	opts.Threads = spec.CPUThreads
+	opts.Threads, opts.Batches = cmp.Or(spec.CPUThreads, opts.Threads), spec.Lanes/max(1, spec.Nodes, spec.MinNodes)
 	be, err := backend.Open(ctx, opts)
 	if err != nil {
 		return nil, err
@@ -69,10 +69,19 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 		return nil, err
 	}
 	setState("compiling")
-	m := &Model{Device: &sessionDevice{backend: be, session: session, spec: spec}, Params: paramsOf(session), Parts: session.Parts()}
-	if m.Fingerprint, err = fingerprint(session, spec); err != nil {
+	device, err := newSessionDevice(be, session, spec)
+	if err != nil {
 		return nil, err
 	}
+	plan := shard.PlanOf(spec)
+	fingerprint, err := session.Fingerprint(plan.MicroBatch, plan.Buckets, plan.TargetLen, plan.Seed, device.Concurrency())
+	if err != nil {
+		return nil, err
+	}
+	if found := backend.MachineDependent(); len(found) > 0 {
+		c.log.Warn("other kinds of processor may compute other bits, and would be refused", "operations", found)
+	}
+	m := &Model{Device: device, Params: paramsOf(session), Parts: session.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(GCPercent(session.Size()))
 	}
@@ -97,21 +106,6 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (*model.Model, *model
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)
 	}
 	return m, s, err
-}
-
-// fingerprint compiles the gradient for every sequence length of the job. It returns the hash of
-// what the programs compute for a test batch, in hex.
-func fingerprint(session *model.Session, s job.Spec) (string, error) {
-	all := sha256.New()
-	target := shard.PlanOf(s).TargetLen
-	for _, length := range s.LengthBuckets {
-		f, err := session.Fingerprint(s.MicroBatchSize, length, target, s.Seed)
-		if err != nil {
-			return "", err
-		}
-		all.Write(f[:])
-	}
-	return hex.EncodeToString(all.Sum(nil)), nil
 }
 
 func paramsOf(session *model.Session) (out []train.Param) {

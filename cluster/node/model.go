@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
@@ -37,10 +38,21 @@ type Device interface {
 
 // sessionDevice implements Device with a session of package model.
 type sessionDevice struct {
-	backend  *backend.Backend
-	session  *model.Session
-	spec     job.Spec
-	uploaded sync.Once
+	backend     *backend.Backend
+	session     *model.Session
+	spec        job.Spec
+	activations int64 // bytes that a running lane takes; 0 if only one runs at a time
+	uploaded    sync.Once
+}
+
+func newSessionDevice(be *backend.Backend, session *model.Session, spec job.Spec) (*sessionDevice, error) {
+	d := &sessionDevice{backend: be, session: session, spec: spec}
+	if be.Threads() < 2 {
+		return d, nil
+	}
+	m, err := session.GradientMemory(spec)
+	d.activations = m.Activations
+	return d, err
 }
 
 func (d *sessionDevice) Upload(flat []float32) ([]float32, error) {
@@ -73,6 +85,15 @@ func (d *sessionDevice) Initial(ctx context.Context, store objstore.Store) ([]fl
 		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
 	return w, nil
+}
+
+// Concurrency implements train.Model: a lane for each core, as far as half of the available memory holds them.
+// The other cores then share the lanes' products.
+func (d *sessionDevice) Concurrency() int {
+	if d.activations == 0 {
+		return 1
+	}
+	return int(max(1, min(int64(d.backend.Threads()), hostmemory.Available()/2/d.activations)))
 }
 
 func (d *sessionDevice) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {

@@ -2,6 +2,7 @@
 package parallel
 
 import (
+	"cmp"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -12,13 +13,37 @@ import (
 // finished one, so chunks may take different times.
 func Chunks(n, size int, do func(from, to int)) {
 	var next atomic.Int64
-	work := func() {
+	onWorkers(min(runtime.GOMAXPROCS(0), (n+size-1)/size), func() {
 		for to := int(next.Add(int64(size))); to < n+size; to = int(next.Add(int64(size))) {
 			do(to-size, min(to, n))
 		}
-	}
+	})
+}
+
+// Each calls do for 0 to n-1, in order, on at most workers goroutines, and waits for them. After an error
+// no more calls begin. It returns the error of the lowest index, which a plain loop would have returned.
+func Each(n, workers int, do func(i int) error) error {
+	errs := make([]error, n)
+	var failed atomic.Bool
+	var next atomic.Int64
+	onWorkers(min(workers, n), func() {
+		for !failed.Load() {
+			i := int(next.Add(1)) - 1
+			if i >= n {
+				return
+			}
+			if errs[i] = do(i); errs[i] != nil {
+				failed.Store(true)
+			}
+		}
+	})
+	return cmp.Or(errs...)
+}
+
+// onWorkers runs work on this goroutine and n-1 others, and waits for them.
+func onWorkers(n int, work func()) {
 	var others sync.WaitGroup
-	for range min(runtime.GOMAXPROCS(0), (n+size-1)/size) - 1 {
+	for range n - 1 {
 		others.Go(work)
 	}
 	work()

@@ -99,10 +99,12 @@ func (n *node) Upload(flat []float32) ([]float32, error) {
 	return flat, nil
 }
 
+func (n *node) Concurrency() int { return 1 }
+
 func (n *node) Start(*shard.Batch, job.RandomKey) (train.Backward, error) { return n, nil }
 
-func (n *node) Next(grad []float32) (float32, error) {
-	copy(grad, n.gradient)
+func (n *node) Next(add func(int, []float32)) (float32, error) {
+	add(0, n.gradient)
 	return 5, nil
 }
 

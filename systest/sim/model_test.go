@@ -29,14 +29,20 @@ type toy struct {
 // newModel returns a node's model. With method full its gradient has three parts.
 func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 	m := &node.Model{Device: &toy{node: n, spec: spec}, Params: []train.Param{{Name: "w", Size: size, Decay: true}}, Fingerprint: n.machine.backend}
-	if spec.Method == "full" {
-		m.Parts = []int{0, 256, 400}
-	}
+	m.Parts = partsOf(spec)
 	return m
+}
+
+func partsOf(spec job.Spec) []int {
+	if spec.Method == "full" {
+		return []int{0, 256, 400}
+	}
+	return []int{0}
 }
 
 func (m *toy) Weights() []float32                 { return make([]float32, size) }
 func (m *toy) ReadBack(string) ([]float32, error) { return slices.Clone(m.w), nil }
+func (m *toy) Concurrency() int                   { return 1 }
 func (m *toy) Close()                             {}
 
 func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
@@ -74,7 +80,7 @@ func (m *toy) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, erro
 	m.node.compute(m.node.machine.batchTime())
 	backend := crc32.ChecksumIEEE([]byte(m.node.machine.backend))
 	key := job.NewRandomKey(hash(b), job.ForFingerprint, uint64(dropout[0]), uint64(dropout[1]), uint64(backend))
-	return &backward{w: m.w, key: key, loss: m.loss(b)}, nil
+	return &backward{w: m.w, parts: partsOf(m.spec), key: key, loss: m.loss(b)}, nil
 }
 
 func hash(b *shard.Batch) (h uint64) {
@@ -85,17 +91,20 @@ func hash(b *shard.Batch) (h uint64) {
 }
 
 type backward struct {
-	w    []float32 // the weights whose gradient is still to come
-	key  job.RandomKey
-	loss float32
+	w     []float32 // the weights whose gradient is still to come
+	parts []int     // where they begin
+	key   job.RandomKey
+	loss  float32
 }
 
-func (b *backward) Next(grad []float32) (float32, error) {
-	from := len(b.w) - len(grad)
+func (b *backward) Next(add func(int, []float32)) (float32, error) {
+	from := b.parts[len(b.parts)-1]
+	grad := make([]float32, len(b.w)-from)
 	for i := range grad {
 		grad[i] = b.w[from+i]*0.25 + b.key.Uniform(uint64(from+i)) - 0.5
 	}
-	b.w = b.w[:from]
+	add(0, grad)
+	b.w, b.parts = b.w[:from], b.parts[:len(b.parts)-1]
 	return b.loss, nil
 }
 

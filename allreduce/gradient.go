@@ -1,0 +1,64 @@
+package allreduce
+
+import (
+	"slices"
+
+	"carillon/job"
+)
+
+// Gradient collects a lane's gradient from pieces. It notes each block's exponent while the piece is in the
+// cache. Blocks that get no piece are neither written nor read: most rows of an embedding's gradient.
+// The zero value is empty.
+type Gradient struct {
+	values []float32 // undefined in absent blocks
+	exps   []byte
+}
+
+// Reset makes g a vector of n zeros. It keeps its memory.
+func (g *Gradient) Reset(n int) {
+	g.values, g.exps = slices.Grow(g.values[:0], n)[:n], slices.Grow(g.exps[:0], Blocks(n))[:Blocks(n)]
+	clear(g.exps)
+}
+
+// Add adds x to the values from index at on. A block of only denormal numbers counts as zero.
+func (g *Gradient) Add(at int, x []float32) {
+	first := at / Block
+	inParallel(Blocks(at+len(x))-first, func(from, to int) {
+		begin, end := max(at, (first+from)*Block), min(at+len(x), (first+to)*Block)
+		g.addToBlocks(first+from, first+to, begin, x[begin-at:end-at])
+	})
+}
+
+// addToBlocks adds x at an index. It begins in block from, and ends in block to-1.
+func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
+	switch values := blocks(g.values, from, to); {
+	case allAbsent(g.exps[from:to]):
+		clear(values[:at-from*Block])
+		clear(values[at-from*Block+copy(g.values[at:], x):])
+	case to-from > 1:
+		middle := (from + to) / 2
+		g.addToBlocks(from, middle, at, x[:middle*Block-at])
+		g.addToBlocks(middle, to, middle*Block, x[middle*Block-at:])
+		return
+	default:
+		for i, v := range x {
+			g.values[at+i] += v
+		}
+	}
+	for b := from; b < to; b++ {
+		g.exps[b] = maxExponent(block(g.values, b))
+	}
+}
+
+// MaxExponents is the function of that name for this gradient.
+func (g *Gradient) MaxExponents(dst []byte) {
+	mustMatch("gradient", len(g.values), len(dst))
+	for b, e := range g.exps {
+		dst[b] = max(dst[b], e)
+	}
+}
+
+// Lane returns the gradient for SumLanes, with the random key for rounding it.
+func (g *Gradient) Lane(noise job.RandomKey) Lane {
+	return Lane{Gradient: g.values, Noise: noise, exps: g.exps}
+}

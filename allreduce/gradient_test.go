@@ -1,0 +1,41 @@
+package allreduce_test
+
+import (
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"carillon/allreduce"
+	"carillon/job"
+)
+
+// A gradient from pieces gives the exponents and integers of the whole vector, whatever its memory held before.
+func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
+	var g allreduce.Gradient
+	q, noise := quantizer(t, allreduce.Q8, 8), job.RandomKey{1, 2}
+	rapid.Check(t, func(t *rapid.T) {
+		whole := make([]float32, rapid.IntRange(1, 5*allreduce.Block).Draw(t, "size"))
+		g.Reset(len(whole))
+		for seed := range rapid.Uint32Range(0, 4).Draw(t, "pieces") {
+			at := rapid.IntRange(0, len(whole)).Draw(t, "at")
+			piece := make([]float32, rapid.IntRange(0, len(whole)-at).Draw(t, "length"))
+			for i := range piece {
+				piece[i] = job.RandomKey{seed}.Uniform(uint64(i)) - 0.5
+				whole[at+i] += piece[i]
+			}
+			g.Add(at, piece)
+		}
+		exps, wantExps := make([]byte, allreduce.Blocks(len(whole))), make([]byte, allreduce.Blocks(len(whole)))
+		g.MaxExponents(exps)
+		if allreduce.MaxExponents(wantExps, whole); !slices.Equal(exps, wantExps) {
+			t.Fatalf("exponents %v, want %v", exps, wantExps)
+		}
+		agreed := slices.Repeat([]byte{130}, len(exps)) // another lane has values in all blocks
+		sum, want := make([]int32, len(whole)), make([]int32, len(whole))
+		q.SumLanes(sum, agreed, g.Lane(noise))
+		if q.SumLanes(want, agreed, allreduce.Lane{Gradient: whole, Noise: noise}); !slices.Equal(sum, want) {
+			t.Fatal("other integers than of the whole vector")
+		}
+	})
+}
