@@ -11,6 +11,7 @@
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and flask
+# make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (five minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
 
@@ -95,6 +96,9 @@ interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=20m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
 
+processors:
+	sh .ci/processors
+
 published:
 	go test -count=1 -v -run=MiniLM ./model/bert -published
 
@@ -105,4 +109,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop published newcomer cluster-test
+.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer cluster-test
