@@ -64,7 +64,7 @@ func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
 		return Result{}, err
 	}
 	defer m.Close()
-	t := &training{Job: j, model: m, backend: fmt.Sprint(be.Kind())}
+	t := &training{Job: j, model: m, backend: be.Kind()}
 	if job.IsLabelled(j.Spec.TaskType) {
 		return t.trainClassifier(ctx)
 	}

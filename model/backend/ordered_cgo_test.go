@@ -138,24 +138,22 @@ func TestMachineDependentOperationsAreFound(t *testing.T) {
 
 // A program runs on the thread that calls it, and so uses that thread's processor time.
 func TestProgramsRunOnTheCallersThread(t *testing.T) {
-	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
-		if be.Threads() > 1 {
-			return // other threads help
-		}
-		x := randomTensor(1, 512, 512)
-		run := compile(t, be, func(x []*Node) []*Node {
-			return []*Node{ReduceAllSum(Einsum("ij,jk->ik", Einsum("ij,jk->ik", x[0], x[0]), x[0]))}
-		}, x)
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		thread, process := processorTime(unix.CLOCK_THREAD_CPUTIME_ID), processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
-		for range 10 {
-			run()
-		}
-		if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) / (processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.2 {
-			t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see keeper.create", 100*share)
-		}
-	})
+	backendtest.CPU(t)
+	be, err := backend.Open(t.Context(), backend.Options{Name: backend.CPU, Threads: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(be.Close)
+	run := compile(t, be, func(x []*Node) []*Node { return []*Node{Tanh(Slice(Einsum("ij,jk->ik", x[0], x[0]), AxisRange(0, 8)))} }, randomTensor(1, 512, 512))
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	thread, process := processorTime(unix.CLOCK_THREAD_CPUTIME_ID), processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
+	for range 10 {
+		run()
+	}
+	if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) / (processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.4 {
+		t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see keeper.create", 100*share)
+	}
 }
 
 func processorTime(clock int32) float64 {

@@ -18,7 +18,11 @@
 enum { ROWS = 6, COLUMNS = VECTORS * WIDTH, LINE = 16 /* floats in a cache line */ };
 enum { FEW_ROWS = 96, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
 
+#ifdef __clang__
+#define UNROLL _Pragma("clang loop unroll(full)")
+#else
 #define UNROLL _Pragma("GCC unroll 8")
+#endif
 
 INLINE long least(long a, long b) { return a < b ? a : b; }
 INLINE long divide_up(long a, long b) { return (a + b - 1) / b; }
