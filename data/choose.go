@@ -2,6 +2,7 @@ package data
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"carillon/data/schema"
@@ -22,7 +23,11 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 		facts.HeldOut = heldOut
 	}
 	if spec.Auto.Lengths && base.ContextLength > 0 {
-		spec.SequenceLen = min(spec.SequenceLen, base.ContextLength-spec.VirtualTokens())
+		room := base.ContextLength - spec.VirtualTokens()
+		if spec.VirtualTokens() > 0 && room < minSequenceLen(base.Tokenizer) {
+			return spec, fmt.Errorf("num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; want fewer", spec.VirtualTokens(), base.ContextLength)
+		}
+		spec.SequenceLen = min(spec.SequenceLen, room)
 		spec.LengthBuckets = []int{spec.SequenceLen}
 	}
 	if facts.Lengths, facts.Target, err = c.measure(ctx, spec, base.Tokenizer, env); err != nil {

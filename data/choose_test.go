@@ -109,6 +109,12 @@ func TestTargetsGetALengthOfTheirOwn(t *testing.T) {
 		if err != nil || spec.SequenceLen != want.source || spec.MaxTargetLength != want.target || r.Dropped+r.Truncated != want.tooLong {
 			t.Errorf("%q: lengths %d and %d, %d too long, error %v; want %+v", keys, spec.SequenceLen, spec.MaxTargetLength, r.Dropped+r.Truncated, err, want)
 		}
+		if want.tooLong > 0 && r.limits() != fmt.Sprint("max_target_length ", want.target) {
+			t.Errorf("%q: only a target is too long, but the report blames %s", keys, r.limits())
+		}
+		if cuts := c.inputFormat(spec).MaxTargetLength; (cuts > 0) != strings.Contains(keys, "99") {
+			t.Errorf("%q: new targets are cut to %d tokens; want that only if the recipe says so", keys, cuts)
+		}
 		if spec.Auto.Target && spec.Input.MaxTargetLength != 0 {
 			t.Errorf("%q: the chosen length would cut the targets of later evaluations", keys)
 		}

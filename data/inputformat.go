@@ -17,11 +17,14 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	}
 	f := job.InputFormat{
 		Dataset: &d, Text: cmp.Or(d.FieldInstruction, d.FieldText, d.FieldSource, d.FieldPrompt), Text2: d.FieldText2, InputField: d.FieldInput,
-		Template: c.template(d), SourcePrefix: spec.SourcePrefix, MaxTargetLength: spec.MaxTargetLength,
+		Template: c.template(d), SourcePrefix: spec.SourcePrefix,
 		MaskHistory: spec.MaskHistory, TrainOnInputs: spec.TrainOnInputs, MLMProbability: spec.MLMProbability,
 	}
 	if !spec.Auto.Lengths {
 		f.MaxLength = spec.SequenceLen
+	}
+	if !spec.Auto.Target { // a chosen length only pads: it must not cut new targets
+		f.MaxTargetLength = spec.MaxTargetLength
 	}
 	if f.IsChat() && c.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
 		f.System = systemMessage(c.examples[0])

@@ -40,6 +40,7 @@ type Report struct {
 	LongestAnswer    int    // tokens with loss of the longest answer, held-out ones included; 0 for plain texts
 	Dropped          int    // examples longer than sequence_len or max_target_length, and removed
 	Truncated        int    // the same, but cut to that length
+	LongTargets      int    // of the dropped and truncated, those of which only the target is too long
 	LongestLeftOut   int    // length of the longest example that was dropped or truncated
 	Unusable         int    // examples without a token to train on, or refused by the chat template
 	FirstUnusable    string // error of the first of them
@@ -173,13 +174,16 @@ func (r Report) whyEmpty() string {
 	return strings.Join(reasons, ", ")
 }
 
-// limits names the maximum lengths of an example.
+// limits names the maximum lengths that the dropped and truncated examples exceed.
 func (r Report) limits() string {
-	text := fmt.Sprintf("sequence_len %d", r.SequenceLen)
-	if r.MaxTargetLength > 0 {
-		text += fmt.Sprintf(" or max_target_length %d", r.MaxTargetLength)
+	var keys []string
+	if r.LongTargets < r.Dropped+r.Truncated {
+		keys = append(keys, fmt.Sprintf("sequence_len %d", r.SequenceLen))
 	}
-	return text
+	if r.LongTargets > 0 {
+		keys = append(keys, fmt.Sprintf("max_target_length %d", cmp.Or(r.MaxTargetLength, r.SequenceLen)))
+	}
+	return strings.Join(keys, " or ")
 }
 
 func (r Report) labelsLine() string {

@@ -80,7 +80,7 @@ warning: 28.6 % of the records are left out for other reasons than their length:
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated = job.Seq2SeqLM, 7, 3, 3, 5
+	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = job.Seq2SeqLM, 7, 3, 3, 5, 2
 	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") || !strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are cut: raise it") {
 		t.Errorf("got\n%s", got)

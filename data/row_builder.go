@@ -47,6 +47,9 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.chunksDropped+tokenized.chunksTruncated > 0 {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
 	}
+	if tokenized.onlyTarget {
+		r.LongTargets++
+	}
 	switch {
 	case tokenized.outcome == dropped:
 		r.Dropped++

@@ -57,10 +57,11 @@ type exampleTokenizer struct {
 // tokenizedExample is the result for one example.
 type tokenizedExample struct {
 	shard.Example
-	fullLen int             // length before truncation
-	chunks  []shard.Example // for masked_lm and token_cls, instead of the Example
-	outcome outcome
-	err     error // for unusable
+	onlyTarget bool            // seq2seq_lm: the target is too long, and the source is not
+	fullLen    int             // length before truncation
+	chunks     []shard.Example // for masked_lm and token_cls, instead of the Example
+	outcome    outcome
+	err        error // for unusable
 
 	chunksDropped, chunksTruncated int // conversations only
 }

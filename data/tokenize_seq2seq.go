@@ -19,6 +19,7 @@ func (t *exampleTokenizer) tokenizeSeq2Seq(x schema.Example) (tokenizedExample, 
 	}
 	maxTarget := cmp.Or(t.spec.MaxTargetLength, t.spec.SequenceLen)
 	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length")
+	out.onlyTarget = out.outcome == kept && targetOutcome != kept
 	out.Labels, out.outcome = labels, max(out.outcome, targetOutcome)
 	return out, err
 }

@@ -98,6 +98,8 @@ func (r Report) lessPadding() string {
 	switch {
 	case r.Train != r.Examples:
 		return "sequence_len is longer than the data needs"
+	case 2*r.Longest < r.SequenceLen && r.SequenceLen > job.PaddedLength(r.Longest):
+		return fmt.Sprintf("the longest example has %d tokens, so lower sequence_len, or leave it out", r.Longest)
 	case r.Task == job.Seq2SeqLM:
 		return "consider length_buckets, or a smaller max_target_length"
 	case r.Task == job.CausalLM:
