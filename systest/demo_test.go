@@ -41,7 +41,11 @@ func TestBits(t *testing.T) {
 		r.Backend = be
 		return r
 	}
-	row(newTrial(1, "ring", ""), "nothing")
+	for _, threads := range []int{1, 2, 4} {
+		r := newTrial(1, "ring", "")
+		r.Spec.CPUThreads = threads
+		row(r, fmt.Sprint("cpu_threads ", threads))
+	}
 	row(newTrial(2, "ring", ""), "nothing")
 	row(newTrial(3, "twoshot", ""), "nothing")
 	row(newTrial(5, "ring", ""), "nothing")
