@@ -14,8 +14,8 @@ func demoCommand() *cobra.Command {
 	var o demo.Options
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Runs a demonstration on this machine, in three minutes",
-		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in about three minutes on two
+		Short: "Runs a demonstration on this machine, in two minutes",
+		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in about two minutes on two
 cores. The first training uses three nodes and three coordinators. Meanwhile a node and the
 leading coordinator are killed, and a new node joins. Then the model answers questions that
 are not in the data. The second training uses one node, undisturbed. Both adapters must have
