@@ -60,6 +60,21 @@ func productsInAllLayouts(x []*Node) (all []*Node) {
 	return all
 }
 
+// Threads that share a product must all treat denormal numbers alike, or the bits would depend on timing.
+func TestAllThreadsFlushDenormals(t *testing.T) {
+	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
+		run := compile(t, be, func(x []*Node) []*Node {
+			tiny := MulScalar(x[0], 1e-20)
+			return []*Node{Einsum("ij,jk->ik", tiny, tiny)}
+		}, randomTensor(1, 768, 768))
+		for range 3 {
+			if i := slices.IndexFunc(run()[0], func(x float32) bool { return x != 0 }); i >= 0 {
+				t.Fatalf("element %d is not flushed to zero", i)
+			}
+		}
+	})
+}
+
 func TestSumsAreAsDefined(t *testing.T) {
 	for _, size := range [][3]int{{1, 1, 1}, {3, 15, 1}, {2, 1000, 1}, {2, 33, 5}, {1, 7, 300}} {
 		outer, k, inner := size[0], size[1], size[2]
