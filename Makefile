@@ -11,7 +11,7 @@
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and flask
-# make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (seven minutes)
+# make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
 
