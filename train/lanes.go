@@ -80,18 +80,18 @@ func (t *Trainer) prepare(ctx context.Context, lanes []int) (more bool, err erro
 		return false, nil
 	}
 	step := t.state.Step
-	todo := slices.DeleteFunc(t.lanes.keepOnly(step, lanes), func(l *laneGradient) bool { return l.started })
-	if len(todo) == 0 {
+	waiting := slices.DeleteFunc(t.lanes.keepOnly(step, lanes), func(l *laneGradient) bool { return l.started })
+	if len(waiting) == 0 {
 		return false, nil
 	}
 	if err := t.upload(); err != nil {
 		return false, err
 	}
-	return true, t.concurrently(ctx, min(len(todo), t.cfg.Model.Concurrency()), func(i int) error {
+	return true, t.concurrently(ctx, min(len(waiting), t.cfg.Model.Concurrency()), func(i int) error {
 		if t.updater.parts() == 1 {
-			return t.gradient(todo[i], step, 0)
+			return t.gradient(waiting[i], step, 0)
 		}
-		return t.forward(todo[i], step)
+		return t.forward(waiting[i], step)
 	})
 }
 
