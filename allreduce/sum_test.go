@@ -10,13 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
 
 	"carillon/allreduce"
 	"carillon/allreduce/ringtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -333,7 +333,7 @@ func TestSumWithALostNode(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				start, group := time.Now(), ringtest.New(ranks).LoseAt(lost, tt.at)
@@ -361,7 +361,7 @@ func TestSumWithALostNode(t *testing.T) {
 // If a connection breaks, the ranks that need it fail at once, not at their deadline.
 func TestSumWithABrokenConnection(t *testing.T) {
 	g, q := ringtest.Gradients(8, 3000), quantizer(t, allreduce.Q8, 8)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		start := time.Now()
 		group := ringtest.New(3).BreakAt(1, allreduce.Hop{Phase: allreduce.PhaseGather})
 		errs := ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
@@ -399,7 +399,7 @@ func TestSumWithACorruptMessage(t *testing.T) {
 		{allreduce.TwoShot, 3, allreduce.Hop{Phase: allreduce.PhaseExponents}},
 		{allreduce.TwoShot, 10, allreduce.Hop{Phase: allreduce.PhaseExponents, N: 1}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			group := ringtest.New(tt.ranks).CorruptAt(1, tt.at, cut)

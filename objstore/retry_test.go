@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/objstore/storetest"
 )
@@ -78,7 +78,7 @@ func (s *flakyStore) Get(ctx context.Context, key string, off, n int64) (io.Read
 
 func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 	for _, loseReply := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			ctx := t.Context()
 			flaky := &flakyStore{Store: &objstore.Mem{}, loseReply: loseReply}
 			s := objstore.Retry(flaky, time.Minute)
@@ -122,7 +122,7 @@ func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 }
 
 func TestRetryDoesNotClaimTheSwapOfAnotherProcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		mem := &objstore.Mem{}
 		flaky := &flakyStore{Store: mem, failures: 1}
 		if _, err := mem.CompareAndSwap(t.Context(), "HEAD", "", []byte("another's")); err != nil {
@@ -149,7 +149,7 @@ func TestRetryReturnsTheCallbacksErrorOfList(t *testing.T) {
 }
 
 func TestRetryGivesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := objstore.Retry(&flakyStore{Store: &objstore.Mem{}, failures: 1 << 30}, time.Minute)
 		start := time.Now()
 		err := s.Remove(t.Context(), "x")
@@ -165,7 +165,7 @@ func TestRetryGivesUp(t *testing.T) {
 }
 
 func TestRetryReadsARangeOverManyGets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		mem := &objstore.Mem{}
 		value := strings.Repeat("0123456789", 10)
 		if err := mem.PutIfAbsent(t.Context(), "x", strings.NewReader(value), 100); err != nil {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -19,7 +19,7 @@ var lastHop = allreduce.Hop{Phase: allreduce.PhaseGather, N: 1}
 // One node has finished a sum, and the others fetch it (docs/design.md#v3-say-hello-again).
 func TestMissedSumIsFetched(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.spec.Algorithm = "ring"
 		m := s.startAll(3)
@@ -47,7 +47,7 @@ func TestMissedSumIsFetched(t *testing.T) {
 // A node that missed more sums than its peers keep fetches the whole state.
 func TestStateIsFetchedIfSumsAreMissing(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		m[0].trainer.server.keep = 2
@@ -65,7 +65,7 @@ func TestStateIsFetchedIfSumsAreMissing(t *testing.T) {
 // If all members are behind the newest checkpoint, they restore it.
 func TestCheckpointIsRestoredIfAllAreBehindIt(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.spec.SaveSteps = 4
 		old := s.startAll(1)[0]
@@ -81,7 +81,7 @@ func TestCheckpointIsRestoredIfAllAreBehindIt(t *testing.T) {
 // A node drops a sum that cannot be finished when a member says hello from a higher
 // step (docs/design.md#v8-a-later-hello-wins).
 func TestLaterHigherHelloWins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		r := s.roster(roster.Forced, m...)
@@ -116,7 +116,7 @@ func TestLaterHigherHelloWins(t *testing.T) {
 
 // Two digests at one step end the job on both nodes.
 func TestDifferentBitsEndTheJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := []*member{s.start("n1"), s.start("n2", func(c *Config) { c.Start.Digest[0]++ })}
 		s.offer(s.roster(roster.Forced, m...))
@@ -132,7 +132,7 @@ func TestDifferentBitsEndTheJob(t *testing.T) {
 
 // A fetched sum that leads to another digest than the peer's is an error.
 func TestFetchedSumProvesItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := []*member{s.start("n1"), s.start("n2", func(c *Config) { c.Start.W[3]++ })} // other bits under the right digest
 		s.offer(s.roster(roster.Forced, m[0]))
@@ -152,7 +152,7 @@ func TestFetchedSumProvesItself(t *testing.T) {
 // parameters that these sums gave.
 func TestHalfCaughtUpNodeTrainsOn(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		m[0].Handle(verbSum, func(from job.NodeID, payload []byte) ([]byte, error) {
@@ -186,7 +186,7 @@ func TestDamagedAnswersAreErrors(t *testing.T) {
 		{"another state", good, "the state of step 7 is damaged"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				s := newSystem(t)
 				m := s.startAll(2)
 				m[1].Handle(verbState, func(job.NodeID, []byte) ([]byte, error) { return tt.answer, nil })

@@ -8,13 +8,14 @@ import (
 	"testing/synctest"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 
 // A save order makes all nodes save after the same step, and training goes on.
 func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
@@ -34,7 +35,7 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 	losses := func(n int, fail bool) map[uint64]allreduce.Counters {
 		got := map[uint64]allreduce.Counters{}
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			s := newSystem(t)
 			s.spec.EvalSteps = 5
 			m := s.startAll(n)
@@ -68,7 +69,7 @@ func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 
 // Each node reports each step once, in order.
 func TestEveryStepIsReportedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		s.faultAt("n3", 6, allreduce.Hop{Phase: allreduce.PhaseReduce}, true)
@@ -88,7 +89,7 @@ func TestEveryStepIsReportedOnce(t *testing.T) {
 
 // All nodes end with the same error if one gradient is not a number.
 func TestGradientThatIsNotFiniteEndsTheJobOnAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		m[1].nan = 5 // n2 has two lanes, so this is in step 3
@@ -107,7 +108,7 @@ func TestGradientThatIsNotFiniteEndsTheJobOnAllNodes(t *testing.T) {
 
 // A device with bad memory ends its node within readBackEvery steps.
 func TestBadDeviceMemoryIsFound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.steps = 60
 		m := s.startAll(1)[0]
@@ -123,7 +124,7 @@ func TestBadDeviceMemoryIsFound(t *testing.T) {
 
 func TestDrillKillsInItsStep(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.start("n1")
 		victim := s.start("n2", func(c *Config) { c.KillAt = 7 })
@@ -137,7 +138,7 @@ func TestDrillKillsInItsStep(t *testing.T) {
 
 // A trainer ends when its context does, wherever it waits.
 func TestContextEndsEveryWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		idle := s.start("idle")

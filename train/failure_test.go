@@ -3,15 +3,15 @@ package train
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )
 
 // A node reports all members that an error suspects, not only the first.
 func TestAllSuspectsAreReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(4)
 		m[1].kill()

@@ -4,16 +4,16 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 
 // A node keeps more sums only while another one follows it: those of a large model need hundreds
 // of megabytes each.
 func TestSumsAreKeptForFollowers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s, m, late, _ := follower(t, 40000)
 		kept := func() int {
 			m.trainer.server.mu.Lock()
@@ -31,7 +31,7 @@ func TestSumsAreKeptForFollowers(t *testing.T) {
 // If the only member dies that had the newest step, the others make it again. A node that follows
 // must not take its sum for lost, and fetch the whole state once more.
 func TestSumToComeIsNotGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s, m, late, _ := follower(t, 40000)
 		late.stop()
 		s.until("late ends", late.ended)
@@ -50,7 +50,7 @@ func TestSumToComeIsNotGone(t *testing.T) {
 // roster, whose members have an older state.
 func TestSlicesOfDeadMembersAreDropped(t *testing.T) {
 	want := oneNodeOutcome(t, func(s *system) { s.steps, s.spec.MaxSteps = 40, 40 })
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.slice, s.kept, s.spec.SaveSteps = 4, 1, 8
 		s.steps, s.spec.MaxSteps = 40, 40
@@ -78,7 +78,7 @@ func TestSlicesOfDeadMembersAreDropped(t *testing.T) {
 // progress.
 func TestCatchingUpMayTakeLong(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.slice, s.kept = 4, 1
 		m := []*member{s.start("n1"), s.start("n2", over(50))} // more than ten minutes
@@ -96,7 +96,7 @@ func TestCatchingUpMayTakeLong(t *testing.T) {
 // The same for the newest checkpoint.
 func TestRestoringMayTakeLong(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.spec.SaveSteps = 4
 		old := s.startAll(1)[0]

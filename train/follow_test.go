@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/nettest"
 	"carillon/train/roster"
@@ -75,7 +76,7 @@ func (s *system) follow(late *member, members ...*member) {
 // do not wait for it.
 func TestJoinerOfALargeJob(t *testing.T) {
 	want := oneNodeOutcome(t, func(s *system) { s.steps, s.spec.MaxSteps = 60, 60 })
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := largeJob(t, 60)
 		m := s.startAll(2)
 		late := s.start("late", over(2000)) // six seconds for the state, without the sums
@@ -100,7 +101,7 @@ func TestJoinerOfALargeJob(t *testing.T) {
 
 // A machine whose network is slower than the job's changes does not join, and says why.
 func TestTooSlowJoinerSaysSo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := largeJob(t, 100)
 		m := s.startAll(2)
 		late := s.start("late", over(300)) // nearly four seconds for a sum
@@ -135,7 +136,7 @@ func follower(t *testing.T, rate float64) (s *system, m, late *member, links *sl
 
 // A node that follows may leave at any time, also while it fetches a large state.
 func TestFollowerLeavesAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s, m, late, _ := follower(t, 4000)
 		s.until("late fetches the state", func() bool { return m.slicesAsked() > 0 })
 		late.trainer.SetOrders(Orders{Released: true})
@@ -150,7 +151,7 @@ func TestFollowerLeavesAtOnce(t *testing.T) {
 // While a joiner fetches the last sum, the others compute their lanes of the next step. So nobody
 // waits for it.
 func TestMembersComputeWhileAJoinerCatchesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s, m, late, _ := follower(t, 1400) // 0.8 s for a sum; the member computes its three lanes in 0.6
 		s.until("late has the state", func() bool { return !late.trainer.Status().Following.Roster.IsZero() })
 		r := s.roster(roster.Planned, m, late)
@@ -174,7 +175,7 @@ func TestMembersComputeWhileAJoinerCatchesUp(t *testing.T) {
 // The leader must know when a node that had the state must fetch it again, because then it
 // cannot join soon.
 func TestFollowerSaysThatItIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s, m, late, links := follower(t, 4000)
 		isNear := func() bool { return !late.trainer.Status().Following.Roster.IsZero() }
 		s.until("late has the state", isNear)
@@ -196,7 +197,7 @@ func TestFollowerSaysThatItIsBehind(t *testing.T) {
 
 // A node that cannot reach a member does not try to join, and soon stops fetching the state.
 func TestFollowerThatMissesAMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := largeJob(t, 400)
 		m := s.startAll(2)
 		late := s.start("late", over(40000))
@@ -214,7 +215,7 @@ func TestFollowerThatMissesAMember(t *testing.T) {
 
 // A member that does not answer any more, although it is alive, is suspected.
 func TestStalledMemberIsSuspected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		m[2].deaf = true // it never learns of the roster
@@ -246,7 +247,7 @@ func TestStrangersAreNotHeard(t *testing.T) {
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				s := newSystem(t)
 				m := s.startAll(2)
 				s.offer(s.roster(roster.Forced, m...))

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/train/nettest"
 	"carillon/train/roster"
 )
@@ -15,7 +16,7 @@ import (
 // All members switch to the roster with the joiner after the same step, and no sum fails.
 func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
@@ -42,7 +43,7 @@ func TestAllMembersSwitchAfterTheSameStep(t *testing.T) {
 
 // A leaver stays, and answers questions, until the leader releases it.
 func TestLeaverStaysUntilReleased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		stayer, leaver := s.start("stayer"), s.start("leaver")
 		stayer.pace = time.Second // so that there are steps left
@@ -61,7 +62,7 @@ func TestLeaverStaysUntilReleased(t *testing.T) {
 // The others train on without a joiner that does not catch up.
 func TestNobodyWaitsForASlowJoiner(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		s.offer(s.roster(roster.Forced, m...))
@@ -83,7 +84,7 @@ func TestNobodyWaitsForASlowJoiner(t *testing.T) {
 // A joiner that cannot reach the others ends with ErrUnreachable. The others go on.
 func TestUnreachableJoinerEnds(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		m[0].pace, m[1].pace = time.Second, time.Second // so that there are steps left
@@ -104,7 +105,7 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 
 // Rank 0 announces the switch only when the joiner is at most two steps behind.
 func TestSwitchWaitsUntilTheJoinerIsNear(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(1)[0]
 		late := s.start("late")
@@ -143,7 +144,7 @@ func TestSwitchWaitsUntilTheJoinerIsNear(t *testing.T) {
 // (docs/design.md#v7-a-planned-roster-names-its-base).
 func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.spec.Algorithm = "ring"
 		m := s.startAll(3)
@@ -166,7 +167,7 @@ func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 // A spare is in no roster and computes nothing until it is needed.
 func TestSpareStandsBy(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		spare := s.start("spare")
@@ -187,7 +188,7 @@ func TestSpareStandsBy(t *testing.T) {
 // In a drill, rank 0 waits after a step until the joiner has compiled.
 func TestDrillWaitsForItsJoiner(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		s.holds = []uint64{4}
 		m := s.startAll(2)
@@ -213,7 +214,7 @@ func TestDrillWaitsForItsJoiner(t *testing.T) {
 // If another plan has replaced the one that rank 0 announced, a member switches to the newer
 // one. It waits for a plan that it does not know yet.
 func TestMemberSwitchesToTheNewestPlan(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.start("n1")
 		base, first, second := s.roster(roster.Forced, m), s.roster(roster.Planned, m), s.roster(roster.Planned, m)

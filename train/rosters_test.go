@@ -3,10 +3,10 @@ package train
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 
@@ -15,7 +15,7 @@ func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 	for _, algorithm := range []string{"ring", "twoshot", "fanout"} {
 		for _, n := range []int{1, 2, 3, 5} {
 			t.Run(fmt.Sprintf("%s of %d", algorithm, n), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				testtool.Bubble(t, func(t *testing.T) {
 					s := newSystem(t)
 					s.spec.Algorithm = algorithm
 					s.offer(s.roster(roster.Forced, s.startAll(n)...))
@@ -30,7 +30,7 @@ func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 func TestSameBitsOnAnyNumberOfCores(t *testing.T) {
 	want, before := oneNodeOutcome(t), time.Hour
 	for _, cores := range []int{1, 2, 9} {
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			s, start := newSystem(t), time.Now()
 			s.offer(s.roster(roster.Forced, s.start("n1", func(c *Config) { c.Model.(*fakeModel).cores = cores - 1 })))
 			s.checkOutcome(want)
@@ -53,7 +53,7 @@ func TestSameBitsAfterAFaultAtAnyHop(t *testing.T) {
 		} {
 			for _, who := range []string{"n1", "n3"} {
 				t.Run(fmt.Sprintf("kill %v of %s at %v", kill, who, hop), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					testtool.Bubble(t, func(t *testing.T) {
 						s := newSystem(t)
 						s.spec.Algorithm = "ring"
 						s.startAll(3)

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -52,7 +52,7 @@ func TestSumsMayTakeLong(t *testing.T) {
 		"node": func(s *system) *member { m := s.start("slow"); m.pace = 6 * time.Minute; return m },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				s := newSystem(t)
 				m := []*member{slow(s), s.start("n2")}
 				s.offer(s.roster(roster.Forced, m...))

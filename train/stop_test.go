@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 
@@ -32,7 +33,7 @@ func (s *system) stop() time.Duration {
 // compute. A later run continues from there, to the same bits.
 func TestStopDoesNotWaitForALane(t *testing.T) {
 	want := oneNodeOutcome(t)
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(3)
 		for _, n := range m {
@@ -50,7 +51,7 @@ func TestStopDoesNotWaitForALane(t *testing.T) {
 
 // A stop drops the evaluation, also the last one. The checkpoint says so, and a later run repeats it.
 func TestDroppedEvaluationIsRepeated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		m := s.startAll(2)
 		s.faultAt("n2", s.steps, allreduce.Hop{Phase: allreduce.PhaseEval}, false)

@@ -13,11 +13,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/shard"
 	"carillon/train/nettest"
@@ -488,7 +488,7 @@ func (m *member) outcome() outcome {
 func oneNodeOutcome(t *testing.T, change ...func(*system)) outcome {
 	t.Helper()
 	var got outcome
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
 		for _, c := range change {
 			c(s)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/objstore/storetest"
 )
@@ -50,7 +51,7 @@ func (s *interrupted) Remove(ctx context.Context, key string) error {
 // until it ends or waits. In the end the job must have all its inputs.
 func atEachCall(t *testing.T, first, second func(*testing.T, testJob)) {
 	for call, reached := 0, true; reached && !t.Failed(); call++ {
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			var other sync.WaitGroup
 			j := withUnusedInputs(t)
 			store := &interrupted{j.Store, call, func() { other.Go(func() { second(t, j) }); synctest.Wait() }}
@@ -87,7 +88,7 @@ func TestAPruneDuringASubmissionLeavesItsInputs(t *testing.T) {
 func TestAJobThatEndsDuringAPruneKeepsItsData(t *testing.T) {
 	for submitAt := range 12 {
 		for endAfter := range 8 {
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				var other sync.WaitGroup
 				j, end := withUnusedInputs(t), make(chan struct{})
 				endNow := sync.OnceFunc(func() { close(end); synctest.Wait() })
@@ -104,7 +105,7 @@ func TestAJobThatEndsDuringAPruneKeepsItsData(t *testing.T) {
 }
 
 func TestAKilledPruneStopsOnlyJobsWithItsInputs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		j := withUnusedInputs(t)
 		if _, err := Prune(t.Context(), storetest.LosePowerAfter(4, j.Store), PruneOptions{}); err == nil {
 			t.Fatal("Prune was not interrupted")

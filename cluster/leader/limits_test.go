@@ -11,6 +11,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train"
 )
@@ -30,7 +31,7 @@ func checkSize(t *testing.T, what string, answer any, err error) {
 
 // However many machines fail, and whatever they say, users get an answer, and it says what is left out.
 func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		l, a := runLeader(t)
 		member := startJob(t, l)
 		const machines = 150
@@ -85,7 +86,7 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 		"a later checkpoint":   func(hb *wire.Heartbeat) { hb.Chunks = chunk(21, wire.WholeState, checkpoint.StateSize(10)) },
 		"a step after the end": func(hb *wire.Heartbeat) { hb.Records = []train.Record{record(21)} },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testtool.Bubble(t, func(t *testing.T) {
 			l, a := runLeader(t)
 			hb := startJob(t, l)
 			report(&hb)
@@ -110,7 +111,7 @@ func TestPendingCheckpointsHaveABound(t *testing.T) {
 
 // A coordinator keeps the metrics of listed jobs only.
 func TestMetricsLeaveWithTheirJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		l, _ := runLeader(t)
 		for _, id := range []job.ID{"kept", "a", "b", "a"} {
 			for _, request := range []func() error{

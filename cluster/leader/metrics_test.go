@@ -12,6 +12,7 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/train"
 )
 
@@ -127,7 +128,7 @@ func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 // A heartbeat has room for only some records. The end of a job waits for the others, and for an
 // evaluation that comes without one.
 func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		l, a := runLeader(t)
 		hb := startJob(t, l)
 		isBehind := func(records ...train.Record) (is bool) {

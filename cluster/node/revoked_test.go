@@ -3,14 +3,15 @@ package node
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"carillon/internal/testtool"
 )
 
 // A coordinator that was revoked later has sent a roster with a high number, which hides all true
 // ones. The node starts again, unless the leader only knew the roster a moment later.
 func TestANodeOnAForeignRosterExitsForARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		var why error
 		n := &node{wake: make(chan struct{}, 1), cancelWork: func(err error) { why = err }}
 		for i := range 100 {

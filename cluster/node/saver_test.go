@@ -15,6 +15,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/train"
 )
@@ -171,7 +172,9 @@ func (s slowStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, siz
 }
 
 // If the store is slower than the job saves, training goes on, and checkpoints are skipped.
-func TestASlowStoreDoesNotHoldTraining(t *testing.T) { synctest.Test(t, slowStoreDoesNotHoldTraining) }
+func TestASlowStoreDoesNotHoldTraining(t *testing.T) {
+	testtool.Bubble(t, slowStoreDoesNotHoldTraining)
+}
 
 func slowStoreDoesNotHoldTraining(t *testing.T) {
 	slow := slowStore{&objstore.Mem{}, make(chan struct{})}
@@ -215,7 +218,7 @@ func (s distantStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, 
 }
 
 func TestStoringMayTakeLong(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
 		if err := s.Save(stateAt(3, 1), 0, 1, true); err != nil {
 			t.Fatal(err)
@@ -270,7 +273,7 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	v := make([]float32, 6*checkpoint.ChunkSize/12)
 	for copies := range 3 {
 		for _, needed := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			testtool.Bubble(t, func(t *testing.T) {
 				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
 				defer s.wait()
 				for step := range uint64(3) {

@@ -7,7 +7,7 @@ import (
 
 // Until calls ok until it returns true. It fails the test after two minutes, and then says what it
 // waited for. A test that needs real sockets or processes waits with it; any other can run in a
-// bubble of testing/synctest, where time is virtual.
+// Bubble, where time is virtual.
 func Until(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/train"
 	"carillon/train/nettest"
 )
@@ -56,7 +56,7 @@ type world struct {
 // simulate runs a script in a new world, in virtual time. If it fails, the log is printed.
 func simulate(t *testing.T, s setup, script func(*world)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var text bytes.Buffer
 		w := &world{setup: s, t: t, ctx: ctx, net: nettest.New(s.latency), log: newLog(&text)}
