@@ -13,9 +13,10 @@ import (
 // KeepPolicy says which checkpoints Prune keeps. It always keeps the one that HEAD names,
 // and all that are not below it.
 type KeepPolicy struct {
-	Last   int      // this many of the newest, with HEAD's; 0: all
-	Every  uint64   // keep checkpoints whose step is a multiple of this; 0: ignored
-	Pinned []string // names; those with a pin in the store, and the best one, are added
+	Last   int               // this many of the newest, with HEAD's; 0: all
+	Every  uint64            // keep checkpoints whose step is a multiple of this; 0: ignored
+	Step   func(uint64) bool // reports whether to keep the checkpoints of a step; may be nil
+	Pinned []string          // names; those with a pin in the store, and the best one, are added
 }
 
 // Prune removes all checkpoints below HEAD that keep does not protect, and the chunks of
@@ -87,7 +88,7 @@ func (k KeepPolicy) removable(stored []*storedCheckpoint, head Head) []*storedCh
 		keep := !isBelow || slices.Contains(c.manifests, head.Manifest)
 		if len(c.manifests) > 0 {
 			keep = keep || k.Last <= 0 || newer < k.Last || (k.Every > 0 && c.step%k.Every == 0) ||
-				slices.Contains(k.Pinned, Name(c.generation, c.step))
+				(k.Step != nil && k.Step(c.step)) || slices.Contains(k.Pinned, Name(c.generation, c.step))
 			newer++
 		}
 		if !keep {

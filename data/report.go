@@ -76,6 +76,17 @@ type LabelCount struct {
 	Train, HeldOut int
 }
 
+// RareClass returns the class of seq_cls with the fewest training examples, if it is job.IsRare.
+func (r Report) RareClass() (name string, ok bool) {
+	present := slices.DeleteFunc(slices.Clone(r.Labels), func(l LabelCount) bool { return l.Train == 0 })
+	if r.Task != job.SeqCls || len(present) == 0 {
+		return "", false
+	}
+	bySize := func(a, b LabelCount) int { return a.Train - b.Train }
+	least := slices.MinFunc(present, bySize)
+	return least.Name, job.IsRare(least.Train, slices.MaxFunc(present, bySize).Train)
+}
+
 // Source is one data set of the recipe.
 type Source struct {
 	job.Dataset                   // with its type, and the fields that are used

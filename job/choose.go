@@ -134,6 +134,9 @@ func ChooseHeldOut(examples int) float64 {
 	return 1000 // enough to know an accuracy to three points
 }
 
+// IsRare reports whether a class of n examples is rare beside the most common class.
+func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }
+
 // Chosen lists what Choose has decided and why, for people.
 func (s Spec) Chosen() string {
 	var all []string

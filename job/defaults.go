@@ -138,6 +138,7 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.TaskType = cmp.Or(s.TaskType, saved.TaskType)
 	s.MLMProbability = cmp.Or(s.MLMProbability, saved.MLMProbability)
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, saved.ExcessLengthStrategy)
+	s.MetricForBestModel = cmp.Or(s.MetricForBestModel, saved.MetricForBestModel)
 	s = s.withChosen(saved)
 	s.Input, s.TargetScale, s.NewHead = saved.Input, saved.TargetScale, saved.NewHead
 	s.Datasets, s.TestDatasets = withGuessed(s.Datasets, saved.Datasets), withGuessed(s.TestDatasets, saved.TestDatasets)

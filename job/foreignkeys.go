@@ -67,7 +67,7 @@ var foreignKeys = []Foreign{
 	{Unsupported, "the base model is loaded unquantized, which takes more memory", "load_in_8bit load_in_4bit quantization_bit"},
 	{Unsupported, "training is in float32; bf16: true is for GPUs", "fp16"},
 	{Unsupported, "Carillon lacks this feature", "s2_attention lora_fan_in_fan_out label_smoothing label_smoothing_factor cosine_min_lr_ratio lr_groups whole_word_mask " +
-		"special_tokens tokens early_stopping_min_delta metric_for_best_model lora.lora_bias lora.layers_pattern lora.layer_replication lora.target_parameters " +
+		"special_tokens tokens early_stopping_min_delta lora.lora_bias lora.layers_pattern lora.layer_replication lora.target_parameters " +
 		"lora.trainable_token_indices datasets.data_files datasets.revision datasets.weight datasets.message_property_mappings"},
 }
 

@@ -19,7 +19,7 @@ const identityFormat = 4
 // when a job is resumed. save_dtype only rounds what method full exports.
 var keysOutsideIdentity = []string{
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
-	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads",
+	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads", "metric_for_best_model", "pause_after",
 }
 
 // Identity returns the hash that names a job: two jobs with the same identity train the same

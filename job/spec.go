@@ -13,6 +13,8 @@ type Spec struct {
 	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
 	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
 	NewHead bool `json:"new_head,omitempty" yaml:"-"`
+	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
+	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
 	// USER/NAME@REVISION), a directory in Hugging Face's format (config.json, model.safetensors,
@@ -211,9 +213,13 @@ type Spec struct {
 	// EarlyStoppingPatience ends the job after this many evaluations in a row without a
 	// lower held-out loss. Requires `load_best_model_at_end`. Default: 0, never.
 	EarlyStoppingPatience int `json:"early_stopping_patience" yaml:"early_stopping_patience"`
-	// LoadBestModelAtEnd exports the state with the lowest held-out loss, not the last one.
+	// LoadBestModelAtEnd exports the state with the best `metric_for_best_model`, not the last one.
 	// Each evaluation then saves a checkpoint. Requires `eval_steps`. Default: false.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end" yaml:"load_best_model_at_end"`
+	// MetricForBestModel is the [score](difficulties/little-data.md#which-score-decides) that chooses the best state, the best method
+	// of `compare` and the winner of `sweep`, such as macro_f1. Early stopping always follows the loss. Default: macro_f1 if a class is rare; otherwise the loss
+	// for the best state, and the task's usual score for the others.
+	MetricForBestModel string `json:"metric_for_best_model,omitempty" yaml:"metric_for_best_model"`
 
 	// SaveSteps is the number of steps between two checkpoints; 0 saves only after the last
 	// step. Default: 100.

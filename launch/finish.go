@@ -19,7 +19,7 @@ import (
 // finish evaluates a result, judges it, and writes its report. The result is recorded first, for this may take long.
 func (t *training) finish(ctx context.Context) error {
 	r := t.run
-	r.State, r.Ended = run.Finished, time.Now()
+	r.State, r.Ended = t.stateWithResult(), time.Now()
 	curve, err := r.Curve()
 	if err = errors.Join(err, r.Save()); err != nil {
 		return err
@@ -103,12 +103,25 @@ const (
 
 func (t *training) evalOptions() eval.Options {
 	switch {
+	case t.plan.Metric().OfAnswers:
+		return t.optionsFor(t.plan.Metric())
 	case t.OnResult != nil:
 		return eval.Options{}
 	case t.Answers == 0: // a glance: too few and too short to be scored
 		return eval.Options{Answers: 3, MaxNewTokens: min(64, t.spec.Input.AnswerLength)}
 	}
 	return eval.Options{Answers: t.Answers}
+}
+
+// optionsFor returns the least that an evaluation must do to have a metric.
+func (t *training) optionsFor(m metrics.Metric) eval.Options {
+	switch {
+	case !m.OfAnswers:
+		return eval.Options{}
+	case t.Answers > 0:
+		return eval.Options{Answers: t.Answers}
+	}
+	return eval.Options{Answers: eval.AllAnswers}
 }
 
 func (t *training) score(ctx context.Context, m *eval.Model, d *eval.Data) error {
@@ -152,7 +165,7 @@ func (t *training) scoresOf(result *eval.Result) *metrics.Scores {
 	scored := *result
 	scored.Outcomes = slices.Clone(result.Outcomes)
 	for i := range scored.Outcomes {
-		scored.Outcomes[i].Answered = scored.Outcomes[i].Answered && t.Answers > 0
+		scored.Outcomes[i].Answered = scored.Outcomes[i].Answered && (t.Answers > 0 || t.plan.Metric().OfAnswers)
 	}
 	return new(scored.Scores())
 }

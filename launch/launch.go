@@ -57,6 +57,9 @@ type Options struct {
 	OnResult func(*eval.Model, *eval.Result) error
 	// ExportAtDeadline makes the last finished step the result if the context's deadline stops the run.
 	ExportAtDeadline bool
+	// PauseAfter ends the run after this step, in the state run.Paused and with that step's result. The steps are those
+	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.
+	PauseAfter uint64
 }
 
 func (o Options) runner() Runner {
@@ -112,7 +115,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		return nil, err
 	}
 	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
-	t.spec.Nodes = max(1, t.spec.Nodes)
+	t.spec.Nodes, t.spec.PauseAfter = max(1, t.spec.Nodes), o.PauseAfter
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)
 	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
 	recipe, err3 := json.Marshal(p.Recipe)
@@ -183,13 +186,21 @@ func (t *training) end(ctx context.Context, err error) error {
 	switch {
 	case t.inCluster:
 	case r.Export != "":
-		r.State = run.Finished
+		r.State = t.stateWithResult()
 	case r.State == run.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
 		r.State, err = run.Stopped, cmp.Or(err, ErrStopped)
 	case err != nil:
 		r.State, r.Error = run.Failed, err.Error()
 	}
 	return cmp.Or(err, r.Save())
+}
+
+// stateWithResult returns the state of a run that has its export.
+func (t *training) stateWithResult() run.State {
+	if r := t.run; r.Steps > 0 && r.Steps == t.PauseAfter && r.Steps < t.spec.TotalSteps(t.data.train) && !r.EarlyStopped {
+		return run.Paused
+	}
+	return run.Finished
 }
 
 // close ends the protection of the job's inputs, unless a cluster may still run the job, and unlocks the directory.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"carillon/model/export"
 	"carillon/run"
 	"carillon/train"
 )
@@ -27,7 +26,11 @@ func (w *watcher) export(ctx context.Context) error {
 		return nil
 	}
 	name := run.ExportDir(w.spec.Method)
-	e, err := export.FromStore(afterStop(ctx), w.store, export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps}, r.Path(name), w.spec.BaseModel)
+	best, err := w.chooseState(afterStop(ctx))
+	if err != nil {
+		return fmt.Errorf("choose the best state by %s: %w", w.spec.MetricForBestModel, err)
+	}
+	e, err := w.exportState(afterStop(ctx), best, r.Path(name))
 	if err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
@@ -38,6 +41,9 @@ func (w *watcher) export(ctx context.Context) error {
 	}
 	if v := e.Newest.BestSoFar; v != nil {
 		r.BestStep, r.HeldOutLoss, r.EarlyStopped = e.Step, new(train.MeanLoss(v.Best.Counters)), w.spec.StopsEarly(v.Since)
+	}
+	if r.Choice != nil {
+		r.BestStep, r.HeldOutLoss = e.Step, nil // the evaluation sets it
 	}
 	return nil
 }

@@ -190,6 +190,8 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", t.location(), m.Step, steps))
+	case m.Step > t.spec.LastStep(steps):
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d", t.location(), m.Step, t.PauseAfter))
 	case m.Step == steps && !m.EvalDue:
 		t.env.Note(fmt.Sprintf("all %d steps are done already", m.Step))
 	default:

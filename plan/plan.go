@@ -57,6 +57,9 @@ func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
 		}
 	}
 	p.Spec.Input.AnswerLength = p.Report().LongestAnswer
+	if err := p.chooseMetric(env); err != nil {
+		return nil, job.BadInput(err)
+	}
 	p.announceBase(env)
 	if chosen := p.Spec.Chosen(); chosen != "" {
 		env.Note("settings for this data and model: " + chosen)
@@ -74,7 +77,7 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 	if p.Spec.ChatTemplate != saved.ChatTemplate {
 		p.Spec.ChatTemplate, err = p.templateAsSaved()
 	}
-	return p, job.BadInput(cmp.Or(err, p.inspect(ctx, env)))
+	return p, job.BadInput(cmp.Or(err, p.inspect(ctx, env), p.checkMetric()))
 }
 
 // With returns the plan with other settings for the training, such as another method, rate or seed. It keeps the

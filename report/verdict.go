@@ -39,7 +39,9 @@ func effort(r run.Record) string {
 	if r.HeldOutLoss != nil {
 		line += fmt.Sprintf(", held-out loss %.4f", *r.HeldOutLoss)
 	}
-	if r.BestStep > 0 {
+	if r.Choice != nil {
+		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
+	} else if r.BestStep > 0 {
 		line += fmt.Sprintf(" (the best, after step %d)", r.BestStep)
 	}
 	if r.EarlyStopped {
@@ -151,14 +153,14 @@ func doubtClasses(c metrics.Confusion, labels []string) string {
 
 // missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
 func (t Training) missedClass() (label string, missed bool) {
-	const rarer, enough = 4, 5 // times than the majority class; examples
+	const enough = 5 // examples
 	if t.Scores == nil || t.Scores.Task != job.SeqCls || t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0 || t.rateIsFarTooLow() {
 		return "", false
 	}
 	c := t.Scores.Confusion
 	common, _ := c.Majority()
 	for i, label := range t.Scores.Labels {
-		if s := c.Class(i); s.Recall < 0.5 && s.Support >= enough && rarer*s.Support <= c.Class(common).Support {
+		if s := c.Class(i); s.Recall < 0.5 && s.Support >= enough && job.IsRare(s.Support, c.Class(common).Support) {
 			return label, true
 		}
 	}

@@ -2,6 +2,7 @@ package run
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"carillon/job"
@@ -15,6 +16,7 @@ type State string
 const (
 	Running  State = "running" // or its process was killed; a job in a cluster goes on without it
 	Stopped  State = "stopped" // on request; its last finished step is saved
+	Paused   State = "paused"  // after the step that was asked for; that state is its result for now
 	Finished State = "finished"
 	Failed   State = "failed"
 )
@@ -46,6 +48,7 @@ type Record struct {
 	Steps        uint64   `json:"steps"`                   // done and saved
 	EarlyStopped bool     `json:"early_stopped,omitempty"` // the held-out loss stopped improving
 	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
+	Choice       *Choice  `json:"choice,omitempty"`        // if another score than the loss has chosen it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
 	// HeldOutLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
 	HeldOutLoss *float64 `json:"held_out_loss,omitempty"`
@@ -75,6 +78,24 @@ type Examples struct {
 	HeldOut   int `json:"held_out"`
 	Dropped   int `json:"dropped"`   // for whatever reason
 	Truncated int `json:"truncated"` // among Train and HeldOut
+}
+
+// Choice is the states among which metric_for_best_model has chosen.
+type Choice struct {
+	Metric string        `json:"metric"`
+	States []ScoredState `json:"states"` // by step; at least one
+}
+
+// ScoredState is an evaluated checkpoint.
+type ScoredState struct {
+	Step       uint64         `json:"step"`
+	Checkpoint string         `json:"checkpoint"`
+	Values     metrics.Values `json:"metrics"` // the metric and the loss
+}
+
+// Best returns the best state; of equal ones the earliest.
+func (c *Choice) Best() ScoredState {
+	return slices.MaxFunc(c.States, func(a, b ScoredState) int { return metrics.Named(c.Metric).Compare(a.Values, b.Values) })
 }
 
 // Sample is a held-out example, and what the model makes of it.

@@ -86,6 +86,8 @@ func (r *Run) parse(text []byte) error {
 		return err
 	case r.Version != version:
 		return fmt.Errorf("version %d; this program reads %d", r.Version, version)
+	case r.Choice != nil && len(r.Choice.States) == 0:
+		return errors.New("choice: it has no states")
 	case !filepath.IsLocal(r.Files.Recipe) || !filepath.IsLocal(cmp.Or(r.Files.Export, ".")):
 		return fmt.Errorf("files: %q and %q; want names inside the directory", r.Files.Recipe, r.Files.Export)
 	}

@@ -55,7 +55,7 @@ func (t *Trainer) saveDue() (due, needed bool) {
 	defer t.mu.Unlock()
 	step, every := t.state.Step, uint64(t.cfg.Spec.SaveSteps)
 	needed = step == t.orders.final || t.mayBeBest()
-	due = needed || step == t.orders.saveAfter || every > 0 && step%every == 0
+	due = needed || step == t.orders.saveAfter || every > 0 && step%every == 0 || t.cfg.Spec.KeepsState(step, t.cfg.Steps)
 	return due && step > max(t.orders.savedLocally, t.orders.saved), needed
 }
 

@@ -187,7 +187,7 @@ func New(cfg Config) (*Trainer, error) {
 	}
 	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
 	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, KeptSums(u.size()))}
-	t.orders.final = cfg.Steps
+	t.orders.final = cfg.Spec.LastStep(cfg.Steps)
 	t.useState(cfg.Start, checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V))
 	cfg.Links.Handle(verbHello, t.answerHello)
 	cfg.Links.Handle(verbSum, t.server.answerSum)

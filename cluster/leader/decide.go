@@ -143,7 +143,7 @@ func endWhenComplete(v *view) decision {
 		return decision{}
 	}
 	reason := fmt.Sprintf("step %d of %d is saved", saved, v.job.Info.Steps)
-	if last < v.job.Info.Steps {
+	if v.spec.StopsEarly(v.job.BestSoFar.Since) && last < v.job.Info.Steps {
 		reason += fmt.Sprintf(", and no held-out loss was lower since step %d", v.job.BestSoFar.Best.Step)
 	}
 	return decision{&ledger.Entry{End: &ledger.End{Step: saved}}, reason}
@@ -158,7 +158,7 @@ func (v *view) lastStep() uint64 {
 	if best := v.job.BestSoFar; v.job.Incarnation > 0 && v.spec.StopsEarly(best.Since) {
 		return best.Step
 	}
-	return v.job.Info.Steps
+	return v.spec.LastStep(v.job.Info.Steps)
 }
 
 // setFingerprint records the backend fingerprint of the first node that is ready, unless the job's

@@ -166,7 +166,7 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 	if s.SaveTotalLimit <= 0 {
 		return nil
 	}
-	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit}
+	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit, Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) }}
 	if name := j.BestSoFar.Name; name != "" {
 		keep.Pinned = []string{name}
 	}

@@ -69,7 +69,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err := locate(cmd, &f.base); err != nil {
 		return err
 	}
-	j := export.Job{ID: m.Job, Identity: m.Identity}
+	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m)}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
 	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
 		r, err = export.FromStore(cmd.Context(), store, j, out, f.base)
@@ -89,6 +89,17 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		cmd.PrintErrln(report.NotReproducible)
 	}
 	return writeGGUF(cmd, out, f.gguf)
+}
+
+// chosenState returns the checkpoint that the run has chosen by its score, or "".
+func (f exportFlags) chosenState(cmd *cobra.Command, newest checkpoint.Manifest) string {
+	if r, err := run.Open(f.run); f.run != "" && err == nil && r.Choice != nil && r.Steps == newest.Step {
+		return r.Choice.Best().Checkpoint
+	}
+	if spec, err := job.DecodeSpec(newest.Spec); err == nil && spec.ChoosesByScore() {
+		cmd.PrintErrf("warning: this is the state with the lowest held-out loss; the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
+	}
+	return ""
 }
 
 // findBase sets the base model to the one that the run names. A checkpoint names a folder, which may have been in a cache.

@@ -71,6 +71,7 @@ eval_steps: 50
 eval_examples: 128
 early_stopping_patience: 0
 load_best_model_at_end: false
+metric_for_best_model: macro_f1
 save_steps: 25
 save_minutes: 2.5
 save_total_limit: 2

@@ -30,6 +30,7 @@ type Job struct {
 	ID       job.ID
 	Identity string // hex; "": any
 	Step     uint64 // the newest checkpoint is of this step or a later one
+	State    string // the name of the checkpoint to export; "": the one with the lowest held-out loss if the job keeps that, else the newest
 }
 
 // check returns an error if a manifest is not the wanted job's
@@ -53,7 +54,7 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	var weights []float32
 	newest, err := checkpoint.Load(ctx, store, want.ID, func(newest checkpoint.Manifest) (err error) {
 		if err = want.check(newest); err == nil {
-			m, err = exported(ctx, store, newest)
+			m, err = exported(ctx, store, newest, want.State)
 		}
 		if err == nil {
 			weights, err = readTrained(ctx, store, m)
@@ -70,12 +71,15 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
-// exported returns the checkpoint to export: the best one if the newest names it, else the newest.
-func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manifest) (checkpoint.Manifest, error) {
-	if best := newest.BestSoFar; best == nil || best.Name == "" || best.Name == newest.Name() {
+// exported returns the checkpoint to export: the named one, else the best one if the newest names it, else the newest.
+func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manifest, name string) (checkpoint.Manifest, error) {
+	if best := newest.BestSoFar; best != nil {
+		name = cmp.Or(name, best.Name)
+	}
+	if name == "" || name == newest.Name() {
 		return newest, nil
 	}
-	m, err := checkpoint.Find(ctx, store, newest.Job, newest.BestSoFar.Name)
+	m, err := checkpoint.Find(ctx, store, newest.Job, name)
 	if err != nil {
 		return m, err
 	}

@@ -1,0 +1,95 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"carillon/checkpoint"
+	"carillon/eval"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// exportState exports the checkpoint of a name, or with "" the job's result as the store has it.
+func (t *training) exportState(ctx context.Context, name, dir string) (export.Result, error) {
+	r := t.run
+	return export.FromStore(ctx, t.store, export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name}, dir, t.spec.BaseModel)
+}
+
+// storedStates returns the wanted checkpoints of the run's steps, the earliest first. Of the generations of a step, which
+// have the same bits, it returns one.
+func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
+	all, err := checkpoint.List(ctx, t.store, t.run.Job)
+	all = slices.DeleteFunc(all, func(m checkpoint.Manifest) bool {
+		return m.Identity != t.run.Identity || m.Step > t.run.Steps || !wanted(m.Step)
+	})
+	slices.SortStableFunc(all, func(a, b checkpoint.Manifest) int { return int(a.Step) - int(b.Step) })
+	return slices.CompactFunc(all, func(a, b checkpoint.Manifest) bool { return a.Step == b.Step }), err
+}
+
+// withState opens a checkpoint as a model, for as long as use runs.
+func (t *training) withState(ctx context.Context, state checkpoint.Manifest, use func(*eval.Model) error) error {
+	dir := t.run.Path(".state")
+	defer os.RemoveAll(dir)
+	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
+		return err
+	}
+	m, err := eval.Open(ctx, t.env, dir)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	return use(m)
+}
+
+// chooseState returns the name of the checkpoint with the best metric_for_best_model, or "" if the nodes have chosen.
+// Of equal scores the lower loss wins, and then the earlier state.
+func (t *training) chooseState(ctx context.Context) (name string, err error) {
+	if !t.spec.ChoosesByScore() {
+		return "", nil
+	}
+	states, err := t.evaluatedStates(ctx)
+	if err != nil {
+		return "", err
+	}
+	d, err := t.heldOut(ctx)
+	if err != nil {
+		return "", err
+	}
+	metric, choice := t.plan.Metric(), &run.Choice{Metric: t.spec.MetricForBestModel}
+	for i, state := range states {
+		t.env.Progress("scoring the evaluated states", i, len(states))
+		err := t.withState(ctx, state, func(m *eval.Model) error {
+			result, err := m.EvaluateData(ctx, d, t.optionsFor(metric))
+			if err == nil {
+				choice.States = append(choice.States, run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)})
+			}
+			return err
+		})
+		if err != nil {
+			return "", fmt.Errorf("step %d: %w", state.Step, err)
+		}
+	}
+	t.run.Choice = choice
+	return choice.Best().Checkpoint, nil
+}
+
+// evaluatedStates returns the checkpoints among which the best is chosen. It is an error if one is gone, because the
+// job would then have another result.
+func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
+	steps, want := t.spec.TotalSteps(t.data.train), 0
+	counts := func(step uint64) bool { return step > 0 && t.spec.CountsForBest(step, steps) || step == t.run.Steps }
+	for step := range t.run.Steps {
+		if counts(step + 1) {
+			want++
+		}
+	}
+	states, err := t.storedStates(ctx, counts)
+	if len(states) < want {
+		return nil, errors.Join(fmt.Errorf("the store has %d of the %d evaluated states; resume with metric_for_best_model: loss, or train the job again", len(states), want), err)
+	}
+	return states, nil
+}

@@ -1,0 +1,101 @@
+package metrics
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+)
+
+// Metric describes a score.
+type Metric struct {
+	Key       string // in Values and in recipes
+	Name      string // for people
+	Lower     bool   // lower is better
+	OfAnswers bool   // a language model must write answers for it
+
+	isShare bool   // it is between 0 and 1
+	format  string // "": four decimals
+	tasks   string // a recipe's task_type, separated by spaces; "": all
+}
+
+const (
+	classifiers = "seq_cls multi_label token_cls"
+	writers     = "causal_lm seq2seq_lm"
+)
+
+var all = []Metric{
+	{Key: Accuracy, Name: "accuracy", isShare: true, tasks: classifiers},
+	{Key: MacroF1, Name: "macro F1", isShare: true, tasks: classifiers},
+	{Key: Matthews, Name: "Matthews", tasks: "seq_cls"},
+	{Key: ROCAUC, Name: "AUC", isShare: true, tasks: "seq_cls"},
+	{Key: MicroF1, Name: "micro F1", isShare: true, tasks: "multi_label"},
+	{Key: EntityF1, Name: "entity F1", isShare: true, tasks: "token_cls"},
+	{Key: Precision, Name: "precision", isShare: true, tasks: "multi_label token_cls"},
+	{Key: Recall, Name: "recall", isShare: true, tasks: "multi_label token_cls"},
+	{Key: MSE, Name: "mean squared error", Lower: true, format: "%.6g", tasks: "regression"},
+	{Key: MAE, Name: "mean absolute error", Lower: true, format: "%.6g", tasks: "regression"},
+	{Key: R2, Name: "R2", tasks: "regression"},
+	{Key: Pearson, Name: "Pearson", tasks: "regression"},
+	{Key: Spearman, Name: "Spearman", tasks: "regression"},
+	{Key: Loss, Name: "held-out loss", Lower: true},
+	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f", tasks: writers + " masked_lm"},
+	{Key: BitsPerByte, Name: "bits per byte", Lower: true, tasks: "causal_lm"},
+	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isShare: true, tasks: writers},
+	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isShare: true, tasks: writers},
+	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isShare: true, tasks: writers},
+	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isShare: true, tasks: writers},
+	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isShare: true, tasks: writers},
+	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f", tasks: writers},
+}
+
+// Named returns the metric with a key. An unknown one is shown by its key, and higher is better.
+func Named(key string) Metric {
+	if i := slices.IndexFunc(all, func(m Metric) bool { return m.Key == key }); i >= 0 {
+		return all[i]
+	}
+	return Metric{Key: key, Name: key}
+}
+
+// KeysFor returns the keys of the metrics that a task can have. Some depend on the data, too: AUC needs two classes.
+func KeysFor(task string) (keys []string) {
+	for _, m := range all {
+		if m.tasks == "" || slices.Contains(strings.Fields(m.tasks), task) {
+			keys = append(keys, m.Key)
+		}
+	}
+	return keys
+}
+
+// Format writes a value of the metric.
+func (m Metric) Format(x float64) string { return fmt.Sprintf(cmp.Or(m.format, "%.4f"), x) }
+
+// Gain returns by how much a is better than b; it is negative if a is worse.
+func (m Metric) Gain(a, b float64) float64 {
+	if m.Lower {
+		return b - a
+	}
+	return a - b
+}
+
+// Compare orders results by the metric, the worst first. One that lacks it is the worst, and the loss decides between
+// equal ones.
+func (m Metric) Compare(a, b Values) int {
+	return cmp.Or(cmp.Compare(m.merit(a), m.merit(b)), cmp.Compare(Named(Loss).merit(a), Named(Loss).merit(b)))
+}
+
+func (m Metric) merit(v Values) float64 {
+	if x, ok := v[m.Key]; ok {
+		return m.Gain(x, 0)
+	}
+	return math.Inf(-1)
+}
+
+// Only returns what Metric.Compare needs.
+func (v Values) Only(m Metric) Values {
+	only := maps.Clone(v)
+	maps.DeleteFunc(only, func(key string, _ float64) bool { return key != m.Key && key != Loss })
+	return only
+}

@@ -1,0 +1,62 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/run"
+)
+
+// Metric returns the score by which runs of the plan are compared: metric_for_best_model, or the task's usual one.
+func (p *Plan) Metric() metrics.Metric {
+	return metrics.Named(cmp.Or(p.Spec.MetricForBestModel, p.usualMetric()))
+}
+
+func (p *Plan) usualMetric() string {
+	switch task := p.Spec.TaskType; {
+	case task == job.TokenCls && metrics.MarkEntities(p.Spec.Labels):
+		return metrics.EntityF1
+	case task == job.SeqCls || task == job.TokenCls:
+		return metrics.Accuracy
+	case task == job.MultiLabel:
+		return metrics.MicroF1
+	case task == job.Regression:
+		return metrics.MSE
+	}
+	return metrics.Loss
+}
+
+// chooseMetric checks metric_for_best_model. With a rare class its default is macro F1, because a model that never
+// finds that class loses little accuracy.
+func (p *Plan) chooseMetric(env run.Env) error {
+	s := &p.Spec
+	if rare, ok := p.Report().RareClass(); ok && s.MetricForBestModel == "" {
+		s.MetricForBestModel = metrics.MacroF1
+		env.Note(fmt.Sprintf("the class %q is rare, so macro F1 decides what is best", rare))
+	}
+	return p.checkMetric()
+}
+
+// checkMetric refuses a metric that the job cannot have. It accepts transformers' prefix eval_.
+func (p *Plan) checkMetric() error {
+	s := &p.Spec
+	s.MetricForBestModel = strings.TrimPrefix(s.MetricForBestModel, "eval_")
+	if keys := p.metricKeys(); s.MetricForBestModel != "" && !slices.Contains(keys, s.MetricForBestModel) {
+		return fmt.Errorf("metric_for_best_model: %s; for this data (task_type %s) want one of %s", s.MetricForBestModel, s.TaskType, strings.Join(keys, ", "))
+	}
+	return nil
+}
+
+// metricKeys returns the metrics that an evaluation of the job has.
+func (p *Plan) metricKeys() []string {
+	s := p.Spec
+	return slices.DeleteFunc(metrics.KeysFor(s.TaskType), func(key string) bool {
+		return key == metrics.ROCAUC && len(s.Labels) != 2 ||
+			s.TaskType == job.TokenCls && !metrics.MarkEntities(s.Labels) && slices.Contains([]string{metrics.EntityF1, metrics.Precision, metrics.Recall}, key) ||
+			metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
+	})
+}
