@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/metrics"
+
 	"github.com/dustin/go-humanize"
 )
 
@@ -171,7 +173,7 @@ func (t Table) better(a, b Row) bool {
 func (t Table) chance(a, b Row) float64 {
 	switch {
 	case !t.HigherIsBetter && a.result != nil && b.result != nil:
-		return a.result.Margin(b.result)
+		return a.result.Margin(b.result, metrics.Named(metrics.Loss))
 	case !t.HigherIsBetter:
 		return 0
 	case t.Examples == 0:

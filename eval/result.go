@@ -191,13 +191,3 @@ func (r *Result) scoreAnswers(s *metrics.Scores) {
 		s.CopyInput = metrics.OfTexts(inputs, references)
 	}
 }
-
-// Margin returns the difference of two mean losses that chance alone exceeds in one of twenty cases. If both results
-// have measured the same records, it compares them record by record.
-func (r *Result) Margin(other *Result) float64 {
-	a, b := r.deviations(), other.deviations()
-	if !slices.EqualFunc(r.measured(), other.measured(), func(x, y *Outcome) bool { return x.Example.From == y.Example.From }) {
-		return math.Hypot(metrics.Margin(a), metrics.Margin(b))
-	}
-	return metrics.Margin(floats.SubTo(a, a, b))
-}

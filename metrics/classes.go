@@ -106,10 +106,13 @@ func (c Confusion) Matthews() float64 {
 	return (float64(c.Correct())*n - agreed) / math.Sqrt((n*n-answers)*(n*n-truths))
 }
 
+// z95 is the number of standard deviations around the mean that hold 95 % of a normal distribution.
+const z95 = 1.959964
+
 // Interval returns the 95 % confidence interval of a share, such as an accuracy, that was measured on n
 // examples (Wilson, 1927, https://doi.org/10.1080/01621459.1927.10502953).
 func Interval(share float64, n int) (low, high float64) {
-	const z = 1.959964
+	const z = z95
 	if n == 0 {
 		return 0, 1
 	}

@@ -1,0 +1,83 @@
+package eval
+
+import (
+	"cmp"
+	"slices"
+
+	"carillon/metrics"
+)
+
+// Estimate returns any score of the result with its 95 % confidence interval. ok is false if the result lacks the score.
+func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
+	s := r.Scores()
+	value, ok := s.Values[m.Key]
+	if interval, known := s.Intervals[m.Key]; known || !ok {
+		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, ok
+	}
+	n := s.Examples
+	if m.OfAnswers {
+		n = s.Answers
+	}
+	return m.Around(value, metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r))), n), true
+}
+
+// Margin returns the difference of two results' scores that chance alone exceeds in one of twenty cases. Records that
+// both have measured are compared with each other.
+func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
+	b := blocksOf(r, other)
+	differences := r.withoutEachBlock(m, b)
+	for i, x := range other.withoutEachBlock(m, b) {
+		differences[i] -= x
+	}
+	return metrics.JackknifeMargin(differences)
+}
+
+// maxBlocks is the number of times that a score is computed again for its interval.
+const maxBlocks = 40
+
+// blocks divides records for the jackknife. Records of one group, or with one prompt, stay together.
+type blocks map[string]int
+
+func blocksOf(results ...*Result) blocks {
+	b := blocks{}
+	for _, r := range results {
+		for _, o := range r.measured() {
+			if _, known := b[o.cluster()]; !known {
+				b[o.cluster()] = len(b) % maxBlocks
+			}
+		}
+	}
+	return b
+}
+
+// cluster names the records whose outcomes are not independent of this one.
+func (o *Outcome) cluster() string {
+	if _, _, _, asks := o.Example.Question(); asks && o.Example.Group == "" {
+		return o.question()
+	}
+	return cmp.Or(o.Example.Group, o.Example.From)
+}
+
+// withoutEachBlock returns a score for the result without each of the blocks. Where that has none, it is the whole
+// result's.
+func (r *Result) withoutEachBlock(m metrics.Metric, b blocks) []float64 {
+	measured, whole := r.measured(), r.Scores().Values[m.Key]
+	blockOf := make([]int, len(measured))
+	for i, o := range measured {
+		blockOf[i] = b[o.cluster()]
+	}
+	all := slices.Repeat([]float64{whole}, min(len(b), maxBlocks))
+	for block := range all {
+		rest := Result{Task: r.Task, Labels: r.Labels}
+		for i, o := range measured {
+			if blockOf[i] != block {
+				rest.Outcomes = append(rest.Outcomes, *o)
+				rest.Outcomes[len(rest.Outcomes)-1].Answered = o.Answered && m.OfAnswers // they take long to score
+			}
+		}
+		if x, ok := rest.Scores().Values[m.Key]; ok {
+			all[block] = x
+		}
+	}
+	return all
+}
