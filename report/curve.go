@@ -1,27 +1,14 @@
 package report
 
 import (
-	"bytes"
 	"errors"
-	"image/color"
 
 	"carillon/train"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
-	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
-	"gonum.org/v1/plot/vg/vgsvg"
 )
-
-var (
-	pale   = color.RGBA{190, 210, 235, 255}
-	blue   = color.RGBA{30, 100, 190, 255}
-	orange = color.RGBA{225, 110, 20, 255}
-)
-
-// font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
-const font = "Liberation Sans"
 
 // curve draws the losses of all steps as an SVG.
 func curve(steps []train.Metrics) ([]byte, error) {
@@ -32,25 +19,12 @@ func curve(steps []train.Metrics) ([]byte, error) {
 			heldOut = append(heldOut, plotter.XY{X: float64(m.Step), Y: *m.EvalLoss})
 		}
 	}
-	p := newPlot()
+	p := newPlot("step", "loss")
+	p.X.Min = 0
 	if err := errors.Join(addTraining(p, trained), addHeldOut(p, heldOut)); err != nil {
 		return nil, err
 	}
-	canvas := vgsvg.New(18*vg.Centimeter, 7*vg.Centimeter)
-	p.Draw(draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)) // a wider font needs room for the last tick
-	var out bytes.Buffer
-	_, err := canvas.WriteTo(&out)
-	return bytes.ReplaceAll(out.Bytes(), []byte(font), []byte(font+",Arial,Helvetica,sans-serif")), err
-}
-
-func newPlot() *plot.Plot {
-	p := plot.New()
-	p.X.Label.Text, p.Y.Label.Text = "step", "loss"
-	p.X.Min, p.Legend.Top = 0, true
-	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
-		style.Font.Variant, style.Font.Size = "Sans", 11
-	}
-	return p
+	return render(p)
 }
 
 // addTraining draws the loss of each step, and over it their moving mean, because small batches are noisy.

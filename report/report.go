@@ -17,7 +17,7 @@ package report
 import (
 	"bytes"
 	"cmp"
-	_ "embed"
+	"embed"
 	"html/template"
 	"os"
 	"path/filepath"
@@ -56,10 +56,13 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 	return nil
 }
 
-//go:embed page.html
-var pageText string
+//go:embed *.html
+var templates embed.FS
 
-var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{"value": func(x *float64) float64 { return *x }}).Parse(pageText))
+var pages = template.Must(template.New("").Funcs(template.FuncMap{
+	"value": func(x *float64) float64 { return *x },
+	"svg":   func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) }, // without the XML declaration
+}).ParseFS(templates, "*.html"))
 
 // maxPageColumns is the largest number of classes whose confusion the page shows.
 const maxPageColumns = 30
@@ -69,9 +72,8 @@ func page(r *run.Run, svg []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := max(0, bytes.Index(svg, []byte("<svg"))) // after the XML declaration
 	facts := map[string]any{
-		"Run": r, "Recipe": string(recipe), "Curve": template.HTML(svg[at:]), "NotReproducible": NotReproducible,
+		"Run": r, "Recipe": string(recipe), "Curve": svg, "NotReproducible": NotReproducible,
 		"Took": time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
@@ -81,6 +83,6 @@ func page(r *run.Run, svg []byte) ([]byte, error) {
 		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)
 	}
 	var out bytes.Buffer
-	err = pageTemplate.Execute(&out, facts)
+	err = pages.ExecuteTemplate(&out, "page.html", facts)
 	return out.Bytes(), err
 }

@@ -16,30 +16,24 @@ import (
 	"carillon/run"
 )
 
-// shownMetric is a metric as people read it.
-type shownMetric struct{ key, name, format string }
-
 // The metrics that follow the loss and the accuracy, in the order in which they are shown.
 var (
-	tokenMetrics = []shownMetric{{metrics.Perplexity, "perplexity", "%.2f"}, {metrics.BitsPerByte, "bits per byte", "%.4f"}}
-	classMetrics = []shownMetric{{metrics.MacroF1, "macro F1", "%.4f"}, {metrics.Matthews, "Matthews", "%.4f"}, {metrics.ROCAUC, "AUC", "%.4f"}}
+	tokenMetrics = []string{metrics.Perplexity, metrics.BitsPerByte}
+	classMetrics = []string{metrics.MacroF1, metrics.Matthews, metrics.ROCAUC}
 
-	labelSetMetrics = []shownMetric{{metrics.MicroF1, "micro F1", "%.4f"}, {metrics.MacroF1, "macro F1", "%.4f"}}
-	tallyMetrics    = []shownMetric{{metrics.Precision, "precision", "%.4f"}, {metrics.Recall, "recall", "%.4f"}}
+	labelSetMetrics = []string{metrics.MicroF1, metrics.MacroF1}
+	tallyMetrics    = []string{metrics.Precision, metrics.Recall}
 
-	numberMetrics = []shownMetric{{metrics.MAE, "mean absolute error", "%.6g"}, {metrics.R2, "R2", "%.4f"}, {metrics.Pearson, "Pearson", "%.4f"}, {metrics.Spearman, "Spearman", "%.4f"}}
-	answerMetrics = []shownMetric{
-		{metrics.ExactMatch, "exact match", "%.4f"}, {metrics.TokenF1, "F1 of words", "%.4f"},
-		{metrics.Rouge1, "ROUGE-1", "%.4f"}, {metrics.Rouge2, "ROUGE-2", "%.4f"}, {metrics.RougeL, "ROUGE-L", "%.4f"}, {metrics.BLEU, "BLEU", "%.2f"},
-	}
+	numberMetrics = []string{metrics.MAE, metrics.R2, metrics.Pearson, metrics.Spearman}
+	answerMetrics = []string{metrics.ExactMatch, metrics.TokenF1, metrics.Rouge1, metrics.Rouge2, metrics.RougeL, metrics.BLEU}
 )
 
 // list writes the metrics that are defined.
-func list(shown []shownMetric, values metrics.Values) string {
+func list(keys []string, values metrics.Values) string {
 	var all []string
-	for _, m := range shown {
-		if x, ok := values[m.key]; ok {
-			all = append(all, m.name+" "+fmt.Sprintf(m.format, x))
+	for _, key := range keys {
+		if x, ok := values[key]; ok {
+			all = append(all, metrics.Named(key).Name+" "+metrics.Named(key).Format(x))
 		}
 	}
 	return strings.Join(all, ", ")
@@ -64,19 +58,19 @@ func Headline(s metrics.Scores) string {
 }
 
 // wordMetrics returns the main metrics of token_cls: for named entities, or for other labels.
-func wordMetrics(s metrics.Scores) []shownMetric {
+func wordMetrics(s metrics.Scores) []string {
 	if _, ok := s.Values[metrics.EntityF1]; ok {
-		return []shownMetric{{metrics.EntityF1, "entity F1", "%.4f"}}
+		return []string{metrics.EntityF1}
 	}
-	return []shownMetric{{metrics.Accuracy, "accuracy", "%.4f"}}
+	return []string{metrics.Accuracy}
 }
 
 // tallyLine returns the other scores of multi_label and token_cls.
 func tallyLine(s metrics.Scores) string {
 	if s.Task == job.TokenCls {
-		return list(slices.Concat(tallyMetrics, labelSetMetrics, []shownMetric{{metrics.Accuracy, "share of right words", "%.4f"}}), s.Values)
+		return fmt.Sprintf("%s, share of right words %.4f", list(slices.Concat(tallyMetrics, labelSetMetrics), s.Values), s.Values[metrics.Accuracy])
 	}
-	line := list(slices.Concat(tallyMetrics, []shownMetric{{metrics.Accuracy, "share of texts with exactly the right labels", "%.4f"}}), s.Values)
+	line := strings.TrimPrefix(fmt.Sprintf("%s, share of texts with exactly the right labels %.4f", list(tallyMetrics, s.Values), s.Values[metrics.Accuracy]), ", ")
 	return line + "; " + sameLabels(s)
 }
 
@@ -120,7 +114,7 @@ func baselineLine(s metrics.Scores) string {
 	if b.Examples == 0 {
 		return fmt.Sprintf("the column %q has no prediction for these records", b.Column)
 	}
-	shown := slices.Concat([]shownMetric{{metrics.Accuracy, "accuracy", "%.4f"}, {metrics.EntityF1, "entity F1", "%.4f"}, {metrics.MSE, "mean squared error", "%.6g"}}, labelSetMetrics, numberMetrics, answerMetrics)
+	shown := slices.Concat([]string{metrics.Accuracy, metrics.EntityF1, metrics.MSE}, labelSetMetrics, numberMetrics, answerMetrics)
 	line := fmt.Sprintf("the column %q gives %s", b.Column, list(shown, b.Values))
 	if b.Examples < s.Examples {
 		line += fmt.Sprintf(" (on the %d of %d records that have a value)", b.Examples, s.Examples)

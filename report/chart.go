@@ -1,0 +1,129 @@
+package report
+
+import (
+	"bytes"
+	"image/color"
+	"strconv"
+
+	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/plotter"
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+	"gonum.org/v1/plot/vg/vgsvg"
+
+	"carillon/metrics"
+)
+
+var (
+	pale   = color.RGBA{190, 210, 235, 255}
+	blue   = color.RGBA{30, 100, 190, 255}
+	orange = color.RGBA{225, 110, 20, 255}
+	// inks colors the series of a chart, in turn.
+	inks = []color.Color{blue, orange, color.RGBA{40, 150, 90, 255}, color.RGBA{150, 80, 170, 255}, color.RGBA{190, 50, 70, 255}, color.RGBA{90, 90, 90, 255}}
+)
+
+// font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
+const font = "Liberation Sans"
+
+// Chart is a picture of measurements.
+type Chart struct {
+	X, Y   string    // what the axes show
+	Ticks  []float64 // the values of X that are marked; nil: round numbers
+	Names  []string  // instead of Ticks: the names of the places X = 0, 1, ...; the points are then not joined
+	Series []Series
+}
+
+// Series is points of one color, joined by a line.
+type Series struct {
+	Name   string // in the legend; "": not in it
+	Pale   bool   // it is only the background of the others
+	Points []Point
+}
+
+// Point is a measurement. Its interval is drawn unless Low equals High.
+type Point struct {
+	X float64
+	metrics.Estimate
+}
+
+// SVG draws the chart.
+func (c Chart) SVG() ([]byte, error) {
+	p, colored := newPlot(c.X, c.Y), 0
+	for _, s := range c.Series {
+		ink := color.Color(pale)
+		if !s.Pale {
+			ink, colored = inks[colored%len(inks)], colored+1
+		}
+		if err := s.draw(p, ink, c.Names == nil); err != nil {
+			return nil, err
+		}
+	}
+	c.layOut(p)
+	return render(p)
+}
+
+// layOut marks the axes, and leaves room around the points and for the legend.
+func (c Chart) layOut(p *plot.Plot) {
+	var ticks plot.ConstantTicks
+	for _, x := range c.Ticks {
+		ticks = append(ticks, plot.Tick{Value: x, Label: strconv.FormatFloat(x, 'g', 6, 64)})
+	}
+	for i, name := range c.Names {
+		ticks = append(ticks, plot.Tick{Value: float64(i), Label: name})
+		p.X.Min, p.X.Max = -0.5, float64(i)+0.5
+	}
+	if ticks != nil {
+		p.X.Tick.Marker = ticks
+	}
+	height, entries := p.Y.Max-p.Y.Min, 0.0
+	for _, s := range c.Series {
+		if s.Name != "" {
+			entries++
+		}
+	}
+	p.Y.Min, p.Y.Max = p.Y.Min-0.05*height, p.Y.Max+(0.05+0.11*entries)*height
+}
+
+func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
+	var points struct {
+		plotter.XYs
+		plotter.YErrors
+	}
+	for _, at := range s.Points {
+		if at.Low == at.High {
+			at.Low, at.High = at.Value, at.Value
+		}
+		points.XYs = append(points.XYs, plotter.XY{X: at.X, Y: at.Value})
+		points.YErrors = append(points.YErrors, struct{ Low, High float64 }{at.Value - at.Low, at.High - at.Value})
+	}
+	line, dots, err := plotter.NewLinePoints(points.XYs)
+	if err != nil || len(s.Points) == 0 {
+		return err
+	}
+	bars := &plotter.YErrorBars{XYs: points.XYs, YErrors: points.YErrors, LineStyle: draw.LineStyle{Color: ink, Width: 1}}
+	line.Color, line.Width, dots.Color, dots.Shape = ink, 1.5, ink, draw.CircleGlyph{}
+	if p.Add(bars, dots); joined {
+		p.Add(line)
+	}
+	if s.Name != "" {
+		p.Legend.Add(s.Name+"  ", dots) // the spaces keep a wider font off the dot
+	}
+	return nil
+}
+
+func newPlot(x, y string) *plot.Plot {
+	p := plot.New()
+	p.X.Label.Text, p.Y.Label.Text, p.Legend.Top = x, y, true
+	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
+		style.Font.Variant, style.Font.Size = "Sans", 11
+	}
+	return p
+}
+
+func render(p *plot.Plot) ([]byte, error) {
+	canvas := vgsvg.New(18*vg.Centimeter, 7*vg.Centimeter)
+	p.Draw(draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)) // a wider font needs room for the last tick
+	var out bytes.Buffer
+	_, err := canvas.WriteTo(&out)
+	return bytes.ReplaceAll(out.Bytes(), []byte(font), []byte(font+",Arial,Helvetica,sans-serif")), err
+}

@@ -1,0 +1,107 @@
+package report
+
+import (
+	"bytes"
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"carillon/internal/durable"
+)
+
+// Document is a result for people, such as that of a sweep or an audit. A terminal and a page show the same words.
+type Document struct {
+	Title    string // only on the page
+	Sections []Section
+}
+
+// Section is a part of a Document. Its fields are shown in this order; each may be empty.
+type Section struct {
+	Heading  string
+	Text     []string // paragraphs
+	Warnings []string
+	Chart    *Chart // only on the page
+	Picture  string // the name of a file for the Chart, beside the page
+	Table    *Table
+	Notes    []string // the small print
+}
+
+// Table is rows of cells. The first Texts columns are words, the others numbers.
+type Table struct {
+	Head  []string
+	Rows  [][]string
+	Texts int
+}
+
+// IsText reports whether a column has words.
+func (t *Table) IsText(column int) bool { return column < t.Texts }
+
+// maxCell is the widest cell of a terminal's table; longer ones are wrapped.
+const maxCell = 60
+
+// String draws the table for a terminal.
+func (t *Table) String() string {
+	out := table.NewWriter()
+	out.SetStyle(table.StyleLight)
+	out.Style().Format.Header = text.FormatDefault
+	out.AppendHeader(rowOf(t.Head))
+	for _, cells := range t.Rows {
+		out.AppendRow(rowOf(cells))
+	}
+	var columns []table.ColumnConfig
+	for i := range t.Head {
+		if columns = append(columns, table.ColumnConfig{Number: i + 1, WidthMax: maxCell, WidthMaxEnforcer: text.WrapSoft}); !t.IsText(i) {
+			columns[i].Align = text.AlignRight
+		}
+	}
+	out.SetColumnConfigs(columns)
+	return out.Render()
+}
+
+func rowOf(cells []string) (row table.Row) {
+	for _, cell := range cells {
+		row = append(row, cell)
+	}
+	return row
+}
+
+// String returns the document for a terminal.
+func (d Document) String() string {
+	var sections []string
+	for _, s := range d.Sections {
+		lines := append([]string{s.Heading}, s.Text...)
+		for _, warning := range s.Warnings {
+			lines = append(lines, "warning: "+warning)
+		}
+		if s.Table != nil {
+			lines = append(lines, s.Table.String())
+		}
+		if lines = slices.DeleteFunc(append(lines, s.Notes...), func(line string) bool { return line == "" }); len(lines) > 0 {
+			sections = append(sections, strings.Join(lines, "\n")+"\n")
+		}
+	}
+	return strings.Join(sections, "\n")
+}
+
+// Write writes the document as a page that needs no other file, and its pictures beside it.
+func (d Document) Write(path string) error {
+	var page bytes.Buffer
+	if err := cmp.Or(pages.ExecuteTemplate(&page, "document.html", d), os.MkdirAll(filepath.Dir(path), 0o755)); err != nil {
+		return err
+	}
+	for _, s := range d.Sections {
+		if s.Chart == nil || s.Picture == "" {
+			continue
+		}
+		svg, err := s.Chart.SVG()
+		if err = cmp.Or(err, durable.WriteFile(filepath.Join(filepath.Dir(path), s.Picture), svg, 0o644)); err != nil {
+			return err
+		}
+	}
+	return durable.WriteFile(path, page.Bytes(), 0o644)
+}
