@@ -1,13 +1,10 @@
 package compare
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
-
-	"carillon/metrics"
 
 	"github.com/dustin/go-humanize"
 )
@@ -151,13 +148,8 @@ func (t Table) split() (trained, baselines []Row) {
 	return trained, baselines
 }
 
-// compare orders rows by quality, the worst first. The loss decides between equal accuracies.
-func (t Table) compare(a, b Row) int {
-	if t.HigherIsBetter {
-		return cmp.Or(cmp.Compare(a.Quality, b.Quality), cmp.Compare(b.Loss, a.Loss))
-	}
-	return cmp.Compare(b.Quality, a.Quality)
-}
+// compare orders rows by quality, the worst first.
+func (t Table) compare(a, b Row) int { return a.score().Compare(b.score(), t.metric) }
 
 // better reports whether a is clearly better than b: by more than minDifference, by more than half the sum
 // of their spreads, and by more than chance gives with so few examples.
@@ -166,21 +158,7 @@ func (t Table) better(a, b Row) bool {
 	if !t.HigherIsBetter {
 		least *= math.Abs(b.Quality)
 	}
-	return t.compare(a, b) > 0 && math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, t.chance(a, b))
-}
-
-// chance returns the difference of two qualities that chance alone exceeds in one of twenty cases.
-func (t Table) chance(a, b Row) float64 {
-	switch {
-	case !t.HigherIsBetter && a.result != nil && b.result != nil:
-		return a.result.Margin(b.result, metrics.Named(metrics.Loss))
-	case !t.HigherIsBetter:
-		return 0
-	case t.Examples == 0:
-		return 0
-	}
-	variance := func(r Row) float64 { return r.Quality * (1 - r.Quality) / float64(t.Examples) }
-	return 1.645 * math.Sqrt(variance(a)+variance(b))
+	return t.compare(a, b) > 0 && math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, a.score().Margin(b.score(), t.metric))
 }
 
 // cheaper orders rows by time, or by file size if the times differ by less than a tenth.

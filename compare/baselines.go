@@ -2,9 +2,7 @@ package compare
 
 import (
 	"context"
-	_ "embed"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,118 +11,112 @@ import (
 	"carillon/eval"
 	"carillon/feature/words"
 	"carillon/job"
-	"carillon/metrics"
 	"carillon/run"
+	"carillon/trial"
 )
-
-// neutralText is an ordinary text that is unrelated to the user's data. If the loss on it
-// grows with the training, the model has forgotten something that the base model knew.
-//
-//go:embed neutral.txt
-var neutralText string
 
 // addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
 func (c *comparison) addBaselines(ctx context.Context) error {
-	corpus, err := c.plan.Corpus(ctx, run.Env(c.env))
+	switch spec := c.series.Plan.Spec; {
+	case spec.TaskType == job.SeqCls:
+		c.addWords(ctx)
+	case !job.IsLabelled(spec.TaskType) && !spec.ReinitWeights: // else the base model's weights play no part
+		return c.addBase(ctx)
+	}
+	return nil
+}
+
+// measure fills in a baseline's quality. evaluate gets the plan of each fold, and its training examples.
+func (c *comparison) measure(ctx context.Context, row *Row, evaluate func(*carillon.Plan, []schema.Example) (*carillon.Result, error)) error {
+	score, err := c.series.Measure(ctx, trial.Trial{}, func(p *carillon.Plan) (*carillon.Result, error) {
+		examples, err := trainingExamples(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		return evaluate(p, examples)
+	})
+	row.setScore(score)
+	return err
+}
+
+func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, error) {
+	corpus, err := p.Corpus(ctx, run.Env{}) // it is read already
 	if err != nil {
-		return err
+		return nil, err
 	}
-	heldOut, err := eval.HeldOut(corpus, c.plan.Spec)
-	switch task := c.plan.Spec.TaskType; {
-	case err != nil || task == job.Regression || job.HasLabelLists(task):
-		return err
-	case task == job.SeqCls:
-		c.addWords(ctx, corpus.Examples(), heldOut)
-		return nil
-	}
-	if c.plan.Spec.ReinitWeights { // the base model's weights play no part
-		return nil
-	}
-	return c.addBase(ctx, corpus.Examples(), heldOut)
+	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.HeldOut }), nil
 }
 
 // addWords adds the rows of the majority class, and of a logistic regression on the words of the texts (TF-IDF).
-func (c *comparison) addWords(ctx context.Context, examples []schema.Example, heldOut *eval.Data) {
-	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: filepath.Join(c.Out, "words")}
-	if err := c.fitWords(ctx, examples, heldOut, &row); err != nil {
+func (c *comparison) addWords(ctx context.Context) {
+	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: c.series.Path("words")}
+	if err := c.measureWords(ctx, &row); err != nil {
 		row.Failed = err.Error()
 	} else {
-		_, share := row.result.Scores().Confusion.Majority()
-		c.table.Rows = append(c.table.Rows, Row{Method: "majority class", Baseline: true, Quality: share, Use: "what guessing gives"})
+		majority := row.outcomes.Scores().Confusion.OfMajority()[c.series.Metric.Key]
+		c.table.Rows = append(c.table.Rows, Row{Method: "majority class", Baseline: true, Quality: majority, Use: "what guessing gives"})
 	}
 	c.table.Rows = append(c.table.Rows, row)
 }
 
-func (c *comparison) fitWords(ctx context.Context, examples []schema.Example, heldOut *eval.Data, row *Row) error {
-	began, spec := time.Now(), c.plan.Spec
+// measureWords leaves the bag of words of the recipe's own training examples.
+func (c *comparison) measureWords(ctx context.Context, row *Row) error {
+	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
+		if err := fitWords(p.Spec, examples, row); err != nil {
+			return nil, err
+		}
+		return c.series.Evaluate(ctx, p, row.Saved, eval.Options{})
+	})
+	if err != nil || c.Folds == 0 {
+		return err
+	}
+	examples, err := trainingExamples(ctx, c.series.Plan)
+	if err != nil {
+		return err
+	}
+	return fitWords(c.series.Plan.Spec, examples, row)
+}
+
+func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
+	began := time.Now()
 	fitted, err := words.Fit(examples, spec.Labels, spec.Seed)
 	if err != nil {
 		return err
 	}
 	fitted.InputFormat = spec.Input
 	row.Trainable, row.FileBytes, row.Seconds = fitted.Size(), int64(8*fitted.Size()), time.Since(began).Seconds()
-	if err := fitted.Save(row.Saved); err != nil {
-		return err
-	}
-	m, err := c.env.Open(ctx, row.Saved)
-	if err != nil {
-		return err
-	}
-	defer m.Close()
-	return c.evaluate(ctx, m, heldOut, eval.Options{}, row)
-}
-
-// evaluate fills in a baseline's quality.
-func (c *comparison) evaluate(ctx context.Context, m *carillon.Model, d *eval.Data, o eval.Options, row *Row) (err error) {
-	if row.result, err = m.EvaluateData(ctx, d, o); err == nil {
-		row.Quality = c.table.qualityOf(row.result.Scores())
-	}
-	return err
+	return fitted.Save(row.Saved)
 }
 
 // addBase adds the row of the untuned language model.
-func (c *comparison) addBase(ctx context.Context, examples []schema.Example, heldOut *eval.Data) error {
-	m, err := c.env.Open(ctx, c.plan.Spec.BaseModel)
-	if err != nil {
-		return err
-	}
-	defer m.Close()
-	row := Row{Method: "untuned base", Baseline: true, Saved: c.plan.Spec.BaseModel, Use: "the starting point"}
-	if err := c.evaluate(ctx, m, heldOut, eval.Options{}, &row); err != nil {
-		return err
-	}
-	if c.table.Rows = append(c.table.Rows, row); c.plan.Spec.TaskType != job.CausalLM {
-		return nil
-	}
-	if c.neutralLoss, err = c.lossOnNeutralText(ctx, m); err != nil {
-		return err
-	}
-	return c.addFewShot(ctx, m, examples, heldOut)
-}
-
-// addFewShot adds the row of the base model with training examples in its prompt, if the data has prompts and one fits.
-func (c *comparison) addFewShot(ctx context.Context, m *carillon.Model, examples []schema.Example, heldOut *eval.Data) error {
-	shots := slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool {
-		_, _, _, hasPrompt := x.Question()
-		return x.HeldOut || !hasPrompt
+func (c *comparison) addBase(ctx context.Context) error {
+	spec := c.series.Plan.Spec
+	row := Row{Method: "untuned base", Baseline: true, Saved: spec.BaseModel, Use: "the starting point"}
+	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
+		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
 	})
-	if shots = shots[:min(len(shots), c.Shots)]; len(shots) == 0 {
-		return nil
-	}
-	row, began := Row{Baseline: true, Use: "examples in the prompt"}, time.Now()
-	if err := c.evaluate(ctx, m, heldOut, eval.Options{Shots: shots}, &row); err != nil || row.result.Shots == 0 {
+	if c.table.Rows = append(c.table.Rows, row); err != nil || spec.TaskType != job.CausalLM {
 		return err
 	}
-	row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.result.Shots), time.Since(began).Seconds()
-	c.table.Rows = append(c.table.Rows, row)
-	return nil
+	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer
+		return nil
+	}
+	return c.addFewShot(ctx)
 }
 
-// lossOnNeutralText gives all models pieces of the same length.
-func (c *comparison) lossOnNeutralText(ctx context.Context, m *carillon.Model) (float64, error) {
-	r, err := m.EvaluateData(ctx, eval.Text(neutralText, c.plan.Spec.SequenceLen), eval.Options{})
-	if err != nil {
-		return 0, err
+// addFewShot adds the row of the base model with training examples in its prompt, if one fits.
+func (c *comparison) addFewShot(ctx context.Context) error {
+	row, began := Row{Baseline: true, Use: "examples in the prompt"}, time.Now()
+	err := c.measure(ctx, &row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
+		shots := slices.DeleteFunc(examples, func(x schema.Example) bool {
+			_, _, _, hasPrompt := x.Question()
+			return !hasPrompt
+		})
+		return c.series.Evaluate(ctx, p, p.Spec.BaseModel, eval.Options{Shots: shots[:min(len(shots), c.Shots)]})
+	})
+	if err == nil && row.outcomes.Shots > 0 {
+		row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.outcomes.Shots), time.Since(began).Seconds()
+		c.table.Rows = append(c.table.Rows, row)
 	}
-	return r.Scores().Values[metrics.Loss], nil
+	return err
 }

@@ -9,9 +9,10 @@ import (
 	"carillon"
 	"carillon/job"
 	"carillon/metrics"
+	"carillon/report"
+	"carillon/trial"
 
 	"github.com/dustin/go-humanize"
-	"github.com/jedib0t/go-pretty/v6/table"
 )
 
 // Row is one method, or a baseline to compare with.
@@ -27,14 +28,16 @@ type Row struct {
 	Trainable int       `json:"trainable_parameters"`
 	Share     float64   `json:"trainable_share"` // of all parameters, including those that the method adds
 	Quality   float64   `json:"quality"`         // the mean of Runs
-	Runs      []float64 `json:"runs"`            // the quality with each seed
-	Gap       float64   `json:"gap"`             // held-out loss minus training loss: overfitting
+	Low       float64   `json:"low,omitempty"`   // its 95 % interval, for one run
+	High      float64   `json:"high,omitempty"`
+	Runs      []float64 `json:"runs"` // the quality with each seed
+	Gap       float64   `json:"gap"`  // held-out loss minus training loss: overfitting
 
 	Unfinished bool `json:"unfinished,omitempty"` // it was still learning at its last step
 	Merges     bool `json:"merges"`               // it is an ordinary model, or can be merged into one
 
 	LearningRate float64 `json:"learning_rate,omitempty"`
-	Loss         float64 `json:"held_out_loss,omitempty"` // of the last run
+	Loss         float64 `json:"held_out_loss,omitempty"`
 
 	Steps           uint64   `json:"steps,omitempty"` // steps after which the model was evaluated
 	Seconds         float64  `json:"seconds"`         // of one run
@@ -44,8 +47,21 @@ type Row struct {
 	FileBytes       int64    `json:"file_bytes"`           // of what is saved
 	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on neutralText
 
-	plan   *carillon.Plan   // of a trained row
-	result *carillon.Result // the last evaluation
+	changes  []string         // of the recipe, for a trained row
+	outcomes *carillon.Result // of the last seed, in all folds
+}
+
+// setScore sets the quality to the mean of the seeds' scores.
+func (r *Row) setScore(seeds ...trial.Score) {
+	n := float64(len(seeds))
+	for _, s := range seeds {
+		r.Quality, r.Low, r.High, r.Loss = r.Quality+s.Value/n, r.Low+s.Low/n, r.High+s.High/n, r.Loss+s.Loss/n
+		r.Runs, r.outcomes = append(r.Runs, s.Value), s.Outcomes
+	}
+}
+
+func (r Row) score() trial.Score {
+	return trial.Score{Estimate: metrics.Estimate{Value: r.Quality, Low: r.Low, High: r.High}, Loss: r.Loss, Outcomes: r.outcomes}
 }
 
 // method returns the row's name without its settings.
@@ -73,8 +89,8 @@ type Table struct {
 	Advice         Advice   `json:"advice"`
 	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 
-	key      string // of Metric in metrics.Values; "": accuracy if higher is better, else the loss
-	labelled bool   // an example has one label, so training counts examples and not tokens
+	metric   metrics.Metric
+	labelled bool // an example has one label, so training counts examples and not tokens
 }
 
 // Best returns the trained row with the best quality, if there is one.
@@ -86,23 +102,11 @@ func (t Table) Best() (best Row, ok bool) {
 	return slices.MaxFunc(trained, t.compare), true
 }
 
-// newTable returns an empty table with the task's measure of quality.
-func newTable(task string, warnings []string) Table {
-	t := Table{Metric: "held-out loss", Warnings: warnings}
-	switch task {
-	case job.SeqCls:
-		t.Metric, t.HigherIsBetter = "accuracy", true
-	case job.MultiLabel:
-		t.Metric, t.HigherIsBetter, t.key = "micro F1", true, metrics.MicroF1
-	case job.TokenCls:
-		t.Metric, t.HigherIsBetter, t.key = "F1", true, metrics.EntityF1
-	case job.Regression:
-		t.Metric = "squared error"
-	default:
-		t.Generates = task != job.MaskedLM
+func newTable(task string, m metrics.Metric, warnings []string) Table {
+	return Table{
+		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: !job.IsLabelled(task) && task != job.MaskedLM, Warnings: warnings,
+		metric: m, labelled: job.IsLabelled(task) && task != job.TokenCls,
 	}
-	t.labelled = job.IsLabelled(task) && task != job.TokenCls
-	return t
 }
 
 // speedUnit returns the unit of Row.TokensPerSecond.
@@ -113,50 +117,48 @@ func (t Table) speedUnit() string {
 	return "tokens/s"
 }
 
-// qualityOf returns the table's measure of quality.
-func (t Table) qualityOf(s metrics.Scores) float64 {
-	if f1, ok := s.Values[t.key]; ok {
-		return f1
-	}
-	if t.HigherIsBetter { // without entities, the F1 of words is their accuracy
-		return s.Values[metrics.Accuracy]
-	}
-	return s.Values[metrics.Loss]
-}
-
-// String returns the table for people, then the warnings and the advice.
-func (t Table) String() string {
-	w, out := &strings.Builder{}, table.NewWriter()
-	out.SetOutputMirror(w)
-	out.SetStyle(table.StyleLight)
-	out.AppendHeader(table.Row{"method", "trainable", "%", t.Metric, "+-", "gap", "steps", "time", t.speedUnit(), "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"})
+// Document returns the table for people, then the warnings and the advice.
+func (t Table) Document() report.Document {
+	out := &report.Table{Texts: 1, Head: []string{"method", "trainable", "%", t.Metric, "95 % interval", "+-", "gap", "steps", "time", t.speedUnit(), "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"}}
+	advice := report.Section{Text: []string{t.Advice.Reason}, Warnings: t.Warnings}
 	for _, r := range t.Rows {
-		out.AppendRow(t.cells(r))
-	}
-	out.Render()
-	fmt.Fprintln(w, "+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on an unrelated text has grown")
-	fmt.Fprintln(w, "rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need")
-	for _, s := range t.Warnings {
-		fmt.Fprintln(w, "warning:", s)
-	}
-	if t.Advice.Reason != "" {
-		fmt.Fprintln(w, t.Advice.Reason)
+		if out.Rows = append(out.Rows, t.cells(r)); r.Failed != "" {
+			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" has failed: "+r.Failed)
+		}
 	}
 	if t.Advice.Saved != "" {
-		fmt.Fprintln(w, "It is in", t.Advice.Saved)
+		advice.Text = append(advice.Text, "It is in "+t.Advice.Saved)
 	}
 	if t.Recipe != "" {
-		fmt.Fprintln(w, "The recipe with the best settings is", t.Recipe)
+		advice.Text = append(advice.Text, "The recipe of the best trained method is "+t.Recipe)
 	}
-	return w.String()
+	return report.Document{Title: "Methods compared", Sections: []report.Section{{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}, advice}}
+}
+
+var legend = []string{
+	"+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on an unrelated text has grown",
+	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
+}
+
+// chart shows the quality of each row: the baselines pale.
+func (t Table) chart() *report.Chart {
+	c := &report.Chart{Y: t.Metric, Series: []report.Series{{Pale: true}, {}}}
+	trained, baselines := t.split()
+	for i, rows := range [][]Row{baselines, trained} {
+		for _, r := range rows {
+			c.Series[i].Points = append(c.Series[i].Points, report.Point{X: float64(len(c.Names)), Estimate: r.score().Estimate})
+			c.Names = append(c.Names, strings.NewReplacer(" of ", " of\n", "=", "=\n", " ", "\n").Replace(r.Method))
+		}
+	}
+	return c
 }
 
 // cells returns a row as text. Cells that do not apply are empty.
-func (t Table) cells(r Row) table.Row {
+func (t Table) cells(r Row) []string {
 	if r.Failed != "" {
-		return table.Row{r.Method, "", "", r.Failed}
+		return append([]string{r.Method, "", "", "failed"}, make([]string, 13)...)
 	}
-	cells := table.Row{r.Method, "", "", fmt.Sprintf("%.4f", r.Quality), "", "", "", "", "", "", "", "", "", "", "", r.Use}
+	cells := []string{r.Method, "", "", t.metric.Format(r.Quality), "", "", "", "", "", "", "", "", "", "", "", "", r.Use}
 	set := func(i int, applies bool, format string, args ...any) {
 		if applies {
 			cells[i] = fmt.Sprintf(format, args...)
@@ -164,17 +166,18 @@ func (t Table) cells(r Row) table.Row {
 	}
 	set(1, r.Trainable > 0, "%d", r.Trainable)
 	set(2, r.Share > 0, "%.3f", 100*r.Share)
-	set(4, len(r.Runs) > 1, "%.4f", r.Spread()/2)
-	set(5, r.Gap != 0, "%+.3f", r.Gap)
-	set(6, r.Steps > 0, "%d", r.Steps)
-	set(7, r.Seconds > 0, "%v", time.Duration(r.Seconds*float64(time.Second)).Round(100*time.Millisecond))
-	set(8, r.TokensPerSecond > 0, "%.0f", r.TokensPerSecond)
-	set(9, r.PeakBytes > 0, "%s", humanize.Bytes(uint64(r.PeakBytes)))
-	set(10, r.BytesPerStep > 0, "%s", humanize.Bytes(uint64(r.BytesPerStep)))
-	set(11, r.FileBytes > 0, "%s", humanize.Bytes(uint64(r.FileBytes)))
-	set(12, r.Forgetting != nil, "%+.3f", valueOrZero(r.Forgetting))
-	set(13, r.LearningRate > 0, "%.2g", r.LearningRate)
-	set(14, !r.Baseline, "%s", map[bool]string{true: "yes", false: "no"}[r.Merges])
+	set(4, r.Low < r.High, "%s to %s", t.metric.Format(r.Low), t.metric.Format(r.High))
+	set(5, len(r.Runs) > 1, "%s", t.metric.Format(r.Spread()/2))
+	set(6, r.Gap != 0, "%+.3f", r.Gap)
+	set(7, r.Steps > 0, "%d", r.Steps)
+	set(8, r.Seconds > 0, "%v", time.Duration(r.Seconds*float64(time.Second)).Round(100*time.Millisecond))
+	set(9, r.TokensPerSecond > 0, "%.0f", r.TokensPerSecond)
+	set(10, r.PeakBytes > 0, "%s", humanize.Bytes(uint64(r.PeakBytes)))
+	set(11, r.BytesPerStep > 0, "%s", humanize.Bytes(uint64(r.BytesPerStep)))
+	set(12, r.FileBytes > 0, "%s", humanize.Bytes(uint64(r.FileBytes)))
+	set(13, r.Forgetting != nil, "%+.3f", valueOrZero(r.Forgetting))
+	set(14, r.LearningRate > 0, "%.2g", r.LearningRate)
+	set(15, !r.Baseline, "%s", map[bool]string{true: "yes", false: "no"}[r.Merges])
 	return cells
 }
 

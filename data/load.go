@@ -47,6 +47,7 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 	if err := c.split(spec); err != nil {
 		return nil, err
 	}
+	c.keepShare(spec)
 	c.dropOverlap(spec.RemoveOverlap)
 	return c, nil
 }
@@ -57,13 +58,16 @@ func (c *Corpus) split(spec job.Spec) (err error) {
 	for _, s := range c.report.Sources {
 		byDate = byDate && s.Reading.Column(spec.SplitBy).Kind == guess.Date
 	}
+	if spec.NumFolds > 0 {
+		return c.holdOutFold(spec, byDate)
+	}
 	if byDate {
 		split = splitByDate
 	}
 	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
 		c.chooseSplit(split, spec)
 	} else {
-		err = split(c.examples, spec.ValSetSize, spec.Seed)
+		err = split(c.examples, spec.ValSetSize, spec.SeedOfSplit())
 	}
 	if spec.ValSetSize > 0 || c.valSetSize > 0 {
 		c.describeSplit(spec.SplitBy, byDate)
@@ -87,7 +91,7 @@ func (c *Corpus) describeSplit(by string, byDate bool) {
 // third would be missing from the training.
 func (c *Corpus) chooseSplit(split func([]schema.Example, float64, uint64) error, spec job.Spec) {
 	size, all := job.ChooseHeldOut(c.Len()), slices.Clone(c.examples)
-	if split(all, size, spec.Seed) == nil && (spec.SplitBy != "" || 3*countHeldOut(all) <= len(all)) {
+	if split(all, size, spec.SeedOfSplit()) == nil && (spec.SplitBy != "" || 3*countHeldOut(all) <= len(all)) {
 		c.examples, c.valSetSize = all, size
 	}
 }

@@ -56,7 +56,9 @@ type Report struct {
 	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
 	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
-	HeldOutHow string // what split_by has done
+	HeldOutHow string // what split_by or num_folds has done
+	Later      int    // examples that are newer than the held-out fold, and not used
+	NotInShare int    // training examples beyond train_share
 
 	Duplicates                   int // examples that repeat an earlier one of the same split
 	DuplicatesDropped            bool
@@ -78,13 +80,8 @@ type LabelCount struct {
 
 // RareClass returns the class of seq_cls with the fewest training examples, if it is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
-	present := slices.DeleteFunc(slices.Clone(r.Labels), func(l LabelCount) bool { return l.Train == 0 })
-	if r.Task != job.SeqCls || len(present) == 0 {
-		return "", false
-	}
-	bySize := func(a, b LabelCount) int { return a.Train - b.Train }
-	least := slices.MinFunc(present, bySize)
-	return least.Name, job.IsRare(least.Train, slices.MaxFunc(present, bySize).Train)
+	few, many := r.extremes()
+	return few.Name, r.Task == job.SeqCls && job.IsRare(few.Train, many.Train)
 }
 
 // Source is one data set of the recipe.
@@ -131,6 +128,8 @@ func (r Report) lines() [][2]string {
 	return [][2]string{
 		{"training", r.trainingLine()},
 		{"held out", strings.TrimSuffix(r.heldOutLine()+"; "+r.HeldOutHow, "; ")},
+		{"later", countedIfAny(r.Later, "example", "newer than the held-out fold, and not used")},
+		{"share", countedIfAny(r.NotInShare, "training example", "beyond train_share, and not used")},
 		{"labels", r.labelsLine()},
 		{"values", r.valuesLine()},
 		{"too long", r.tooLongLine()},

@@ -103,7 +103,7 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 // checkUnusedSplitKeys is checkUnusedKeys for keys about the validation split.
 func checkUnusedSplitKeys(spec job.Spec) error {
 	switch {
-	case spec.ValSetSize > 0:
+	case spec.ValSetSize > 0 || spec.NumFolds > 0:
 		return nil
 	case spec.SplitBy != "":
 		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", spec.SplitBy)
@@ -155,7 +155,9 @@ func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 		}
 	}
 	for _, label := range sortedLabels(heldOut) {
-		if counts[label] == 0 {
+		if counts[label] == 0 && spec.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
+			counts[label] = 0
+		} else if counts[label] == 0 {
 			return spec, fmt.Errorf("%s: label %q is only in the held-out data; the training examples have %s", heldOut[label], label, quoteNames(sortedLabels(counts)))
 		}
 	}
@@ -190,10 +192,10 @@ func resolveClassWeights(spec job.Spec, counts map[string]int) (job.Spec, error)
 		n += c
 	}
 	for _, label := range spec.Labels {
-		if counts[label] == 0 {
+		if counts[label] == 0 && spec.NumFolds == 0 {
 			return spec, fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
 		}
-		spec.ClassWeights = append(spec.ClassWeights, float64(n)/float64(len(spec.Labels)*counts[label]))
+		spec.ClassWeights = append(spec.ClassWeights, float64(n)/float64(len(spec.Labels)*max(1, counts[label])))
 	}
 	return spec, nil
 }

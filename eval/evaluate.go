@@ -27,6 +27,14 @@ type Options struct {
 	Shots []schema.Example
 }
 
+// For returns the options with answers if a metric needs them: to so many prompts, or with 0 or less to all.
+func (o Options) For(m metrics.Metric, answers int) Options {
+	if m.OfAnswers {
+		o.Answers = cmp.Or(max(0, answers), AllAnswers)
+	}
+	return o
+}
+
 // AllAnswers is the value of Options.Answers that answers every prompt.
 const AllAnswers = math.MaxInt
 

@@ -20,10 +20,16 @@ const (
 	unbounded = math.MaxInt32
 )
 
+// MaxFolds is the largest num_folds.
+const MaxFolds = 100
+
 // bounds returns the ranges of the Spec's own numbers, in its order.
 func (s Spec) bounds() []bound {
 	b := []bound{
 		{"val_set_size", s.ValSetSize, 0, unbounded, false, false},
+		{"num_folds", float64(s.NumFolds), 0, MaxFolds, false, false},
+		{"fold", float64(s.Fold), 0, MaxFolds, false, false},
+		{"train_share", s.TrainShare, 0, 1, false, false},
 		{"sequence_len", float64(s.SequenceLen), 2, maxTokens, false, false},
 		{"max_target_length", float64(s.MaxTargetLength), 0, maxTokens, false, false},
 		{"token_dropout", s.TokenDropout, 0, 1, false, true},

@@ -28,7 +28,7 @@ func (o *Auto) close(key string) {
 		o.Epochs, o.Batch, o.EvalSteps = false, false, false
 	case "lanes", "micro_batch_size":
 		o.Batch = false
-	case "val_set_size", "test_datasets":
+	case "val_set_size", "test_datasets", "num_folds":
 		o.HeldOut = false
 	case "eval_steps":
 		o.EvalSteps = false

@@ -22,6 +22,9 @@ var keysOutsideIdentity = []string{
 	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads", "metric_for_best_model", "pause_after",
 }
 
+// IsInIdentity reports whether a key of a recipe can change the trained weights.
+func IsInIdentity(key string) bool { return !slices.Contains(keysOutsideIdentity, key) }
+
 // Identity returns the hash that names a job: two jobs with the same identity train the same
 // weights. It is the SHA-256 of the canonical JSON (sorted keys, shortest numbers) of all
 // keys that can change the weights. The hashes of base model, data and initial adapter

@@ -1,6 +1,9 @@
 package job
 
-import "hash/fnv"
+import (
+	"cmp"
+	"hash/fnv"
+)
 
 // RandomKey is the key of a counter-based random number generator. Every random number of a
 // job (order of examples, dropout masks, rounding, initial values) is a function of a key
@@ -29,7 +32,12 @@ const (
 
 	ForMasking        Purpose = 11 // which tokens are masked, and what replaces them: (position)
 	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
+
+	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 )
+
+// SeedOfSplit returns the seed that decides which examples are held out.
+func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }
 
 // NewRandomKey returns the key for a seed, a purpose and the place of use, such as step and
 // lane.

@@ -36,6 +36,17 @@ type Spec struct {
 	// training and validation. If it has dates, the newest records are held out. Default: none,
 	// records are drawn at random, from each class its share.
 	SplitBy string `json:"split_by,omitempty" yaml:"split_by"`
+	// SplitSeed is the random seed of the split, the folds and TrainShare. Set it to change Seed, and keep the same
+	// held-out examples. Default: Seed.
+	SplitSeed *uint64 `json:"split_seed,omitempty" yaml:"split_seed"`
+	// NumFolds divides the examples into so many [folds](difficulties/little-data.md), instead of ValSetSize. It follows SplitBy. The flag
+	// `--folds` sets it, and trains a job for each Fold. Default: 0, none.
+	NumFolds int `json:"num_folds,omitempty" yaml:"num_folds"`
+	// Fold is the fold that is held out, from 1 to NumFolds. Default: 0, none.
+	Fold int `json:"fold,omitempty" yaml:"fold"`
+	// TrainShare is the share of the training examples to train on, up to 1: whole groups, and from each class its share. A
+	// smaller share is a part of each larger one. The flag `--shares` sets it. Default: 0, all.
+	TrainShare float64 `json:"train_share,omitempty" yaml:"train_share"`
 	// Baseline is a column with another prediction, such as that of the system in use. It is scored
 	// beside the model, and is not trained on. Default: none.
 	Baseline string `json:"baseline,omitempty" yaml:"baseline"`

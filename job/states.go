@@ -28,7 +28,7 @@ func (s Spec) CheckChosen() error {
 
 // hasHeldOut reports whether the recipe asks for validation data.
 func (s Spec) hasHeldOut() bool {
-	return s.ValSetSize > 0 || len(s.TestDatasets) > 0
+	return s.ValSetSize > 0 || len(s.TestDatasets) > 0 || s.NumFolds > 0
 }
 
 // StopsEarly reports whether the job ends after since evaluations without a better one.

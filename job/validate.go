@@ -212,6 +212,10 @@ func (s Spec) checkTogether() *keyError {
 		return &keyError{"warmup_steps", fmt.Sprintf("%d with max_steps %d; want the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps)}
 	case s.ValSetSize >= 1 && s.ValSetSize != math.Trunc(s.ValSetSize):
 		return &keyError{"val_set_size", fmt.Sprintf("%v; want a share below 1 or a whole number of examples", s.ValSetSize)}
+	case s.NumFolds == 1 || s.Fold > s.NumFolds || s.NumFolds > 0 && s.Fold == 0:
+		return &keyError{"fold", fmt.Sprintf("%d with num_folds %d; want two folds or more, and the number of one of them, from 1", s.Fold, s.NumFolds)}
+	case s.NumFolds > 0 && (s.ValSetSize > 0 || len(s.TestDatasets) > 0):
+		return &keyError{"num_folds", fmt.Sprintf("%d together with val_set_size or test_datasets; want only one way to hold out examples", s.NumFolds)}
 	case s.MaxTargetLength > 0 && s.TaskType != "" && s.TaskType != Seq2SeqLM:
 		return &keyError{"max_target_length", fmt.Sprintf("%d with task_type %s; only %s has a separate length for targets", s.MaxTargetLength, s.TaskType, Seq2SeqLM)}
 	case s.SamplePacking && s.TaskType != "" && s.TaskType != CausalLM:

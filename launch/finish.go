@@ -104,24 +104,13 @@ const (
 func (t *training) evalOptions() eval.Options {
 	switch {
 	case t.plan.Metric().OfAnswers:
-		return t.optionsFor(t.plan.Metric())
+		return eval.Options{}.For(t.plan.Metric(), t.Answers)
 	case t.OnResult != nil:
 		return eval.Options{}
 	case t.Answers == 0: // a glance: too few and too short to be scored
 		return eval.Options{Answers: 3, MaxNewTokens: min(64, t.spec.Input.AnswerLength)}
 	}
 	return eval.Options{Answers: t.Answers}
-}
-
-// optionsFor returns the least that an evaluation must do to have a metric.
-func (t *training) optionsFor(m metrics.Metric) eval.Options {
-	switch {
-	case !m.OfAnswers:
-		return eval.Options{}
-	case t.Answers > 0:
-		return eval.Options{Answers: t.Answers}
-	}
-	return eval.Options{Answers: eval.AllAnswers}
 }
 
 func (t *training) score(ctx context.Context, m *eval.Model, d *eval.Data) error {

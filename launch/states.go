@@ -63,7 +63,7 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
 		err := t.withState(ctx, state, func(m *eval.Model) error {
-			result, err := m.EvaluateData(ctx, d, t.optionsFor(metric))
+			result, err := m.EvaluateData(ctx, d, eval.Options{}.For(metric, t.Answers))
 			if err == nil {
 				choice.States = append(choice.States, run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)})
 			}

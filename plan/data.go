@@ -115,6 +115,14 @@ func (p *Plan) HasData() bool { return p.tokenized != nil }
 // Report describes the data. It needs HasData.
 func (p *Plan) Report() data.Report { return p.tokenized.Report }
 
+// Steps returns the number of the job's steps; 0 for a method that makes none. It needs HasData.
+func (p *Plan) Steps() uint64 {
+	if job.MethodNamed(p.Spec.Method).Fitted {
+		return 0
+	}
+	return p.Spec.TotalSteps(p.Report().Train)
+}
+
 // Preview returns the first n rows as the model will see them; the last one is held out, if any is. It needs HasData.
 func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
 

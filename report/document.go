@@ -41,6 +41,20 @@ type Table struct {
 // IsText reports whether a column has words.
 func (t *Table) IsText(column int) bool { return column < t.Texts }
 
+// WithoutEmptyColumns returns the table without the columns of numbers that no row fills.
+func (t Table) WithoutEmptyColumns() *Table {
+	for i := len(t.Head) - 1; i >= t.Texts; i-- {
+		if slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
+			continue
+		}
+		t.Head, t.Rows = slices.Concat(t.Head[:i], t.Head[i+1:]), slices.Clone(t.Rows)
+		for k, row := range t.Rows {
+			t.Rows[k] = slices.Concat(row[:i], row[i+1:])
+		}
+	}
+	return &t
+}
+
 // maxCell is the widest cell of a terminal's table; longer ones are wrapped.
 const maxCell = 60
 

@@ -21,7 +21,6 @@ import (
 	"html/template"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"carillon/internal/bounded"
@@ -77,7 +76,7 @@ func page(r *run.Run, svg []byte) ([]byte, error) {
 		"Took": time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
-		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat([]string{Headline(*s)}, details(*s), remarks(*s))
+		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), Sentences(*s)
 	}
 	if s := r.BaseScores; s != nil {
 		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)

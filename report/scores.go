@@ -151,6 +151,11 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	return append(lines, details(s)...)
 }
 
+// Sentences returns all scores in words, and what they leave out.
+func Sentences(s metrics.Scores) []string {
+	return slices.Concat([]string{Headline(s)}, details(s), remarks(s))
+}
+
 // Groups returns a line for each value of a field.
 func Groups(field string, byValue map[string]metrics.Scores) (lines []string) {
 	values, width := slices.Sorted(maps.Keys(byValue)), 0

@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"encoding/json"
-	"fmt"
 	"strings"
 
 	"carillon"
 	"carillon/compare"
 	"carillon/job"
-	"carillon/run"
+	"carillon/trial"
 
 	"github.com/spf13/cobra"
 )
@@ -18,9 +16,8 @@ type compareFlags struct {
 	envFlags
 	recipeFlags
 	compare.Config
-	cluster     clusterFlags
-	methods     string
-	json, force bool
+	trials  trialFlags
+	methods string
 }
 
 func compareCommand() *cobra.Command {
@@ -44,8 +41,11 @@ learning rate. Data, steps, batch size and seed are the recipe's for all. --set 
 changes a setting for all methods, --set method:key=value for one, and several numbers, as in
 --set lora:learning_rate=1e-4,1e-3,1e-2, train that method with each.
 
-The output directory keeps the table, all trained models, and best.yaml: the recipe with the
-best method and settings.
+--metric names the score that decides. With little data, --folds 5 scores each row on all
+records, by cross-validation.
+
+The output directory keeps the table, also as report.html, all trained models, and best.yaml:
+the recipe with the best method and settings.
 
 With load_best_model_at_end, each method is scored with its best checkpoint. That checkpoint
 was chosen on the same held-out data, so the scores are slightly optimistic.`,
@@ -57,16 +57,12 @@ was chosen on the same held-out data, so the scores are slightly optimistic.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.methods, "methods", "all", "methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
 	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's, and the numbers after it")
-	flags.DurationVar(&f.Budget, "budget", 0, "time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
+	flags.DurationVar(&f.TimeLimit, "budget", 0, "time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
 	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
-	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
-	flags.BoolVar(&f.force, "force", false, "also train methods that are predicted not to fit into memory")
-	flags.StringVar(&f.Out, "out", "", "output directory (default: the recipe's output_dir followed by -compare, and a number if that exists)")
 	f.recipeFlags.add(cmd)
 	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
 	f.envFlags.add(cmd)
-	f.cluster.add(cmd)
-	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
+	f.trials.add(cmd, "the recipe's output_dir followed by -compare, and a number if that exists")
 	return cmd
 }
 
@@ -74,34 +70,11 @@ func (f compareFlags) run(cmd *cobra.Command, file string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
 	}
-	if f.Runner = (carillon.Local{Force: f.force}); cmd.Flags().Changed("coordinators") {
-		c, err := f.cluster.dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		f.Runner = carillon.Cluster{Client: c}
-	}
-	table, err := f.compare(cmd, file)
-	switch {
-	case err != nil:
-		return err
-	case f.json:
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(table)
-	}
-	_, err = fmt.Fprint(cmd.OutOrStdout(), table)
-	return err
-}
-
-func (f compareFlags) compare(cmd *cobra.Command, file string) (compare.Table, error) {
-	env, v := f.env(cmd)
-	defer v.end()
-	p, err := f.newPlan(cmd, env, file)
-	if err != nil {
-		return compare.Table{}, err
-	}
-	p.Announce(run.Env(env))
-	return compare.Run(cmd.Context(), env, p, f.Config)
+	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file, func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
+		cfg.TimeLimit = f.TimeLimit
+		f.Config.Config = cfg
+		return compare.Run(cmd.Context(), env, p, f.Config)
+	})
 }
 
 // parse checks the flags, and converts them.

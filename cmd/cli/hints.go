@@ -14,6 +14,7 @@ import (
 	"carillon/internal/xlaplugin"
 	"carillon/model/export"
 	"carillon/run"
+	"carillon/trial"
 )
 
 // hints name the flag or the command that mends an error. Libraries name neither, because a program has none.
@@ -22,6 +23,7 @@ var hints = []struct {
 	text string
 }{
 	{is(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{is(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
 	{is(carillon.ErrDirInUse), "--out names another"},
 	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
 	{is(carillon.ErrStillRunning), "carillon status shows its progress, and carillon cancel ends it"},

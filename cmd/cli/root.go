@@ -78,7 +78,7 @@ func Carillon() *cobra.Command {
 			cmd.AddCommand(c)
 		}
 	}
-	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), demoCommand())
+	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), sweepCommand(), demoCommand())
 	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand())
 	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())

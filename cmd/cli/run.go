@@ -26,9 +26,10 @@ import (
 type runFlags struct {
 	envFlags
 	recipeFlags
-	name, out, store string
-	answers          int
-	json, resume     bool
+	name, out, store, metric string
+	keepsLast                bool // --metric does not choose among the states
+	answers                  int
+	json, resume             bool
 }
 
 func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
@@ -39,6 +40,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
 	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
+	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
 	if inCluster {
 		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
 		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"
@@ -52,7 +54,10 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store)...)
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric)...)
+	}
+	if err == nil && f.metric != "" && !f.keepsLast && !job.MethodNamed(recipe.Spec().Method).Fitted {
+		recipe, err = recipe.With("load_best_model_at_end=true")
 	}
 	switch recipe.Name = cmp.Or(job.ID(f.name), recipe.Name); {
 	case err != nil:
@@ -82,21 +87,30 @@ func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Reci
 
 // train trains a plan, and prints the result.
 func (f runFlags) train(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) error {
+	r, err := f.trainOnly(cmd, env, v, p, runner)
+	return f.printRun(cmd, r, p.Spec, err)
+}
+
+func (f runFlags) trainOnly(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) (*carillon.Run, error) {
 	o := carillon.TrainOptions{Runner: runner, Answers: f.answers}
 	if cmd.Flags().Changed("answers") && f.answers == 0 {
 		o.Answers = -1
 	}
 	p.Announce(run.Env(env))
 	v.every = uint64(p.Spec.LoggingSteps)
-	r, err := env.Train(cmd.Context(), p, o)
-	v.end()
+	defer v.end()
+	return env.Train(cmd.Context(), p, o)
+}
+
+// printRun prints what Train has returned, and returns its error.
+func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, spec job.Spec, err error) error {
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
-		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, p.Spec, "-longer", longer.Set))
+		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, spec, "-longer", longer.Set))
 	}
 	if r == nil || err != nil && r.State != run.Finished && (r.State != run.Stopped || errors.Is(err, context.Canceled)) {
 		return err
 	}
-	return cmp.Or(f.print(cmd, r, p.Spec), err)
+	return cmp.Or(f.print(cmd, r, spec), err)
 }
 
 func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err error) {
@@ -164,7 +178,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

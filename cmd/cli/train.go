@@ -10,15 +10,16 @@ import (
 
 	"carillon"
 	"carillon/cluster/spot"
-	"carillon/compare"
 	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/run"
+	"carillon/sweep"
 )
 
 // trainFlags are the flags of train.
 type trainFlags struct {
 	runFlags
+	study          studyFlags
 	local          carillon.Local
 	drill, spot    string
 	nodes          int
@@ -54,6 +55,11 @@ fail. --drill rehearses such failures:
 This kills node n2 during step 7 and the leading coordinator during step 9, and lets a
 new node n4 join after step 12.
 
+With little data, --folds 5 also trains five times more, so that each record is predicted by a
+model that has not seen it: that gives a better score, and the likely wrong labels. --shares
+0.25,0.5,1 draws a learning curve, which shows whether more data would help. Neither changes
+the result; --metric then only names their score.
+
 Method "feature" needs no nodes. This process runs each example once through the frozen base
 model, caches the vectors in the store's folder "features", and trains a classifier or a new
 output layer on them.`,
@@ -61,6 +67,7 @@ output layer on them.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.add(cmd, false)
+	f.study.add(cmd)
 	flags := cmd.Flags()
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes (default: the recipe's nodes, or 1)")
 	flags.IntVar(&f.local.Coordinators, "coordinators", 0, "number of coordinator processes: 1 or 3 (default: 1, or 3 with --drill)")
@@ -87,13 +94,15 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	defer stop(nil)
 	p, err := f.plan(cmd, env, arg, f.local)
 	if err == nil && f.findLR {
-		p, err = compare.BestRate(cmd.Context(), env, p, f.local)
+		p, err = sweep.BestRate(cmd.Context(), env, p, f.local)
 	}
 	switch {
 	case err != nil:
 		return err
 	case f.dryRun:
 		return f.printMemory(cmd, env, v, p)
+	case f.study.wanted():
+		return f.trainAndStudy(cmd, env, v, p)
 	}
 	return f.train(cmd, env, v, p, f.local)
 }
@@ -113,7 +122,9 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	case changed("nodes"):
 		f.set = append(f.set, "nodes="+strconv.Itoa(f.nodes))
 	}
-	return nil
+	err = f.study.parse(cmd)
+	f.keepsLast = f.study.wanted() // a fold that chooses its state would flatter its score
+	return err
 }
 
 // watchSpotNotices ends the command's context when the cloud takes this machine away.

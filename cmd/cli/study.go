@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/report"
+	"carillon/trial"
+)
+
+// studyFlags are the flags of train that ask what the data gives.
+type studyFlags struct {
+	folds  int
+	list   string
+	shares []float64
+}
+
+func (f *studyFlags) add(cmd *cobra.Command) {
+	foldsFlag(cmd, &f.folds)
+	cmd.Flags().StringVar(&f.list, "shares", "", "draw a learning curve: also train on these `shares` of the data, such as 0.25,0.5,1")
+}
+
+func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
+	if cmd.Flags().Changed("shares") {
+		if f.shares, err = trial.ParseShares(f.list); err != nil {
+			return usage(cmd, "--shares %v", err)
+		}
+	}
+	return checkFolds(cmd, f.folds)
+}
+
+func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
+
+// trainAndStudy trains a plan, and then its folds and shares.
+func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
+	series, err := trial.OpenStudy(cmd.Context(), env, p, trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers}, f.study.shares)
+	if err != nil {
+		return err
+	}
+	r, err := f.trainOnly(cmd, env, v, p, f.local)
+	if err != nil {
+		return f.printRun(cmd, r, p.Spec, err)
+	}
+	study, err := series.Study(cmd.Context(), r, f.study.shares)
+	if v.end(); f.json && err == nil {
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
+			*carillon.Run
+			Study *trial.Study `json:"study"`
+		}{r, study})
+	}
+	if printErr := f.print(cmd, r, p.Spec); err != nil || printErr != nil {
+		return sayHowToContinue(cmd, cmp.Or(err, printErr))
+	}
+	_, err = fmt.Fprint(cmd.OutOrStdout(), "\n", study.Document())
+	cmd.PrintErrln("with pictures:", filepath.Join(study.Dir, report.PageFile))
+	return err
+}

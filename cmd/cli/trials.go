@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/internal/subprocess"
+	"carillon/job"
+	"carillon/run"
+	"carillon/trial"
+)
+
+func metricFlag(cmd *cobra.Command, metric *string, decides string) {
+	cmd.Flags().StringVar(metric, "metric", "", "the `score` that "+decides+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
+}
+
+func foldsFlag(cmd *cobra.Command, folds *int) {
+	cmd.Flags().IntVar(folds, "folds", 0, "cross-validate with this `number` of folds, such as 5; they follow split_by")
+}
+
+func checkFolds(cmd *cobra.Command, folds int) error {
+	if cmd.Flags().Changed("folds") && (folds < 2 || folds > job.MaxFolds) {
+		return usage(cmd, "--folds %d: want a number from 2 to %d", folds, job.MaxFolds)
+	}
+	return nil
+}
+
+// trialFlags are the flags of commands that train a recipe many times.
+type trialFlags struct {
+	trial.Config
+	cluster       clusterFlags
+	local         carillon.Local
+	metric, drill string
+	nodes         int
+	json          bool
+}
+
+func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
+	flags := cmd.Flags()
+	metricFlag(cmd, &f.metric, "decides")
+	foldsFlag(cmd, &f.Folds)
+	flags.IntVar(&f.Answers, "answers", 0, "`number` of held-out prompts to answer, for a score such as rougeL (default: all)")
+	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+usualDir+")")
+	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
+	flags.BoolVar(&f.local.Force, "force", false, "also train what is predicted not to fit into memory")
+	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes on this machine (default: the recipe's nodes, or 1)")
+	flags.StringVar(&f.drill, "drill", "", "failures to rehearse in each run on this machine, such as kill=n2@7")
+	f.cluster.add(cmd)
+	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
+}
+
+// run plans a recipe, lets try train its trials, and prints the table.
+func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file string, try func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error)) (err error) {
+	subprocess.SurviveClosedOutput()
+	if r.set, err = f.parse(cmd, r.set); err != nil {
+		return err
+	}
+	if f.Runner = f.local; cmd.Flags().Changed("coordinators") {
+		c, err := f.cluster.dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		f.Runner = carillon.Cluster{Client: c}
+	}
+	env, v := e.env(cmd)
+	defer v.end()
+	p, err := r.newPlan(cmd, env, file)
+	if err != nil {
+		return err
+	}
+	p.Announce(run.Env(env))
+	table, err := try(env, p, f.Config)
+	if v.end(); err != nil {
+		return sayHowToContinue(cmd, err)
+	}
+	return printTable(cmd, table, f.json)
+}
+
+// parse checks the flags, and adds the keys that they stand for to the changes of the recipe.
+func (f *trialFlags) parse(cmd *cobra.Command, set []string) (_ []string, err error) {
+	changed := cmd.Flags().Changed
+	switch f.local.Drills, err = job.ParseDrills(f.drill); {
+	case err != nil:
+		return nil, usage(cmd, "--drill: %v", err)
+	case changed("coordinators") && (changed("nodes") || changed("drill")):
+		return nil, usage(cmd, "--nodes and --drill are for this machine: leave them out, or --coordinators")
+	case changed("nodes"):
+		set = append(set, "nodes="+strconv.Itoa(f.nodes))
+	}
+	return append(set, keysOf("metric_for_best_model", f.metric)...), checkFolds(cmd, f.Folds)
+}
+
+// sayHowToContinue returns the error that has ended a series of trials.
+func sayHowToContinue(cmd *cobra.Command, err error) error {
+	if cmd.Context().Err() == nil {
+		return err
+	}
+	if cmd.Flags().Lookup("resume") == nil {
+		return cmd.Context().Err()
+	}
+	cmd.PrintErrln("stopped; the same command with --resume continues")
+	return carillon.ErrStopped
+}
+
+func printTable(cmd *cobra.Command, t trial.Table, asJSON bool) error {
+	if asJSON {
+		return json.NewEncoder(cmd.OutOrStdout()).Encode(t)
+	}
+	_, err := fmt.Fprint(cmd.OutOrStdout(), t.Document())
+	return err
+}

@@ -1,0 +1,146 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// holdOutFold holds out one of num_folds folds. No group is divided. With dates, the folds follow each other in time,
+// after a first part that is only trained on, and the examples after the fold are removed: a model must not learn from
+// the future.
+func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
+	groups, divide, parts := c.trainingGroups(), stratifiedFolds, spec.NumFolds
+	if byDate {
+		divide, parts = foldsInTime, parts+1
+	}
+	if len(groups.members) < parts {
+		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: want fewer folds", spec.NumFolds, plural(len(groups.members), "group"), parts)
+	}
+	foldOf := divide(groups, spec)
+	for i, x := range c.examples {
+		c.examples[i].HeldOut = foldOf[groupName(x)] == spec.Fold
+	}
+	c.countAndDrop(true, &c.report.Later, func(x schema.Example) bool { return byDate && foldOf[groupName(x)] > spec.Fold })
+	c.describeSplit(spec.SplitBy, byDate)
+	c.report.HeldOutHow = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, c.report.HeldOutHow), ", ")
+	return nil
+}
+
+// groups are examples that stay together.
+type groups struct {
+	examples []schema.Example
+	members  map[string][]int // indexes of examples, by groupName
+}
+
+func (c *Corpus) trainingGroups() groups {
+	g := groups{c.examples, map[string][]int{}}
+	for i, x := range c.examples {
+		if !x.HeldOut {
+			g.members[groupName(x)] = append(g.members[groupName(x)], i)
+		}
+	}
+	return g
+}
+
+// classes counts the examples of each class in a group. Data without classes has one.
+func (g groups) classes(name string) map[string]int {
+	counts := map[string]int{}
+	for _, i := range g.members[name] {
+		counts[g.examples[i].Label]++
+	}
+	return counts
+}
+
+// sizes counts the examples of each class in all groups, and in all classes.
+func (g groups) sizes() (byClass map[string]int, all int) {
+	byClass = map[string]int{}
+	for _, members := range g.members {
+		for _, i := range members {
+			byClass[g.examples[i].Label]++
+		}
+		all += len(members)
+	}
+	return byClass, all
+}
+
+// stratifiedFolds returns the fold of each group, from 1. Each group, the largest first, joins the fold that has the
+// smallest share of its classes so far, as in scikit-learn's StratifiedGroupKFold.
+func stratifiedFolds(g groups, spec job.Spec) map[string]int {
+	order, foldOf := shuffledGroups(g.members, spec.SeedOfSplit()), map[string]int{}
+	slices.SortStableFunc(order, func(a, b string) int { return len(g.members[b]) - len(g.members[a]) })
+	sizes, _ := g.sizes()
+	folds := make([]*foldSize, spec.NumFolds)
+	for i := range folds {
+		folds[i] = &foldSize{number: i + 1, classes: map[string]int{}}
+	}
+	for _, name := range order {
+		classes := g.classes(name)
+		f := slices.MinFunc(folds, func(a, b *foldSize) int {
+			return cmp.Or(cmp.Compare(a.crowding(classes, sizes), b.crowding(classes, sizes)), a.size-b.size)
+		})
+		f.add(classes)
+		foldOf[name] = f.number
+	}
+	return foldOf
+}
+
+// foldSize counts the examples of a fold.
+type foldSize struct {
+	number, size int
+	classes      map[string]int
+}
+
+func (f *foldSize) add(classes map[string]int) {
+	for class, n := range classes {
+		f.classes[class], f.size = f.classes[class]+n, f.size+n
+	}
+}
+
+// crowding returns what a group would add to the sum of the fold's squared shares of the classes, apart from what is
+// equal for all folds.
+func (f *foldSize) crowding(group, sizes map[string]int) (sum float64) {
+	for _, class := range slices.Sorted(maps.Keys(group)) {
+		sum += float64(group[class]*f.classes[class]) / float64(sizes[class]*sizes[class])
+	}
+	return sum
+}
+
+// foldsInTime returns the fold of each date. The oldest have 0. All folds have about as many examples, and at least one
+// date (scikit-learn's TimeSeriesSplit, for whole dates).
+func foldsInTime(g groups, spec job.Spec) map[string]int {
+	dates, foldOf := slices.Sorted(maps.Keys(g.members)), map[string]int{}
+	_, all := g.sizes()
+	fold, before := 0, 0
+	for i, date := range dates {
+		isDue, isNeeded := before*(spec.NumFolds+1) >= (fold+1)*all, len(dates)-i == spec.NumFolds-fold
+		if isDue || isNeeded {
+			fold++
+		}
+		foldOf[date], before = fold, before+len(g.members[date])
+	}
+	return foldOf
+}
+
+// keepShare removes the training examples beyond train_share. It takes groups in a random order, for as long as one of
+// their classes lacks its share, so a smaller share is a part of each larger one, and no class is lost.
+func (c *Corpus) keepShare(spec job.Spec) {
+	if spec.TrainShare == 0 || spec.TrainShare == 1 {
+		return
+	}
+	g, kept, earlier := c.trainingGroups(), map[string]bool{}, map[string]int{}
+	sizes, _ := g.sizes()
+	for _, name := range shuffledGroups(g.members, ^spec.SeedOfSplit()) { // another order than that of the split
+		for class, n := range g.classes(name) {
+			kept[name] = kept[name] || float64(earlier[class]) < math.Ceil(spec.TrainShare*float64(sizes[class]))
+			earlier[class] += n
+		}
+	}
+	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.HeldOut && !kept[groupName(x)] })
+}

@@ -1,0 +1,193 @@
+// Package trial trains variants of one recipe, and scores them on the same held-out examples. Folds, learning curves,
+// comparisons of methods and sweeps are lists of trials.
+//
+// # How
+//
+// A trial is the recipe with some keys changed, so it is an ordinary job with its own run: it has the bits of that recipe
+// trained alone, on any Runner. With folds it is one job for each fold. A trial can pause after a share of its steps,
+// and go on later.
+//
+// # Failure
+//
+// A Series that was interrupted is opened again with Resume. Its finished runs are only evaluated, and the others
+// continue from their checkpoints. IsBadSetting tells the errors that the trial would have anywhere from those of a machine.
+//
+// # Who decides
+//
+// The caller chooses the trials, and the plan the metric.
+package trial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon"
+	"carillon/allreduce"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/run"
+)
+
+// Trial is a variant of a recipe.
+type Trial struct {
+	Name    string   // its folder
+	Changes []string // key=value
+	Until   float64  // the share of its steps after which it pauses; 0: it does not
+}
+
+// Result is a trial that has ended or paused.
+type Result struct {
+	Score
+	Plan  *carillon.Plan  // of the first fold
+	Steps uint64          // of the whole trial, in all folds
+	Runs  []*carillon.Run // one for each fold
+}
+
+// Paused reports whether the trial has steps left.
+func (r Result) Paused() bool {
+	return slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.State == run.Paused })
+}
+
+// IsBadSetting reports whether an error of Run follows from the trial's settings: they do not fit the data or the model,
+// or the training diverges.
+func IsBadSetting(err error) bool {
+	_, refused := errors.AsType[planError](err)
+	return refused || err != nil && strings.Contains(err.Error(), allreduce.ErrNotFinite.Error()) // a node's error comes as text
+}
+
+type planError struct{ error }
+
+func (e planError) Unwrap() error { return e.error }
+
+// Run trains a trial, or continues it, and scores it.
+func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
+	r.Score, err = s.Measure(ctx, t, func(p *carillon.Plan) (*carillon.Result, error) {
+		s.Note(describe(t, p.Spec))
+		ended, outcomes, err := s.train(ctx, p, t.Until)
+		r.Plan, r.Steps, r.Runs = cmp.Or(r.Plan, p), r.Steps+p.Steps(), append(r.Runs, ended)
+		return outcomes, err
+	})
+	return r, err
+}
+
+func describe(t Trial, spec job.Spec) string {
+	text := t.Name
+	if spec.NumFolds > 0 {
+		text += fmt.Sprintf(", fold %d of %d", spec.Fold, spec.NumFolds)
+	}
+	return strings.TrimPrefix(text, ", ")
+}
+
+// Measure scores anything on the held-out examples of a trial: evaluate gets the plan of each fold.
+func (s *Series) Measure(ctx context.Context, t Trial, evaluate func(*carillon.Plan) (*carillon.Result, error)) (Score, error) {
+	var folds []*carillon.Result
+	for fold := min(1, s.Folds); fold <= s.Folds; fold++ {
+		p, err := s.planOf(ctx, t, fold)
+		if err != nil {
+			return Score{}, err
+		}
+		outcomes, err := evaluate(p)
+		if err != nil {
+			return Score{}, err
+		}
+		folds = append(folds, outcomes)
+	}
+	return scoreOf(s.Metric, folds)
+}
+
+// Folder returns the folder of one fold of a trial in its series, or with 0 that of the trial.
+func Folder(trial string, fold int) string {
+	if fold == 0 {
+		return trial
+	}
+	return filepath.Join(trial, fmt.Sprint("fold-", fold))
+}
+
+// planOf plans one fold of a trial, or with 0 a trial without folds.
+func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan, error) {
+	changes := slices.Concat(s.common, t.Changes)
+	if fold > 0 {
+		changes = append(changes, fmt.Sprint("fold=", fold))
+	}
+	recipe, err := s.recipe(Folder(t.Name, fold), changes)
+	if err != nil {
+		return nil, planError{err}
+	}
+	p, err := s.env.Plan(ctx, recipe)
+	if _, isBad := errors.AsType[*carillon.InputError](err); isBad && ctx.Err() == nil {
+		return nil, planError{err}
+	}
+	return p, err
+}
+
+// train trains one job for a share of its steps, and evaluates it.
+func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r *carillon.Run, outcomes *carillon.Result, err error) {
+	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
+	if p.Resume = err == nil; p.Resume && earlier.State == run.Finished && earlier.Scores != nil {
+		outcomes, err = s.Evaluate(ctx, p, earlier.Export, eval.Options{})
+		return earlier, outcomes, err
+	}
+	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
+	o.Runner = s.runnerFor(p, cmp.Or(earlier, &carillon.Run{}).Steps, o.PauseAfter)
+	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error { outcomes = r; return nil }
+	limited, cancel := s.withTimeLimit(ctx)
+	defer cancel()
+	switch r, err = s.env.Train(limited, p, o); {
+	case err != nil && ctx.Err() == nil && limited.Err() != nil:
+		err = fmt.Errorf("no step was made within the budget of %v", s.TimeLimit)
+	case err == nil && outcomes == nil && p.Report().HeldOut > 0:
+		err = cmp.Or(ctx.Err(), fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated))
+	}
+	return r, outcomes, err
+}
+
+// pauseOf returns the step after a share of a plan's steps, or 0 if that is the last one.
+func pauseOf(p *carillon.Plan, share float64) uint64 {
+	if step := max(1, uint64(share*float64(p.Steps()))); share > 0 && step < p.Steps() {
+		return step
+	}
+	return 0
+}
+
+// runnerFor returns where a job makes the steps after one, until a pause. Each drill happens in the stretch that has its step.
+func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runner {
+	local, isLocal := s.Runner.(carillon.Local)
+	switch {
+	case job.MethodNamed(p.Spec.Method).Fitted:
+		return carillon.Local{}
+	case !isLocal:
+		return s.Runner
+	}
+	local.Drills = slices.DeleteFunc(slices.Clone(local.Drills), func(d job.Drill) bool { return d.Step <= after || pause > 0 && d.Step > pause })
+	return local
+}
+
+func (s *Series) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+	if s.TimeLimit <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, s.TimeLimit)
+}
+
+// Evaluate evaluates a model on the held-out examples of a plan, with what the metric needs.
+func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o eval.Options) (*carillon.Result, error) {
+	corpus, err := p.Corpus(ctx, run.Env(s.env))
+	if err != nil {
+		return nil, err
+	}
+	heldOut, err := eval.HeldOut(corpus, p.Spec)
+	if err != nil {
+		return nil, err
+	}
+	m, err := s.env.Open(ctx, model)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	return m.EvaluateData(ctx, heldOut, o.For(s.Metric, s.Answers))
+}
