@@ -17,9 +17,10 @@ var errNoExamples = errors.New("there is no training example")
 
 // Build writes the examples as one shard to path, atomically, and returns its hash. The same
 // examples in the same order give the same bytes. It returns an error if an example is invalid
-// for info's task (see Example), or if there is no training example.
-func Build(path string, info Info, examples []Example) (Hash, error) {
-	h, order, err := prepare(info, examples)
+// for info's task (see Example), or if there is no training example. With pools, these
+// decide how often the training examples are drawn.
+func Build(path string, info Info, examples []Example, pools ...Pool) (Hash, error) {
+	h, order, err := prepare(info, examples, pools)
 	if err != nil {
 		return Hash{}, fmt.Errorf("build shard %s: %w", path, err)
 	}
@@ -39,8 +40,8 @@ func Build(path string, info Info, examples []Example) (Hash, error) {
 }
 
 // prepare checks and counts the examples, and sorts them into the file's order.
-func prepare(info Info, examples []Example) (header, []*Example, error) {
-	h := header{info: info}
+func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, error) {
+	h := header{info: info, pools: pools}
 	if err := info.check(); err != nil {
 		return h, nil, err
 	}
@@ -57,19 +58,19 @@ func prepare(info Info, examples []Example) (header, []*Example, error) {
 		return h, nil, errNoExamples
 	}
 	slices.SortStableFunc(order, func(a, b *Example) int { return cmp.Compare(a.sortKey(info.Task), b.sortKey(info.Task)) })
-	return h, order, nil
+	return h, order, checkMembers(pools, order[:h.train])
 }
 
-// sortKey defines the order in the file: training examples first, for SeqCls by class, then
+// sortKey defines the order in the file: training examples first, by pool and for SeqCls by class, then
 // held-out examples. Examples with the same key keep their order.
 func (x *Example) sortKey(task Task) int64 {
 	switch {
 	case x.HeldOut:
-		return 1 << 32
+		return 1 << 62
 	case task == SeqCls:
-		return int64(x.Labels[0])
+		return int64(x.Pool)<<32 | int64(x.Labels[0])
 	}
-	return 0
+	return int64(x.Pool) << 32
 }
 
 // write writes header, index, words and hash.
@@ -82,6 +83,7 @@ func write(w io.Writer, h header, order []*Example) (Hash, error) {
 			writeInts(b, words)
 		}
 	}
+	b.Write(appendPools(nil, h.pools))
 	if err := b.Flush(); err != nil {
 		return Hash{}, err
 	}

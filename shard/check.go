@@ -17,7 +17,7 @@ func check(data []byte) (*Set, error) {
 	if want := h.hashAt() + hashSize; uint64(len(data)) != want {
 		return nil, fmt.Errorf("%d bytes, but the header says %d: cut short or damaged", len(data), want)
 	}
-	c := checker{set: &Set{header: h, data: data}, seen: header{info: h.info}, sum: sha256.New()}
+	c := checker{set: &Set{header: h, data: data, mix: newMix(h.pools)}, seen: header{info: h.info}, sum: sha256.New()}
 	fault := c.examples()
 	c.hash(int(h.hashAt()))
 	c.set.hash = Hash(c.sum.Sum(nil))
@@ -82,7 +82,7 @@ func (c *checker) example(i int) error {
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}
-	if c.seen.info.Task == SeqCls && !x.HeldOut {
+	if c.seen.info.Task == SeqCls && !x.HeldOut && c.set.mix.pools() == 0 {
 		return c.set.addClass(i, x.Labels[0])
 	}
 	return nil

@@ -162,7 +162,7 @@ func TestAShardOfVersion1IsRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "old.shard")
 	os.WriteFile(path, withHash(old), 0o644)
 	_, err := Open(path)
-	if want := path + ": format version 1; this program reads version 2: build the shard again from its data"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
 }

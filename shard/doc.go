@@ -11,6 +11,7 @@
 // function of the seed and that position: a keyed permutation of each epoch (position.go). A step
 // takes the next positions, and sorts their examples by length, so that the rows of a lane need
 // little padding (order.go).
+// If the shard has pools, the position first decides the pool, which has permutations of its own (mix.go).
 // So a batch costs the same at step ten million as at step 0, and is the same on every node.
 // The position, not the row, also decides the example of balanced sampling, token dropout, and the
 // masked tokens of MaskedLM (mask.go). The masked tokens of a held-out example depend only on

@@ -28,6 +28,8 @@ type Example struct {
 	// Regression, MultiLabel). nil: one segment.
 	Starts  []int32
 	HeldOut bool // used only for evaluation
+	// Pool is the index of a training example's pool, for Build; 0 if there are none.
+	Pool int
 }
 
 // check returns an error if the example is invalid for the set's task. Build and Open use it.

@@ -14,6 +14,7 @@ import (
 //	index    16 bytes per example: uint64 word at which it ends, uint32 tokens,
 //	         uint32 labels; its other words are starts
 //	words    4 bytes each: tokens, labels and starts of one example after another
+//	pools    only in version 3, 16 bytes per pool: uint64 examples, draws
 //	hash     SHA-256 of everything before
 //
 // An example starts where the previous one ends, so the same examples always give the same
@@ -21,6 +22,7 @@ import (
 const (
 	magic      = "CARSHARD"
 	version    = 2
+	withPools  = 3 // the version of a shard that has pools
 	headerSize = 72
 	entrySize  = 16
 	hashSize   = sha256.Size
@@ -36,6 +38,7 @@ type header struct {
 	longest, longestTarget int
 	train, heldOut         uint64
 	tokens, words          uint64
+	pools                  []Pool
 }
 
 // add adds an example to the totals.
@@ -53,13 +56,21 @@ func (h *header) add(x *Example) {
 	h.words += uint64(len(x.Tokens) + len(x.Labels) + len(x.Starts))
 }
 
-// wordsAt and hashAt return the byte offsets of the words and of the hash.
+// wordsAt, poolsAt and hashAt return the byte offsets of the words, the pools and the hash.
 func (h *header) wordsAt() uint64 { return headerSize + entrySize*(h.train+h.heldOut) }
-func (h *header) hashAt() uint64  { return h.wordsAt() + 4*h.words }
+func (h *header) poolsAt() uint64 { return h.wordsAt() + 4*h.words }
+func (h *header) hashAt() uint64  { return h.poolsAt() + poolSize*uint64(len(h.pools)) }
+
+func (h *header) version() uint32 {
+	if len(h.pools) > 0 {
+		return withPools
+	}
+	return version
+}
 
 func (h *header) encode() []byte {
 	b := append(make([]byte, 0, headerSize), magic...)
-	for _, v := range []uint32{version, uint32(h.info.Task), uint32(h.info.Vocab), uint32(h.info.Classes),
+	for _, v := range []uint32{h.version(), uint32(h.info.Task), uint32(h.info.Vocab), uint32(h.info.Classes),
 		uint32(h.info.Blank), uint32(h.info.DecoderStart), uint32(h.longest), uint32(h.longestTarget)} {
 		b = binary.LittleEndian.AppendUint32(b, v)
 	}
@@ -76,8 +87,9 @@ func parseHeader(b []byte) (header, error) {
 	if string(b[:8]) != magic {
 		return header{}, fmt.Errorf("not a shard: it starts with %q, not with %q", b[:8], magic)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != version {
-		return header{}, fmt.Errorf("format version %d; this program reads version %d: build the shard again from its data", v, version)
+	v := binary.LittleEndian.Uint32(b[8:])
+	if v != version && v != withPools {
+		return header{}, fmt.Errorf("format version %d; this program reads version %d or %d: build the shard again from its data", v, version, withPools)
 	}
 	if len(b) < headerSize+hashSize {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))
@@ -99,7 +111,11 @@ func parseHeader(b []byte) (header, error) {
 			return h, fmt.Errorf("the header has a count of %d; the limit is %d", *v, uint64(maxItems))
 		}
 	}
-	return h, h.info.check()
+	if err := h.info.check(); err != nil || v == version {
+		return h, err
+	}
+	err := h.readPools(b)
+	return h, err
 }
 
 // entry is an example's place in the file: the byte at which its words start, and the number

@@ -11,8 +11,8 @@ const maxCountedRows = 1 << 18
 
 // CountPadding counts the tokens of the batches that a job of some steps makes of the shard that Build would
 // write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
-func CountPadding(info Info, examples []Example, p Plan, steps uint64) (Padding, error) {
-	s, err := indexOf(info, examples)
+func CountPadding(info Info, examples []Example, p Plan, steps uint64, pools ...Pool) (Padding, error) {
+	s, err := indexOf(info, examples, pools)
 	if err == nil {
 		err = s.Check(p)
 	}
@@ -49,13 +49,13 @@ func (c *Padding) add(s *Set, p Plan, picks []pick) {
 
 // indexOf returns a set that has the header, the index and the classes of a shard, but not its words. It can
 // pick examples, but not fill a batch.
-func indexOf(info Info, examples []Example) (*Set, error) {
-	h, order, err := prepare(info, examples)
+func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
+	h, order, err := prepare(info, examples, pools)
 	if err != nil {
 		return nil, err
 	}
-	s := &Set{header: h, data: appendIndex(h.encode(), order)}
-	for i := 0; info.Task == SeqCls && i < s.Len() && err == nil; i++ {
+	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
+	for i := 0; info.Task == SeqCls && len(pools) == 0 && i < s.Len() && err == nil; i++ {
 		err = s.addClass(i, order[i].Labels[0])
 	}
 	return s, err

@@ -14,7 +14,7 @@ type Plan struct {
 	Seed       uint64
 	Lanes      int
 	MicroBatch int // rows of a lane
-	// Epochs is the number of passes over the training examples. Rows after that are
+	// Epochs is the number of epochs, each of Set.EpochLen positions. Rows after that are
 	// empty. 0: no end (max_steps ends the job).
 	Epochs float64
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
@@ -23,7 +23,8 @@ type Plan struct {
 	// EvalExamples limits the number of evaluated held-out examples; 0: all.
 	EvalExamples int
 	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. SeqCls only.
+	// same probability, then one of its examples. SeqCls only. The pools of a shard
+	// that has some are balanced already.
 	Balanced bool
 	// TokenDropout is the share of a training row's tokens that are replaced by Blank,
 	// in [0, 1). The first token of a segment is never replaced.
@@ -96,5 +97,5 @@ func (s *Set) endPosition(p Plan) uint64 {
 	if p.Epochs == 0 {
 		return math.MaxUint64
 	}
-	return uint64(math.Ceil(float64(s.header.train) * p.Epochs))
+	return uint64(math.Ceil(float64(s.EpochLen()) * p.Epochs))
 }

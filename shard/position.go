@@ -47,6 +47,9 @@ func (s *Set) Epoch(seed, p uint64) (epoch uint64, example int) {
 
 // example returns the training example of a position.
 func (s *Set) example(p Plan, position uint64) int {
+	if s.mix.pools() > 0 {
+		return s.mix.example(p.Seed, position)
+	}
 	if p.Balanced {
 		return s.balanced(p.Seed, position)
 	}

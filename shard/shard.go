@@ -21,7 +21,8 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 // Set is an open shard. It is safe for concurrent use.
 type Set struct {
 	header  header
-	classes []class // SeqCls: classes with training examples, ascending
+	classes []class // SeqCls: classes with training examples, ascending; none if there are pools
+	mix     mix
 	data    []byte
 	hash    Hash
 	unmap   func() error
@@ -116,8 +117,8 @@ func (s *Set) MaxTarget() int { return s.header.longestTarget }
 // Tokens returns the number of tokens of all examples together.
 func (s *Set) Tokens() int { return int(s.header.tokens) }
 
-// Example returns a copy of training example i, in [0, Len). They are in Build's order, for
-// SeqCls sorted by class.
+// Example returns a copy of training example i, in [0, Len). They are in Build's order, sorted by
+// pool and for SeqCls by class.
 func (s *Set) Example(i int) Example { return s.copyOf(i, false) }
 
 // HeldOut returns a copy of held-out example i, in [0, HeldOutLen), in Build's order.

@@ -136,5 +136,5 @@ func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 // epoch is the number of passes over the data after a number of steps.
 func (t *Trainer) epoch(steps uint64) float64 {
 	perStep := float64(t.cfg.Spec.Lanes) * float64(t.cfg.Spec.MicroBatchSize)
-	return float64(steps) * perStep / float64(max(1, t.cfg.Data.Len()))
+	return float64(steps) * perStep / float64(max(1, t.cfg.Data.EpochLen()))
 }

@@ -56,7 +56,7 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
 	plan, task := shard.PlanOf(t.Spec), set.Info().Task
-	t.Steps = make([][]example, t.Spec.TotalSteps(set.Len()))
+	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
 	for step := range t.Steps {
 		for lane := range plan.Lanes {
 			set.Batch(&b, plan, uint64(step), lane)

@@ -1,0 +1,147 @@
+package shard
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+
+	"carillon/job"
+)
+
+// Pool is some training examples that fill a fixed part of each epoch. It goes through shuffled passes of its own, so
+// no example comes again before all others of the pool have come.
+type Pool struct {
+	Examples int
+	Draws    int // positions of each epoch; with more than Examples they are repeated, with fewer a pass takes several epochs
+}
+
+// poolSize is the size of a row in the file's table of pools.
+const poolSize = 16
+
+// mix deals the positions of a job to pools. It has a sum for each pool and for the end, over the pools before.
+// A shard without pools has the zero value.
+type mix struct{ first, draws []uint64 }
+
+func newMix(pools []Pool) mix {
+	if len(pools) == 0 {
+		return mix{}
+	}
+	m := mix{[]uint64{0}, []uint64{0}}
+	for i, p := range pools {
+		m.first, m.draws = append(m.first, m.first[i]+uint64(p.Examples)), append(m.draws, m.draws[i]+uint64(p.Draws))
+	}
+	return m
+}
+
+func (m mix) pools() int { return max(0, len(m.first)-1) }
+
+// draw returns the pool of a position, and how many earlier positions have that pool. It halves the pools, and deals
+// the positions to the two halves as evenly as whole numbers allow (Bresenham 1965). So in any stretch a pool has its
+// share to within one position for each halving, and in an epoch exactly.
+func (m mix) draw(position uint64) (pool int, earlier uint64) {
+	from, to := 0, m.pools()
+	for to-from > 1 {
+		middle := (from + to) / 2
+		part, all := m.draws[middle]-m.draws[from], m.draws[to]-m.draws[from]
+		if before := shareOf(position, part, all); shareOf(position+1, part, all) > before {
+			to, position = middle, before
+		} else {
+			from, position = middle, position-before
+		}
+	}
+	return from, position
+}
+
+// shareOf returns n*part/all, rounded to the nearest. part must be below all.
+func shareOf(n, part, all uint64) uint64 {
+	high, low := bits.Mul64(n, part)
+	low, carry := bits.Add64(low, all/2, 0)
+	share, _ := bits.Div64(high+carry, low, all)
+	return share
+}
+
+// example returns the training example of a position.
+func (m mix) example(seed, position uint64) int {
+	pool, earlier := m.draw(position)
+	n := m.first[pool+1] - m.first[pool]
+	return int(m.first[pool] + Permute(passKey(seed, pool, earlier/n), earlier%n, n))
+}
+
+// passKey returns the key that shuffles a pass over a pool. The first pool has the order of a job without the others.
+func passKey(seed uint64, pool int, pass uint64) job.RandomKey {
+	if pool == 0 {
+		return job.NewRandomKey(seed, job.ForExamples, pass)
+	}
+	return job.NewRandomKey(seed, job.ForPools, uint64(pool), pass)
+}
+
+// FirstPositionIn is FirstPosition for an example of one of several pools, counted in that pool. Its time grows with
+// the result.
+func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
+	m, want := newMix(pools), permute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples), true)
+	for position := want; ; position++ {
+		if p, earlier := m.draw(position); p == pool && earlier == want {
+			return position
+		}
+	}
+}
+
+// EpochLen returns the number of positions of an epoch: Len, or the draws of all pools.
+func (s *Set) EpochLen() int {
+	if m := s.mix; m.pools() > 0 {
+		return int(m.draws[m.pools()])
+	}
+	return s.Len()
+}
+
+// checkPools returns an error unless the pools divide the training examples, and each is drawn from.
+func checkPools(pools []Pool, train uint64) error {
+	var examples, draws uint64
+	for i, p := range pools {
+		examples, draws = examples+uint64(p.Examples), draws+uint64(p.Draws)
+		if p.Examples < 1 || p.Draws < 1 || examples > maxItems || draws > maxItems {
+			return fmt.Errorf("pool %d: %d examples and %d draws; want at least 1 of both, and at most %d in all pools", i, p.Examples, p.Draws, uint64(maxItems))
+		}
+	}
+	if examples != train {
+		return fmt.Errorf("the pools have %d examples, want all %d training examples", examples, train)
+	}
+	return nil
+}
+
+// checkMembers returns an error unless each pool has as many of the training examples as it says.
+func checkMembers(pools []Pool, train []*Example) error {
+	if len(pools) == 0 {
+		pools = []Pool{{len(train), len(train)}}
+	}
+	if err := checkPools(pools, uint64(len(train))); err != nil {
+		return err
+	}
+	for i, p := range pools {
+		if train[0].Pool != i || train[p.Examples-1].Pool != i {
+			return fmt.Errorf("pool %d: it does not have the %d examples that it says", i, p.Examples)
+		}
+		train = train[p.Examples:]
+	}
+	return nil
+}
+
+func appendPools(b []byte, pools []Pool) []byte {
+	for _, p := range pools {
+		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, uint64(p.Examples)), uint64(p.Draws))
+	}
+	return b
+}
+
+// readPools reads the table of a shard with pools, which lies between the words and the hash.
+func (h *header) readPools(data []byte) error {
+	from, to := h.poolsAt(), uint64(len(data)-hashSize)
+	if from >= to || (to-from)%poolSize != 0 {
+		return errors.New("no whole table of pools follows the examples: cut short or damaged")
+	}
+	for row := data[from:to]; len(row) > 0; row = row[poolSize:] {
+		h.pools = append(h.pools, Pool{int(binary.LittleEndian.Uint64(row)), int(binary.LittleEndian.Uint64(row[8:]))})
+	}
+	return checkPools(h.pools, h.train)
+}
