@@ -26,10 +26,11 @@ type Tokenized struct {
 	tok    *tokenizer.Tokenizer
 	info   shard.Info
 	rows   []shardRow
+	pools  []shard.Pool // nil: an epoch has each row once
 }
 
 // Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
-// come last.
+// come last, and then replayed rows.
 func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) (t *Tokenized, err error) {
 	t = &Tokenized{spec: spec, tok: m.Tokenizer}
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
@@ -38,7 +39,10 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if t.info, err = shardInfo(spec, m); err != nil || job.MethodNamed(spec.Method).Fitted {
 		return t, err
 	}
-	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.PlanOf(spec), spec.TotalSteps(t.Report.Train)); err != nil {
+	if err := t.mix(ctx, c, env); err != nil {
+		return nil, err
+	}
+	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.PlanOf(spec), spec.TotalSteps(t.Report.EpochRows()), t.pools...); err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 	return t, nil
@@ -46,7 +50,7 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 
 // Write writes the rows to path as a shard, and returns its hash.
 func (t *Tokenized) Write(path string) (shard.Hash, error) {
-	hash, err := shard.Build(path, t.info, examplesOf(t.rows))
+	hash, err := shard.Build(path, t.info, examplesOf(t.rows), t.pools...)
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)
 	}

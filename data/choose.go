@@ -18,7 +18,7 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 		return spec, err
 	}
 	heldOut := countHeldOut(c.examples)
-	facts := job.Facts{Width: base.Width, Examples: c.Len() - heldOut}
+	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec)}
 	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
 		facts.HeldOut = heldOut
 	}
@@ -33,7 +33,9 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	if facts.Lengths, facts.Target, err = c.measure(ctx, spec, base.Tokenizer, env); err != nil {
 		return spec, err
 	}
-	spec = spec.Choose(facts)
+	if spec, err = c.fitReplayed(ctx, spec.Choose(facts), spec, base.Tokenizer, env); err != nil {
+		return spec, err
+	}
 	return spec, spec.CheckChosen()
 }
 

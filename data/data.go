@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,11 +42,7 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 	}
 	var all []schema.Example
 	for _, set := range recipeDatasets(spec) {
-		o := guess.Options{Base: base, Task: spec.TaskType, SplitBy: spec.SplitBy, Baseline: spec.Baseline, Like: spec.Input.Dataset}
-		if set.heldOut {
-			o.Like = &report.Sources[0].Dataset
-		}
-		examples, source, err := readDataset(ctx, set, spec, o, env)
+		examples, source, err := set.read(ctx, spec, base, report.Sources, env)
 		if err != nil {
 			return nil, report, set.wrap(err)
 		}
@@ -55,20 +52,38 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 	return all, report, nil
 }
 
+// read reads a data set as its place in the recipe demands. before are the sources of the data sets before it.
+func (s recipeDataset) read(ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env) ([]schema.Example, Source, error) {
+	o := guess.Options{Base: base, Task: spec.TaskType, SplitBy: spec.SplitBy, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: spec.Input.Dataset}
+	switch {
+	case s.Replay && len(before) > 0:
+		return readReplayed(ctx, s, spec, base, before[0], env)
+	case s.heldOut:
+		o.Like = &before[0].Dataset
+		return readDataset(ctx, s, spec, o, env)
+	}
+	examples, source, err := readDataset(ctx, s, spec, o, env)
+	return examples, source, cmp.Or(err, checkBalanceBy(source, spec.BalanceBy))
+}
+
 // recipeDataset is a data set of a recipe, with its place there.
 type recipeDataset struct {
 	job.Dataset
 	key     string // such as datasets[0]
 	heldOut bool   // from test_datasets
+	set     int    // as in schema.Example
 }
 
 // recipeDatasets returns datasets, then test_datasets.
 func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 	for i, d := range spec.Datasets {
-		sets = append(sets, recipeDataset{d, fmt.Sprintf("datasets[%d]", i), false})
+		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i)})
+		if d.Share() > 0 {
+			sets[i].set = i + 1
+		}
 	}
 	for i, d := range spec.TestDatasets {
-		sets = append(sets, recipeDataset{d, fmt.Sprintf("test_datasets[%d]", i), true})
+		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), heldOut: true})
 	}
 	return sets
 }
@@ -94,8 +109,9 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 	}
 	for i := range examples {
 		examples[i].HeldOut = examples[i].HeldOut || d.heldOut
+		examples[i].Set, examples[i].Stratum = d.set, stratumOf(examples[i].Record, spec.BalanceBy)
 	}
-	source.Path = d.Path
+	source.Path, source.Replay = d.Path, d.Replay
 	source.Examples, source.HeldOut = len(examples), countHeldOut(examples)
 	return examples, source, nil
 }

@@ -45,16 +45,21 @@ func (c *Corpus) dropDuplicates(drop bool) {
 // dropOverlap counts the training examples whose normalized input also occurs in a
 // held-out example, and removes them if drop is set.
 func (c *Corpus) dropOverlap(drop bool) {
+	heldOut := c.heldOutInputs()
+	c.report.OverlapDropped = drop
+	if len(heldOut) > 0 {
+		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.HeldOut && heldOut[inputOf(x)] })
+	}
+}
+
+func (c *Corpus) heldOutInputs() map[contentHash]bool {
 	heldOut := map[contentHash]bool{}
 	for _, x := range c.examples {
 		if x.HeldOut {
 			heldOut[inputOf(x)] = true
 		}
 	}
-	c.report.OverlapDropped = drop
-	if len(heldOut) > 0 {
-		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.HeldOut && heldOut[inputOf(x)] })
-	}
+	return heldOut
 }
 
 // countAndDrop counts the matching examples, and removes them if drop is set.

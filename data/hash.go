@@ -20,6 +20,10 @@ func (c *Corpus) Hash() (sum [sha256.Size]byte) {
 		b = appendExample(b[:0], &c.examples[i])
 		h.Write(b)
 	}
+	if c.replay != nil {
+		replayed := c.replay.Hash()
+		h.Write(replayed[:])
+	}
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
@@ -29,6 +33,9 @@ func appendExample(b []byte, x *schema.Example) []byte {
 		b = appendText(b, s)
 	}
 	b = appendLists(b, x)
+	if x.Set != 0 || x.Stratum != "" {
+		b = appendText(binary.AppendUvarint(b, uint64(x.Set)), x.Stratum)
+	}
 	b = binary.AppendUvarint(b, uint64(len(x.Messages)))
 	for _, m := range x.Messages {
 		b = appendText(appendText(b, m.Role), m.Content)

@@ -3,6 +3,7 @@ package data
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -16,7 +17,8 @@ func (c *Corpus) resolveLabelLists(spec job.Spec) (job.Spec, error) {
 		return spec, fmt.Errorf("balance and class_weights are for %s; the data is for %s", job.SeqCls, spec.TaskType)
 	}
 	c.NameLabelLists(spec.Labels)
-	found := c.listedLabels()
+	found := c.replayedLabels(spec.Labels)
+	maps.Copy(found, c.listedLabels())
 	if len(spec.Labels) == 0 {
 		spec.Labels = c.inFileOrder(sortedLabels(found))
 	}

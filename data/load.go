@@ -17,12 +17,16 @@ type Corpus struct {
 	examples   []schema.Example
 	report     Report
 	valSetSize float64 // the val_set_size that Load chose, if the recipe does not set it
+
+	replay  *Corpus          // the examples of replayed files, which are not among the others; nil: nothing is replayed
+	self    []schema.Example // the replayed examples that the base model has written
+	written bool             // the examples are those of self
 }
 
 // Len returns the number of examples.
 func (c *Corpus) Len() int { return len(c.examples) }
 
-// Examples returns all examples, in the order of the data. Do not change them.
+// Examples returns all examples but the replayed ones, in the order of the data. Do not change them.
 func (c *Corpus) Examples() []schema.Example { return c.examples }
 
 // Sources describes the data sets.
@@ -42,8 +46,10 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 		return nil, err
 	}
 	c := &Corpus{examples: examples, report: report}
+	c.setReplayedAside(spec)
 	c.mergeSpellings(spec.Labels)
 	c.dropDuplicates(spec.DatasetExactDeduplication)
+	c.tidyReplayed(spec)
 	if err := c.split(spec); err != nil {
 		return nil, err
 	}
@@ -55,7 +61,7 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 func (c *Corpus) split(spec job.Spec) (err error) {
 	split, byDate := Split, spec.SplitBy != ""
 	for _, s := range c.report.Sources {
-		byDate = byDate && s.Reading.Column(spec.SplitBy).Kind == guess.Date
+		byDate = byDate && (s.Replay || s.Reading.Column(spec.SplitBy).Kind == guess.Date)
 	}
 	if byDate {
 		split = splitByDate

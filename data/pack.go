@@ -2,6 +2,8 @@ package data
 
 import (
 	"cmp"
+	"maps"
+	"math"
 	"slices"
 
 	"carillon/shard"
@@ -12,19 +14,19 @@ import (
 const packWindow = 1024
 
 // pack joins whole examples into rows of at most maxLen tokens. Training and held-out
-// examples stay separate.
+// examples stay separate, and so do the training examples of data sets with a weight.
 func pack(rows []shardRow, maxLen int) []shardRow {
-	var splits [2][]shardRow
+	splits := map[int][]shardRow{}
 	for _, row := range rows {
+		key := row.set
 		if row.HeldOut {
-			splits[1] = append(splits[1], row)
-		} else {
-			splits[0] = append(splits[0], row)
+			key = math.MaxInt
 		}
+		splits[key] = append(splits[key], row)
 	}
 	var out []shardRow
-	for _, split := range splits {
-		for window := range slices.Chunk(split, packWindow) {
+	for _, key := range slices.Sorted(maps.Keys(splits)) {
+		for window := range slices.Chunk(splits[key], packWindow) {
 			for _, members := range bestFit(window, maxLen) {
 				out = append(out, joinRows(window, members))
 			}
@@ -70,7 +72,7 @@ func joinRows(rows []shardRow, members []int) shardRow {
 	if len(members) == 1 {
 		return rows[members[0]]
 	}
-	out := shardRow{Example: shard.Example{HeldOut: rows[members[0]].HeldOut}}
+	out := shardRow{Example: shard.Example{HeldOut: rows[members[0]].HeldOut}, set: rows[members[0]].set}
 	for _, i := range members {
 		at := len(out.Tokens)
 		if at > 0 {

@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"carillon/data/tokenizer"
@@ -34,33 +35,57 @@ type Span struct {
 }
 
 // Preview returns the first n rows as the model will see them. If anything is held out,
-// the last row is. For masked_lm, a row shows the masks of its first use.
-func (t *Tokenized) Preview(n int) []PreviewRow {
-	rows, report, spec, tok := t.rows, t.Report, t.spec, t.tok
+// the last row is. Before it comes the first row of each data set with a weight, as far as n allows.
+// For masked_lm, a row shows the masks of its first use.
+func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	trainRows := n
-	if n > 1 && report.HeldOut > 0 {
+	if n > 1 && t.Report.HeldOut > 0 {
 		trainRows--
 	}
-	var out []PreviewRow
-	remaining := map[bool]int{false: trainRows, true: n - min(trainRows, report.Train)}
-	for _, heldOut := range []bool{false, true} {
-		for _, row := range rows {
-			if row.HeldOut == heldOut && remaining[heldOut] > 0 {
-				remaining[heldOut]--
-				out = append(out, newPreviewRow(row, spec, tok, maskKey(row, spec.Seed, len(out), report.Train)))
-			}
+	shown := t.firstRows(trainRows)
+	for i := 0; i < len(t.rows) && len(shown) < n; i++ {
+		if t.rows[i].HeldOut {
+			shown = append(shown, i)
 		}
+	}
+	for _, i := range shown {
+		out = append(out, newPreviewRow(t.rows[i], t.spec, t.tok, t.maskKey(i)))
 	}
 	return out
 }
 
-// maskKey returns the key for the masks of a row. For the i-th of n training examples it
-// is the key of its first use.
-func maskKey(row shardRow, seed uint64, i, n int) job.RandomKey {
-	if row.HeldOut {
+// firstRows returns the indexes of at most n training rows, ascending: the first of each set, and the first of the others.
+func (t *Tokenized) firstRows(n int) []int {
+	var firsts, others []int
+	seen := map[int]bool{}
+	for i, row := range t.rows {
+		switch {
+		case row.HeldOut:
+		case !seen[row.set]:
+			firsts, seen[row.set] = append(firsts, i), true
+		case len(others) < n:
+			others = append(others, i)
+		}
+	}
+	all := append(firsts, others...)
+	return slices.Sorted(slices.Values(all[:min(n, len(all))]))
+}
+
+// maskKey returns the key for the masks of a row of masked_lm. For a training row it is the key of its first use.
+func (t *Tokenized) maskKey(i int) job.RandomKey {
+	row, seed, before := t.rows[i], t.spec.Seed, 0
+	if row.HeldOut || t.spec.TaskType != job.MaskedLM {
 		return shard.HeldOutMaskKey(row.Tokens)
 	}
-	return shard.MaskKey(seed, shard.FirstPosition(seed, uint64(i), uint64(n)))
+	for _, other := range t.rows[:i] {
+		if !other.HeldOut && other.Pool == row.Pool {
+			before++
+		}
+	}
+	if t.pools != nil {
+		return shard.MaskKey(seed, shard.FirstPositionIn(seed, t.pools, row.Pool, before))
+	}
+	return shard.MaskKey(seed, shard.FirstPosition(seed, uint64(before), uint64(t.Report.Train)))
 }
 
 // TrainedTokens returns the number of tokens with loss.

@@ -53,6 +53,9 @@ type Report struct {
 	TextBytes        int    // bytes of the training text, for bits per byte
 	HeldOutTextBytes int
 
+	Parts     []Part // of an epoch, if weights decide them. The counts above are without replayed examples
+	Reweighed string // what balance_by has done
+
 	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
 	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
@@ -117,7 +120,7 @@ func (r Report) String() string {
 		fmt.Fprintln(&b, note)
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, line := range r.lines() {
+	for _, line := range append(r.lines(), r.mixLines()...) {
 		if line[1] != "" {
 			fmt.Fprintf(w, "%s\t%s\n", line[0], line[1])
 		}
@@ -132,6 +135,7 @@ func (r Report) lines() [][2]string {
 		{"training", r.trainingLine()},
 		{"held out", strings.TrimSuffix(r.heldOutLine()+"; "+r.HeldOutHow, "; ")},
 		{"labels", r.labelsLine()},
+		{"balance_by", r.Reweighed},
 		{"values", r.valuesLine()},
 		{"too long", r.tooLongLine()},
 		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
@@ -247,9 +251,15 @@ func (r Report) rowsLine() string {
 
 // String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.
 func (s Source) String() string {
+	if s.IsSelf() {
+		return fmt.Sprintf("%s: %s that the base model has written, only replayed", s.Path, plural(s.Examples, "example"))
+	}
 	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
 	if s.Reading.Guessed {
 		text += " (guessed)"
+	}
+	if s.Replay {
+		text += ", only replayed"
 	}
 	if s.HeldOut > 0 {
 		text += fmt.Sprintf(", %d held out", s.HeldOut)
@@ -313,6 +323,9 @@ func (r Report) Removed() int {
 	n := r.Dropped + r.Unusable + r.Unlabelled
 	for _, s := range r.Sources {
 		n += s.BadRows + len(s.Incomplete)
+	}
+	for _, p := range r.Parts {
+		n += p.Dropped + p.Overlap
 	}
 	if r.DuplicatesDropped {
 		n += r.Duplicates

@@ -64,7 +64,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 	case spec.MaxTargetLength > 0 && task != job.Seq2SeqLM:
 		return spec, fmt.Errorf("max_target_length: %d; only %s has a separate length for targets, and the data is for %s", spec.MaxTargetLength, job.Seq2SeqLM, task)
 	}
-	if err := c.checkUnusedKeys(spec, task); err != nil {
+	if err := cmp.Or(c.checkUnusedKeys(spec, task), c.checkReplayed(spec, task, encoderDecoder)); err != nil {
 		return spec, err
 	}
 	if strings.HasSuffix(spec.ChatTemplate, ".jinja") { // another machine may export the result
@@ -80,7 +80,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 // checkUnusedKeys returns an error for a key that would have no effect on this data.
 func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 	has := func(types ...string) bool {
-		return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return slices.Contains(types, x.Type) })
+		return slices.ContainsFunc(slices.Concat(c.examples, c.replayed()), func(x schema.Example) bool { return slices.Contains(types, x.Type) })
 	}
 	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), task == job.Seq2SeqLM || has(schema.TypeSeq2Seq)
 	switch {
@@ -94,6 +94,8 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 		return fmt.Errorf("source_prefix: %q; only sources (type seq2seq) use it, and the data has none", spec.SourcePrefix)
 	case spec.MLMProbability > 0 && task != job.MaskedLM:
 		return fmt.Errorf("mlm_probability: %v; only task_type %s masks tokens, and the data is for %s", spec.MLMProbability, job.MaskedLM, task)
+	case spec.BalanceBy != "" && task != job.SeqCls:
+		return fmt.Errorf("balance_by: %s; only %s has one class for each example, and the data is for %s", spec.BalanceBy, job.SeqCls, task)
 	case spec.TrainOnInputs && task != job.CausalLM:
 		return fmt.Errorf("train_on_inputs: true; the data is for %s, where inputs never have a loss", task)
 	}
@@ -146,7 +148,7 @@ func (c *Corpus) checkMaskedLM() (string, error) {
 func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 	c.dropUnlabelled(spec.Labels)
 	c.NameClasses(spec.Labels)
-	counts, heldOut := map[string]int{}, map[string]string{}
+	counts, heldOut := c.replayedClasses(spec), map[string]string{}
 	for _, x := range c.examples {
 		if !x.HeldOut {
 			counts[x.Label]++

@@ -13,7 +13,9 @@ import (
 // shardRow is a row of the shard, with the file and line of its examples.
 type shardRow struct {
 	shard.Example
-	from []string
+	from  []string
+	set   int // Set and Stratum of its examples
+	group string
 }
 
 // rowBuilder makes the rows from the tokenized examples, in the order of the data, and
@@ -24,6 +26,8 @@ type rowBuilder struct {
 	rows    []shardRow
 	streams [2][]int32 // concatenated training texts, and held-out texts
 	lengths []int      // the training examples' lengths
+	set     int        // Set and Stratum of the current example
+	group   string
 }
 
 func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
@@ -43,6 +47,10 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 
 // add adds a tokenized example, or counts why it is not used.
 func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
+	if x.Set != b.set { // a row belongs to one set
+		b.flushAll()
+	}
+	b.set, b.group = x.Set, x.Stratum
 	r := &b.report
 	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.chunksDropped+tokenized.chunksTruncated > 0 {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
@@ -157,9 +165,15 @@ func (b *rowBuilder) flush(split int, from string) {
 	}
 }
 
+func (b *rowBuilder) flushAll() {
+	for split := range b.streams {
+		b.flush(split, "concatenated texts")
+	}
+}
+
 // addRow adds an example and counts it.
 func (b *rowBuilder) addRow(x shard.Example, from string) {
-	b.rows = append(b.rows, shardRow{x, []string{from}})
+	b.rows = append(b.rows, shardRow{x, []string{from}, b.set, b.group})
 	r := &b.report
 	if r.Task == job.Seq2SeqLM {
 		r.LongestTarget = max(r.LongestTarget, len(x.Labels))
@@ -180,9 +194,7 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 
 // finish returns all rows and the completed report.
 func (b *rowBuilder) finish() ([]shardRow, Report) {
-	for split := range b.streams {
-		b.flush(split, "concatenated texts")
-	}
+	b.flushAll()
 	if b.spec.SamplePacking && b.spec.PackingStrategy != job.Wrapped {
 		b.rows = pack(b.rows, b.spec.SequenceLen)
 	}

@@ -33,6 +33,9 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 	}
 	b := newRowBuilder(spec, c.report)
 	for i, x := range c.examples {
+		if c.written {
+			all[i] = openEnded(x, all[i])
+		}
 		b.add(x, all[i])
 	}
 	rows, report := b.finish()

@@ -29,6 +29,7 @@ func (r Report) Warnings() []string {
 	few, many := r.extremes()
 	warn(many.Train > 10*few.Train && r.Balance == "none" && !job.HasLabelLists(r.Task), "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	out = append(out, r.labelListWarnings()...)
+	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records, "%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)", percent(incomplete, records))
 	warn(r.EmptyCompletions > 0, "%s without text: the model learns to answer nothing", plural(r.EmptyCompletions, "completion"))
@@ -49,7 +50,7 @@ func (r Report) Warnings() []string {
 // dateColumn returns the name of the first column of dates, or "".
 func (r Report) dateColumn() string {
 	for _, s := range r.Sources {
-		if i := slices.IndexFunc(s.Reading.Columns, func(c *guess.Column) bool { return c.Kind == guess.Date }); i >= 0 {
+		if i := slices.IndexFunc(s.Reading.Columns, func(c *guess.Column) bool { return c.Kind == guess.Date }); i >= 0 && !s.Replay {
 			return s.Reading.Columns[i].Name
 		}
 	}

@@ -67,6 +67,8 @@ func (d Dataset) check() *keyError {
 		return &keyError{".split", fmt.Sprintf("%q; want one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]", d.Split)}
 	case d.Limit < 0:
 		return &keyError{".limit", fmt.Sprintf("%d; want a number of records", d.Limit)}
+	case !(d.Weight >= 0 && d.Weight <= 1):
+		return &keyError{".weight", fmt.Sprintf("%v; want a share of the training examples, up to 1, such as 0.1", d.Weight)}
 	case d.Output != "" && slices.Contains(slices.Concat(d.Input, d.Template.Columns()), d.Output):
 		return &keyError{".output", fmt.Sprintf("%q is an input, too; want another column", d.Output)}
 	}

@@ -33,6 +33,7 @@ var foreignKeys = []Foreign{
 	{Different, "write the template to a file whose name ends in .jinja, and chat_template: its path", "chat_template_jinja"},
 	{Different, "write it under datasets", "roles_to_train"},
 	{Different, "write limit: %s under datasets", "max_samples"},
+	{Different, "write weight under each of datasets", "interleave_probs"},
 	{Different, "write nodes: %s", "num_processes"},
 	{Different, "training uses float32; write save_dtype for the type of the weights that method full exports", "torch_dtype"},
 	{Different, "write task_type: masked_lm", "mlm"},
@@ -68,7 +69,7 @@ var foreignKeys = []Foreign{
 	{Unsupported, "training is in float32; bf16: true is for GPUs", "fp16"},
 	{Unsupported, "Carillon lacks this feature", "s2_attention lora_fan_in_fan_out label_smoothing label_smoothing_factor cosine_min_lr_ratio lr_groups whole_word_mask " +
 		"special_tokens tokens early_stopping_min_delta lora.lora_bias lora.layers_pattern lora.layer_replication lora.target_parameters " +
-		"lora.trainable_token_indices datasets.data_files datasets.revision datasets.weight datasets.message_property_mappings"},
+		"lora.trainable_token_indices datasets.data_files datasets.revision datasets.message_property_mappings"},
 }
 
 // ForeignKey looks up another trainer's key, such as deepspeed or lora.lora_bias. A %s in Why stands for its value.

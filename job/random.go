@@ -29,6 +29,8 @@ const (
 
 	ForMasking        Purpose = 11 // which tokens are masked, and what replaces them: (position)
 	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
+
+	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)
 )
 
 // NewRandomKey returns the key for a seed, a purpose and the place of use, such as step and

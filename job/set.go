@@ -18,7 +18,7 @@ var exclusiveKeys = map[string]string{
 	"warmup_steps": "warmup_ratio", "warmup_ratio": "warmup_steps",
 }
 
-// Set changes one key, such as lora.r, to a value as in a recipe. datasets.output changes all data sets, and
+// Set changes one key, such as lora.r, to a value as in a recipe. datasets.output changes all data sets that are not replayed, and
 // datasets.0.output the first. A list may be written with
 // commas alone: a,b. Defaults that depend on the key follow it, and a new method removes the
 // section of the old one. After an error the spec is unchanged. Set does not call Validate.
@@ -65,6 +65,9 @@ func (s *Spec) setInDatasets(list, index, name, value string) error {
 		return fmt.Errorf("%s has %d data sets, which count from 0", list, len(datasets))
 	}
 	for i := first; i < len(datasets) && (index == "" || i == first); i++ {
+		if index == "" && datasets[i].Replay {
+			continue
+		}
 		if err := setField(field(reflect.ValueOf(&datasets[i]).Elem(), name), full, value); err != nil {
 			return err
 		}

@@ -64,6 +64,9 @@ type Spec struct {
 	// examples / (classes x examples of the class)) or sampling (draws each class equally
 	// often, with replacement). Default: none.
 	Balance string `json:"balance" yaml:"balance"`
+	// BalanceBy is a column of groups, such as the region. Examples are [drawn so often](data.md#weights-by-group) that
+	// group and class are independent. The model does not read the column. Only for seq_cls. Default: none.
+	BalanceBy string `json:"balance_by,omitempty" yaml:"balance_by"`
 	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
 	// Default: none, or computed if Balance is weights.
 	ClassWeights []float64 `json:"class_weights,omitempty" yaml:"class_weights"`
@@ -279,6 +282,12 @@ type Dataset struct {
 	Template Template `json:"template,omitempty" yaml:"template"`
 	// Limit is the number of records to take, from the first. Default: 0, all.
 	Limit int `json:"limit,omitempty" yaml:"limit"`
+	// Weight is the [share of the training examples](data.md#mixing-data-sets) that is drawn from this data set, up to 1. The
+	// data sets without one take the rest, and an epoch is one pass over them. Default: none, or 0.1 with Replay.
+	Weight float64 `json:"weight,omitempty" yaml:"weight"`
+	// Replay marks a data set that only keeps the model from forgetting. It is never held out, and does not change how the
+	// result reads its input. With the path self the base model writes it. Default: false.
+	Replay bool `json:"replay,omitempty" yaml:"replay"`
 	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
 	// from the file name's extension; a .txt or any other file is text, unless it looks like a table.
 	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`

@@ -21,7 +21,7 @@ import (
 // dataShard is a job's tokenized data, in a file.
 type dataShard struct {
 	hash           shard.Hash
-	train, heldOut int // rows
+	train, heldOut int // rows of an epoch, and held-out rows
 }
 
 func (t *training) writeShard(ctx context.Context, path string) (*dataShard, error) {
@@ -29,7 +29,7 @@ func (t *training) writeShard(ctx context.Context, path string) (*dataShard, err
 	if err != nil {
 		return nil, err
 	}
-	return &dataShard{hash, t.plan.Report().Train, t.plan.Report().HeldOut}, nil
+	return &dataShard{hash, t.plan.Report().EpochRows(), t.plan.Report().HeldOut}, nil
 }
 
 // fetchShard downloads a shard from the store into the run's directory.
@@ -47,7 +47,7 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 		return nil, err
 	}
 	defer s.Close()
-	return &dataShard{s.Hash(), s.Len(), s.HeldOutLen()}, nil
+	return &dataShard{s.Hash(), s.EpochLen(), s.HeldOutLen()}, nil
 }
 
 // describeData records what the plan knows about the data that it has read.

@@ -11,12 +11,12 @@ import (
 	"carillon/job"
 )
 
-// Commented returns a short recipe of a plan with one data set: its chosen settings, each with a comment.
+// Commented returns a short recipe of a plan: its chosen settings, each with a comment.
 func (p *Plan) Commented() ([]byte, error) {
 	var b bytes.Buffer
 	spec := p.Spec
 	spec.BaseModel = hub.Portable(spec.BaseModel)
-	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Data": spec.Datasets[0], "Examples": p.corpus.Len(), "Trains": !job.MethodNamed(spec.Method).Fitted})
+	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Examples": p.corpus.Len(), "Trains": !job.MethodNamed(spec.Method).Fitted})
 	return b.Bytes(), err
 }
 
@@ -27,8 +27,13 @@ var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap
 }).Parse(`# All keys: docs/recipe.md
 base_model: {{quote .Spec.BaseModel}}
 datasets:
-{{- range $i, $line := .Data.Lines}}
+{{- range .Spec.Datasets}}
+{{- range $i, $line := .Lines}}
   {{if $i}} {{else}}-{{end}} {{$line}}
+{{- end}}
+{{- end}}
+{{- with .Spec.BalanceBy}}
+balance_by: {{quote .}}
 {{- end}}
 {{- with .Spec.SplitBy}}
 split_by: {{quote .}}

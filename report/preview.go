@@ -90,6 +90,9 @@ func (p Preview) WriteJSON(w io.Writer) error {
 		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
 		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap,
 	}
+	if report.Parts != nil {
+		all["epoch"] = report.Parts
+	}
 	if fill, known := report.Fill(); known {
 		all["fill"] = fill
 	}

@@ -20,6 +20,7 @@ type columnFlags struct {
 	data              carillon.Dataset // without a path
 	text, text2       string
 	splitBy, baseline string
+	balanceBy         string
 }
 
 // addInputs adds the flags that say what a model reads.
@@ -42,14 +43,15 @@ func (f *columnFlags) addOutputs(cmd *cobra.Command) {
 	flags.StringVar(&f.baseline, "baseline", "", "`column` with other predictions, which are scored beside the model's")
 }
 
-// addAll adds those, and the flag that says what is held out.
+// addAll adds those, and the flags that say what is held out and how often examples are drawn.
 func (f *columnFlags) addAll(cmd *cobra.Command) {
 	f.addOutputs(cmd)
 	cmd.Flags().StringVar(&f.splitBy, "split-by", "", "hold out whole groups of this `column`, or the newest records if it has dates")
+	cmd.Flags().StringVar(&f.balanceBy, "balance-by", "", "weight the examples so that their class is independent of the groups in this `column`")
 }
 
 // columnFlagNames are the names of all these flags.
-var columnFlagNames = []string{"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by"}
+var columnFlagNames = []string{"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by", "balance-by"}
 
 // dataset returns the data set in a file, with the keys that the flags set.
 func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset, error) {
@@ -78,7 +80,7 @@ func (f columnFlags) changes(cmd *cobra.Command) ([]string, error) {
 		limit = strconv.Itoa(d.Limit)
 	}
 	return keysOf("datasets.type", d.Type, "datasets.input", input, "datasets.output", d.Output, "datasets.template", string(d.Template),
-		"datasets.limit", limit, "split_by", f.splitBy, "baseline", f.baseline), err
+		"datasets.limit", limit, "split_by", f.splitBy, "baseline", f.baseline, "balance_by", f.balanceBy), err
 }
 
 // withCommands returns the text of an error that lists the readings of a table, with a command for each. command is

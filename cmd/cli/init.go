@@ -33,6 +33,7 @@ size of the model. "carillon train FILE --base MODEL" does the same and trains a
 	}
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
 	f.columns.addAll(cmd)
+	f.replay.add(cmd)
 	cmd.Flags().StringVar(&f.method, "method", "lora", "the training `method`")
 	cmd.Flags().StringVarP(&f.out, "out", "o", "", "`file` to write (default: FILE with the extension .yaml)")
 	return cmd

@@ -19,12 +19,14 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 type recipeFlags struct {
 	base    string
 	columns columnFlags
+	replay  replayFlag
 	set     []string
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
 	f.columns.addAll(cmd)
+	f.replay.add(cmd)
 	setFlag(cmd, &f.set)
 }
 
@@ -40,11 +42,14 @@ func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Re
 	return f.change(cmd, recipe)
 }
 
-// change applies the flags about columns, and then --set.
+// change applies the flags about columns, then --replay, and then --set.
 func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	changes, err := f.columns.changes(cmd)
 	if err == nil {
 		recipe, err = recipe.With(changes...)
+	}
+	if err == nil {
+		recipe, err = f.replay.apply(cmd, recipe)
 	}
 	if err != nil {
 		return recipe, err

@@ -164,7 +164,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "replay"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

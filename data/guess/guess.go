@@ -43,6 +43,7 @@ type Options struct {
 	Base              Base
 	Task              string // task_type, or ""
 	SplitBy, Baseline string // columns that are neither input nor output, unless the data set says so
+	BalanceBy         string // another one
 
 	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
 	Like *job.Dataset

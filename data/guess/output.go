@@ -34,7 +34,9 @@ func (all columns) names() (names []string) {
 	return names
 }
 
-func (t *table) isReserved(c *Column) bool { return c.Name == t.SplitBy || c.Name == t.Baseline }
+func (t *table) isReserved(c *Column) bool {
+	return c.Name == t.SplitBy || c.Name == t.Baseline || c.Name == t.BalanceBy
+}
 
 // free returns the columns that have no role yet.
 func (t *table) free(taken ...string) columns {

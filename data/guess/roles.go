@@ -16,11 +16,12 @@ type Role string
 
 // The roles of columns.
 const (
-	Input    Role = "input"
-	Output   Role = "output"
-	SplitBy  Role = "split_by"
-	Baseline Role = "baseline"
-	NotUsed  Role = "not used"
+	Input     Role = "input"
+	Output    Role = "output"
+	SplitBy   Role = "split_by"
+	Baseline  Role = "baseline"
+	BalanceBy Role = "balance_by"
+	NotUsed   Role = "not used"
 )
 
 // assignRoles takes the roles from the schema that reads the records, so they cannot differ from what it does.
@@ -39,6 +40,8 @@ func (t *table) assignRoles(s schema.Schema) {
 			c.Role = SplitBy
 		case c.Name == t.Baseline:
 			c.Role = Baseline
+		case c.Name == t.BalanceBy:
+			c.Role = BalanceBy
 		default:
 			c.Role = NotUsed
 		}

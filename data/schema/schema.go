@@ -45,6 +45,8 @@ type Example struct {
 	Group     string // the validation split never divides a group; "": a group of equal examples
 	From      string // file and line, for errors
 	HeldOut   bool
+	Set       int    // the number of its data set, from 1, if that has a weight; else 0
+	Stratum   string // its value in the column of balance_by; "": none
 
 	Record    records.Record // the example's source record
 	given     string         // Alpaca's instruction and input, without the prompt around them

@@ -1,0 +1,207 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// Part is what some data contributes to an epoch: a data set with a weight, or all those without one.
+type Part struct {
+	Name     string  `json:"name"` // the paths
+	Replayed bool    `json:"replayed"`
+	Rows     int     `json:"rows"`            // that it has for the training
+	Draws    int     `json:"rows_per_epoch"`  // that an epoch takes from it
+	Trained  float64 `json:"trained_tokens"`  // with loss, in an epoch
+	Cut      int     `json:"truncated"`       // this and the following count replayed examples; the Report has the others
+	Dropped  int     `json:"dropped"`         // unusable, or too long even to be cut
+	Overlap  int     `json:"held_out_inputs"` // left out, because the task holds out the same input
+}
+
+// cell names a pool of the shard. Its class and group are set only if they decide how often a row is drawn.
+type cell struct {
+	set   int // as in schema.Example
+	class int32
+	group string
+}
+
+func (a cell) compare(b cell) int {
+	return cmp.Or(cmp.Compare(a.set, b.set), cmp.Compare(a.group, b.group), cmp.Compare(a.class, b.class))
+}
+
+// setSizes counts the training examples by their Set.
+func setSizes(spec job.Spec, examples []schema.Example) []int {
+	sizes := make([]int, len(spec.Datasets)+1)
+	for _, x := range examples {
+		if !x.HeldOut {
+			sizes[x.Set]++
+		}
+	}
+	return sizes
+}
+
+// drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the data sets without a
+// weight. If there are none, the data sets that are not replayed give as many rows as they have together.
+func drawsOfSets(spec job.Spec, sizes []int) []float64 {
+	draws := spec.Shares()
+	rows, share := sizes[0], draws[0]
+	for i, d := range spec.Datasets {
+		if draws[0] == 0 && !d.Replay {
+			rows, share = rows+sizes[i+1], share+draws[i+1]
+		}
+	}
+	for i := range draws {
+		draws[i] = float64(rows) * (draws[i] / share)
+	}
+	return draws
+}
+
+// taskExamples returns how many examples an epoch has besides the replayed ones.
+func (c *Corpus) taskExamples(spec job.Spec) int {
+	sum := 0.0
+	for set, draws := range drawsOfSets(spec, setSizes(spec, c.examples)) {
+		if set == 0 || !spec.Datasets[set-1].Replay {
+			sum += draws
+		}
+	}
+	return int(math.Round(sum))
+}
+
+// mix adds the replayed rows, and divides all training rows into pools, if the recipe draws some more often than others.
+func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
+	if !t.spec.HasWeights() && t.spec.BalanceBy == "" {
+		return nil
+	}
+	parts := newParts(t.spec)
+	for i, d := range t.spec.Datasets {
+		if !d.Replay {
+			continue
+		}
+		rows, r, err := c.replayRows(ctx, t.spec, i+1, t.tok, env)
+		if err != nil {
+			return err
+		}
+		t.addReplayed(rows, r, &parts[i+1])
+	}
+	return t.makePools(parts)
+}
+
+// newParts returns a part for each set.
+func newParts(spec job.Spec) []Part {
+	parts, open := make([]Part, 1), []string(nil)
+	for _, d := range spec.Datasets {
+		if parts = append(parts, Part{Name: d.Path, Replayed: d.Replay}); d.Share() == 0 {
+			open = append(open, d.Path)
+		}
+	}
+	parts[0].Name = strings.Join(open, ", ")
+	return parts
+}
+
+func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
+	t.rows = append(t.rows, rows...)
+	part.Cut, part.Dropped, part.Overlap = r.Truncated, r.Dropped+r.Unusable, r.Overlap
+	for _, text := range r.ModelWarnings {
+		t.Report.ModelWarnings = append(t.Report.ModelWarnings, part.Name+": "+text)
+	}
+}
+
+// makePools gives each cell of training rows a pool, and completes the parts.
+func (t *Tokenized) makePools(parts []Part) error {
+	members, sizes := t.cells(), make([]int, len(parts))
+	for c, rows := range members {
+		sizes[c.set] += len(rows)
+	}
+	for set, share := range t.spec.Shares() {
+		if share > 0 && sizes[set] == 0 {
+			return fmt.Errorf("%s: %w to fill its share of %.4g: all are held out or left out", parts[set].Name, ErrEmpty, share)
+		}
+	}
+	weights, err := t.weigh(members)
+	if err != nil {
+		return err
+	}
+	draws := drawsOfSets(t.spec, sizes)
+	for _, c := range slices.SortedFunc(maps.Keys(members), cell.compare) {
+		t.addPool(members[c], max(1, int(math.Round(draws[c.set]*weights[c]))), &parts[c.set])
+	}
+	t.Report.Parts = slices.DeleteFunc(parts, func(p Part) bool { return p.Rows == 0 })
+	return nil
+}
+
+// cells returns the training rows of each cell.
+func (t *Tokenized) cells() map[cell][]*shardRow {
+	members := map[cell][]*shardRow{}
+	for i := range t.rows {
+		row := &t.rows[i]
+		if row.HeldOut {
+			continue
+		}
+		c := cell{set: row.set, group: row.group}
+		if t.spec.Balance == "sampling" || t.spec.BalanceBy != "" {
+			c.class = row.Labels[0]
+		}
+		members[c] = append(members[c], row)
+	}
+	return members
+}
+
+func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
+	trained := 0
+	for _, row := range rows {
+		row.Pool, trained = len(t.pools), trained+countTrained(row.Example)
+	}
+	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
+	part.Rows, part.Draws = part.Rows+len(rows), part.Draws+draws
+	part.Trained += float64(trained) * float64(draws) / float64(len(rows))
+}
+
+// EpochRows returns the number of rows of an epoch: Train, unless weights decide.
+func (r Report) EpochRows() (n int) {
+	for _, p := range r.Parts {
+		n += p.Draws
+	}
+	return cmp.Or(n, r.Train)
+}
+
+// mixLines returns the lines of the report about the Parts. The loss is a mean over tokens, so it names their share too.
+func (r Report) mixLines() (lines [][2]string) {
+	if len(r.Parts) < 2 {
+		return nil
+	}
+	trained := 0.0
+	for _, p := range r.Parts {
+		trained += p.Trained
+	}
+	for _, p := range r.Parts {
+		text := fmt.Sprintf("%s: %d of its %s, %s of all", p.Name, p.Draws, plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
+		if !job.IsLabelled(r.Task) {
+			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
+		}
+		facts := []string{text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
+			countedIfAny(p.Overlap, "example", "with an input that is held out, dropped")}
+		lines = append(lines, [2]string{"each epoch", strings.Join(slices.DeleteFunc(facts, func(s string) bool { return s == "" }), "; ")})
+	}
+	return lines
+}
+
+// maxRepeats is how often an epoch may draw a row before the model is likely to learn it by heart.
+const maxRepeats = 10
+
+// mixWarnings warns of data sets that are too small for their weights.
+func (r Report) mixWarnings() (out []string) {
+	for _, p := range r.Parts {
+		if p.Draws > maxRepeats*p.Rows {
+			out = append(out, fmt.Sprintf("each epoch repeats the %s of %s %d times, so the model may learn them by heart: lower the weight, or add examples", plural(p.Rows, "row"), p.Name, p.Draws/p.Rows))
+		}
+	}
+	return out
+}

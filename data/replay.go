@@ -1,0 +1,185 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"carillon/data/guess"
+	"carillon/data/schema"
+	"carillon/data/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// readReplayed reads a replayed data set: as the task's first one if it has those columns, else as what it is.
+// ReadSelf reads the one that the base model writes.
+func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env) ([]schema.Example, Source, error) {
+	if d.IsSelf() {
+		return nil, Source{Dataset: d.Dataset, Reading: guess.Reading{Dataset: d.Dataset}}, nil
+	}
+	o := guess.Options{Base: base, Task: spec.TaskType, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: &first.Dataset}
+	if o.Task == "" {
+		o.Task = schema.TaskOf(first.Type, base == guess.EncoderDecoder)
+	}
+	examples, source, err := readDataset(ctx, d, spec, o, env)
+	if o.Like = nil; err != nil && !job.IsLabelled(o.Task) {
+		return readDataset(ctx, d, spec, o, env)
+	}
+	return examples, source, err
+}
+
+// setReplayedAside moves the replayed examples to a corpus of their own, so that they play no part in the split, the input
+// format and the automatic settings.
+func (c *Corpus) setReplayedAside(spec job.Spec) {
+	isReplayed := func(x schema.Example) bool { return x.Set > 0 && spec.Datasets[x.Set-1].Replay }
+	if spec.ReplayShare() == 0 {
+		return
+	}
+	c.replay = &Corpus{examples: slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !isReplayed(x) })}
+	c.examples = slices.DeleteFunc(c.examples, isReplayed)
+}
+
+// tidyReplayed spells the replayed classes as the task does, and treats duplicates as the recipe says.
+func (c *Corpus) tidyReplayed(spec job.Spec) {
+	if c.replay == nil {
+		return
+	}
+	known := c.listedLabels()
+	for _, x := range c.examples {
+		known[x.Label] = x.From
+	}
+	c.replay.mergeSpellings(slices.Concat(spec.Labels, slices.Sorted(maps.Keys(known))))
+	c.replay.dropDuplicates(spec.DatasetExactDeduplication)
+	c.report.Spellings = append(c.report.Spellings, c.replay.report.Spellings...)
+	c.report.Duplicates += c.replay.report.Duplicates
+}
+
+// CutField is true in a record of the data set self if the base model had not finished its text.
+const CutField = "cut"
+
+// ReadSelf reads the examples of the data set self from a file: texts or conversations, with CutField. They follow from the
+// base model and the seed, so Hash leaves them out, and only Choose and Tokenize need them.
+func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, path string, env Env) (err error) {
+	at := slices.IndexFunc(spec.Datasets, job.Dataset.IsSelf)
+	d := recipeDataset{Dataset: job.Dataset{Path: path}, set: at + 1}
+	if c.self, _, err = readDataset(ctx, d, job.Spec{OnBadRow: "skip"}, guess.Options{}, env); err != nil {
+		return fmt.Errorf("the examples that the base model has written, %s: %w", path, err)
+	}
+	for i := range c.self {
+		c.self[i].From = fmt.Sprintf("%s:%d", job.Self, i+1)
+	}
+	c.report.Sources = slices.Clone(c.report.Sources)
+	c.report.Sources[at].Examples = len(c.self)
+	return nil
+}
+
+// replayed returns the examples of all replayed data sets.
+func (c *Corpus) replayed() []schema.Example {
+	if c.replay == nil {
+		return nil
+	}
+	return slices.Concat(c.replay.examples, c.self)
+}
+
+// checkReplayed returns an error unless the replayed examples are for the task.
+func (c *Corpus) checkReplayed(spec job.Spec, task string, encoderDecoder bool) error {
+	if slices.ContainsFunc(spec.Datasets, job.Dataset.IsSelf) && task != job.CausalLM {
+		return fmt.Errorf("replay of self: a base model can only write its own examples for %s, and the data is for %s; replay a file of what the model should not forget", job.CausalLM, task)
+	}
+	for _, x := range c.replayed() {
+		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task == job.MaskedLM && x.Type == schema.TypeText) {
+			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; want records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
+		}
+	}
+	return nil
+}
+
+// replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
+func (c *Corpus) replayedClasses(spec job.Spec) map[string]int {
+	counts, drawn := map[string]int{}, map[string]float64{}
+	if c.replay == nil {
+		return counts
+	}
+	n := c.replay.Len()
+	c.replay.dropUnlabelled(spec.Labels)
+	c.replay.NameClasses(spec.Labels)
+	c.report.Unlabelled += n - c.replay.Len()
+	sizes := setSizes(spec, slices.Concat(c.examples, c.replay.examples))
+	draws := drawsOfSets(spec, sizes)
+	for _, x := range c.replay.examples {
+		drawn[x.Label] += draws[x.Set] / float64(sizes[x.Set])
+	}
+	for label, n := range drawn {
+		counts[label] = max(1, int(math.Round(n)))
+	}
+	return counts
+}
+
+// replayedLabels is listedLabels for the replayed examples.
+func (c *Corpus) replayedLabels(names []string) map[string]string {
+	if c.replay == nil {
+		return map[string]string{}
+	}
+	c.replay.NameLabelLists(names)
+	return c.replay.listedLabels()
+}
+
+// replayRows returns the rows of a replayed data set, and a report on it alone. It leaves out what is held out in the task,
+// because that would flatter the score. Nothing is dropped for its length if it can be cut.
+func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
+	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType == job.MaskedLM || spec.TaskType == job.TokenCls {
+		spec.ExcessLengthStrategy = "" // they divide long texts
+	}
+	own := &Corpus{examples: slices.DeleteFunc(c.replayed(), func(x schema.Example) bool { return x.Set != set })}
+	if own.Len() == 0 && spec.Datasets[set-1].IsSelf() {
+		return nil, Report{}, errors.New("the base model has not written the data set self yet")
+	}
+	heldOut := c.heldOutInputs()
+	own.countAndDrop(true, &own.report.Overlap, func(x schema.Example) bool { return heldOut[inputOf(x)] })
+	own.report.OverlapDropped, own.written = true, spec.Datasets[set-1].IsSelf()
+	rows, report, err := own.tokenizeRows(ctx, spec, tok, 0, env)
+	if err != nil {
+		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, spec.Datasets[set-1].Path, err)
+	}
+	return rows, report, nil
+}
+
+// openEnded removes the end of text from an example that the base model had not finished, so that the model does not
+// learn to stop in the middle.
+func openEnded(x schema.Example, t tokenizedExample) tokenizedExample {
+	if x.Record.Fields[CutField] != true || t.outcome != kept || len(t.Tokens) == 0 {
+		return t
+	}
+	end := len(t.Tokens) - 1
+	for t.Labels != nil && t.Labels[end] == shard.Ignore {
+		end--
+	}
+	if t.Tokens = t.Tokens[:end]; t.Labels != nil {
+		t.Labels = t.Labels[:end]
+	}
+	return t
+}
+
+// fitReplayed adapts the chosen settings to the replayed examples: evaluations stay an epoch apart, and examples that cannot
+// be divided get room. open is the spec before the choice.
+func (c *Corpus) fitReplayed(ctx context.Context, spec, open job.Spec, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
+	if spec.Auto.EvalSteps {
+		spec.EvalSteps = int(math.Ceil(float64(spec.EvalSteps) / (1 - spec.ReplayShare())))
+	}
+	for i, d := range spec.Datasets {
+		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }
+		if !d.Replay || !spec.Auto.Lengths && !spec.Auto.Target || !slices.ContainsFunc(c.replayed(), isWhole) {
+			continue
+		}
+		_, report, err := c.replayRows(ctx, open, i+1, tok, env)
+		if err != nil {
+			return spec, err
+		}
+		spec = spec.WithRoomFor(report.Longest, report.LongestTarget, open.SequenceLen)
+	}
+	return spec, nil
+}

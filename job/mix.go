@@ -1,0 +1,124 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+)
+
+const (
+	// Self is the path of a replayed data set that the base model writes.
+	Self = "self"
+	// ReplayWeight is the weight of a replayed data set that has none.
+	ReplayWeight = 0.1
+)
+
+// IsSelf reports whether the base model writes the data set.
+func (d Dataset) IsSelf() bool { return d.Replay && d.Path == Self }
+
+// Share returns the data set's weight with its default; 0: it has none.
+func (d Dataset) Share() float64 {
+	if d.Replay {
+		return cmp.Or(d.Weight, ReplayWeight)
+	}
+	return d.Weight
+}
+
+// HasWeights reports whether any data set has a share of its own.
+func (s Spec) HasWeights() bool {
+	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Share() > 0 })
+}
+
+// ReplayShare returns the share of all replayed data sets.
+func (s Spec) ReplayShare() float64 {
+	replayed, _, _ := s.sumWeights()
+	return replayed
+}
+
+// sumWeights adds the weights of the replayed data sets and those of the others, and reports whether one has none.
+func (s Spec) sumWeights() (replayed, others float64, open bool) {
+	for _, d := range s.Datasets {
+		if open = open || d.Share() == 0; d.Replay {
+			replayed += d.Share()
+		} else {
+			others += d.Share()
+		}
+	}
+	return replayed, others, open
+}
+
+// Shares returns the shares of the training examples, which add up to 1: first that of all data sets without a
+// weight, then one for each of Datasets, which is 0 without a weight.
+func (s Spec) Shares() []float64 {
+	replayed, others, open := s.sumWeights()
+	shares, scale := []float64{1 - replayed - others}, 1.0
+	if !open {
+		shares[0], scale = 0, (1-replayed)/others
+	}
+	for _, d := range s.Datasets {
+		if d.Replay {
+			shares = append(shares, d.Share())
+		} else {
+			shares = append(shares, d.Share()*scale)
+		}
+	}
+	return shares
+}
+
+// maxWeights is the most that weights may take from other data sets. Beyond it an epoch would have no end in sight.
+const maxWeights = 0.999
+
+// checkMix checks weight, replay and balance_by.
+func (s Spec) checkMix() *keyError {
+	replayed, others, open := s.sumWeights()
+	selves := slices.DeleteFunc(slices.Clone(s.Datasets), func(d Dataset) bool { return !d.IsSelf() })
+	switch tested := slices.IndexFunc(s.TestDatasets, func(d Dataset) bool { return d.Share() > 0 }); {
+	case tested >= 0:
+		return &keyError{fmt.Sprintf("test_datasets[%d]", tested), "weight and replay are for training data; leave them out"}
+	case len(s.Datasets) > 0 && s.Datasets[0].Replay:
+		return &keyError{"datasets[0].replay", "true; want the data of the task first, and what is replayed after it"}
+	case replayed > maxWeights:
+		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; want less than 1, so that a share is left for the task", replayed)}
+	case open && replayed+others > maxWeights:
+		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; want less than 1, so that a share is left for the data sets without a weight", replayed+others)}
+	case len(selves) > 1 || len(selves) == 1 && len(selves[0].Lines()) > len(Dataset{Path: Self, Replay: true, Weight: selves[0].Weight}.Lines()):
+		return &keyError{"datasets", "the base model writes the data set self; want it once, and with no other keys than weight and replay"}
+	case s.BalanceBy != "" && s.TaskType != "" && s.TaskType != SeqCls:
+		return &keyError{"balance_by", fmt.Sprintf("%s with task_type %s; only %s has one class for each example", s.BalanceBy, s.TaskType, SeqCls)}
+	case MethodNamed(s.Method).Fitted && (s.BalanceBy != "" || s.HasWeights()):
+		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; want another method, such as lora"}
+	}
+	return nil
+}
+
+// WithReplay returns the recipe with a data set that is only replayed, with a weight. If it replays that file already,
+// only the weight changes.
+func (r Recipe) WithReplay(path string, weight float64) Recipe {
+	r = r.orEmpty()
+	all := slices.Clone(r.spec.Datasets)
+	i := slices.IndexFunc(all, func(d Dataset) bool { return d.Replay && d.IsSelf() == (path == Self) && samePath(d.Path, path) })
+	if i < 0 {
+		i, all = len(all), append(all, Dataset{Path: path, Replay: true})
+	}
+	all[i].Weight, r.spec.Datasets = weight, all
+	return r
+}
+
+func samePath(a, b string) bool {
+	x, xerr := filepath.Abs(a)
+	y, yerr := filepath.Abs(b)
+	return xerr == nil && yerr == nil && x == y
+}
+
+// WithRoomFor returns chosen settings with room for replayed examples: a further length for the longest one, and a longer
+// target. Only the batches that have such an example are padded to that length. Neither exceeds limit.
+func (s Spec) WithRoomFor(longest, longestTarget, limit int) Spec {
+	if n := min(PaddedLength(longest), limit); s.Auto.Lengths && n > s.SequenceLen {
+		s.SequenceLen, s.LengthBuckets = n, append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxLengths):]), n)
+	}
+	if s.Auto.Target {
+		s.MaxTargetLength = max(s.MaxTargetLength, min(PaddedLength(longestTarget), limit))
+	}
+	return s
+}
