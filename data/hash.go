@@ -34,7 +34,7 @@ func appendExample(b []byte, x *schema.Example) []byte {
 	}
 	b = appendLists(b, x)
 	if x.Set != 0 || x.Stratum != "" {
-		b = appendText(binary.AppendUvarint(b, uint64(x.Set)), x.Stratum)
+		b = appendText(binary.AppendUvarint(append(b, "\xffdrawn"...), uint64(x.Set)), x.Stratum)
 	}
 	b = binary.AppendUvarint(b, uint64(len(x.Messages)))
 	for _, m := range x.Messages {

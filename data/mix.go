@@ -182,7 +182,7 @@ func (r Report) mixLines() (lines [][2]string) {
 		trained += p.Trained
 	}
 	for _, p := range r.Parts {
-		text := fmt.Sprintf("%s: %d of its %s, %s of all", p.Name, p.Draws, plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
+		text := fmt.Sprintf("%s: %s drawn from %s, %s of all", p.Name, plural(p.Draws, "row"), plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
 		if !job.IsLabelled(r.Task) {
 			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
 		}

@@ -18,7 +18,7 @@ func randomRows(n, maxLen int) []shardRow {
 		for k := range x.Tokens {
 			x.Tokens[k] = int32(i)
 		}
-		rows[i] = shardRow{x, []string{strconv.Itoa(i)}}
+		rows[i] = shardRow{Example: x, from: []string{strconv.Itoa(i)}}
 	}
 	return rows
 }

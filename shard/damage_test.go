@@ -173,6 +173,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(good)
 		f.Add(good[:headerSize+hashSize])
 	}
+	f.Add(pooled(f))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := Parse(withHash(data))

@@ -19,6 +19,7 @@ remove_overlap: true
 task_type: seq_cls
 labels: [bad, good]
 balance: weights
+balance_by: ""
 class_weights: [1, 2.5]
 chat_template: chatml
 mask_history: true
