@@ -80,6 +80,9 @@ func listed(here string) rule {
 			}
 			all = append(all, k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name]).translateEntry())
 		}
+		if here == "datasets" {
+			k.weigh(all)
+		}
 		return k.keep(here, all, "")
 	}
 }

@@ -99,6 +99,7 @@ func TestMeaningIsKept(t *testing.T) {
 		{ax, "", "method: full, num_epochs: 1, lanes: 1, micro_batch_size: 1, val_set_size: 0, warmup_ratio: 0.03, sequence_len: 512, lora: null, datasets: [{path: a, type: messages}]"},
 		{ax, "revision_of_model: v1, lora_r: 4", "base_model: b@v1, lora: null"},
 		{ax, "num_epochs: 2, max_steps: 10000, eval_steps: 0.25", "max_steps: 10000, num_epochs: null, eval_steps: 2500, warmup_ratio: 0.01"},
+		{lf, "dataset: 'plain,plain', mix_strategy: interleave_over, interleave_probs: '0.75,0.25'", "datasets: [{path: data/plain.json, type: instruction, weight: 0.75}, {path: data/plain.json, type: instruction, weight: 0.25}]"},
 		{ax, "num_epochs: 2, max_steps: -1", "max_steps: null, num_epochs: 2"},
 		{ax, "warmup_steps: 0.1", "warmup_ratio: 0.1, warmup_steps: null"},
 		{ax, "warmup_steps: 5, warmup_ratio: 0.1", "warmup_ratio: null, warmup_steps: 5"},
@@ -154,6 +155,7 @@ func TestAnotherMeaningIsRefused(t *testing.T) {
 	inProject(t)
 	for _, tt := range []struct{ recipe, keys, key string }{
 		{ax, "rl: dpo", "rl"},
+		{lf, "dataset: 'plain,plain', mix_strategy: interleave_over, interleave_probs: 1", "interleave_probs"},
 		{ax, "reward_model: true", "reward_model"},
 		{ax, "processor_type: AutoProcessor", "processor_type"},
 		{ax, "plugins: [axolotl.integrations.liger.LigerPlugin, axolotl.integrations.kd.KDPlugin]", "plugins"},

@@ -1,0 +1,58 @@
+package translate
+
+import (
+	"slices"
+	"strconv"
+)
+
+// interleaves reports whether LLaMA-Factory draws from its data sets by shares, instead of joining them.
+func (r *recipe) interleaves() bool {
+	return slices.Contains([]string{"interleave_under", "interleave_over"}, textOf(r.top.from["mix_strategy"])) && len(namesOf(r.top.from["dataset"])) > 1
+}
+
+// shares returns the share of each data set: interleave_probs, or else the same for all. It is nil if they are invalid.
+func (r *recipe) shares() (all []float64) {
+	n := len(namesOf(r.top.from["dataset"]))
+	if r.top.from["interleave_probs"] == nil {
+		return slices.Repeat([]float64{1 / float64(n)}, n)
+	}
+	for _, text := range namesOf(r.top.from["interleave_probs"]) {
+		share, err := strconv.ParseFloat(text, 64)
+		if all = append(all, share); err != nil || !(share > 0 && share <= 1) {
+			return nil
+		}
+	}
+	if len(all) != n {
+		return nil
+	}
+	return all
+}
+
+// weigh gives the translated data sets their weights.
+func (r *recipe) weigh(datasets []values) {
+	for i, share := range r.shares() {
+		if r.interleaves() {
+			datasets[i]["weight"] = share
+		}
+	}
+}
+
+func mixStrategy(k key) Note {
+	switch {
+	case k.interleaves():
+		return Note{Fate: Kept, Here: "datasets[0].weight", Why: "the shares are the same, but an epoch has as many examples as the data sets together"}
+	case k.value == "interleave_under" || k.value == "interleave_over":
+		return harmless("there is only one data set")
+	}
+	return only("concat", "the strategy is unknown")(k)
+}
+
+func interleaveProbs(k key) Note {
+	switch {
+	case !k.interleaves():
+		return harmless("no data sets are interleaved")
+	case k.shares() == nil:
+		return refused("want a share above 0 for each data set")
+	}
+	return partOf("datasets[0].weight")(k)
+}
