@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +16,10 @@ import (
 )
 
 // mergeFlags are the flags of merge.
-type mergeFlags struct{ base, adapter, out, gguf string }
+type mergeFlags struct {
+	base, adapter, out, gguf string
+	scale                    float64
+}
 
 func mergeCommand() *cobra.Command {
 	var f mergeFlags
@@ -25,13 +31,18 @@ Hugging Face model, with configuration and tokenizer. The weights keep the base 
 type, and are split into files of at most 5 GB. Prints the SHA-256 of the weights.
 
 A Carillon adapter can only be merged into the exact base model it was trained on, which it
-knows by its hash. With --gguf the result also has a file for llama.cpp and Ollama.`,
+knows by its hash. With --gguf the result also has a file for llama.cpp and Ollama.
+
+--scale 0.5 writes the model halfway between the base model and the result, which has
+forgotten less and learned less. ADAPTER may then also be a whole model of method full. A new
+head has no counterpart in the base model, and stays as it was trained.`,
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	cmd.Flags().StringVar(&f.adapter, "adapter", "", "the `adapter`: a directory in PEFT's format, or a name on the Hugging Face Hub")
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model` (default: the one that the adapter names)")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create")
+	cmd.Flags().Float64Var(&f.scale, "scale", 1, "the `share` of the training's change to keep: base + scale x (result - base), from 0 to 1")
 	ggufFlag(cmd, &f.gguf)
 	return cmd
 }
@@ -40,31 +51,55 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 	if err := errors.Join(required(cmd, "adapter"), required(cmd, "out"), checkGGUF(cmd, f.gguf)); err != nil {
 		return err
 	}
-	if err := locateResult(cmd, &f.adapter); err != nil {
-		return err
+	if !(f.scale >= 0 && f.scale <= 1) {
+		return usage(cmd, "--scale %v: want a number from 0 (the base model) to 1 (the result)", f.scale)
 	}
-	info, _, err := export.Open(f.adapter)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is no adapter: a whole model needs no merging, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
+	merge, err := f.locate(cmd)
+	if err == nil && f.gguf != "" {
+		err = gguf.Check(f.base)
 	}
 	if err != nil {
 		return err
 	}
-	f.base = cmp.Or(f.base, info.Base)
-	if err := locateResult(cmd, &f.base); err != nil {
-		return err
-	}
-	if f.gguf != "" {
-		if err := gguf.Check(f.base); err != nil {
-			return err
-		}
-	}
-	sum, err := export.Merge(f.out, f.base, f.adapter)
+	merged, err := merge(f.out, f.base, f.adapter, f.scale)
 	if err != nil {
 		return err
 	}
-	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, sum); err != nil {
+	if merged.Whole != nil {
+		cmd.PrintErrf("not scaled, because the base model has nothing like them: %s; evaluate the model before you use it\n", strings.Join(merged.Whole, ", "))
+	}
+	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, merged.SHA256); err != nil {
 		return err
 	}
 	return writeGGUF(cmd, f.out, f.gguf)
+}
+
+// mergeFunc writes a model between a base model and a result.
+type mergeFunc func(dir, base, result string, scale float64) (export.Scaled, error)
+
+// locate finds the directories of the result and of its base model, and returns what merges them.
+func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
+	if err := locateResult(cmd, &f.adapter); err != nil {
+		return nil, err
+	}
+	info, _, err := export.Open(f.adapter)
+	switch _, noModel := os.Stat(filepath.Join(f.adapter, "config.json")); {
+	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
+		return export.ScaleModel, f.locateBaseOfModel(cmd)
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%s is no adapter: a whole model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
+	case err != nil:
+		return nil, err
+	}
+	f.base = cmp.Or(f.base, info.Base)
+	err = locateResult(cmd, &f.base)
+	return export.MergeScaled, err
+}
+
+func (f *mergeFlags) locateBaseOfModel(cmd *cobra.Command) error {
+	name, err := export.ReadBaseName(f.adapter)
+	if f.base = cmp.Or(f.base, name); err != nil || f.base == "" {
+		return cmp.Or(err, usage(cmd, "--base is missing: %s does not say which model it was trained from", f.adapter))
+	}
+	return locateResult(cmd, &f.base)
 }

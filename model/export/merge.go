@@ -25,22 +25,33 @@ const shardSize = 5_000_000_000
 // weights in hex. Adapters that change more than weights (prompts, prefixes, bottlenecks)
 // cannot be merged.
 func Merge(dir, baseDir, adapterDir string) (sum string, err error) {
+	out, err := MergeScaled(dir, baseDir, adapterDir, 1)
+	return out.SHA256, err
+}
+
+// MergeScaled is Merge for a Scaled model. scale is in [0, 1].
+func MergeScaled(dir, baseDir, adapterDir string, scale float64) (out Scaled, err error) {
 	info, tensors, err := Open(adapterDir)
 	if err != nil {
-		return "", err
+		return out, err
+	}
+	spec := info.SpecOn(baseDir)
+	s, err := newScaler(scale, baseDir, spec.Labels, spec.Input.Unit)
+	if err != nil {
+		return out, err
 	}
 	hash, err := model.HashDir(baseDir, model.Options{})
 	if err == nil {
 		err = info.CheckBase(baseDir, hash)
 	}
-	if err != nil {
-		return "", fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
+	if err == nil {
+		out.SHA256, err = mergeWeights(dir, baseDir, spec, tensors, shardSize, s)
 	}
-	sum, err = mergeWeights(dir, baseDir, info.SpecOn(baseDir), tensors, shardSize)
 	if err != nil {
-		return "", fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
+		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
-	return sum, nil
+	out.Whole = s.whole
+	return out, nil
 }
 
 // merger merges trained tensors into the weights of a base model.
@@ -54,12 +65,13 @@ type merger struct {
 	untied      string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
 	untiedScale float64         // what the base multiplies its input by
 	task        string          // the job's task_type; "": unknown
+	scaler      *scaler
 }
 
 // mergeWeights merges what a job trained into its base model's weights: by the method's
 // formula, or in place of the base's own. If the spec has no SaveDtype, the weights are
-// stored as in the base.
-func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tensor, maxSize int64) (sum string, err error) {
+// stored as in the base. s may be nil.
+func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
 	}
@@ -72,7 +84,7 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 	if err != nil {
 		return "", err
 	}
-	spec.SaveDtype = dtypeName(infos)
+	m.scaler, spec.SaveDtype = s, dtypeName(infos)
 	config, err := fullConfig(baseDir, spec, m.untied != "")
 	if err != nil {
 		return "", err
@@ -218,6 +230,9 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 	used, err := m.method.Merge(safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
 	for _, key := range used {
 		m.used[key] = true
+	}
+	if err == nil {
+		err = m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
 	}
 	if t.Name == m.untied && m.untiedScale != 0 {
 		for i := range dst {

@@ -79,7 +79,7 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := mergeWeights(several, base, info.Spec, tensors, 40_000); err != nil {
+		if _, err := mergeWeights(several, base, info.Spec, tensors, 40_000, nil); err != nil {
 			t.Fatal(err)
 		}
 		if names := testtool.NamesIn(t, several); !slices.Contains(names, safetensors.IndexFile) || !slices.Contains(names, fmt.Sprintf("model-00001-of-%05d.safetensors", len(names)-countOthers(names))) {
@@ -140,7 +140,7 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 		{job.Spec{Method: "bitfit", TaskType: job.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score}, []string{bias, head}},
 	} {
 		out := filepath.Join(t.TempDir(), "out")
-		if _, err := mergeWeights(out, modelDir("gpt2"), tt.spec, tt.trained, shardSize); err != nil {
+		if _, err := mergeWeights(out, modelDir("gpt2"), tt.spec, tt.trained, shardSize, nil); err != nil {
 			t.Fatal(err)
 		}
 		var changed []string
@@ -200,7 +200,7 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, from := range map[string]string{out: base, want: modelDir("t5")} {
-		if _, err := mergeWeights(dir, from, info.Spec, trained, shardSize); err != nil {
+		if _, err := mergeWeights(dir, from, info.Spec, trained, shardSize, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -120,7 +120,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	case spec.Method == "full" && spec.UnfrozenParameters == nil:
 		return FullModel(out, baseDir, spec, tensors)
 	case job.MethodNamed(spec.Method).WholeModel:
-		return mergeWeights(out, baseDir, spec, tensors, shardSize)
+		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}
 	info, err := newAdapterInfo(spec, baseDir)
 	if err != nil {
