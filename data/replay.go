@@ -63,11 +63,11 @@ const CutField = "cut"
 
 // ReadSelf reads the examples of the data set self from a file: texts or conversations, with CutField. They follow from the
 // base model and the seed, so Hash leaves them out, and only Choose and Tokenize need them.
-func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, path string, env Env) (err error) {
+func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, file job.Dataset, env Env) (err error) {
 	at := slices.IndexFunc(spec.Datasets, job.Dataset.IsSelf)
-	d := recipeDataset{Dataset: job.Dataset{Path: path}, set: at + 1}
-	if c.self, _, err = readDataset(ctx, d, job.Spec{OnBadRow: "skip"}, guess.Options{}, env); err != nil {
-		return fmt.Errorf("the examples that the base model has written, %s: %w", path, err)
+	d := recipeDataset{Dataset: file, set: at + 1}
+	if c.self, _, err = readDataset(ctx, d, job.Spec{}, guess.Options{}, env); err != nil {
+		return fmt.Errorf("the examples that the base model has written, %s: %w", file.Path, err)
 	}
 	for i := range c.self {
 		c.self[i].From = fmt.Sprintf("%s:%d", job.Self, i+1)
