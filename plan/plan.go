@@ -92,7 +92,7 @@ func (p *Plan) With(ctx context.Context, env run.Env, changes ...string) (_ *Pla
 		key, value, _ := strings.Cut(change, "=")
 		err = cmp.Or(err, q.Spec.Set(key, value))
 	}
-	if err = cmp.Or(err, q.Spec.Validate()); err == nil {
+	if err = cmp.Or(err, q.Spec.Validate(), checkSameMix(p.Spec, q.Spec)); err == nil {
 		err = q.inspect(ctx, env)
 	}
 	if err == nil {
