@@ -79,6 +79,7 @@ func selfFile(ctx context.Context, env run.Env, dir string, seed uint64) (file j
 		return file, err
 	}
 	if _, err = os.Stat(file.Path); errors.Is(err, fs.ErrNotExist) {
+		env.Note("the base model writes the examples to replay, on the CPU; later runs with this model and seed find them in the cache")
 		err = w.write(ctx, be, dir, file.Path)
 	}
 	return file, err
