@@ -34,6 +34,8 @@ const (
 	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
 
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
+
+	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)
 )
 
 // SeedOfSplit returns the seed that decides which examples are held out.

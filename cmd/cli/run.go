@@ -178,7 +178,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:
