@@ -1,26 +1,17 @@
 package compare
 
 import (
+	"fmt"
 	"math"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
+	"carillon/data/schema"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/metrics"
 )
-
-func TestBudget(t *testing.T) {
-	for budget, limited := range map[time.Duration]bool{time.Minute: true, 0: false, -time.Minute: false} {
-		c := comparison{Config: Config{Budget: budget}}
-		ctx, cancel := c.withBudget(t.Context())
-		if _, ok := ctx.Deadline(); ok != limited || ctx.Err() != nil {
-			t.Errorf("budget %v: limited is %t, %v; want %t", budget, ok, ctx.Err(), limited)
-		}
-		cancel()
-	}
-}
 
 func TestAdvise(t *testing.T) {
 	baseline := Row{Method: "base", Baseline: true, Saved: "base", Quality: 0.55}
@@ -52,9 +43,9 @@ func TestAdvise(t *testing.T) {
 		{"losses within half a percent are equal", []Row{{Method: "full", Quality: 3.800, Seconds: 90}, {Method: "lora", Quality: 3.805, Seconds: 50}}, true, "lora", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			table := Table{Metric: "accuracy", HigherIsBetter: true, Rows: tt.rows}
+			table := tableOf(metrics.Accuracy, tt.rows...)
 			if tt.loss {
-				table.Metric, table.HigherIsBetter = "held-out loss", false
+				table = tableOf(metrics.Loss, tt.rows...)
 			}
 			got := table.Advise()
 			if got.Method != tt.want || !strings.Contains(got.Reason, tt.says) {
@@ -64,11 +55,20 @@ func TestAdvise(t *testing.T) {
 	}
 }
 
+func tableOf(metric string, rows ...Row) Table {
+	t := newTable(job.SeqCls, metrics.Named(metric), nil)
+	t.Rows = rows
+	return t
+}
+
 // With few examples, a difference may be chance.
 func TestAdviseCountsExamples(t *testing.T) {
-	rows := []Row{{Method: "full", Quality: 0.95, Seconds: 90}, {Method: "lora", Quality: 0.92, Seconds: 50}}
 	for examples, want := range map[int]string{60: "lora", 6000: "full"} {
-		if got := (Table{Metric: "accuracy", HigherIsBetter: true, Examples: examples, Rows: rows}).Advise(); got.Method != want {
+		rows := []Row{{Method: "full", Quality: 0.95, Seconds: 90}, {Method: "lora", Quality: 0.92, Seconds: 50}}
+		for i := range rows {
+			rows[i].Low, rows[i].High = metrics.Interval(rows[i].Quality, examples)
+		}
+		if got := tableOf(metrics.Accuracy, rows...).Advise(); got.Method != want {
 			t.Errorf("%d examples: %+v, want %s", examples, got, want)
 		}
 	}
@@ -77,8 +77,8 @@ func TestAdviseCountsExamples(t *testing.T) {
 // withDeviations returns an evaluation whose examples' losses differ so from their mean.
 func withDeviations(all ...float64) *eval.Result {
 	r := &eval.Result{}
-	for _, d := range all {
-		r.Outcomes = append(r.Outcomes, eval.Outcome{Loss: 2 + d, Tokens: 1})
+	for i, d := range all {
+		r.Outcomes = append(r.Outcomes, eval.Outcome{Example: schema.Example{From: fmt.Sprint(i)}, Loss: 2 + d, Tokens: 1})
 	}
 	return r
 }
@@ -94,10 +94,10 @@ func TestAdviseLanguageModels(t *testing.T) {
 		{"better by chance", []float64{-1.5, 1.5, -0.5, 0.5}, 0, "^Take lora.*and it can be merged"},
 		{"better by chance, and forgets", []float64{-1.5, 1.5, -0.5, 0.5}, 0.56, "^Take lora.*and it forgets less"},
 	} {
-		table := newTable(job.CausalLM, nil)
+		table := newTable(job.CausalLM, metrics.Named(metrics.Loss), nil)
 		table.Rows = []Row{
-			{Method: "lora", Quality: 2.6, Seconds: 90, Merges: true, result: withDeviations(-1, 1, -1, 1)},
-			{Method: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, result: withDeviations(tt.deviations...)},
+			{Method: "lora", Quality: 2.6, Seconds: 90, Merges: true, outcomes: withDeviations(-1, 1, -1, 1)},
+			{Method: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, outcomes: withDeviations(tt.deviations...)},
 		}
 		if got := table.Advise().Reason; !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", tt.name, got, tt.want)
@@ -127,7 +127,7 @@ func TestTableHasEveryColumn(t *testing.T) {
 			PeakBytes: 3e8, BytesPerStep: 1500, FileBytes: 4096, Forgetting: &forgetting, Use: "multi-task"},
 		{Method: "full", Failed: "needs 40 GB"},
 	}}
-	b := table
+	b := table.Document()
 	for _, want := range []string{"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task", "needs 40 GB", "warning: few examples", "Take lora"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())

@@ -38,6 +38,9 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 		ordered.Outcomes = append(ordered.Outcomes, o)
 	}
 	for _, s := range c.Sources()[:datasets] {
+		if s.Replay {
+			continue
+		}
 		ordered.Outcomes = append(ordered.Outcomes, newOutcomes(&Data{Skipped: s.Skipped, Incomplete: s.Incomplete})...)
 	}
 	return &ordered

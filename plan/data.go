@@ -129,7 +129,7 @@ func (p *Plan) Steps() uint64 {
 	if job.MethodNamed(p.Spec.Method).Fitted {
 		return 0
 	}
-	return p.Spec.TotalSteps(p.Report().Train)
+	return p.Spec.TotalSteps(p.Report().EpochRows())
 }
 
 // Preview returns the first n rows as the model will see them; the last one is held out, if any is. It needs HasData.

@@ -85,7 +85,7 @@ func (d Dimension) at(place float64) string {
 		x, digits = map[float64]float64{0: d.Low, 1: d.High}[place], -1
 	}
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', digits, 64), 64)
-	return strconv.FormatFloat(x, 'g', -1, 64)
+	return strconv.FormatFloat(min(max(x, d.Low), d.High), 'g', -1, 64)
 }
 
 // points returns the values of a list, or n of a range, evenly spaced from end to end.

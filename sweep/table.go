@@ -96,7 +96,7 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 // sort orders the rows by how far they have come, and then by their score there.
 func (t *Table) sort() {
 	slices.SortStableFunc(t.Rows, func(a, b Row) int {
-		return cmp.Or(len(b.Rungs)-len(a.Rungs), cmp.Compare(min(1, len(a.Failed)), min(1, len(b.Failed))), b.last().Compare(a.last().Score, metrics.Named(t.Metric)))
+		return cmp.Or(len(b.Rungs)-len(a.Rungs), min(1, len(a.Failed))-min(1, len(b.Failed)), b.last().Compare(a.last().Score, metrics.Named(t.Metric)))
 	})
 }
 

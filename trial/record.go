@@ -37,7 +37,7 @@ var ErrDirNotEmpty = errors.New("is not empty")
 // claim takes the directory for a new series, or checks that it has this one.
 func (s *Series) claim(now record) error {
 	var earlier record
-	if files, _ := os.ReadDir(s.Dir); len(files) == 0 {
+	if files, _ := os.ReadDir(s.Dir); len(files) == 0 || len(files) == 1 && files[0].Name() == recordFile { // nothing is trained yet
 		s.id = now.ID
 		return cmp.Or(os.MkdirAll(s.Dir, 0o755), s.Save(recordFile, now))
 	} else if found, err := s.Load(recordFile, &earlier); !s.Resume || !found {

@@ -1,0 +1,110 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// labelled returns n different examples, of which each tenth has the class rare.
+func labelled(n int, group func(i int) string) (all []schema.Example) {
+	for i := range n {
+		all = append(all, schema.Example{Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i)})
+	}
+	return all
+}
+
+func noGroup(int) string { return "" }
+
+func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (train, heldOut []schema.Example, later int) {
+	t.Helper()
+	c := &Corpus{examples: slices.Clone(all)}
+	if err := c.holdOutFold(job.Spec{NumFolds: folds, Fold: fold, Seed: 1}, byDate); err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range c.examples {
+		if x.HeldOut {
+			heldOut = append(heldOut, x)
+		} else {
+			train = append(train, x)
+		}
+	}
+	return train, heldOut, c.report.Later
+}
+
+func countRare(all []schema.Example) int {
+	return len(slices.DeleteFunc(slices.Clone(all), func(x schema.Example) bool { return x.Label != "rare" }))
+}
+
+func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
+	for name, group := range map[string]func(int) string{"alone": noGroup, "in groups": func(i int) string { return fmt.Sprint("g", i/4) }} {
+		seen := map[string]int{}
+		for fold := 1; fold <= 5; fold++ {
+			train, heldOut, _ := foldOf(t, labelled(200, group), fold, 5, false)
+			if len(heldOut) != 40 || countRare(heldOut) != 4 {
+				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(heldOut), countRare(heldOut))
+			}
+			for _, x := range heldOut {
+				if seen[x.Text]++; slices.ContainsFunc(train, func(y schema.Example) bool { return groupName(x) == groupName(y) }) {
+					t.Errorf("%s: fold %d divides the group of example %s", name, fold, x.Text)
+				}
+			}
+		}
+		if len(seen) != 200 {
+			t.Errorf("%s: %d examples were held out, want 200", name, len(seen))
+		}
+	}
+}
+
+func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
+	for name, date := range map[string]func(int) string{
+		"even":            func(i int) string { return fmt.Sprint(2000 + i/10) },
+		"most come last":  func(i int) string { return fmt.Sprint(2000 + min(i, 3)) },
+		"most come first": func(i int) string { return fmt.Sprint(2000 + max(0, i-116)) },
+	} {
+		before := 0
+		for fold := 1; fold <= 3; fold++ {
+			train, heldOut, later := foldOf(t, labelled(120, date), fold, 3, true)
+			switch {
+			case len(train) == 0 || len(heldOut) == 0 || train[len(train)-1].Group >= heldOut[0].Group:
+				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, heldOut)
+			case len(train)+len(heldOut)+later != 120 || fold > 1 && len(train) != before || fold == 3 && later > 0:
+				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d", name, fold, len(train), len(heldOut), later, before)
+			case name == "even" && len(heldOut) != 30:
+				t.Errorf("fold %d has %d examples, want 30", fold, len(heldOut))
+			}
+			before = len(train) + len(heldOut)
+		}
+	}
+}
+
+func TestFoldsNeedGroups(t *testing.T) {
+	c := &Corpus{examples: labelled(30, func(i int) string { return fmt.Sprint(i % 3) })}
+	if err := c.holdOutFold(job.Spec{NumFolds: 3, Fold: 1}, true); err == nil || !strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
+	var smaller []schema.Example
+	for _, tt := range []struct {
+		share       float64
+		train, rare int
+	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
+		c := &Corpus{examples: append(labelled(200, noGroup), schema.Example{Text: "held out", HeldOut: true})}
+		c.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
+		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countHeldOut(c.examples) != 1 || c.report.NotInShare != 200-got {
+			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
+		}
+		for _, x := range smaller {
+			if !slices.ContainsFunc(c.examples, func(y schema.Example) bool { return y.Text == x.Text }) {
+				t.Errorf("share %v lacks example %s of the smaller one", tt.share, x.Text)
+			}
+		}
+		smaller = c.examples
+	}
+}

@@ -1,0 +1,92 @@
+package eval
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// predicted returns the outcome of a classifier of two classes that gives the second one a probability.
+func predicted(i int, class, second float64) Outcome {
+	p := []float64{1 - second, second}
+	return Outcome{
+		Example: schema.Example{From: fmt.Sprint(i)}, target: class, Tokens: 1, Loss: -math.Log(p[int(class)]),
+		Prediction: Prediction{Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, outputs: []float64{math.Log(p[0]), math.Log(p[1])}},
+	}
+}
+
+// simulated returns the result of a classifier on n examples, of which a fifth have the second class.
+func simulated(random *rand.Rand, n int) *Result {
+	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	for i := range n {
+		class := math.Floor(random.Float64() + 0.2)
+		r.Outcomes = append(r.Outcomes, predicted(i, class, 1/(1+math.Exp(1.5-2.5*class-random.NormFloat64()))))
+	}
+	return r
+}
+
+func TestIntervalsHoldTheTrueScore(t *testing.T) {
+	const samples = 100
+	random := rand.New(rand.NewPCG(1, 2))
+	truth := simulated(random, 50_000).Scores().Values
+	for _, key := range []string{metrics.MacroF1, metrics.Matthews, metrics.ROCAUC} {
+		held := 0
+		for range samples {
+			if e, _ := simulated(random, 120).Estimate(metrics.Named(key)); e.Contains(truth[key]) && e.High-e.Low < 0.45 {
+				held++
+			}
+		}
+		if held < 88 {
+			t.Errorf("%s: %d of %d intervals are narrow and hold %v; want about 95", key, held, samples, truth[key])
+		}
+	}
+}
+
+func TestAPerfectScoreHasAnInterval(t *testing.T) {
+	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	for i := range 20 {
+		r.Outcomes = append(r.Outcomes, predicted(i, float64(i%2), 0.1+0.8*float64(i%2)))
+	}
+	if e, ok := r.Estimate(metrics.Named(metrics.MacroF1)); !ok || e.Value != 1 || e.High != 1 || e.Low > 0.85 {
+		t.Errorf("got %+v", e)
+	}
+	if _, ok := r.Estimate(metrics.Named(metrics.RougeL)); ok {
+		t.Error("a classifier has ROUGE")
+	}
+}
+
+// For a mean, and with a block for each record, the jackknife is the paired t-test.
+func TestMarginOfLossesIsThePairedTTest(t *testing.T) {
+	random := rand.New(rand.NewPCG(3, 4))
+	a, b := simulated(random, 30), simulated(random, 30)
+	var differences []float64
+	for i := range a.Outcomes {
+		differences = append(differences, a.Outcomes[i].Loss-b.Outcomes[i].Loss)
+	}
+	slices.Reverse(b.Outcomes)
+	if got, want := a.Margin(b, metrics.Named(metrics.Loss)), metrics.Margin(differences); math.Abs(got-want) > 1e-9 {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestLikelyWrongLabels(t *testing.T) {
+	r := &Result{Task: job.SeqCls, Labels: []string{"a", "b"}}
+	for i, x := range [][2]float64{{0, 0.1}, {0, 0.2}, {0, 0.55}, {0, 0.9}, {1, 0.9}, {1, 0.95}, {1, 0.8}, {1, 0.01}} {
+		r.Outcomes = append(r.Outcomes, predicted(i, x[0], x[1]))
+	}
+	var got []string
+	for _, o := range r.LikelyWrong().Outcomes {
+		got = append(got, o.Example.From)
+	}
+	if want := []string{"7", "3"}; !slices.Equal(got, want) { // record 2 is a mistake, but the model is not sure
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

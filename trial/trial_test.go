@@ -1,0 +1,49 @@
+package trial
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"carillon/job"
+	"carillon/metrics"
+)
+
+func TestTimeLimit(t *testing.T) {
+	for limit, limited := range map[time.Duration]bool{time.Minute: true, 0: false, -time.Minute: false} {
+		ctx, cancel := (&Series{Config: Config{TimeLimit: limit}}).withTimeLimit(t.Context())
+		if _, ok := ctx.Deadline(); ok != limited || ctx.Err() != nil {
+			t.Errorf("limit %v: limited is %t, %v; want %t", limit, ok, ctx.Err(), limited)
+		}
+		cancel()
+	}
+}
+
+func TestVaryKeepsWarmupAndSplit(t *testing.T) {
+	recipe, err := Vary(job.NewRecipe("base", job.Dataset{Path: "d.csv"}), "learning_rate=0.5", "seed=7")
+	if s := recipe.Spec(); err != nil || s.WarmupRatio != 0.1 || s.Seed != 7 || s.SeedOfSplit() != 42 {
+		t.Errorf("got %+v, %v", s, err)
+	}
+}
+
+func TestLearningCurveVerdict(t *testing.T) {
+	for _, tt := range []struct {
+		metric              string
+		half, whole, margin float64
+		want                string
+	}{
+		{metrics.Accuracy, 0.8, 0.9, 0.03, "More data would probably help: from 50 to 100 examples"},
+		{metrics.Accuracy, 0.88, 0.9, 0.03, "It is not clear"},
+		{metrics.Accuracy, 0.9, 0.9, 0.003, "More data of this kind would probably not help"},
+		{metrics.Loss, 2, 1.8, 0.03, "More data would probably help"},
+		{metrics.Loss, 1.8, 2, 0.03, "More data of this kind would probably not help"},
+	} {
+		at := func(x float64) Score {
+			return Score{Estimate: metrics.Estimate{Value: x, Low: x - tt.margin, High: x + tt.margin}}
+		}
+		c := LearningCurve{Metric: tt.metric, Points: []Share{{0.25, 25, at(0)}, {0.5, 50, at(tt.half)}, {0.9, 90, at(tt.whole)}, {1, 100, at(tt.whole)}}}
+		if got := c.judge(); !strings.HasPrefix(got, tt.want) {
+			t.Errorf("%+v: %s", tt, got)
+		}
+	}
+}
