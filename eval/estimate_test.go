@@ -40,7 +40,7 @@ func TestIntervalsHoldTheTrueScore(t *testing.T) {
 	for _, key := range []string{metrics.MacroF1, metrics.Matthews, metrics.ROCAUC} {
 		held := 0
 		for range samples {
-			if e, _ := simulated(random, 120).Estimate(metrics.Named(key)); e.Contains(truth[key]) && e.High-e.Low < 0.45 {
+			if e, _ := simulated(random, 100).Estimate(metrics.Named(key)); e.Contains(truth[key]) && e.High-e.Low < 0.45 {
 				held++
 			}
 		}
