@@ -62,6 +62,12 @@ func (e Env) PredictMemory(ctx context.Context, p *Plan, where Local) (Memory, e
 	return where.PredictMemory(ctx, run.Env(e), p)
 }
 
+// WriteReference writes what the model in dir is verified against (package verify): the hashes of its files, and its
+// outputs for probes. Train does that for its result. base is an adapter's base model; "" is the one that it names.
+func (e Env) WriteReference(ctx context.Context, dir, base string, probes Probes) error {
+	return launch.WriteReference(ctx, run.Env(e), dir, base, probes)
+}
+
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 

@@ -57,6 +57,8 @@ type (
 	Prediction = eval.Prediction
 	// PredictOptions say how a language model answers.
 	PredictOptions = eval.PredictOptions
+	// Probes say which probes WriteReference stores.
+	Probes = launch.Probes
 	// Table is records with their predictions, for a CSV or JSON file.
 	Table = eval.Table
 
@@ -100,5 +102,6 @@ var (
 	ErrBadStore      = launch.ErrBadStore      // the store cannot keep checkpoints
 	ErrDataChanged   = eval.ErrDataChanged     // the held-out examples are no longer the run's
 	ErrNoBase        = eval.ErrNoBase          // an adapter's base model is not where it says
+	ErrNoReference   = eval.ErrNoReference     // the model was stored without hashes and probes
 	ErrNoText        = eval.ErrNoText          // the model predicts classes or numbers
 )

@@ -34,6 +34,7 @@ var limits = map[string]int64{
 	"adapter_config.json": bounded.Config,
 	"head_config.json":    bounded.Config,
 	"carillon.json":       bounded.Config,
+	ReferenceFile:         bounded.Config,
 	"feature.json":        bounded.Config,
 	"words.json":          bounded.Words,
 }
@@ -46,13 +47,15 @@ const (
 	weightsExt = ".safetensors"
 	// PoolingFile says how an embedding model of sentence-transformers makes one vector of a text.
 	PoolingFile = "1_Pooling/config.json"
+	// ReferenceFile has the hashes and the probes that a result is verified against.
+	ReferenceFile = "verify.json"
 	// cardFile describes a repository. A data set's card is read, because it lists the splits.
 	cardFile = "README.md"
 )
 
-// isModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
+// IsModelFile reports whether a file of a repository may belong to a model, an adapter or a classifier.
 // Many repositories have other files too, and the same weights in other formats.
-func isModelFile(file string) bool {
+func IsModelFile(file string) bool {
 	return limits[file] > 0 || isNamedTemplate(file) || !strings.Contains(file, "/") && path.Ext(file) == weightsExt
 }
 

@@ -32,7 +32,7 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	dir, err = c.Snapshot(ctx, repo, func(file string) bool {
 		weights = weights || file == safetensors.SingleFile || file == safetensors.IndexFile || slices.Contains(adapterWeights, file)
 		pickles = pickles || !strings.Contains(file, "/") && path.Ext(file) == ".bin"
-		return isModelFile(file)
+		return IsModelFile(file)
 	})
 	if err == nil && pickles && !weights {
 		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; want a repository with .safetensors files", name)

@@ -18,6 +18,7 @@ const identityFormat = 4
 // keysOutsideIdentity are the keys that cannot change the trained weights. They may change
 // when a job is resumed. save_dtype only rounds what method full exports.
 var keysOutsideIdentity = []string{
+	"probes",
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
 	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads", "metric_for_best_model", "pause_after",
 }

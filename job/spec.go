@@ -39,6 +39,9 @@ type Spec struct {
 	// Baseline is a column with another prediction, such as that of the system in use. It is scored
 	// beside the model, and is not trained on. Default: none.
 	Baseline string `json:"baseline,omitempty" yaml:"baseline"`
+	// Probes is a file with up to 100 records in the columns of the data, without answers. They are stored with the
+	// result, and published with it; `carillon verify` checks their outputs. Default: eight short texts of Carillon's own.
+	Probes string `json:"probes,omitempty" yaml:"probes"`
 	// OnBadRow says what to do with a record that cannot be used: error (stop) or skip
 	// (count it and continue). A record with a missing value is always counted and left out. Default: error.
 	OnBadRow string `json:"on_bad_row" yaml:"on_bad_row"`

@@ -11,7 +11,6 @@ import (
 	"carillon/eval"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/backend"
 	"carillon/report"
 	"carillon/run"
 )
@@ -26,6 +25,9 @@ func (t *training) finish(ctx context.Context) error {
 	}
 	if err := t.evaluate(t.evalContext(ctx)); err != nil {
 		r.NotEvaluated = err.Error()
+	}
+	if err := t.ensureReference(t.evalContext(ctx)); err != nil {
+		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
 	r.Warnings = append(r.Warnings, curve.Warnings(t.spec.TotalSteps(t.data.train))...)
 	r.Advice = report.Training{Record: r.Record, Spec: t.spec, Width: t.plan.Base.Width, Curve: curve}.Advise()
@@ -50,8 +52,8 @@ func (t *training) evaluate(ctx context.Context) error {
 		_ = t.readSource(ctx) // without it, the record only lacks the counts of examples
 		return nil
 	}
-	if need, have := 4*int64(t.plan.Base.Total), LocalMemory(ctx, backend.CPU).Host; have > 0 && need > have*2/3 {
-		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
+	if err := checkFits(ctx, t.plan.Base.Total); err != nil {
+		return err
 	}
 	t.env.Progress("evaluating the result", 0, 0)
 	d, err := t.heldOut(ctx)
@@ -63,6 +65,7 @@ func (t *training) evaluate(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
+	t.probe(ctx, m)
 	return t.score(ctx, m, d)
 }
 

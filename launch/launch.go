@@ -80,6 +80,9 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	defer t.close(ctx)
+	if t.probes, err = eval.ReadProbes(ctx, env, t.spec.Probes, t.spec.TaskType, t.spec.Input); err != nil {
+		return nil, err
+	}
 	if err = o.runner().train(ctx, t); !t.begun {
 		return nil, err
 	}
@@ -100,6 +103,9 @@ type training struct {
 	begun bool // the directory has this run's record
 	lock  *flock.Flock
 
+	probes []eval.Probe // for the result, without outputs
+	probed bool         // the result has its reference
+
 	storeAddr string
 	store     objstore.Store
 	data      *dataShard    // nil: not written yet
@@ -118,6 +124,9 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	t.spec.Nodes, t.spec.PauseAfter = max(1, t.spec.Nodes), o.PauseAfter
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)
 	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
+	if path, err := filepath.Abs(t.spec.Probes); t.spec.Probes != "" && err == nil {
+		t.spec.Probes = path
+	}
 	recipe, err3 := json.Marshal(p.Recipe)
 	t.spec.BaseModel, t.run = base, &run.Run{Dir: dir, Record: run.Record{
 		Job: p.Recipe.Name, State: run.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,

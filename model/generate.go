@@ -29,6 +29,9 @@ type GenerationConfig struct {
 	// with beam search when the text is complete. OnToken and IsComplete must not call
 	// the session.
 	OnToken func(prompt int, token int32)
+	// Choose, if set, chooses a prompt's next token from the logits [vocabulary] in place of
+	// Decoding, which must not ask for beams. It must not keep them, or call the session.
+	Choose func(prompt int, logits []float32) int32
 }
 
 // beams returns how many texts are generated for a prompt at a time.
@@ -145,8 +148,15 @@ type sampler struct {
 func (s *sampler) done() bool    { return s.ended }
 func (s *sampler) text() []int32 { return s.tokens[s.promptLen:] }
 
+func (s *sampler) choose(logits []float32) int32 {
+	if s.config.Choose != nil {
+		return s.config.Choose(s.promptIndex, logits)
+	}
+	return s.config.next(logits, s.tokens, s.promptIndex)
+}
+
 func (s *sampler) add(logits []float32) (tokens, from []int32) {
-	token := s.config.next(logits, s.tokens, s.promptIndex)
+	token := s.choose(logits)
 	tokens, from = []int32{token}, []int32{0}
 	if token == s.config.StopToken {
 		s.ended = true

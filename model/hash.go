@@ -50,7 +50,7 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 	}
 	var lines strings.Builder
 	for _, name := range names {
-		h, err := hashFile(filepath.Join(dir, name))
+		h, err := HashFile(filepath.Join(dir, name))
 		if err != nil {
 			return sum, err
 		}
@@ -62,7 +62,8 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 	return sha256.Sum256([]byte(lines.String())), nil
 }
 
-func hashFile(path string) ([]byte, error) {
+// HashFile returns the SHA-256 of a file.
+func HashFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -73,4 +74,17 @@ func hashFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
 	return h.Sum(nil), nil
+}
+
+// ParametersIn returns how many numbers the weights of the whole model in dir have; 0 if there is no such model.
+func ParametersIn(dir string) (n int) {
+	weights, err := safetensors.OpenDir(dir)
+	if err != nil {
+		return 0
+	}
+	defer weights.Close()
+	for _, t := range weights.Tensors() {
+		n += t.Size()
+	}
+	return n
 }

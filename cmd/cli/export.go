@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon"
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/model/export"
@@ -88,7 +90,21 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if r.Newest.Mixed {
 		cmd.PrintErrln(report.NotReproducible)
 	}
-	return writeGGUF(cmd, out, f.gguf)
+	errGGUF := writeGGUF(cmd, out, f.gguf) // first, for it is one of the files that are hashed
+	return errors.Join(errGGUF, f.writeReference(cmd, out, m))
+}
+
+// writeReference gives the export the probes that its recipe names.
+func (f exportFlags) writeReference(cmd *cobra.Command, out string, m checkpoint.Manifest) error {
+	spec, err := job.DecodeSpec(m.Spec)
+	if err != nil {
+		return err
+	}
+	base := cmp.Or(f.base, spec.BaseModel)
+	if job.MethodNamed(spec.Method).WholeModel {
+		base = ""
+	}
+	return envFlags{offline: true}.writeReference(cmd, out, base, carillon.Probes{File: spec.Probes})
 }
 
 // chosenState returns the checkpoint that the run has chosen by its score, or "".

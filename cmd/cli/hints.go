@@ -14,6 +14,7 @@ import (
 	"carillon/internal/xlaplugin"
 	"carillon/model/export"
 	"carillon/run"
+	"carillon/verify"
 )
 
 // hints name the flag or the command that mends an error. Libraries name neither, because a program has none.
@@ -34,6 +35,9 @@ var hints = []struct {
 	{is(export.ErrBaseMoved), "name it with --base"},
 	{is(run.ErrNoResult), "carillon train DIR --resume finishes it, and carillon export --run DIR writes its last checkpoint"},
 	{is(schema.ErrNoText), "name the column with --input"},
+	{is(carillon.ErrNoReference), "carillon train, export and merge write one into the result's directory"},
+	{is(verify.ErrWhichModel), "name it with --model"},
+	{is(verify.ErrRefused), "set " + apiKeyEnv},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
 	{is(xlaplugin.ErrOffline), "leave out --offline"},

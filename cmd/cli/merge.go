@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon"
 	"carillon/internal/gguf"
 	"carillon/model/export"
 )
@@ -66,5 +67,6 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, sum); err != nil {
 		return err
 	}
-	return writeGGUF(cmd, f.out, f.gguf)
+	errGGUF := writeGGUF(cmd, f.out, f.gguf) // first, for it is one of the files that are hashed
+	return errors.Join(errGGUF, envFlags{offline: true}.writeReference(cmd, f.out, "", carillon.Probes{Like: f.adapter}))
 }

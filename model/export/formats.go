@@ -200,7 +200,7 @@ func encode(config any) ([]byte, error) {
 // checkEarlierAdapter returns an error if Adapter did not write dir: other libraries
 // write their version into the configuration, and no newline at its end.
 func checkEarlierAdapter(dir string) error {
-	if err := checkOnlyFiles(dir, func(name string) bool { return slices.Contains(adapterFiles, name) }); err != nil {
+	if err := checkOnlyFiles(dir, func(name string) bool { return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile }); err != nil {
 		return err
 	}
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)

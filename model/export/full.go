@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"slices"
 
+	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/internal/gguf"
 	"carillon/internal/safetensors"
@@ -193,7 +194,7 @@ var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
 func checkEarlierModel(dir string) error {
 	known := func(name string) bool {
 		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile || shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
-			name == gguf.TemplatesDir || name == Modelfile || filepath.Ext(name) == ".gguf"
+			name == gguf.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
 	}
 	if err := checkOnlyFiles(dir, known); err != nil {
 		return err

@@ -22,6 +22,8 @@ type GenerationConfig struct {
 	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
 	// soon as that is final: with several beams, when the answer is complete.
 	OnText func(prompt int, text string)
+
+	choose func(prompt int, logits []float32) int32 // model.GenerationConfig.Choose
 }
 
 // Answer is a generated text.
@@ -105,7 +107,7 @@ func (a *Model) newStreamers(n int, config GenerationConfig) []*textStreamer {
 
 // streamConfig returns settings for the model that make it push its tokens to streamers.
 func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []*textStreamer, config GenerationConfig) model.GenerationConfig {
-	m := model.GenerationConfig{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Decoding: config.Decoding}
+	m := model.GenerationConfig{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Decoding: config.Decoding, Choose: config.choose}
 	if eos, ok := a.tok.EOS(); ok {
 		m.StopToken = eos
 	}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/verify"
+)
+
+// apiKeyEnv has the key for a server. It is not OPENAI_API_KEY, which must not go to any address.
+const apiKeyEnv = "CARILLON_API_KEY"
+
+// verifyFlags are the flags of verify.
+type verifyFlags struct {
+	envFlags
+	verify.Options
+	json bool
+}
+
+func verifyCommand() *cobra.Command {
+	var f verifyFlags
+	cmd := &cobra.Command{
+		Use:   "verify MODEL",
+		Short: "Checks that a model, or a server that runs it, is the one that was trained",
+		Long: `Checks a run's result, an adapter, a whole model or a classifier against the verify.json that
+was written with it: the hashes of its files and of its base model, and its outputs for some
+probes. These are texts of Carillon's own, unless the recipe's key probes names a file.
+
+With --url it also asks a server that speaks OpenAI's protocol for greedy answers to the probes.
+The model runs here too, and each token of the server must be its best choice, or nearly. If
+the server needs a key, set ` + apiKeyEnv + `. The exit status is 1 if a check fails.`,
+		Example: `  carillon verify runs/mails
+  carillon verify merged --url http://localhost:8080/v1`,
+		Args: arguments(1, 1, "MODEL"),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.Base, "base", "", "an adapter's base `model` (default: the one that it names)")
+	flags.StringVar(&f.Server.URL, "url", "", "the `address` of a server that should be running the model")
+	flags.StringVar(&f.Server.Model, "model", "", "the server's `name` for the model (default: the only one that it lists)")
+	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
+	f.envFlags.add(cmd)
+	return cmd
+}
+
+func (f verifyFlags) run(cmd *cobra.Command, name string) error {
+	if f.Server.Model != "" && f.Server.URL == "" {
+		return usage(cmd, "--model %s is a name on a server, and --url is missing", f.Server.Model)
+	}
+	f.Server.Key = os.Getenv(apiKeyEnv)
+	env, v := f.env(cmd)
+	r, err := verify.Model(cmd.Context(), env, name, f.Options)
+	if v.end(); err != nil {
+		return err
+	}
+	if f.json {
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+	} else {
+		_, err = io.WriteString(cmd.OutOrStdout(), r.Document().String())
+	}
+	if err == nil && !r.Passed {
+		err = fmt.Errorf("%s is not verified", name)
+	}
+	return err
+}
+
+// writeReference writes what verify checks a new model against.
+func (f envFlags) writeReference(cmd *cobra.Command, dir, base string, probes carillon.Probes) error {
+	env, v := f.env(cmd)
+	defer v.end()
+	return env.WriteReference(cmd.Context(), dir, base, probes)
+}

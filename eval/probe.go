@@ -1,0 +1,215 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/infer"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// Probe is an input in a model's format, with the model's outputs.
+type Probe struct {
+	Text     string   `json:"text,omitempty"`
+	Text2    string   `json:"text2,omitempty"`
+	Words    []string `json:"words,omitempty"`
+	Messages []Turn   `json:"messages,omitempty"` // instead of Text
+
+	// Outputs are the logits of a classifier, the number of a regression, or a language model's mean loss on the
+	// tokens of the input.
+	Outputs []float64 `json:"outputs"`
+}
+
+// Turn is a message of a probe's conversation.
+type Turn struct {
+	Role    string `json:"role"`
+	Content string `json:"content"`
+}
+
+// ownTexts are the probes unless the user has others. They come from no data set, so a model can be published with them.
+var ownTexts = []string{
+	"Who are you?",
+	"What is a bell for?",
+	"My order is late. What now?",
+	"Name three rivers.",
+	"Thanks, that was great!",
+	"How much is 17 plus 25?",
+	"Why does it rain?",
+	"Tell me about your day.",
+}
+
+// maxProbes limits the time that probes take, and the size of their file.
+const maxProbes = 100
+
+// ReadProbes returns probes without outputs for a model of a task and an input format: the records of a file, or with ""
+// texts of our own.
+func ReadProbes(ctx context.Context, env run.Env, file, task string, format job.InputFormat) (probes []Probe, err error) {
+	if file == "" {
+		return ownProbes(format), nil
+	}
+	m := &Model{Task: task, Input: format, loader: &loader{env: env}}
+	inputs, err := m.ReadInputs(ctx, job.Dataset{Path: file})
+	if err != nil {
+		return nil, fmt.Errorf("probes: %w", err)
+	}
+	if len(inputs) > maxProbes {
+		return nil, job.BadInput(fmt.Errorf("probes: %s has %d records; want at most %d", file, len(inputs), maxProbes))
+	}
+	for _, in := range inputs {
+		if in = in.As(format); in.Problem != "" || in.Text == "" {
+			return nil, job.BadInput(fmt.Errorf("probes: %s: %s", in.From, cmp.Or(in.Problem, "the text is empty")))
+		}
+		probes = append(probes, probeOf(in, format))
+	}
+	return probes, nil
+}
+
+// ownProbes puts one of ownTexts into each column that a model reads.
+func ownProbes(format job.InputFormat) (probes []Probe) {
+	for i, text := range ownTexts {
+		in := schema.Input{Text: text}
+		if t := format.ColumnTemplate(); t != "" {
+			in.Text = t.Fill(func(column string) string { return ownTexts[(i+slices.Index(t.Columns(), column))%len(ownTexts)] })
+		} else if format.Text2 != "" {
+			in.Text2 = ownTexts[(i+1)%len(ownTexts)]
+		}
+		probes = append(probes, probeOf(in, format))
+	}
+	return probes
+}
+
+func probeOf(in schema.Input, format job.InputFormat) Probe {
+	text, messages := in.Prompt(format)
+	if messages == nil {
+		return Probe{Text: schema.WithSourcePrefix(format.SourcePrefix, text), Text2: in.Text2, Words: in.Words}
+	}
+	var p Probe
+	for _, message := range chat.WithSystem(format.System, messages) {
+		p.Messages = append(p.Messages, Turn{message.Role, message.Content})
+	}
+	return p
+}
+
+// Input returns a probe's text, or its last message.
+func (p Probe) Input() string {
+	if len(p.Messages) > 0 {
+		return p.Messages[len(p.Messages)-1].Content
+	}
+	return p.Text
+}
+
+// Probe returns the probes with this model's outputs. They all have one shape, so at most one program is compiled.
+func (m *Model) Probe(ctx context.Context, probes []Probe) ([]Probe, error) {
+	if err := m.checkOpen(); err != nil {
+		return nil, err
+	}
+	compute := m.lossesOf
+	if job.IsLabelled(m.Task) {
+		compute = m.logitsOf
+	}
+	outputs, err := compute(ctx, probes)
+	probes = slices.Clone(probes)
+	for i, row := range outputs {
+		if probes[i].Outputs = row; slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
+			return nil, fmt.Errorf("the outputs for probe %d are %v; want finite numbers", i+1, row)
+		}
+	}
+	return probes, err
+}
+
+func (m *Model) logitsOf(ctx context.Context, probes []Probe) ([][]float64, error) {
+	inputs := make([]schema.Input, len(probes))
+	for i, p := range probes {
+		inputs[i] = schema.Input{Text: p.Text, Text2: p.Text2, Words: p.Words}
+	}
+	outputs, _, err := m.head.outputs(ctx, run.Env{}, inputs, m.Input)
+	return outputs, err
+}
+
+// lossesOf uses the programs of an evaluation. A model with a decoder has to repeat its input.
+func (m *Model) lossesOf(ctx context.Context, probes []Probe) (losses [][]float64, err error) {
+	rows, length := make([]shard.Example, len(probes)), 16
+	for i, r := range m.requestsOf(probes) {
+		tokens, err := r.Tokens()
+		if err != nil {
+			return nil, fmt.Errorf("probe %d: %w", i+1, err)
+		}
+		tokens = tokens[max(0, len(tokens)-m.network.Context()):]
+		rows[i], length = shard.Example{Tokens: tokens, Labels: tokens}, max(length, len(tokens))
+	}
+	length = min(1<<bits.Len(uint(length-1)), m.network.Context())
+	session, err := m.network.Session()
+	for i := 0; i < len(rows) && err == nil; i++ {
+		var loss float32
+		loss, _, err = session.Evaluate(m.probeBatch(rows, i, length))
+		losses, err = append(losses, []float64{float64(loss) / float64(max(1, len(rows[i].Tokens)))}), cmp.Or(err, ctx.Err())
+	}
+	return losses, err
+}
+
+func (m *Model) probeBatch(rows []shard.Example, i, length int) model.Input {
+	in := model.PadRows(rows, []int{i}, 1, length)
+	if start, _ := m.network.Tokenizer().PAD(); m.Task == job.Seq2SeqLM {
+		in.SetTargets(rows, []int{i}, length, start)
+	} else {
+		in.SetLabels(rows, []int{i})
+	}
+	return in
+}
+
+func (m *Model) requestsOf(probes []Probe) []infer.Request {
+	requests := make([]infer.Request, len(probes))
+	for i, p := range probes {
+		requests[i] = infer.Request{Model: m.network, Prompt: p.Text}
+		for _, turn := range p.Messages {
+			requests[i].Messages = append(requests[i].Messages, chat.Message{Role: turn.Role, Content: turn.Content})
+		}
+	}
+	return requests
+}
+
+// Fit says how far a text is a model's greedy answer.
+type Fit = infer.Fit
+
+// AnswerProbes returns a language model's greedy answers to probes, of at most n tokens.
+func (m *Model) AnswerProbes(ctx context.Context, probes []Probe, n int) (texts []string, err error) {
+	if err := m.CheckGenerates(); err != nil {
+		return nil, err
+	}
+	answers, err := infer.Generate(ctx, m.requestsOf(probes), infer.GenerationConfig{MaxNewTokens: n})
+	for _, a := range answers {
+		texts = append(texts, a.Text)
+	}
+	return texts, err
+}
+
+// FollowAnswers checks whether texts could be a language model's greedy answers to probes; see infer.Model.Follow.
+func (m *Model) FollowAnswers(ctx context.Context, probes []Probe, texts []string, n int, margin float64) ([]Fit, error) {
+	if err := m.CheckGenerates(); err != nil {
+		return nil, err
+	}
+	return m.network.Follow(ctx, m.requestsOf(probes), texts, n, margin)
+}
+
+// Room returns how many tokens a language model can add to the longest of some probes.
+func (m *Model) Room(probes []Probe) (room int, err error) {
+	if err := m.CheckGenerates(); err != nil {
+		return 0, err
+	}
+	room = m.network.Context()
+	for _, r := range m.requestsOf(probes) {
+		tokens, errTokens := r.Tokens()
+		if err = cmp.Or(err, errTokens); m.Task == job.CausalLM {
+			room = min(room, m.network.Context()-len(tokens))
+		}
+	}
+	return room, err
+}

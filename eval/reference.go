@@ -1,0 +1,143 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"carillon/hub"
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/model"
+	"carillon/run"
+)
+
+// referenceVersion is the version of the format of a Reference.
+const referenceVersion = 1
+
+// Reference is what a model is verified against. It lies in the model's directory (docs/format.md#verifyjson-version-1).
+type Reference struct {
+	Version int               `json:"version"`
+	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes
+	Base    string            `json:"base_sha256,omitempty"` // the base hash; a whole model has none
+
+	Backend  string  `json:"backend,omitempty"` // that computed the outputs, as Model.Backend names it
+	Program  string  `json:"program,omitempty"` // its version
+	Probes   []Probe `json:"probes,omitempty"`
+	NoProbes string  `json:"no_probes,omitempty"` // why there are none
+}
+
+// ErrNoReference is in the chain of ReadReference's error if the model has none.
+var ErrNoReference = errors.New("has no " + hub.ReferenceFile)
+
+// ReadReference reads the reference of the model in dir.
+func ReadReference(dir string) (Reference, error) {
+	path := filepath.Join(dir, hub.ReferenceFile)
+	text, err := bounded.ReadFile(path, bounded.Config)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Reference{}, job.BadInput(fmt.Errorf("%s %w, so there is nothing to verify it against", dir, ErrNoReference))
+	}
+	r, errParse := parseReference(text)
+	if err = cmp.Or(err, errParse); err != nil {
+		return r, job.BadInput(fmt.Errorf("%s: %w", path, err))
+	}
+	return r, nil
+}
+
+func parseReference(text []byte) (r Reference, err error) {
+	switch err := json.Unmarshal(text, &r); {
+	case err != nil:
+		return r, err
+	case r.Version != referenceVersion:
+		return r, fmt.Errorf("version %d; this program reads %d", r.Version, referenceVersion)
+	case len(r.Files) == 0:
+		return r, errors.New("files is empty; want the hash of each file")
+	case len(r.Probes) > maxProbes || (len(r.Probes) == 0) == (r.NoProbes == ""):
+		return r, fmt.Errorf("%d probes; want 1 to %d, or else no_probes", len(r.Probes), maxProbes)
+	}
+	if i := slices.IndexFunc(r.Probes, func(p Probe) bool { return p.Input() == "" || len(p.Outputs) == 0 }); i >= 0 {
+		return r, fmt.Errorf("probe %d lacks its input or its outputs", i+1)
+	}
+	return r, nil
+}
+
+// WriteReference writes the hashes of the model's files and its outputs for probes into its directory.
+func (m *Model) WriteReference(ctx context.Context, probes []Probe) (err error) {
+	r := Reference{Backend: m.Backend(), Program: run.Program()}
+	if r.Probes, err = m.Probe(ctx, probes); err != nil {
+		return err
+	}
+	if r.Base, err = m.BaseSHA256(); err != nil {
+		return err
+	}
+	return r.write(m.Dir)
+}
+
+// WriteHashes writes a reference without probes for a model that could not be run, and says why.
+func WriteHashes(dir string, why error) error { return Reference{NoProbes: why.Error()}.write(dir) }
+
+func (r Reference) write(dir string) (err error) {
+	r.Version = referenceVersion
+	if r.Files, err = HashFiles(dir); err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(r, "", "  ")
+	if err == nil && len(text) >= bounded.Config {
+		err = fmt.Errorf("the probes take %d bytes; want fewer than %d", len(text), bounded.Config)
+	}
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, hub.ReferenceFile), append(text, '\n'), 0o644)
+}
+
+// HashFiles returns Reference.Files for a directory as it is now. It leaves out the reference itself, and hidden folders
+// such as .git.
+func HashFiles(dir string) (map[string]string, error) {
+	sums := map[string]string{}
+	return sums, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil || name == "." || name == hub.ReferenceFile:
+			return err
+		case e.IsDir() && e.Name()[0] == '.':
+			return fs.SkipDir
+		case e.IsDir():
+			return nil
+		}
+		path := filepath.Join(dir, name)
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // reading a pipe would never end
+			sums[name] = "no regular file"
+			return nil
+		}
+		sum, err := model.HashFile(path)
+		sums[name] = fmt.Sprintf("%x", sum)
+		return err
+	})
+}
+
+// Backend returns the kind of backend and of processor that compute the model, such as "cpu/amd64".
+func (m *Model) Backend() string {
+	if m.loader.backend == nil { // a bag of words
+		return "go/" + runtime.GOARCH
+	}
+	return m.loader.backend.Kind() + "/" + runtime.GOARCH
+}
+
+// BaseSHA256 returns the base hash of the model that an adapter or a classifier runs on; "" if it needs none.
+func (m *Model) BaseSHA256() (string, error) {
+	bases := slices.Collect(maps.Values(m.loader.bases))
+	if m.Whole || len(bases) == 0 {
+		return "", nil
+	}
+	sum, err := bases[0].Weights().Hash() // adapters that are opened together have one
+	return fmt.Sprintf("%x", sum), err
+}

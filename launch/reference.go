@@ -1,0 +1,83 @@
+package launch
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/eval"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/run"
+)
+
+// Probes say which probes a model gets. The zero value is texts of our own.
+type Probes struct {
+	File string // with records, as the recipe's key probes
+	Like string // the directory of a model whose probes are taken, if it has any
+}
+
+// WriteReference writes what the model in dir is verified against: the hashes of its files, and its outputs for probes.
+// base is an adapter's base model; "" is the one that it names. If the model cannot be run here, it gets only the
+// hashes, with a warning.
+func WriteReference(ctx context.Context, env run.Env, dir, base string, p Probes) error {
+	err := openAndProbe(ctx, env, dir, base, p)
+	if err == nil {
+		return nil
+	}
+	env.Emit(noProbes(err))
+	return eval.WriteHashes(dir, err)
+}
+
+func noProbes(why error) run.Warning {
+	return run.Warning{Text: "the result has no probes, so only its files can be verified: " + why.Error()}
+}
+
+func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) error {
+	if err := checkFits(ctx, model.ParametersIn(dir)+model.ParametersIn(base)); err != nil {
+		return err
+	}
+	env.Progress("computing the probes", 0, 0)
+	models, err := eval.OpenAll(ctx, env, base, []eval.Adapter{{Path: dir}})
+	if err != nil {
+		return err
+	}
+	m := models[0]
+	defer m.Close()
+	if like, err := eval.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
+		return m.WriteReference(ctx, like.Probes)
+	}
+	probes, err := eval.ReadProbes(ctx, env, p.File, m.Task, m.Input)
+	if err != nil {
+		return err
+	}
+	return m.WriteReference(ctx, probes)
+}
+
+// checkFits returns an error if this machine has too little memory to run a model with so many parameters.
+func checkFits(ctx context.Context, parameters int) error {
+	if need, have := 4*int64(parameters), LocalMemory(ctx, backend.CPU).Host; have > 0 && need > have*2/3 {
+		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
+	}
+	return nil
+}
+
+// probe writes the reference of the result with a model that is open anyway. If that fails, ensureReference says why.
+func (t *training) probe(ctx context.Context, m *eval.Model) {
+	t.probed = m.WriteReference(ctx, t.probes) == nil
+}
+
+// ensureReference writes the reference of the result, unless probe has.
+func (t *training) ensureReference(ctx context.Context) error {
+	if t.probed {
+		return nil
+	}
+	err := checkFits(ctx, t.plan.Base.Total)
+	if err == nil {
+		err = openAndProbe(ctx, t.env, t.run.Export, "", Probes{File: t.spec.Probes})
+	}
+	if err == nil {
+		return nil
+	}
+	t.keepWarning(noProbes(err).Text)
+	return eval.WriteHashes(t.run.Export, err)
+}

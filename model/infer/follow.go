@@ -1,0 +1,109 @@
+package infer
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"carillon/model"
+)
+
+// Tokens returns the tokens that the model reads for a request.
+func (r Request) Tokens() ([]int32, error) {
+	p, err := r.prompt(0, "")
+	return p.tokens, err
+}
+
+// Fit says how far a text is a model's greedy answer.
+type Fit struct {
+	Fits   bool    `json:"fits"`
+	Tokens int     `json:"tokens"`             // that fit
+	Gap    float64 `json:"gap"`                // the largest distance of one of their logits from the best
+	Wanted string  `json:"expected,omitempty"` // if it does not fit: the text of those tokens and of the model's next one
+}
+
+// Follow checks whether texts, one for each request to this model, could be its greedy answers in an engine that
+// rounds differently: each of their first n tokens must have a logit within margin of the best one. The model reads
+// the tokens of the text, not its own choices, so the check goes on after a near tie. A text may end only where the
+// model does.
+func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
+	prompts, all := make([]prompt, len(requests)), make([]follower, len(requests))
+	for i, r := range requests {
+		if prompts[i], err = r.prompt(i, ""); err != nil {
+			return nil, err
+		}
+		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: texts[i], end: prompts[i].end, margin: margin}
+	}
+	choose := func(i int, logits []float32) int32 { return all[i].next(logits) }
+	_, err = a.generate(ctx, prompts, GenerationConfig{MaxNewTokens: n, choose: choose})
+	for _, f := range all {
+		fits = append(fits, f.Fit)
+	}
+	return fits, err
+}
+
+// follower chooses the tokens that spell a text.
+type follower struct {
+	Fit
+	model  *Model
+	text   string
+	end    int32 // as in prompt
+	margin float64
+	chosen []int32
+}
+
+func (f *follower) next(logits []float32) int32 {
+	best := int32(model.Argmax(logits))
+	if !f.Fits {
+		return best
+	}
+	token, ok := f.choose(logits, logits[best])
+	if !ok {
+		f.Fits, f.Wanted = false, f.with(best)
+		return best
+	}
+	f.chosen, f.Tokens, f.Gap = append(f.chosen, token), f.Tokens+1, max(f.Gap, float64(logits[best]-logits[token]))
+	return token
+}
+
+// choose returns the token within the margin that continues the text best; of equal ones the likeliest.
+func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) {
+	most := 0
+	for id, logit := range logits {
+		if float64(top-logit) > f.margin {
+			continue
+		}
+		if match := f.match(int32(id)); match > most || match == most && logit > logits[token] {
+			token, most = int32(id), match
+		}
+	}
+	return token, most > 0
+}
+
+// match is 0 if a token does not continue the text. It is higher for one that spells more of it, and spells it exactly.
+func (f *follower) match(token int32) int {
+	spelled := f.with(token)
+	eos, hasEOS := f.model.tok.EOS()
+	switch whole := strings.TrimRight(spelled, "\uFFFD"); { // a token may end within a character
+	case token == f.end || hasEOS && token == eos:
+		if visible(f.model.tok.DecodeText(f.chosen)) != visible(f.text) {
+			return 0
+		}
+		return 2 + len(f.text)
+	case strings.HasPrefix(f.text, whole):
+		return 2 + len(whole)
+	case strings.HasPrefix(visible(f.text), visible(spelled)):
+		return 1
+	}
+	return 0
+}
+
+// with returns the text of the chosen tokens and one more.
+func (f *follower) with(token int32) string {
+	return f.model.tok.DecodeText(append(slices.Clip(f.chosen), token))
+}
+
+var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")
+
+// visible returns a text without what servers trim or take out: white space, and the tags around reasoning.
+func visible(text string) string { return strings.Join(strings.Fields(unseen.Replace(text)), "") }

@@ -1,0 +1,142 @@
+package verify
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"carillon/eval"
+	"carillon/run"
+)
+
+// Server is a server that speaks OpenAI's protocol (https://platform.openai.com/docs/api-reference/chat).
+type Server struct {
+	URL   string // what comes before /chat/completions; /v1 is added if it has no path
+	Model string // the server's name for the model; "": the only one that it lists
+	Key   string // sent as a bearer token, unless it is ""
+}
+
+// Errors about a server, for errors.Is.
+var (
+	ErrWhichModel = errors.New("the server's name for the model is needed")
+	ErrRefused    = errors.New("the server wants another API key")
+)
+
+const (
+	requestTimeout = 5 * time.Minute // a server may load its model first
+	maxReply       = 1 << 20         // bytes
+)
+
+func (s Server) check() error {
+	if u, err := url.Parse(s.URL); s.URL != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		return fmt.Errorf("the server's address is %q; want one like http://localhost:8080/v1", s.URL)
+	}
+	return nil
+}
+
+// answers returns the server's greedy answers, of at most n tokens. It asks one question at a time, because an engine
+// rounds differently in a batch.
+func (s Server) answers(ctx context.Context, env run.Env, probes []eval.Probe, n int) (texts []string, err error) {
+	if s.Model == "" {
+		if s.Model, err = s.onlyModel(ctx); err != nil {
+			return nil, err
+		}
+	}
+	texts = make([]string, len(probes))
+	for i := 0; i < len(probes) && err == nil; i++ {
+		env.Progress("asking the server", i, len(probes))
+		texts[i], err = s.answer(ctx, probes[i], n)
+	}
+	return texts, err
+}
+
+func (s Server) onlyModel(ctx context.Context) (string, error) {
+	reply, err := s.call(ctx, http.MethodGet, "models", nil)
+	if _, unreachable := errors.AsType[*url.Error](err); unreachable || errors.Is(err, ErrRefused) {
+		return "", err
+	}
+	var list struct{ Data []struct{ ID string } }
+	if err = cmp.Or(err, json.Unmarshal(reply, &list)); err != nil {
+		return "", fmt.Errorf("%w, because it lists none: %w", ErrWhichModel, err)
+	}
+	if len(list.Data) != 1 {
+		var names []string
+		for _, m := range list.Data {
+			names = append(names, m.ID)
+		}
+		return "", fmt.Errorf("%w: it has %q", ErrWhichModel, names)
+	}
+	return list.Data[0].ID, nil
+}
+
+func (s Server) answer(ctx context.Context, p eval.Probe, n int) (string, error) {
+	path, request := "completions", map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
+	if len(p.Messages) > 0 {
+		path, request["messages"] = "chat/completions", p.Messages
+	} else {
+		request["prompt"] = p.Text
+	}
+	body, err := json.Marshal(request)
+	if err != nil {
+		return "", err
+	}
+	reply, err := s.call(ctx, http.MethodPost, path, body)
+	if err != nil {
+		return "", err
+	}
+	return parseAnswer(reply)
+}
+
+// parseAnswer returns the text of a completion or of a chat's, with the reasoning that a server has taken out of it.
+func parseAnswer(reply []byte) (string, error) {
+	var r struct {
+		Choices []struct {
+			Text    string
+			Message struct {
+				Content, Reasoning string
+				ReasoningContent   string `json:"reasoning_content"`
+			}
+		}
+	}
+	if err := json.Unmarshal(reply, &r); err != nil || len(r.Choices) == 0 {
+		return "", fmt.Errorf("the server's reply is %s; want JSON with choices, as in OpenAI's protocol", quoted(string(reply), 200))
+	}
+	c := r.Choices[0]
+	return c.Text + cmp.Or(c.Message.ReasoningContent, c.Message.Reasoning) + c.Message.Content, nil
+}
+
+func (s Server) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	address, err := url.Parse(s.URL)
+	if err != nil {
+		return nil, err
+	}
+	address.Path = cmp.Or(strings.TrimSuffix(address.Path, "/"), "/v1") + "/" + path
+	request, err := http.NewRequestWithContext(ctx, method, address.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	if request.Header.Set("Content-Type", "application/json"); s.Key != "" {
+		request.Header.Set("Authorization", "Bearer "+s.Key)
+	}
+	response, err := (&http.Client{Timeout: requestTimeout}).Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	reply, err := io.ReadAll(io.LimitReader(response.Body, maxReply))
+	switch response.StatusCode {
+	case http.StatusOK:
+		return reply, err
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return nil, fmt.Errorf("%s: %s: %w", address.Redacted(), response.Status, ErrRefused)
+	}
+	return nil, fmt.Errorf("%s: %s: %s", address.Redacted(), response.Status, quoted(string(reply), 200))
+}
