@@ -12,7 +12,7 @@ var layers = []struct {
 	folders, why string
 }{
 	{"cmd systest deploy", "commands, and tests of the whole system: nothing imports them"},
-	{"verify", "checks a result: it uses the API"},
+	{"reproduce verify", "check a result: they use the API"},
 	{"compare", "several runs, and advice: it uses the API"},
 	{".", "the API: plan, train, open, evaluate, predict"},
 	{"launch", "trains a plan here or elsewhere, and ends with its scores and report"},

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 
 	"carillon/hub"
@@ -18,6 +17,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/backend"
 	"carillon/run"
 )
 
@@ -127,9 +127,9 @@ func HashFiles(dir string) (map[string]string, error) {
 // Backend returns the kind of backend and of processor that compute the model, such as "cpu/amd64".
 func (m *Model) Backend() string {
 	if m.loader.backend == nil { // a bag of words
-		return "go/" + runtime.GOARCH
+		return backend.Choice{Kind: backend.Go}.Platform()
 	}
-	return m.loader.backend.Kind() + "/" + runtime.GOARCH
+	return m.loader.backend.Choice().Platform()
 }
 
 // BaseSHA256 returns the base hash of the model that an adapter or a classifier runs on; "" if it needs none.

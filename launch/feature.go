@@ -25,6 +25,7 @@ func (l Local) fit(ctx context.Context, t *training) error {
 		return err
 	}
 	defer be.Close()
+	t.run.Origin.Backend = be.Choice().Platform()
 	if t.env.Note("backend: " + be.Why()); t.spec.Nodes > 1 {
 		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
 	}

@@ -53,6 +53,7 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 // describeData records what the plan knows about the data that it has read.
 func (t *training) describeData(ctx context.Context) {
 	corpus, _ := t.plan.Corpus(ctx, t.env) // it is read already
+	t.run.Origin.DataFiles = corpus.FileHashes()
 	d := t.plan.Report()
 	t.run.ExamplesSHA256, t.run.Warnings = fmt.Sprintf("%x", corpus.Hash()), append(d.Warnings(), t.run.Warnings...)
 	t.run.Examples = &run.Examples{Train: d.Examples, HeldOut: d.HeldOutExamples, Dropped: d.Removed(), Truncated: d.Truncated}

@@ -60,6 +60,8 @@ type Options struct {
 	// PauseAfter ends the run after this step, in the state run.Paused and with that step's result. The steps are those
 	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.
 	PauseAfter uint64
+	// NoResult ends a run with nodes at its last checkpoint, in the state run.Stopped: nothing is exported or evaluated.
+	NoResult bool
 }
 
 func (o Options) runner() Runner {
@@ -180,6 +182,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	if t.plan.HasData() {
 		t.describeData(ctx)
 	}
+	t.recordOrigin()
 	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err == nil {
 		err = r.Save()
 	}
@@ -193,7 +196,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 func (t *training) end(ctx context.Context, err error) error {
 	r := t.run
 	switch {
-	case t.inCluster:
+	case t.inCluster, t.NoResult && r.State == run.Stopped && err == nil && ctx.Err() == nil:
 	case r.Export != "":
 		r.State = t.stateWithResult()
 	case r.State == run.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):

@@ -98,6 +98,7 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost", t.spec.Nodes, t.spec.Lanes, spare))
 	}
 	p, flags, err := l.predict(ctx, t.env, t.plan)
+	t.run.Origin.Backend = p.platform
 	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
 		return flags, err
 	}
@@ -130,6 +131,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	machine, flags := LocalMemory(ctx, choice.Kind), choice.Flags()
 	fitted, err := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Kind: choice.Kind, Threads: threads}.Fit(ctx, machine)
 	prediction := fitted.Predict()
+	prediction.platform = choice.Platform()
 	env.Note(prediction.String() + prediction.unchecked(machine))
 	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
 		env.Note("this machine has too little memory to keep all activations for the gradient: nodes compute them again, which is slower and gives the same result")

@@ -154,6 +154,8 @@ type Prediction struct {
 	SeparateDevice bool       // the compute device has its own memory
 	Node           NodeMemory // of each node
 	Lost           NodeMemory // of each remaining node, after two are lost
+
+	platform string // of the chosen backend, if one was
 }
 
 // Predict predicts the job's memory from the plan alone.

@@ -15,10 +15,11 @@ import (
 func (w *watcher) export(ctx context.Context) error {
 	r, end := w.run, w.status.End
 	r.Steps, r.NotReproducible = end.Step, w.status.Mixed
+	w.recordCheckpoint(afterStop(ctx))
 	if err := w.addMetrics(); err != nil {
 		return err
 	}
-	if end.Stopped != "" && !(w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0) {
+	if w.NoResult || end.Stopped != "" && !(w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0) {
 		r.State, r.Seconds = run.Stopped, time.Since(w.began).Seconds()
 		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
 			return errors.New(why)

@@ -69,7 +69,17 @@ type Record struct {
 	PeakBytes       int64     `json:"peak_bytes,omitempty"`        // highest peak memory of a node
 	Rosters         []string  `json:"rosters,omitempty"`           // why each was formed
 
-	Files Files `json:"files"`
+	Origin Origin `json:"origin,omitzero"`
+	Files  Files  `json:"files"`
+}
+
+// Origin is what a run was made of, beyond its hashes. It explains why another training differs.
+type Origin struct {
+	Programs    []string          `json:"programs,omitempty"`    // the versions that began and resumed it; see Program
+	Backend     string            `json:"backend,omitempty"`     // such as cpu/amd64, if it was trained on this machine
+	Fingerprint string            `json:"fingerprint,omitempty"` // of the backend that began it, if it had nodes
+	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
+	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
 }
 
 // Examples counts the data of a run.

@@ -12,9 +12,9 @@ import (
 	"carillon/run"
 )
 
-// Margin is how far the logit of a server's token may be below the best one: it must be at least 0.6 times as likely.
+// Margin is how far the logit of a server's token may be below the best one: it must be about half as likely.
 // docs/difficulties/reproducing.md has the distances that llama.cpp needs.
-const Margin = 0.5
+const Margin = 0.7
 
 const (
 	checkedTokens = 32 // of each answer

@@ -13,6 +13,7 @@ import (
 	"carillon/hub"
 	"carillon/internal/xlaplugin"
 	"carillon/model/export"
+	"carillon/reproduce"
 	"carillon/run"
 	"carillon/verify"
 )
@@ -36,6 +37,8 @@ var hints = []struct {
 	{is(run.ErrNoResult), "carillon train DIR --resume finishes it, and carillon export --run DIR writes its last checkpoint"},
 	{is(schema.ErrNoText), "name the column with --input"},
 	{is(carillon.ErrNoReference), "carillon train, export and merge write one into the result's directory"},
+	{is(reproduce.ErrInputs), "--data, --base and --init-from name what has moved"},
+	{is(reproduce.ErrNoStore), "name it with --store"},
 	{is(verify.ErrWhichModel), "name it with --model"},
 	{is(verify.ErrRefused), "set " + apiKeyEnv},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},

@@ -102,6 +102,9 @@ type Choice struct {
 	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
 }
 
+// Platform names the kind of backend and of processor, such as "cpu/amd64".
+func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
+
 // Flags returns the flags with which a child process opens exactly this backend.
 func (c Choice) Flags() []string {
 	flags := []string{"--backend", c.Name, "--offline"}

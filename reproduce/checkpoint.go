@@ -1,0 +1,126 @@
+package reproduce
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon"
+	"carillon/checkpoint"
+	"carillon/checkpoint/inputs"
+	"carillon/job"
+	"carillon/objstore"
+	"carillon/objstore/open"
+	"carillon/run"
+)
+
+// ErrNoStore is in the chain of Run's error if the run's checkpoints are needed, and are not found.
+var ErrNoStore = errors.New("the run's store cannot be read")
+
+// openStore opens the run's store. It creates none.
+func (x *reproduction) openStore(ctx context.Context) (objstore.Store, error) {
+	address := cmp.Or(x.Store, x.spec.Store, x.run.Path(run.StoreDir))
+	if _, err := os.Stat(address); err != nil && open.IsLocal(address) {
+		return nil, err
+	}
+	return open.Interactive(ctx, address)
+}
+
+// checkpoints returns the run's store, and those of its checkpoints that can be read.
+func (x *reproduction) checkpoints(ctx context.Context) (store objstore.Store, all []checkpoint.Manifest, err error) {
+	if store, err = x.openStore(ctx); err == nil {
+		all, err = checkpoint.List(ctx, store, x.run.Job)
+	}
+	if err != nil && len(all) == 0 {
+		return nil, nil, job.BadInput(fmt.Errorf("%w: %w", ErrNoStore, err))
+	} else if err != nil {
+		x.result.warn("some checkpoints cannot be read: %v", err)
+	}
+	return store, slices.DeleteFunc(all, func(m checkpoint.Manifest) bool { return m.Identity != x.run.Identity || m.Step == 0 }), nil
+}
+
+// addDigestsOfCheckpoints fills gaps of the run's metrics.
+func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
+	_, all, err := x.checkpoints(ctx)
+	if err != nil {
+		x.result.warn("%s lacks steps, and %v", run.MetricsFile, err)
+	}
+	for _, m := range all {
+		x.want[m.Step] = cmp.Or(x.want[m.Step], m.Digest)
+	}
+}
+
+// copyCheckpoint puts the checkpoint to begin with into the new store, and lets the plan continue from it.
+func (x *reproduction) copyCheckpoint(ctx context.Context) error {
+	if x.From == 0 {
+		return nil
+	}
+	from, all, err := x.checkpoints(ctx)
+	if err != nil {
+		return err
+	}
+	start, err := x.findStart(all)
+	if err != nil {
+		return err
+	}
+	if want := x.want[x.From]; want != "" && start.Digest != want {
+		x.result.differsAt(x.From)
+		x.result.add(Record, "the checkpoint of step %d has the digest %.12s, and the run has recorded %.12s", x.From, start.Digest, want)
+		return nil
+	}
+	run.Env(x.env).Progress("copying the checkpoint", 0, 0)
+	to, err := x.newStore(ctx)
+	if err == nil {
+		err = cmp.Or(checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name), x.putShard(ctx, to))
+	}
+	if x.plan.Resume = true; err != nil {
+		return fmt.Errorf("copy the checkpoint of step %d: %w", x.From, err)
+	}
+	return nil
+}
+
+// findStart returns the checkpoint of the step From, of the latest generation.
+func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest, error) {
+	steps := []uint64{0}
+	for _, m := range slices.Backward(all) {
+		if m.Step == x.From {
+			return m, nil
+		}
+		if m.Step < x.want.last() {
+			steps = append(steps, m.Step)
+		}
+	}
+	slices.Sort(steps)
+	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; a stretch can begin after the steps %v (the recipe's save_steps and save_total_limit keep more)", x.From, slices.Compact(steps)))
+}
+
+// newStore opens the store that the runner will train with.
+func (x *reproduction) newStore(ctx context.Context) (objstore.Store, error) {
+	address := filepath.Join(x.Out, run.StoreDir)
+	if c, ok := x.Runner.(carillon.Cluster); ok && c.Client != nil {
+		cluster, err := c.Client.Await(ctx)
+		if err != nil {
+			return nil, err
+		}
+		address = cluster.Store
+	}
+	return open.Interactive(ctx, address)
+}
+
+// putShard stores the tokenized data, where a resumed job looks for it.
+func (x *reproduction) putShard(ctx context.Context, to objstore.Store) error {
+	f, err := os.Open(x.shardPath())
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return inputs.Put(ctx, to, checkpoint.ShardKey(x.run.DataSHA256), f, info.Size())
+}

@@ -1,0 +1,161 @@
+package reproduce
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+	"github.com/zeebo/xxh3"
+
+	"carillon/checkpoint"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// compareData names the files and records that have changed. hash is the data hash of the plan.
+func (x *reproduction) compareData(ctx context.Context, hash string) error {
+	corpus, err := x.plan.Corpus(ctx, run.Env(x.env))
+	if err != nil {
+		return err
+	}
+	sameExamples := fmt.Sprintf("%x", corpus.Hash()) == x.run.ExamplesSHA256
+	files := changedFiles(corpus.FileHashes(), x.run.Origin.DataFiles)
+	switch {
+	case hash == x.run.DataSHA256 && files != nil:
+		x.result.warn("%s has changed, but only where the training does not read it", strings.Join(files, ", "))
+	case hash == x.run.DataSHA256 || sameExamples: // if the tokens differ, the base model or a setting explains it
+	case files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes()): // so does a setting for another split
+	default:
+		what := cmp.Or(strings.Join(files, ", "), "the data")
+		x.result.add(Data, "%s has other records than the run's%s", what, x.describeRows(ctx))
+	}
+	return nil
+}
+
+// changedFiles returns the files whose hash is none of the recorded ones, which may have had other paths.
+func changedFiles(now, then map[string]string) (files []string) {
+	recorded := slices.Collect(maps.Values(then))
+	for _, file := range slices.Sorted(maps.Keys(now)) {
+		if len(recorded) > 0 && !slices.Contains(recorded, now[file]) {
+			files = append(files, file)
+		}
+	}
+	return files
+}
+
+// describeRows compares the tokenized data with the run's, and returns the end of a sentence.
+func (x *reproduction) describeRows(ctx context.Context) string {
+	if x.result.Causes != nil { // another base model may have other tokens
+		return ""
+	}
+	then, err := x.openRunsShard(ctx)
+	if err != nil {
+		return fmt.Sprintf("; which is not known without the run's %s (%v)", run.DataFile, err)
+	}
+	defer then.Close()
+	return ": " + x.changedRows(then) + x.describeFirstBatch(then)
+}
+
+// openRunsShard opens the run's tokenized data, from its directory or else from its store.
+func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
+	set, err := shard.OpenAs(x.run.Path(run.DataFile), x.run.DataSHA256)
+	store, errStore := x.openStore(ctx)
+	if err == nil || errStore != nil {
+		return set, err
+	}
+	r, _, err := store.Get(ctx, checkpoint.ShardKey(x.run.DataSHA256), 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return shard.Receive(x.shardPath()+".run", x.run.DataSHA256, r)
+}
+
+// maxPlaces is how many changed records are named.
+const maxPlaces = 5
+
+// changedRows says which of the plan's rows the run did not have, and how many of the run's are gone.
+func (x *reproduction) changedRows(then *shard.Set) string {
+	left, gone := countRows(then), then.Len()+then.HeldOutLen()
+	var places []string
+	for row, from := range x.plan.Rows() {
+		if key := keyOf(row); left[key] > 0 {
+			left[key], gone = left[key]-1, gone-1
+		} else {
+			places = append(places, strings.Join(from, " + "))
+		}
+	}
+	lost := english.Plural(gone, "row", "") + " of the run " + english.PluralWord(gone, "is", "are") + " gone"
+	switch n := len(places); {
+	case n == 0 && gone == 0:
+		return "they are in another order, or others are held out"
+	case n == 0:
+		return lost
+	case n > maxPlaces:
+		places = append(places[:maxPlaces], fmt.Sprintf("%d more", n-maxPlaces))
+	}
+	return fmt.Sprintf("%s %s new or changed, and %s", english.WordSeries(places, "and"), english.PluralWord(len(places), "is", "are"), lost)
+}
+
+func countRows(set *shard.Set) map[xxh3.Uint128]int {
+	counts := map[xxh3.Uint128]int{}
+	for i := range set.Len() {
+		counts[keyOf(set.Example(i))]++
+	}
+	for i := range set.HeldOutLen() {
+		counts[keyOf(set.HeldOut(i))]++
+	}
+	return counts
+}
+
+// keyOf hashes what the model gets of a row. Labels that repeat the tokens may be left out.
+func keyOf(row shard.Example) xxh3.Uint128 {
+	if slices.Equal(row.Labels, row.Tokens) {
+		row.Labels = nil
+	}
+	return xxh3.HashString128(fmt.Sprint(row.Tokens, row.Labels))
+}
+
+// describeFirstBatch finds the first of the run's steps that would get another batch, and returns the end of a sentence.
+func (x *reproduction) describeFirstBatch(then *shard.Set) string {
+	spec, recorded := x.recordedSpec()
+	now, err := shard.Open(x.shardPath())
+	if err != nil {
+		return ""
+	}
+	defer now.Close()
+	plans := [2]shard.Plan{shard.PlanOf(spec), shard.PlanOf(x.plan.Spec)}
+	if !recorded {
+		plans[0] = plans[1]
+	}
+	if x.isFitted() || plans[0].Lanes != plans[1].Lanes || then.Check(plans[0]) != nil || now.Check(plans[1]) != nil {
+		return ""
+	}
+	step := firstOtherBatch([2]*shard.Set{then, now}, plans, x.want.last())
+	if step == 0 {
+		return "; no step of the run gets another batch"
+	}
+	if x.plan.Spec.TargetScale == spec.TargetScale {
+		x.result.differsAt(step)
+	}
+	return fmt.Sprintf("; step %d is the first with another batch", step)
+}
+
+// firstOtherBatch returns the first step up to last, from 1, in which two sets give a lane different rows; 0: none.
+func firstOtherBatch(sets [2]*shard.Set, plans [2]shard.Plan, last uint64) uint64 {
+	var a, b shard.Batch
+	for step := range last {
+		for lane := range plans[0].Lanes {
+			sets[0].Batch(&a, plans[0], step, lane)
+			sets[1].Batch(&b, plans[1], step, lane)
+			if !slices.Equal(a.Tokens, b.Tokens) || !slices.Equal(a.Labels, b.Labels) || !slices.Equal(a.Targets, b.Targets) || !slices.Equal(a.Mask, b.Mask) {
+				return step + 1
+			}
+		}
+	}
+	return 0
+}

@@ -1,0 +1,108 @@
+package reproduce
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/job"
+	"carillon/model"
+	"carillon/run"
+)
+
+// compareInputs names the causes that are known before the training.
+func (x *reproduction) compareInputs(ctx context.Context) error {
+	if err := os.MkdirAll(x.Out, 0o755); err != nil {
+		return err
+	}
+	hash, err := x.plan.WriteShard(ctx, run.Env(x.env), x.shardPath())
+	if err != nil {
+		return err
+	}
+	x.compareBase(x.plan.Base.Hash, x.plan.Recipe.Spec().BaseModel)
+	if err := x.compareData(ctx, hash.String()); err != nil {
+		return err
+	}
+	x.compareSettings()
+	if id := fmt.Sprintf("%x", x.plan.Spec.Identity(x.plan.Base.Hash, hash)); id != x.run.Identity && x.result.Causes == nil {
+		x.explainIdentity(hash.String())
+	}
+	return nil
+}
+
+func (x *reproduction) shardPath() string { return filepath.Join(x.Out, run.DataFile) }
+
+func (x *reproduction) compareBase(hash [32]byte, name string) {
+	if got := fmt.Sprintf("%x", hash); got != x.run.BaseSHA256 {
+		x.result.differsAt(x.firstStep())
+		x.result.add(Base, "%s has the hash %.12s, and the run's base model had %.12s", name, got, x.run.BaseSHA256)
+	}
+}
+
+// compareBaseAlone is compareBase without a plan. A base model that is not found is not compared.
+func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
+	dir := spec.BaseModel
+	if run.Env(x.env).Locate(ctx, &dir) != nil {
+		return
+	}
+	if _, err := model.KindOf(dir); err != nil {
+		return
+	}
+	if hash, err := model.HashDir(dir, model.OptionsOf(spec)); err == nil {
+		x.compareBase(hash, spec.BaseModel)
+	}
+}
+
+// firstStep returns the step that a change of the model affects first; 0 for a method without steps.
+func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
+
+// derivedKeys follow from the data and the base model, and are not in a saved recipe.
+var derivedKeys = []string{"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head"}
+
+// recordedSpec returns the settings in run.json, or the saved recipe's if it has none.
+func (x *reproduction) recordedSpec() (spec job.Spec, recorded bool) {
+	if spec, err := job.DecodeSpec(x.run.Origin.Spec); err == nil {
+		return spec, true
+	}
+	return x.spec, false
+}
+
+func (x *reproduction) compareSettings() {
+	then, recorded := x.recordedSpec()
+	explained := x.result.Causes != nil
+	if now := x.plan.Spec.InitSHA256; now != then.InitSHA256 {
+		x.result.differsAt(x.firstStep())
+		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)
+	}
+	diff := slices.DeleteFunc(x.plan.Spec.IdentityDiff(then), func(line string) bool {
+		key, _, _ := strings.Cut(line, " ")
+		return key == "init_from" || explained && slices.Contains(derivedKeys, key)
+	})
+	if recorded && len(diff) > 0 {
+		x.result.Step = 0 // a setting may matter from any step on
+		x.result.add(Recipe, "%s gives other settings than %s has: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
+	}
+}
+
+// explainIdentity names the cause if the job is another one, although no input is known to differ.
+func (x *reproduction) explainIdentity(dataHash string) {
+	switch _, recorded := x.recordedSpec(); {
+	case dataHash != x.run.DataSHA256:
+		x.result.add(Version, "the same examples give other tokens; %s", x.versions())
+	case recorded:
+		x.result.add(Version, "the same inputs and settings make another job; %s", x.versions())
+	default:
+		x.result.add(Recipe, "the job has another identity: %s was changed, or an earlier version, which recorded no settings, computed other bits", x.run.Files.Recipe)
+	}
+}
+
+func (x *reproduction) versions() string {
+	then := strings.Join(x.run.Origin.Programs, " and ")
+	if then == "" {
+		then = "not recorded"
+	}
+	return fmt.Sprintf("this program is version %s, and the run's was %s", run.Program(), then)
+}

@@ -1,0 +1,173 @@
+// Package reproduce trains a run again, and says whether it gives the same bits, or where and why it does not.
+//
+// # How
+//
+// Run plans the run's saved recipe, and compares the plan with run.json: base model, data, initial adapter and settings.
+// If one differs, that is the answer, and nothing is trained. Otherwise it trains in a new directory, from the start or
+// from a copy of a checkpoint, and compares each step's digest with the run's. A digest covers all steps before it, so a
+// step whose record is lost is checked by the next one.
+//
+// # Failure
+//
+// A difference is a result, not an error. The run's directory and checkpoints are only read.
+//
+// # Who decides
+//
+// The hashes that the run has recorded.
+package reproduce
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"carillon"
+	"carillon/job"
+	"carillon/run"
+)
+
+// Options say what is trained again, and where. The zero value trains all steps with one node on this machine.
+type Options struct {
+	Runner carillon.Runner
+	Nodes  int    // on this machine, or the most that a cluster takes; 0: one, or as many as the cluster has
+	Out    string // a new directory; "": beside the run's
+
+	From  uint64 // begin with the checkpoint of this step; 0: at the start
+	Steps uint64 // 0: to the run's last step
+
+	// These say where the run's inputs are, if they have moved.
+	Base, InitFrom, Store string
+	Data                  []string // a path for each of datasets, and then of test_datasets
+}
+
+// ErrInputs is in the chain of Run's error if the run's recipe cannot be planned.
+var ErrInputs = errors.New("the run cannot be planned again")
+
+// reproduction is a comparison under way.
+type reproduction struct {
+	Options
+	env    carillon.Env
+	run    *run.Run
+	spec   job.Spec // the run's saved recipe
+	plan   *carillon.Plan
+	result *Result
+	want   digests
+}
+
+// Run trains the run in dir again, and writes a page about the result into the new directory.
+func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result, error) {
+	r, err := carillon.OpenRun(dir)
+	if err != nil {
+		return nil, err
+	}
+	x := &reproduction{Options: o, env: env, run: r, result: &Result{Run: dir}}
+	if x.Out, err = newDir(r.Dir, o.Out); err != nil {
+		return nil, err
+	}
+	for _, step := range []func(context.Context) error{x.readRun, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+		if x.result.Causes != nil {
+			break
+		}
+	}
+	x.result.Equal, x.result.Page = x.result.Causes == nil, filepath.Join(x.Out, PageFile)
+	return x.result, x.result.Document().Write(x.result.Page)
+}
+
+// newDir returns the absolute path of a directory that has nothing in it yet.
+func newDir(runDir, out string) (string, error) {
+	isFree := func(dir string) bool {
+		entries, _ := os.ReadDir(dir) // whoever writes there meets other errors
+		return len(entries) == 0
+	}
+	if out != "" && !isFree(out) {
+		return "", job.BadInput(fmt.Errorf("%s is not empty; want a new directory", out))
+	}
+	runDir, err := filepath.Abs(runDir)
+	if out != "" || err != nil {
+		return filepath.Abs(out)
+	}
+	out = runDir + "-again"
+	for n := 2; !isFree(out); n++ {
+		out = fmt.Sprintf("%s-again-%d", runDir, n)
+	}
+	return out, nil
+}
+
+// isFitted reports whether the run's method has no steps.
+func (x *reproduction) isFitted() bool { return job.MethodNamed(x.run.Method).Fitted }
+
+// readRun reads what the run has recorded, and chooses the steps to compare.
+func (x *reproduction) readRun(ctx context.Context) error {
+	recipe, err := x.run.Settings()
+	switch x.spec = recipe.Spec(); {
+	case err != nil:
+		return err
+	case !x.isFitted():
+		return x.chooseSteps(ctx)
+	case x.From > 0 || x.Steps > 0:
+		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it is reproduced as a whole", x.run.Method))
+	}
+	_, err = x.run.Result()
+	return err
+}
+
+func (x *reproduction) makePlan(ctx context.Context) error {
+	recipe, err := x.recipe()
+	if err != nil {
+		return err
+	}
+	x.plan, err = x.env.Plan(ctx, recipe)
+	if err == nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if x.compareBaseAlone(ctx, recipe.Spec()); x.result.Causes != nil { // it may be why the plan fails
+		x.result.warn("nothing else is compared: %v", err)
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrInputs, err)
+}
+
+// recipe returns the run's recipe for the new directory and store. The plan computes the hash of init_from anew.
+func (x *reproduction) recipe() (carillon.Recipe, error) {
+	changes, err := x.movedInputs()
+	recipe, errRead := x.run.Settings()
+	if err = cmp.Or(err, errRead); err != nil {
+		return recipe, err
+	}
+	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "init_sha256=", "cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+	recipe.Name = x.run.Job
+	if _, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
+		recipe.Name = job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job))
+		changes = append(changes, fmt.Sprint("max_nodes=", x.Nodes))
+	}
+	return recipe.With(changes...)
+}
+
+func (x *reproduction) movedInputs() (changes []string, err error) {
+	var keys, paths []string
+	for i, d := range slices.Concat(x.spec.Datasets, x.spec.TestDatasets) {
+		key := fmt.Sprintf("datasets.%d.path=", i)
+		if n := len(x.spec.Datasets); i >= n {
+			key = fmt.Sprintf("test_datasets.%d.path=", i-n)
+		}
+		keys, paths = append(keys, key), append(paths, d.Path)
+	}
+	if x.Data != nil && len(x.Data) != len(paths) {
+		return nil, job.BadInput(fmt.Errorf("the data is given as %q; want a path for each of %q, in this order", x.Data, paths))
+	}
+	keys = append([]string{"base_model=", "init_from="}, keys...)
+	for i, path := range append([]string{x.Base, x.InitFrom}, x.Data...) {
+		if path != "" {
+			changes = append(changes, keys[i]+path)
+		}
+	}
+	return changes, nil
+}

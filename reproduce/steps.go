@@ -1,0 +1,218 @@
+package reproduce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+
+	"carillon"
+	"carillon/job"
+	"carillon/model/export"
+	"carillon/run"
+)
+
+// digests are the digests of a run's states, by step. Some may be missing.
+type digests map[uint64]string
+
+// digestsOf returns the digests in a run's metrics and record.
+func digestsOf(r *run.Run) (digests, run.Curve, error) {
+	curve, err := r.Curve()
+	all := digests{}
+	for _, m := range curve {
+		all[m.Step] = m.Digest
+	}
+	if r.Digest != "" {
+		all[r.Steps] = r.Digest
+	}
+	return all, curve, err
+}
+
+func (d digests) last() uint64 { return d.lastUpTo(^uint64(0)) }
+
+// lastUpTo returns the latest step with a digest that is not after limit; 0: none.
+func (d digests) lastUpTo(limit uint64) (last uint64) {
+	for step := range d {
+		if step <= limit {
+			last = max(last, step)
+		}
+	}
+	return last
+}
+
+// compare returns the first step for which both have different digests (0: none), the last step before it for which
+// they have the same, and how many those are.
+func (d digests) compare(other digests) (differs, lastEqual uint64, equal int) {
+	for _, step := range slices.Sorted(maps.Keys(d)) {
+		switch theirs, ok := other[step]; {
+		case ok && theirs != d[step]:
+			return step, lastEqual, equal
+		case ok:
+			lastEqual, equal = step, equal+1
+		}
+	}
+	return 0, lastEqual, equal
+}
+
+// chooseSteps reads the run's digests, and ends the comparison at a step that has one.
+func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
+	if x.want, x.result.curves[0], err = digestsOf(x.run); err != nil {
+		return job.BadInput(err)
+	}
+	if uint64(len(x.want)) < max(1, x.run.Steps, x.want.last()) {
+		x.addDigestsOfCheckpoints(ctx)
+	}
+	end := max(x.run.Steps, x.want.last())
+	if x.Steps > 0 && x.From < end && x.Steps > end-x.From {
+		x.result.warn("the run ends with step %d", end)
+	} else if x.Steps > 0 && x.From < end {
+		end = x.From + x.Steps
+	}
+	switch last := x.want.lastUpTo(end); {
+	case len(x.want) == 0:
+		return job.BadInput(fmt.Errorf("%s has recorded no step, so there is nothing to compare with", x.run.Dir))
+	case last <= x.From:
+		return job.BadInput(fmt.Errorf("the run has recorded no step after %d and up to %d; its last is %d", x.From, max(end, x.From+x.Steps), x.want.last()))
+	case last < end:
+		x.result.warn("steps %d to %d are not checked: the run has no digest of them", last+1, end)
+	}
+	x.result.First, x.result.Last = x.From+1, x.want.lastUpTo(end)
+	return x.checkDrills()
+}
+
+func (x *reproduction) checkDrills() error {
+	local, _ := x.Runner.(carillon.Local)
+	for _, d := range local.Drills {
+		if r := x.result; d.Step < r.First || d.Step > r.Last {
+			return job.BadInput(fmt.Errorf("drill %v: it would never fire; want a step from %d to %d", d, r.First, r.Last))
+		}
+	}
+	return nil
+}
+
+// trainOptions end the training where the comparison ends. They ask for a result only if it is to be compared.
+func (x *reproduction) trainOptions() carillon.TrainOptions {
+	r, last := x.run, x.result.Last
+	o := carillon.TrainOptions{Runner: x.Runner, Answers: -1, PauseAfter: last}
+	if x.isFitted() {
+		return o
+	}
+	atItsEnd := r.EarlyStopped || last == x.plan.Spec.TotalSteps(x.plan.Report().Train)
+	hasResult := r.State == run.Paused || r.State == run.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd) // a deadline may cut an evaluation short
+	if o.NoResult = x.From > 0 || last != r.Steps || !hasResult; !o.NoResult && atItsEnd {
+		o.PauseAfter = 0
+	}
+	return o
+}
+
+// errDiffers is why the training is stopped.
+var errDiffers = errors.New("it differs from the run")
+
+// train trains until the end, or a step that is seen to differ.
+func (x *reproduction) train(ctx context.Context) error {
+	training, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	env := x.env
+	env.OnEvent = func(e run.Event) {
+		if s, ok := e.(run.Status); ok && s.Step != nil && x.want[s.Step.Step] != "" && x.want[s.Step.Step] != s.Step.Digest {
+			stop(errDiffers)
+		}
+		run.Env(x.env).Emit(e)
+	}
+	o := x.trainOptions()
+	again, err := env.Train(training, x.plan, o)
+	if ctx.Err() != nil || err != nil && (again == nil || training.Err() == nil) {
+		return errors.Join(ctx.Err(), withoutStop(err))
+	}
+	if err := x.compareSteps(again); err != nil || x.result.Causes != nil || o.NoResult {
+		return err
+	}
+	x.compareResult(again)
+	return nil
+}
+
+// withoutStop returns nil for the error that invites to resume.
+func withoutStop(err error) error {
+	if errors.Is(err, carillon.ErrStopped) {
+		return nil
+	}
+	return err
+}
+
+func (x *reproduction) compareSteps(again *run.Run) error {
+	r := x.result
+	got, curve, err := digestsOf(again)
+	differs, lastEqual, equal := got.compare(x.want)
+	switch r.curves[1], r.Compared = curve, equal; {
+	case err != nil || x.isFitted():
+		return err
+	case differs > 0:
+		if r.Step = differs; differs > max(lastEqual, x.From)+1 {
+			r.Earliest = max(lastEqual, x.From) + 1
+		}
+		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[differs], x.want[differs])
+	case again.Steps != r.Last:
+		r.Step, r.Difference = min(again.Steps, r.Last)+1, fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
+	case lastEqual != r.Last:
+		return fmt.Errorf("%s has no digest of step %d, so nothing can be said", again.Dir, r.Last)
+	default:
+		r.Digest = got[r.Last]
+		return nil
+	}
+	x.explain(again)
+	return nil
+}
+
+// compareResult compares the exported weights with the run's record, and with those in its directory.
+func (x *reproduction) compareResult(again *run.Run) {
+	r := x.result
+	if r.AdapterSHA256 = again.AdapterSHA256; again.AdapterSHA256 != x.run.AdapterSHA256 {
+		r.Difference = fmt.Sprintf("the weights have the hash %.12s, and the run's have %.12s", again.AdapterSHA256, x.run.AdapterSHA256)
+		x.explainResult(again)
+		return
+	}
+	if _, err := os.Stat(x.run.Export); err != nil {
+		r.warn("the run's directory lacks its result, so only the hash in %s is compared", run.RecordFile)
+	} else if sum, _ := export.WeightsSHA256(x.run.Export); sum != again.AdapterSHA256 {
+		r.add(Record, "the training gives the weights that %s names, but %s has others", run.RecordFile, x.run.Export)
+	}
+}
+
+// explainResult is explain for equal steps with another result. The keys that make a result of the steps are no part of
+// a job's identity.
+func (x *reproduction) explainResult(again *run.Run) {
+	then, _ := x.recordedSpec()
+	if now := x.plan.Spec; now.SaveDtype != then.SaveDtype || now.MetricForBestModel != then.MetricForBestModel {
+		x.result.add(Recipe, "save_dtype and metric_for_best_model are %q and %q, and were %q and %q", now.SaveDtype, now.MetricForBestModel, then.SaveDtype, then.MetricForBestModel)
+	} else {
+		x.explain(again)
+	}
+}
+
+// explain names the causes of a difference between two trainings with the same inputs.
+func (x *reproduction) explain(again *run.Run) {
+	r, now, then := x.result, again.Origin, x.run.Origin
+	switch {
+	case x.run.NotReproducible || again.NotReproducible:
+		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")
+	case then.Fingerprint != "" && now.Fingerprint != then.Fingerprint:
+		r.add(Backend, "this one has the fingerprint %.12s%s, and the run's had %.12s%s", now.Fingerprint, inBrackets(now.Backend), then.Fingerprint, inBrackets(then.Backend))
+	case then.Fingerprint == "" && then.Backend != "" && now.Backend != "" && now.Backend != then.Backend:
+		r.add(Backend, "this one is %s, and the run's was %s", now.Backend, then.Backend)
+	}
+	if !slices.Equal(then.Programs, now.Programs) {
+		r.add(Version, "%s", x.versions())
+	}
+	if r.Causes == nil {
+		r.add(Record, "no input, version or backend is known to differ: the run's record was changed, or one of the machines has computed wrongly")
+	}
+}
+
+func inBrackets(text string) string {
+	if text == "" {
+		return ""
+	}
+	return " (" + text + ")"
+}
