@@ -27,12 +27,15 @@ func must[T any](x T, err error) T {
 	return x
 }
 
+// decided is a tiny model whose large weights leave few ties among its logits.
+const decided = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 24, "initializer_range": 1.5, "eos_token_id": 259}`
+
 // newAdapter returns a tiny language model's adapter with a reference of one probe, and its base.
 func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 	dir, be := t.TempDir(), must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
 	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
-	must(0, errors.Join(infertest.Base(be, base), infertest.Adapter(be, base, adapter, strength), os.WriteFile(probes, []byte("one bell\n"), 0o644)))
+	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength), os.WriteFile(probes, []byte("one bell\n"), 0o644)))
 	must(0, env.WriteReference(t.Context(), adapter, "", carillon.Probes{File: probes}))
 	return adapter, base
 }

@@ -32,7 +32,7 @@ func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, 
 		if prompts[i], err = r.prompt(i, ""); err != nil {
 			return nil, err
 		}
-		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: texts[i], end: prompts[i].end, margin: margin}
+		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), end: prompts[i].end, margin: margin}
 	}
 	choose := func(i int, logits []float32) int32 { return all[i].next(logits) }
 	_, err = a.generate(ctx, prompts, GenerationConfig{MaxNewTokens: n, choose: choose})
@@ -100,10 +100,13 @@ func (f *follower) match(token int32) int {
 
 // with returns the text of the chosen tokens and one more.
 func (f *follower) with(token int32) string {
-	return f.model.tok.DecodeText(append(slices.Clip(f.chosen), token))
+	return valid(f.model.tok.DecodeText(append(slices.Clip(f.chosen), token)))
 }
+
+// valid replaces each byte that is no part of a character by U+FFFD, as JSON does.
+func valid(text string) string { return string([]rune(text)) }
 
 var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")
 
 // visible returns a text without what servers trim or take out: white space, and the tags around reasoning.
-func visible(text string) string { return strings.Join(strings.Fields(unseen.Replace(text)), "") }
+func visible(text string) string { return strings.Join(strings.Fields(unseen.Replace(valid(text))), "") }
