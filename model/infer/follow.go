@@ -109,4 +109,6 @@ func valid(text string) string { return string([]rune(text)) }
 var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")
 
 // visible returns a text without what servers trim or take out: white space, and the tags around reasoning.
-func visible(text string) string { return strings.Join(strings.Fields(unseen.Replace(valid(text))), "") }
+func visible(text string) string {
+	return strings.Join(strings.Fields(unseen.Replace(valid(text))), "")
+}
