@@ -60,6 +60,8 @@ type Options struct {
 	// PauseAfter ends the run after this step, in the state run.Paused and with that step's result. The steps are those
 	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.
 	PauseAfter uint64
+	// NoResult ends a run with nodes at its last checkpoint, in the state run.Stopped: nothing is exported or evaluated.
+	NoResult bool
 }
 
 func (o Options) runner() Runner {
@@ -80,6 +82,9 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	defer t.close(ctx)
+	if t.probes, err = eval.ReadProbes(ctx, env, t.spec.Probes, t.spec.TaskType, t.spec.Input); err != nil {
+		return nil, err
+	}
 	if err = o.runner().train(ctx, t); !t.begun {
 		return nil, err
 	}
@@ -100,6 +105,9 @@ type training struct {
 	begun bool // the directory has this run's record
 	lock  *flock.Flock
 
+	probes []eval.Probe // for the result, without outputs
+	probed bool         // the result has its reference
+
 	storeAddr string
 	store     objstore.Store
 	data      *dataShard    // nil: not written yet
@@ -118,6 +126,9 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	t.spec.Nodes, t.spec.PauseAfter = max(1, t.spec.Nodes), o.PauseAfter
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)
 	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
+	if path, err := filepath.Abs(t.spec.Probes); t.spec.Probes != "" && err == nil {
+		t.spec.Probes = path
+	}
 	recipe, err3 := json.Marshal(p.Recipe)
 	t.spec.BaseModel, t.run = base, &run.Run{Dir: dir, Record: run.Record{
 		Job: p.Recipe.Name, State: run.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
@@ -174,6 +185,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	if err := t.plan.SaveSelf(r.Path(run.SelfFile)); err != nil {
 		return err
 	}
+	t.recordOrigin()
 	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err == nil {
 		err = r.Save()
 	}
@@ -187,7 +199,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 func (t *training) end(ctx context.Context, err error) error {
 	r := t.run
 	switch {
-	case t.inCluster:
+	case t.inCluster, t.NoResult && r.State == run.Stopped && err == nil && ctx.Err() == nil:
 	case r.Export != "":
 		r.State = t.stateWithResult()
 	case r.State == run.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
