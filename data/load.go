@@ -48,7 +48,7 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 		return nil, err
 	}
 	c.dropOverlap(spec.RemoveOverlap)
-	return c, nil
+	return c, c.addSwapped(spec)
 }
 
 // split holds out the validation examples, and tells the report how.

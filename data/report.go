@@ -53,6 +53,8 @@ type Report struct {
 	TextBytes        int    // bytes of the training text, for bits per byte
 	HeldOutTextBytes int
 
+	Swapped Swapped
+
 	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
 	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
@@ -140,6 +142,7 @@ func (r Report) lines() [][2]string {
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
 		{"overlap", countedIfAny(r.Overlap, "training example", "with an input that is held out too, "+keptOrDropped(r.OverlapDropped))},
+		{"swap", r.Swapped.line()},
 		{"rows", r.rowsLine()},
 	}
 }

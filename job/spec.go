@@ -49,6 +49,10 @@ type Spec struct {
 	// Case, white space and Unicode variants of a letter make no difference. Default:
 	// false, they are only counted.
 	RemoveOverlap bool `json:"remove_overlap" yaml:"remove_overlap"`
+	// Swap is a file of [word lists](data.md#word-lists), or their text if it has a line break. Each
+	// training example with a listed word gets copies with the other words of the list, after the
+	// validation split. Default: none.
+	Swap string `json:"swap,omitempty" yaml:"swap"`
 
 	// TaskType is the task: causal_lm (text generation), masked_lm (predict masked tokens,
 	// for encoders such as BERT), seq_cls (text classification), multi_label (any number of labels

@@ -107,6 +107,10 @@ func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) 
 	if err := cmp.Or(recipe.Validate(), backend.CheckName(env.Backend)); err != nil {
 		return nil, err
 	}
+	var err error
+	if p.Spec, err = data.WithSwapLists(p.Spec); err != nil {
+		return nil, err
+	}
 	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName { // a resumed job does not need its folder
 		if err := env.Locate(ctx, &p.Spec.InitFrom); err != nil {
 			return nil, err

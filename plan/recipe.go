@@ -15,7 +15,7 @@ import (
 func (p *Plan) Commented() ([]byte, error) {
 	var b bytes.Buffer
 	spec := p.Spec
-	spec.BaseModel = hub.Portable(spec.BaseModel)
+	spec.BaseModel, spec.Swap = hub.Portable(spec.BaseModel), p.Recipe.Spec().Swap
 	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Data": spec.Datasets[0], "Examples": p.corpus.Len(), "Trains": !job.MethodNamed(spec.Method).Fitted})
 	return b.Bytes(), err
 }
@@ -32,6 +32,9 @@ datasets:
 {{- end}}
 {{- with .Spec.SplitBy}}
 split_by: {{quote .}}
+{{- end}}
+{{- with .Spec.Swap}}
+swap: {{quote .}}
 {{- end}}
 {{- with .Spec.Baseline}}
 baseline: {{quote .}}

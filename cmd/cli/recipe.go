@@ -20,11 +20,13 @@ type recipeFlags struct {
 	base    string
 	columns columnFlags
 	set     []string
+	swap    string
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
 	f.columns.addAll(cmd)
+	cmd.Flags().StringVar(&f.swap, "swap", "", "`file` of word lists, such as \"he, she\": train on swapped copies of the examples, too")
 	setFlag(cmd, &f.set)
 }
 
@@ -44,7 +46,7 @@ func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Re
 func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	changes, err := f.columns.changes(cmd)
 	if err == nil {
-		recipe, err = recipe.With(changes...)
+		recipe, err = recipe.With(append(changes, keysOf("swap", f.swap)...)...)
 	}
 	if err != nil {
 		return recipe, err

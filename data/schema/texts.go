@@ -1,0 +1,33 @@
+package schema
+
+import (
+	"slices"
+
+	"carillon/data/chat"
+)
+
+// WithTexts returns a copy of the example in which change has replaced each text, prompt, completion and message.
+func (x Example) WithTexts(change func(string) string) Example {
+	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.given} {
+		*text = change(*text)
+	}
+	x.Messages = slices.Clone(x.Messages)
+	for i, m := range x.Messages {
+		x.Messages[i] = withContent(m, change)
+	}
+	return x
+}
+
+// withContent changes the parts of a message with and without loss one by one, so that they stay apart.
+func withContent(m chat.Message, change func(string) string) chat.Message {
+	old, at := m, 0
+	m.Content, m.NoLoss = "", nil
+	for _, r := range old.NoLoss {
+		m.Content += change(old.Content[at:r.From])
+		from := len(m.Content)
+		m.Content += change(old.Content[r.From:r.To])
+		m.NoLoss, at = append(m.NoLoss, chat.TextRange{From: from, To: len(m.Content)}), r.To
+	}
+	m.Content += change(old.Content[at:])
+	return m
+}

@@ -1,0 +1,127 @@
+// Package swap makes counterfactual copies of texts: it replaces words by the others of their list, and leaves the rest
+// as it is (Lu et al., Gender Bias in Neural Natural Language Processing, 2018).
+//
+// Each line of the lists has words or phrases that can stand for each other, with commas between. A line that starts
+// with # is a comment. docs/data.md describes the format for users.
+//
+//	he, she
+//	the north, the south, the coast
+package swap
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+
+	"carillon/internal/bounded"
+)
+
+// Lists are word lists. They are safe for concurrent use.
+type Lists struct {
+	lists [][]string
+	root  node
+}
+
+// node is a node of a trie of folded characters.
+type node struct {
+	next  map[rune]*node
+	list  []string // nil: no word ends here
+	place int      // of the word in list
+}
+
+// maxBytes limits the lists, which are stored with a job's settings.
+const maxBytes = 64 << 10
+
+// Open reads lists from a file. If source has a line break, it is the lists themselves.
+func Open(source string) (*Lists, error) {
+	if strings.Contains(source, "\n") {
+		return Parse("word lists", source)
+	}
+	text, err := bounded.ReadFile(source, maxBytes)
+	if err != nil {
+		return nil, fmt.Errorf("word lists: %w", err)
+	}
+	return Parse(source, string(text))
+}
+
+// Parse reads lists. An error has name and the line.
+func Parse(name, text string) (*Lists, error) {
+	l := &Lists{}
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(text), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		if err := l.add(line); err != nil {
+			return nil, fmt.Errorf("%s:%d: %.60q: %w", name, i+1, line, err)
+		}
+	}
+	if len(l.lists) == 0 {
+		return nil, fmt.Errorf(`%s: no list; want lines such as "he, she"`, name)
+	}
+	return l, nil
+}
+
+// add adds a list. A word that an earlier list has stays with that one.
+func (l *Lists) add(line string) error {
+	list, err := wordsOf(line)
+	if err != nil {
+		return err
+	}
+	used := false
+	for i, word := range list {
+		for _, form := range []string{word, norm.NFD.String(word)} {
+			if n := l.root.insert(form); n.list == nil {
+				n.list, n.place, used = list, i, true
+			}
+		}
+	}
+	if l.lists = append(l.lists, list); !used {
+		return errors.New("earlier lists have all its words; want each group of words on one line")
+	}
+	return nil
+}
+
+func wordsOf(line string) (list []string, err error) {
+	if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
+		return nil, errors.New("want text in UTF-8")
+	}
+	for word := range strings.SplitSeq(strings.NewReplacer("，", ",", "、", ",", "،", ",").Replace(norm.NFC.String(line)), ",") {
+		switch word = strings.Join(strings.Fields(word), " "); {
+		case word == "":
+			return nil, errors.New("a word is empty; want one before and after each comma")
+		case slices.ContainsFunc(list, func(other string) bool { return strings.Map(fold, other) == strings.Map(fold, word) }):
+			return nil, fmt.Errorf("it has %q twice; want different words", word)
+		}
+		list = append(list, word)
+	}
+	if len(list) < 2 {
+		return nil, errors.New("want two words or more, with commas between")
+	}
+	return list, nil
+}
+
+func (n *node) insert(word string) *node {
+	for _, r := range strings.Map(fold, word) {
+		if n.next == nil {
+			n.next = map[rune]*node{}
+		}
+		if n.next[r] == nil {
+			n.next[r] = &node{}
+		}
+		n = n.next[r]
+	}
+	return n
+}
+
+// String returns the lists without comments and needless spaces. Open reads that text.
+func (l *Lists) String() string {
+	var b strings.Builder
+	for _, list := range l.lists {
+		b.WriteString(strings.Join(list, ", ") + "\n")
+	}
+	return b.String()
+}
