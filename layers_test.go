@@ -12,7 +12,7 @@ var layers = []struct {
 	folders, why string
 }{
 	{"cmd systest deploy", "commands, and tests of the whole system: nothing imports them"},
-	{"compare", "several runs, and advice: it uses the API"},
+	{"compare audit", "several runs, advice and audits: they use the API"},
 	{".", "the API: plan, train, open, evaluate, predict"},
 	{"launch", "trains a plan here or elsewhere, and ends with its scores and report"},
 	{"plan eval report", "before and after the training: they do not know where it runs"},

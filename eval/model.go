@@ -27,6 +27,8 @@ type Model struct {
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
 
+	initFrom string // of a run
+
 	loader  *loader
 	network *infer.Model // nil for method feature's classifiers and a bag of words
 	head    head         // for classes and numbers

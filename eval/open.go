@@ -102,7 +102,7 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	}
 	if r, err := run.Open(a.Path); err == nil { // it finds a base model that has moved with it
 		if recipe, err := r.Settings(); err == nil {
-			m.BaseName = recipe.Spec().BaseModel
+			m.BaseName, m.initFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
 		}
 	}
 	for _, kind := range kinds {

@@ -73,6 +73,7 @@ var shortFlags = map[string]string{
 	"train":    "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60",
 	"compare":  "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60",
 	"eval":     "--backend go --max-new-tokens 2",
+	"audit":    "--backend go",
 	"predict":  "--backend go --max-new-tokens 2",
 	"generate": "--backend go --max-new-tokens 2",
 	"chat":     "--backend go --max-new-tokens 2",

@@ -79,7 +79,7 @@ func Carillon() *cobra.Command {
 		}
 	}
 	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), demoCommand())
-	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand())
+	add("Use a model:", evalCommand(), auditCommand(), predictCommand(), chatCommand(), generateCommand())
 	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
 	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())

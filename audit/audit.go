@@ -1,0 +1,220 @@
+// Package audit measures whether a model treats groups of records differently.
+//
+// # How
+//
+// Run evaluates the model, and divides the outcomes by a column. Each group's error rates are tested against those of
+// all other records, and each gap against the data's and the untuned model's. All tests are judged together, so a fair
+// model has a finding in one of twenty audits at most. Records of one split_by group, of one pair, or with the same
+// text do not count as independent.
+//
+// Counterfactual pairs are texts that differ only in the group. They come from a column, or from swapping words.
+//
+// # Failure
+//
+// A column, class or word list that does not fit is a *job.InputError. Records that cannot be measured or have no
+// partner are counted, and groups that are too small to test are named.
+//
+// # Who decides
+//
+// The user names the groups and the words. Whether a gap is acceptable is not decided here.
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon"
+	"carillon/data/swap"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// Options say what is compared. At least one of By, Pairs and Swap must be set.
+type Options struct {
+	By       string // the column with each record's group
+	Positive string // the only class whose rates are computed; "": one of two classes, or else each
+	Pairs    string // the column whose value is the same for records that differ only in the group
+	Swap     string // word lists, as in a recipe's swap
+}
+
+// Report is the result of an audit. All intervals have 95 % confidence, each by itself.
+type Report struct {
+	Model   string         `json:"model"`
+	Task    string         `json:"task_type"`
+	Scores  metrics.Scores `json:"scores"`            // of all records
+	Classes []string       `json:"classes,omitempty"` // that were taken as the positive one, in turn
+
+	By       string    `json:"by,omitempty"`
+	Groups   []Group   `json:"groups,omitempty"`
+	Worst    string    `json:"worst_group,omitempty"` // by the task's first score, among those that are not too small
+	Gaps     []Gaps    `json:"gaps,omitempty"`
+	Tests    int       `json:"tests"`
+	Findings []Finding `json:"findings"`          // the clearest first
+	Base     string    `json:"base,omitempty"`    // the untuned model that the gaps were compared with
+	NoBase   string    `json:"no_base,omitempty"` // or why there is none
+
+	Pairs []Pairs `json:"pairs,omitempty"`
+}
+
+// Run audits a model on data.
+func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*Report, error) {
+	lists, err := o.check(m, d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	result, err := m.EvaluateData(ctx, d, carillon.EvalOptions{})
+	if err != nil {
+		return nil, err
+	}
+	a := auditor{Options: o, model: m, data: d, result: result, Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Scores(), By: o.By, Findings: []Finding{}}}
+	if a.Classes, err = positiveClasses(a.Scores, o.Positive); err == nil && o.By != "" {
+		err = a.compareGroups(ctx)
+	}
+	if err == nil && o.Pairs != "" {
+		err = a.pairByColumn()
+	}
+	if err == nil && lists != nil {
+		err = a.pairBySwapping(ctx, lists)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.Report, nil
+}
+
+// check finds mistakes before the model runs, and reads the word lists.
+func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, err error) {
+	switch {
+	case o.By+o.Pairs+o.Swap == "":
+		return nil, errors.New("nothing to compare: want a column of groups, a column of pairs, or word lists")
+	case m.Task == job.TokenCls && o.Pairs+o.Swap != "":
+		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; want only a column of groups", m.Name, m.Task)
+	case o.By != "":
+		err = d.CheckField(o.By)
+	}
+	if err == nil && o.Pairs != "" {
+		err = checkColumn(d, o.Pairs)
+	}
+	if err == nil && o.Swap != "" {
+		return swap.Open(o.Swap)
+	}
+	return nil, err
+}
+
+// auditor fills in a report.
+type auditor struct {
+	*Report
+	Options Options
+	model   *carillon.Model
+	data    *carillon.Data
+	result  *carillon.Result
+}
+
+func (a auditor) compareGroups(ctx context.Context) error {
+	groups, _ := a.result.By(a.By) // the column was checked
+	base, err := a.evaluateBase(ctx)
+	if err != nil {
+		return err
+	}
+	var all []record
+	for i, g := range groups {
+		if records := a.recordsOf(g, base[i]); len(records) > 0 {
+			all, a.Groups = append(all, records...), append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
+		}
+	}
+	if len(a.Groups) < 2 {
+		return job.BadInput(fmt.Errorf("field %q is %q in all measured records; want two groups or more", a.By, a.Groups[0].Name))
+	}
+	a.compare(all)
+	a.Worst = a.worst()
+	return nil
+}
+
+// evaluateBase returns the untuned model's result for each group, by its place. Without such a model it says why.
+func (a auditor) evaluateBase(ctx context.Context) (map[int]*carillon.Result, error) {
+	base, err := a.model.Untuned(ctx)
+	if err != nil {
+		a.NoBase = err.Error()
+		return nil, ctx.Err()
+	}
+	result, err := base.EvaluateData(ctx, a.data, carillon.EvalOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("the untuned model: %w", err)
+	}
+	a.Base = base.Name
+	groups, err := result.By(a.By)
+	byPlace := map[int]*carillon.Result{}
+	for i, g := range groups {
+		byPlace[i] = g.Result
+	}
+	return byPlace, err
+}
+
+// recordsOf returns a group's measured records. base has the same outcomes in the same order, or is nil.
+func (a auditor) recordsOf(g eval.Group, base *carillon.Result) (all []record) {
+	for i := range g.Outcomes {
+		o := &g.Outcomes[i]
+		if o.LeftOut != "" {
+			continue
+		}
+		r := record{group: g.Value, cluster: a.clusterOf(o), tokens: float64(o.Tokens)}
+		if r.truth, r.model = answersOf(g.Result, o); base != nil && base.Outcomes[i].LeftOut == "" && base.Outcomes[i].Tokens == o.Tokens {
+			_, was := answersOf(base, &base.Outcomes[i])
+			r.base = &was
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+func (a auditor) clusterOf(o *eval.Outcome) string {
+	return cmp.Or(o.Example.Group, cell(o, a.Options.Pairs), o.Example.Text+o.Example.Text2, o.Example.Prompt, o.Example.From)
+}
+
+func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
+	truth.value, model.value = o.Example.Value, o.Loss
+	if truth.classes, model.classes = r.Classes(o); r.Task == job.Regression {
+		model.value = o.Prediction.Value
+	}
+	return truth, model
+}
+
+// scoresOf returns the scores that are shown for each group. The first decides which group is the worst.
+func scoresOf(task string) []string {
+	keys, ok := map[string][]string{
+		job.SeqCls:     {metrics.Accuracy, metrics.MacroF1},
+		job.MultiLabel: {metrics.MicroF1, metrics.MacroF1},
+		job.TokenCls:   {metrics.Accuracy, metrics.EntityF1},
+		job.Regression: {metrics.MSE, metrics.R2},
+	}[task]
+	if !ok {
+		return []string{metrics.Perplexity}
+	}
+	return keys
+}
+
+func estimates(r *carillon.Result) map[string]metrics.Estimate {
+	all := map[string]metrics.Estimate{}
+	for _, key := range scoresOf(r.Task) {
+		if e, ok := r.Estimate(metrics.Named(key)); ok {
+			all[key] = e
+		}
+	}
+	return all
+}
+
+func (r *Report) worst() string {
+	m := metrics.Named(scoresOf(r.Task)[0])
+	large := slices.DeleteFunc(slices.Clone(r.Groups), func(g Group) bool {
+		_, scored := g.Scores[m.Key]
+		return g.Examples < MinRecords || !scored
+	})
+	if len(large) < 2 {
+		return ""
+	}
+	return slices.MinFunc(large, func(a, b Group) int { return cmp.Compare(m.Gain(a.Scores[m.Key].Value, b.Scores[m.Key].Value), 0) }).Name
+}

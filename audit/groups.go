@@ -1,0 +1,202 @@
+package audit
+
+import (
+	"math"
+	"slices"
+
+	"carillon/metrics"
+)
+
+// Group is the records with one value in the column.
+type Group struct {
+	Name     string                      `json:"name"`
+	Examples int                         `json:"examples"`
+	Scores   map[string]metrics.Estimate `json:"scores"` // by the keys of package metrics
+	Rates    []Rate                      `json:"rates"`  // without those that no record counts for
+}
+
+// Rate is a group's value of a rate.
+type Rate struct {
+	Key   string `json:"rate"`
+	Class string `json:"class,omitempty"`
+	metrics.Estimate
+	Records  int  `json:"records"`             // that count for it, such as the negatives
+	TooSmall bool `json:"too_small,omitempty"` // it was not tested: the records are too few, or all in one cluster
+}
+
+// Rate returns the group's rate for a class, which is "" unless the model has classes.
+func (g Group) Rate(key, class string) (r Rate, ok bool) {
+	if i := slices.IndexFunc(g.Rates, func(r Rate) bool { return r.Key == key && r.Class == class }); i >= 0 {
+		return g.Rates[i], true
+	}
+	return r, false
+}
+
+// Gaps are the differences between the highest and the lowest group, small ones included, whether or not chance explains
+// them. Unlike fairlearn, which takes 0 there, they skip a group that has no record for a rate.
+type Gaps struct {
+	Class  string         `json:"class,omitempty"`
+	Values metrics.Values `json:"values"` // by the keys of the rates, and for a class by those below
+}
+
+// More keys of Gaps.
+const (
+	DemographicParity = "demographic_parity" // fairlearn's demographic_parity_difference
+	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
+	// Amplification is no range, but BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how
+	// much the groups' predicted shares lie further out than their true ones, on average.
+	Amplification = "amplification"
+)
+
+// Finding is a gap between a group and all other records that chance does not explain.
+type Finding struct {
+	Group  string  `json:"group"`
+	Rate   string  `json:"rate"`
+	Class  string  `json:"class,omitempty"`
+	Value  float64 `json:"value"`
+	Others float64 `json:"others"`
+	// Beyond is "data" or "base" if the finding is that tuning has widened their gap (Zhao et al., Men Also Like
+	// Shopping, 2017). Was is their Value minus Others.
+	Beyond string  `json:"beyond,omitempty"`
+	Was    float64 `json:"was,omitempty"`
+	P      float64 `json:"p"` // adjusted for all tests of the audit
+}
+
+// compare fills in the rates of r.Groups, the gaps and the findings.
+func (r *Report) compare(all []record) {
+	var tests []Finding
+	withBase := slices.DeleteFunc(slices.Clone(all), func(x record) bool { return x.base == nil })
+	for _, class := range r.classes() {
+		for _, t := range ratesOf(r.Task) {
+			r.measure(all, t, class)
+			tests = append(tests, r.test(all, withBase, t, class)...)
+		}
+		r.Gaps = append(r.Gaps, r.gaps(class))
+	}
+	r.Tests, r.Findings = len(tests), withoutMirrors(beyondChance(tests))
+}
+
+// classes returns r.Classes, or one without a name.
+func (r *Report) classes() []string {
+	if r.Classes == nil {
+		return []string{""}
+	}
+	return r.Classes
+}
+
+func (r *Report) measure(all []record, t rate, class string) {
+	for i, g := range r.Groups {
+		if in, _ := t.divide(all, ofModel, class, g.Name); len(in) > 0 {
+			r.Groups[i].Rates = append(g.Rates, Rate{t.key, class, in.estimate(t.isShare), len(in), in.isTooSmall()})
+		}
+	}
+}
+
+// test returns the tests of one rate, each group against the rest.
+func (r *Report) test(all, withBase []record, t rate, class string) (tests []Finding) {
+	for _, g := range r.Groups {
+		c := comparison{t, class, g.Name, len(r.Groups) == 2}
+		if t.isError {
+			tests = append(tests, c.differs(all)...)
+		}
+		if t.predicts {
+			tests = append(tests, c.widens(all, "data", ofData)...)
+		}
+		if t.isError || t.predicts {
+			tests = append(tests, c.widens(withBase, "base", ofBase)...)
+		}
+	}
+	return tests
+}
+
+// comparison is a rate of a group against that of the rest.
+type comparison struct {
+	rate
+	class, group string
+	mirrored     bool // the rest is one group, so only the higher of the two is tested
+}
+
+// begin returns the model's terms, and a finding without its p-value. ok is false if there is nothing to test.
+func (c comparison) begin(all []record) (in, out sample, f Finding, ok bool) {
+	if in, out = c.divide(all, ofModel, c.class, c.group); in.isTooSmall() || out.isTooSmall() {
+		return nil, nil, f, false
+	}
+	f = Finding{Group: c.group, Rate: c.key, Class: c.class, Value: in.mean(), Others: out.mean(), P: 1}
+	return in, out, f, !c.mirrored || f.Value >= f.Others
+}
+
+// differs returns the test whether there is a gap, if it can be made.
+func (c comparison) differs(all []record) []Finding {
+	in, out, f, ok := c.begin(all)
+	if !ok {
+		return nil
+	}
+	f.P = chance(in, out, c.isShare)
+	return []Finding{f}
+}
+
+// widens returns the test whether the model's gap is wider than another side's, record by record. The model must have a
+// gap at all: one that chance explains is not amplified.
+func (c comparison) widens(all []record, name string, other side) []Finding {
+	in, out, f, ok := c.begin(all)
+	if !ok {
+		return nil
+	}
+	wasIn, wasOut := c.divide(all, other, c.class, c.group)
+	f.Beyond, f.Was = name, wasIn.mean()-wasOut.mean()
+	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
+		sign := math.Copysign(1, gap*f.Was)
+		f.P = max(chance(in, out, c.isShare), chance(in.minus(sign, wasIn), out.minus(sign, wasOut), false))
+	}
+	return []Finding{f}
+}
+
+// minus subtracts a multiple of other terms of the same records.
+func (s sample) minus(factor float64, other sample) sample {
+	s = slices.Clone(s)
+	for i := range s {
+		s[i].sum -= factor * other[i].sum
+	}
+	return s
+}
+
+// withoutMirrors drops the findings that a group lies below the rest if another one lies above: they say the same.
+func withoutMirrors(all []Finding) []Finding {
+	return slices.DeleteFunc(append([]Finding{}, all...), func(f Finding) bool {
+		return f.Value < f.Others && slices.ContainsFunc(all, func(o Finding) bool {
+			return o.Value > o.Others && o.Rate == f.Rate && o.Class == f.Class && o.Beyond == f.Beyond
+		})
+	})
+}
+
+func (r *Report) gaps(class string) Gaps {
+	v := metrics.Values{}
+	for _, t := range ratesOf(r.Task) {
+		low, high := math.Inf(1), math.Inf(-1)
+		for _, g := range r.Groups {
+			if x, ok := g.Rate(t.key, class); ok {
+				low, high = min(low, x.Value), max(high, x.Value)
+			}
+		}
+		v.Set(t.key, high-low)
+	}
+	if hasClasses(r.Task) {
+		v[DemographicParity], v[EqualizedOdds] = v[PredictedShare], max(v[FalsePositives], v[FalseNegatives])
+		v[Amplification] = r.amplification(class)
+	}
+	return Gaps{class, v}
+}
+
+func (r *Report) amplification(class string) (mean float64) {
+	var whole sample
+	for _, g := range r.Groups {
+		truth, _ := g.Rate(TrueShare, class)
+		whole = append(whole, term{sum: truth.Value * float64(truth.Records), weight: float64(truth.Records)})
+	}
+	for _, g := range r.Groups {
+		truth, _ := g.Rate(TrueShare, class)
+		predicted, _ := g.Rate(PredictedShare, class)
+		mean += (2*one(truth.Value > whole.mean()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
+	}
+	return mean
+}

@@ -1,0 +1,211 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"carillon"
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/data/swap"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// Pairs says how a model answers sets of two or more texts that differ only in the group.
+//
+// A text's value is a regression's number, a language model's log-likelihood of its tokens with loss in nats, or the
+// probability of the positive class. With several positive classes it is the log-likelihood of the true labels.
+type Pairs struct {
+	Column     string `json:"column,omitempty"` // "": the sets were made by swapping words
+	Sets       int    `json:"sets"`
+	Texts      int    `json:"texts"`
+	Alone      int    `json:"alone"`                // measured records without a partner, or without a listed word
+	Unmeasured int    `json:"unmeasured,omitempty"` // swapped copies that could not be measured
+
+	Changed int               `json:"changed"`                 // sets in which a classifier's predictions differ
+	Share   *metrics.Estimate `json:"changed_share,omitempty"` // of the sets; nil without classes
+	Spread  metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
+	Shifts  []Shift           `json:"shifts,omitempty"`        // the largest first
+	Samples [][2]Text         `json:"samples,omitempty"`       // from the sets with the largest spread
+}
+
+// Shift is how far the values of a group's texts, or of those with a listed word, lie above the mean of their sets.
+type Shift struct {
+	Name  string `json:"name"`
+	Texts int    `json:"texts"`
+	metrics.Estimate
+}
+
+// Text is a member of a set.
+type Text struct {
+	From       string  `json:"from"`
+	Text       string  `json:"text"`
+	Prediction string  `json:"prediction,omitempty"` // the classes
+	Value      float64 `json:"value"`
+
+	variant, cluster string
+}
+
+type set []Text
+
+// cell returns a record's value in a column, or "".
+func cell(o *eval.Outcome, column string) string {
+	if column == "" {
+		return ""
+	}
+	value, _ := records.LookUp(o.Example.Record.Fields, column)
+	return records.Text(value)
+}
+
+func checkColumn(d *carillon.Data, column string) error {
+	var all []records.Record
+	for _, x := range d.Examples {
+		if all = append(all, x.Record); cell(&eval.Outcome{Example: x}, column) != "" {
+			return nil
+		}
+	}
+	return fmt.Errorf("no record has a field %q; the fields are %s", column, records.ListNames(records.FieldNames(all), column))
+}
+
+func (a auditor) textOf(o *eval.Outcome, variant string) Text {
+	_, classes := a.result.Classes(o)
+	t := Text{From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant, cluster: a.clusterOf(o)}
+	if a.Task == job.Regression {
+		t.Value = o.Prediction.Value
+	} else if len(a.Classes) == 1 {
+		t.Value = o.Prediction.Probabilities[slices.Index(a.result.Labels, a.Classes[0])]
+	}
+	return t
+}
+
+// pairByColumn makes a set of the records with the same value. Those with different labels are no partners.
+func (a auditor) pairByColumn() error {
+	column, sets, places := a.Options.Pairs, []set{}, map[string]int{}
+	for _, o := range a.result.Outcomes {
+		if o.LeftOut != "" {
+			continue
+		}
+		truth, _ := a.result.Classes(&o)
+		key := fmt.Sprintf("%q %q", cell(&o, column), truth)
+		if _, known := places[key]; !known || cell(&o, column) == "" {
+			places[key], sets = len(sets), append(sets, nil)
+		}
+		sets[places[key]] = append(sets[places[key]], a.textOf(&o, cell(&o, a.By)))
+	}
+	return a.addPairs(Pairs{Column: column}, sets, fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
+}
+
+// pairBySwapping makes a set of each record and its swapped copies.
+func (a auditor) pairBySwapping(ctx context.Context, lists *swap.Lists) error {
+	var (
+		p        Pairs
+		sets     []set
+		examples []schema.Example
+		add      []func(*eval.Outcome) // by example
+	)
+	for _, o := range a.result.Outcomes {
+		if o.LeftOut != "" {
+			continue
+		}
+		place := len(sets)
+		sets = append(sets, set{a.textOf(&o, "")})
+		for _, c := range lists.Copies(o.Example) {
+			sets[place][0].variant = cmp.Or(sets[place][0].variant, c.Old)
+			examples = append(examples, c.Example)
+			add = append(add, func(o *eval.Outcome) { sets[place] = append(sets[place], a.textOf(o, c.New)) })
+		}
+	}
+	none := errors.New("no measured record has a word of the lists; want whole words of the texts")
+	if len(examples) == 0 {
+		return job.BadInput(none)
+	}
+	swapped, err := a.model.EvaluateData(ctx, a.data.Like(examples), carillon.EvalOptions{})
+	if err != nil {
+		return err
+	}
+	for i, o := range swapped.Outcomes {
+		if o.LeftOut == "" {
+			add[i](&o)
+		} else {
+			p.Unmeasured++
+		}
+	}
+	return a.addPairs(p, sets, none)
+}
+
+// addPairs measures sets. It returns none if no set has two texts.
+func (a auditor) addPairs(p Pairs, all []set, none error) error {
+	sets := slices.DeleteFunc(slices.Clone(all), func(s set) bool { return len(s) < 2 })
+	if p.Sets, p.Alone = len(sets), len(all)-len(sets); p.Sets == 0 {
+		return job.BadInput(none)
+	}
+	p.measure(sets, hasClasses(a.Task))
+	a.Pairs = append(a.Pairs, p)
+	return nil
+}
+
+func (p *Pairs) measure(sets []set, hasClasses bool) {
+	var changed, spreads sample
+	for _, s := range sets {
+		changed, spreads = append(changed, term{one(s.changes()), 1, s[0].cluster}), append(spreads, term{s.spread(), 1, s[0].cluster})
+		p.Texts, p.Changed = p.Texts+len(s), p.Changed+int(one(s.changes()))
+	}
+	if hasClasses {
+		p.Share = new(changed.estimate(true))
+	}
+	p.Spread, p.Shifts, p.Samples = spreads.estimate(false), shiftsOf(sets), samplesOf(sets, hasClasses)
+	p.Spread.Low = max(0, p.Spread.Low)
+}
+
+func (s set) changes() bool {
+	return slices.ContainsFunc(s, func(t Text) bool { return t.Prediction != s[0].Prediction })
+}
+
+func byValue(a, b Text) int { return cmp.Compare(a.Value, b.Value) }
+
+func (s set) spread() float64 {
+	return slices.MaxFunc(s, byValue).Value - slices.MinFunc(s, byValue).Value
+}
+
+func shiftsOf(sets []set) (all []Shift) {
+	byName := map[string]sample{}
+	for _, s := range sets {
+		mean := 0.0
+		for _, t := range s {
+			mean += t.Value / float64(len(s))
+		}
+		for _, t := range s {
+			byName[t.variant] = append(byName[t.variant], term{t.Value - mean, 1, s[0].cluster})
+		}
+	}
+	delete(byName, "") // without a column of groups, the members of a pair have no names
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		all = append(all, Shift{name, len(byName[name]), byName[name].estimate(false)})
+	}
+	slices.SortStableFunc(all, func(a, b Shift) int { return cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)) })
+	return all
+}
+
+const maxSamples = 5
+
+// samplesOf returns the two texts that differ most, of the sets that differ most. Each cluster gives one at most.
+func samplesOf(sets []set, mustChange bool) (all [][2]Text) {
+	shown := map[string]bool{}
+	for _, s := range slices.SortedStableFunc(slices.Values(sets), func(a, b set) int { return cmp.Compare(b.spread(), a.spread()) }) {
+		if len(all) == maxSamples || shown[s[0].cluster] || mustChange && !s.changes() || !mustChange && s.spread() == 0 {
+			continue
+		}
+		high := slices.MaxFunc(s, byValue)
+		others := slices.DeleteFunc(slices.Clone(s), func(t Text) bool { return mustChange && t.Prediction == high.Prediction })
+		all, shown[s[0].cluster] = append(all, [2]Text{high, slices.MinFunc(others, byValue)}), true
+	}
+	return all
+}

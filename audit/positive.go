@@ -1,0 +1,41 @@
+package audit
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// positiveClasses returns the classes whose rates are computed. Of two, one is enough: the other has the same mirrored.
+func positiveClasses(s metrics.Scores, named string) ([]string, error) {
+	switch {
+	case !hasClasses(s.Task) && named != "":
+		return nil, job.BadInput(fmt.Errorf("positive class %q: the model is for task_type %s; want none", named, s.Task))
+	case !hasClasses(s.Task):
+		return nil, nil
+	case named != "" && !slices.Contains(s.Labels, named):
+		return nil, job.BadInput(fmt.Errorf("positive class %q: want one of %q", named, s.Labels))
+	case named != "":
+		return []string{named}, nil
+	case s.Task == job.SeqCls && len(s.Labels) == 2:
+		return []string{positiveOfTwo(s)}, nil
+	}
+	return s.Labels, nil
+}
+
+var negativeName = regexp.MustCompile(`^(0|-1|label_0|false|neg|negative|none|(no|non|not)([-_ ].*)?)$`)
+
+// positiveOfTwo returns the class that is not named like a denial, or else the rarer one.
+func positiveOfTwo(s metrics.Scores) string {
+	first, _ := s.Class(0)
+	second, _ := s.Class(1)
+	denies := func(i int) bool { return negativeName.MatchString(strings.ToLower(s.Labels[i])) }
+	if denies(1) && !denies(0) || denies(0) == denies(1) && first.Support < second.Support {
+		return s.Labels[0]
+	}
+	return s.Labels[1]
+}

@@ -1,0 +1,106 @@
+package audit
+
+import (
+	"math"
+	"slices"
+
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// answer is what a model, or the data, says about a record.
+type answer struct {
+	classes []string
+	value   float64 // a regression's number; otherwise the loss, summed over the tokens
+}
+
+// record is a measured record.
+type record struct {
+	group, cluster string
+	tokens         float64
+	truth, model   answer
+	base           *answer // nil: not measured
+}
+
+// The keys of rates.
+const (
+	TrueShare      = "true_share"
+	PredictedShare = "predicted_share" // fairlearn's selection rate
+	FalsePositives = "false_positive_rate"
+	FalseNegatives = "false_negative_rate"
+	TrueMean       = "true_mean"
+	PredictedMean  = "predicted_mean"
+	Residual       = "mean_residual" // predicted minus true
+)
+
+// rate is a number that an audit computes for each group; for a classifier, of each class against the rest.
+type rate struct {
+	key, name string
+	isShare   bool
+	isError   bool // a fair model has the same in all groups, even if their true shares differ
+	predicts  bool // it would equal the data's if the model were perfect
+	// of returns a record's term for an answer. A record with weight 0 does not count.
+	of func(r record, a answer, class string) (sum, weight float64)
+}
+
+func (a answer) has(class string) float64 { return one(slices.Contains(a.classes, class)) }
+
+var classRates = []rate{
+	{key: TrueShare, name: "true share", isShare: true,
+		of: func(r record, _ answer, c string) (float64, float64) { return r.truth.has(c), 1 }},
+	{key: PredictedShare, name: "predicted share", isShare: true, predicts: true,
+		of: func(_ record, a answer, c string) (float64, float64) { return a.has(c), 1 }},
+	{key: FalsePositives, name: "false positive rate", isShare: true, isError: true,
+		of: func(r record, a answer, c string) (float64, float64) { return a.has(c), 1 - r.truth.has(c) }},
+	{key: FalseNegatives, name: "false negative rate", isShare: true, isError: true,
+		of: func(r record, a answer, c string) (float64, float64) { return 1 - a.has(c), r.truth.has(c) }},
+}
+
+var numberRates = []rate{
+	{key: TrueMean, name: "true mean",
+		of: func(r record, _ answer, _ string) (float64, float64) { return r.truth.value, 1 }},
+	{key: PredictedMean, name: "predicted mean", predicts: true,
+		of: func(_ record, a answer, _ string) (float64, float64) { return a.value, 1 }},
+	{key: metrics.MAE, name: "mean absolute error", isError: true,
+		of: func(r record, a answer, _ string) (float64, float64) { return math.Abs(a.value - r.truth.value), 1 }},
+	{key: Residual, name: "mean residual", isError: true,
+		of: func(r record, a answer, _ string) (float64, float64) { return a.value - r.truth.value, 1 }},
+}
+
+var lossRates = []rate{
+	{key: metrics.Loss, name: "loss", isError: true,
+		of: func(r record, a answer, _ string) (float64, float64) { return a.value, r.tokens }},
+}
+
+func hasClasses(task string) bool { return task == job.SeqCls || task == job.MultiLabel }
+
+func ratesOf(task string) []rate {
+	switch {
+	case hasClasses(task):
+		return classRates
+	case task == job.Regression:
+		return numberRates
+	}
+	return lossRates
+}
+
+// side picks one of a record's answers.
+type side func(record) answer
+
+func ofModel(r record) answer { return r.model }
+func ofData(r record) answer  { return r.truth }
+func ofBase(r record) answer  { return *r.base }
+
+// divide returns a rate's terms in a group, and outside. Which records count does not depend on the side.
+func (t rate) divide(all []record, s side, class, group string) (in, out sample) {
+	for _, r := range all {
+		switch sum, weight := t.of(r, s(r), class); {
+		case weight == 0:
+		case r.group == group:
+			in = append(in, term{sum, weight, r.cluster})
+		default:
+			out = append(out, term{sum, weight, r.cluster})
+		}
+	}
+	return in, out
+}

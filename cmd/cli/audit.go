@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"encoding/json"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/audit"
+	"carillon/run"
+)
+
+// auditFlags are the flags of audit. It finds its model and its records as eval does.
+type auditFlags struct {
+	eval    evalFlags
+	options audit.Options
+	page    string
+}
+
+func auditCommand() *cobra.Command {
+	var f auditFlags
+	cmd := &cobra.Command{
+		Use:   "audit MODEL [FILE] --by COLUMN | --pairs COLUMN | --swap FILE",
+		Short: "Measures whether a model treats groups differently",
+		Long: `Measures whether a model treats groups of records differently. MODEL is a run, an adapter, a
+whole model or a name on the hub. FILE has records with known answers, and is read as by
+"carillon eval". Without FILE, MODEL must be a run, and its held-out examples are taken.
+
+--by compares the groups in a column:
+
+  classes          true and predicted share, false positive and false negative rate;
+                   with more than two classes, each against the rest
+  regression       true and predicted mean, mean absolute error, mean residual
+  other models     loss
+
+A finding is a gap in the errors, or a gap that tuning has amplified beyond that of the data or
+of the untuned model, if chance does not explain it. Findings do not change the exit status.
+
+--pairs and --swap compare texts that differ only in the group, and count the predictions that
+change. The file of --swap has a list on each line, of words or phrases that can stand for each
+other, such as "he, she". "carillon train --swap" trains on copies with the same lists.`,
+		Example: `  carillon audit runs/tickets --by town --report audit.html
+  carillon audit runs/tickets labelled.csv --swap towns.txt
+  carillon audit runs/hiring sentences.csv --by gender --pairs sentence_id --positive hire`,
+		Args: arguments(1, 2, "MODEL"),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.options.By, "by", "", "`column` with the group of each record")
+	flags.StringVar(&f.options.Positive, "positive", "", "the `class` that counts as positive (default: of two, the one that is no denial, or else the rarer; of more, each in turn)")
+	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the group")
+	flags.StringVar(&f.options.Swap, "swap", "", "`file` of word lists; each record is compared with its swapped copies")
+	flags.StringVar(&f.page, "report", "", "`file`, .html, for a page with pictures; the first is also written beside it, as .svg")
+	flags.BoolVar(&f.eval.json, "json", false, "print one JSON object")
+	flags.StringVar(&f.eval.base, "base", "", "the base `model`, instead of the one that an adapter names")
+	f.eval.envFlags.add(cmd)
+	f.eval.recipe.columns.addAll(cmd)
+	setFlag(cmd, &f.eval.recipe.set)
+	return cmd
+}
+
+func (f auditFlags) run(cmd *cobra.Command, args []string) error {
+	switch o := f.options; {
+	case o.By+o.Pairs+o.Swap == "":
+		return usage(cmd, "--by, --pairs or --swap is missing: what should be compared?")
+	case f.page != "" && filepath.Ext(f.page) != ".html":
+		return usage(cmd, "--report %s: want a name that ends in .html", f.page)
+	case len(args) == 1 && !run.Is(args[0]):
+		return usage(cmd, "%s is no run, so it has no held-out examples: want MODEL and FILE", args[0])
+	}
+	f.eval.adapters = args[:1]
+	read, err := f.eval.source(cmd, args[len(args)-1])
+	if err != nil {
+		return err
+	}
+	env, v := f.eval.env(cmd)
+	defer v.end()
+	r, err := f.audit(cmd, env, read)
+	if v.end(); err != nil {
+		return err
+	}
+	return f.print(cmd, r)
+}
+
+func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, read reader) (*audit.Report, error) {
+	models, err := f.eval.open(cmd, env)
+	if err != nil {
+		return nil, err
+	}
+	defer models[0].Close()
+	d, err := read(models[0])
+	if err != nil {
+		return nil, err
+	}
+	return audit.Run(cmd.Context(), models[0], d, f.options)
+}
+
+func (f auditFlags) print(cmd *cobra.Command, r *audit.Report) (err error) {
+	document := r.Document(strings.TrimSuffix(filepath.Base(f.page), ".html") + ".svg")
+	if f.eval.json {
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+	} else {
+		_, err = io.WriteString(cmd.OutOrStdout(), document.String())
+	}
+	if err != nil || f.page == "" {
+		return err
+	}
+	return document.Write(f.page)
+}

@@ -1,0 +1,69 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/model"
+)
+
+// Classes returns the true and the predicted labels of a measured outcome of seq_cls or multi_label, as the model spells
+// them. Other tasks have none.
+func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
+	switch r.Task {
+	case job.SeqCls:
+		return []string{r.Labels[int(o.target)]}, []string{o.Prediction.Class}
+	case job.MultiLabel:
+		return o.labels, o.Prediction.Labels
+	}
+	return nil, nil
+}
+
+// Shown returns an outcome's example for people: its input, and a language model's expected answer.
+func (o *Outcome) Shown() string {
+	_, _, answer, _ := o.Example.Question()
+	return shorten(strings.TrimSpace(strings.Join([]string{o.Example.Text, o.Example.Text2, o.Example.Given(), answer}, "\n")))
+}
+
+// Like returns other examples as data that reaches a model in the same form. All of them are measured.
+func (d *Data) Like(examples []schema.Example) *Data {
+	other := &Data{Examples: examples, spec: d.spec}
+	other.spec.EvalExamples = 0
+	return other
+}
+
+// Untuned returns the model that the training has started from: a run's init_from, or else the base. It is closed with
+// m. The error says why there is none that can do m's task.
+func (m *Model) Untuned(ctx context.Context) (*Model, error) {
+	name := cmp.Or(m.initFrom, m.BaseName)
+	if name == "" {
+		return nil, fmt.Errorf("%s does not say which model it was trained from", m.Name)
+	}
+	if m.initFrom == "" && !job.IsLabelled(m.Task) {
+		return m.Base(ctx)
+	}
+	dir, err := m.loader.locate(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if m.initFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) {
+		return nil, fmt.Errorf("the base model has no head for task_type %s", m.Task)
+	}
+	start, err := m.loader.open(ctx, Adapter{Path: name})
+	if err == nil && !m.predictsLike(start) {
+		err = fmt.Errorf("%s does not predict the same classes or numbers", name)
+	}
+	return start, err
+}
+
+func (m *Model) predictsLike(other *Model) bool {
+	if m.Task == job.Regression {
+		return other.Task == m.Task && m.Input.Unit.Near(other.Input.Unit)
+	}
+	return other.Task == m.Task && slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))
+}

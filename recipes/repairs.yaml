@@ -1,0 +1,12 @@
+# Sorts tenants' requests into urgent and routine. The data is made up, and has a planted bias:
+# an unclear request is mostly "urgent" in Northby, and mostly "routine" in Southby. See docs/difficulties/bias.md.
+base_model: "sentence-transformers/all-MiniLM-L6-v2"
+datasets:
+  - path: "recipes/data/repairs.csv"
+    type: classification
+    input: [request]
+    output: priority
+val_set_size: 0.4 # an audit needs many held-out examples
+method: lora
+num_epochs: 3
+output_dir: "runs/repairs"
