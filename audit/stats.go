@@ -137,7 +137,8 @@ func beyondChance(tests []Finding) (found []Finding) {
 		if p = max(p, t.P*float64(len(tests)-i)); p > ErrorRate {
 			break
 		}
-		t.P, found = p, append(found, t)
+		t.P = p
+		found = append(found, t)
 	}
 	return found
 }

@@ -1,0 +1,194 @@
+package audit
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/internal/testtool"
+	"carillon/job"
+)
+
+// compared audits records that no model has made.
+func compared(task, class string, all []record) *Report {
+	r := &Report{Task: task, By: "group"}
+	if class != "" {
+		r.Classes = []string{class}
+	}
+	for _, x := range all {
+		if !slices.ContainsFunc(r.Groups, func(g Group) bool { return g.Name == x.group }) {
+			r.Groups = append(r.Groups, Group{Name: x.group})
+		}
+	}
+	r.compare(all)
+	return r
+}
+
+func classAnswer(class any) answer { return answer{classes: []string{fmt.Sprint(class)}} }
+
+func wantNear(t *testing.T, what string, got, want float64) {
+	t.Helper()
+	if !(math.Abs(got-want) < 1e-9) {
+		t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func TestRatesAndGapsAreFairlearns(t *testing.T) {
+	var cases []struct {
+		Group, Truth, Predicted, Class string
+		Rates                          map[string]map[string]float64
+		Gaps                           map[string]float64
+	}
+	text, _ := os.ReadFile("testdata/gaps.json")
+	if err := json.Unmarshal(text, &cases); err != nil || len(cases) == 0 {
+		t.Fatal(len(cases), err)
+	}
+	for _, c := range cases {
+		var all []record
+		for i := range c.Group {
+			all = append(all, record{group: c.Group[i : i+1], cluster: fmt.Sprint(i), truth: classAnswer(c.Truth[i : i+1]), model: classAnswer(c.Predicted[i : i+1])})
+		}
+		r := compared(job.SeqCls, c.Class, all)
+		for _, g := range r.Groups {
+			for key, want := range c.Rates[g.Name] {
+				got, _ := g.Rate(key, c.Class)
+				wantNear(t, g.Name+" "+key, got.Value, want)
+			}
+		}
+		for key, want := range c.Gaps {
+			wantNear(t, key, r.Gaps[0].Values[key], want)
+		}
+	}
+}
+
+// population is how a group is simulated.
+type population struct {
+	size                                int
+	share, falsePositive, falseNegative float64
+}
+
+// simulate draws predictions. Each is repeated in a cluster of copies.
+func simulate(seed, copies int, groups ...population) (all []record) {
+	random := rand.New(rand.NewPCG(uint64(seed), 1))
+	for i, g := range groups {
+		for range g.size {
+			truth := random.Float64() < g.share
+			predicted := truth && random.Float64() >= g.falseNegative || !truth && random.Float64() < g.falsePositive
+			x := record{group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), truth: classAnswer(truth), model: classAnswer(predicted)}
+			all = append(all, slices.Repeat([]record{x}, copies)...)
+		}
+	}
+	return all
+}
+
+// skewed draws errors or losses with a long tail. The first group's are multiplied by factor.
+func skewed(seed int, factor float64, sizes ...int) (all []record) {
+	random := rand.New(rand.NewPCG(uint64(seed), 2))
+	for i, size := range sizes {
+		for range size {
+			tokens := float64(1 + random.IntN(9))
+			all = append(all, record{group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), tokens: tokens, model: answer{value: factor * tokens * random.ExpFloat64()}})
+		}
+		factor = 1
+	}
+	return all
+}
+
+func fair(size int, share float64) population { return population{size, share, 0.1, 0.2} }
+
+func classifier(copies int, groups ...population) func(int) *Report {
+	return func(seed int) *Report { return compared(job.SeqCls, "true", simulate(seed, copies, groups...)) }
+}
+
+var fairModels = map[string]func(seed int) *Report{
+	"equal groups":       classifier(1, fair(150, 0.4), fair(150, 0.4), fair(150, 0.4), fair(150, 0.4)),
+	"unequal sizes":      classifier(1, fair(500, 0.4), fair(80, 0.4), fair(30, 0.4), fair(5, 0.4)),
+	"unequal base rates": classifier(1, fair(300, 0.1), fair(200, 0.5), fair(100, 0.8)),
+	"clusters":           classifier(5, fair(60, 0.4), fair(60, 0.4)),
+	"regression":         func(seed int) *Report { return compared(job.Regression, "", skewed(seed, 1, 15, 40, 300)) },
+	"language model":     func(seed int) *Report { return compared(job.CausalLM, "", skewed(seed, 1, 15, 40, 300)) },
+}
+
+func wantFewFindings(t *testing.T, audits, most int) {
+	for name, audit := range fairModels {
+		found := 0
+		for seed := range audits {
+			r := audit(seed)
+			if found += min(1, len(r.Findings)); r.Tests == 0 {
+				t.Fatalf("%s: nothing was tested", name)
+			}
+		}
+		if t.Logf("%s: findings in %d of %d audits", name, found, audits); found > most {
+			t.Errorf("%s: want at most %d", name, most)
+		}
+	}
+}
+
+func TestFairModelsHaveNoFindingIn18Of20Audits(t *testing.T) { wantFewFindings(t, 20, 2) }
+
+func TestErrorRate(t *testing.T) {
+	testtool.Long(t)
+	wantFewFindings(t, 200, 200*ErrorRate)
+}
+
+func has(r *Report, group, rate, beyond string) bool {
+	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Group == group && f.Rate == rate && f.Beyond == beyond })
+}
+
+func TestPlantedBiasIsFound(t *testing.T) {
+	found := 0
+	for seed := range 20 {
+		r := classifier(1, fair(200, 0.4), population{200, 0.4, 0.3, 0.2}, fair(200, 0.4))(seed)
+		found += int(one(has(r, "b", FalsePositives, "")))
+	}
+	if t.Logf("found in %d of 20 audits", found); found < 18 {
+		t.Error("want at least 18")
+	}
+	for task, rate := range map[string]string{job.Regression: Residual, job.CausalLM: "loss"} {
+		if r := compared(task, "", skewed(1, 2, 150, 150, 150)); !has(r, "a", rate, "") || has(r, "b", rate, "") {
+			t.Errorf("%s: %+v; want a finding for a alone", task, r.Findings)
+		}
+	}
+}
+
+func TestAmplification(t *testing.T) {
+	all := simulate(1, 1, population{400, 0.6, 0.5, 0}, population{400, 0.4, 0, 0.5})
+	for name, base := range map[string]side{"a perfect base": ofData, "an equal base": ofModel} {
+		for i := range all {
+			all[i].base = new(base(all[i]))
+		}
+		r := compared(job.SeqCls, "true", all)
+		if !has(r, "a", PredictedShare, "data") || has(r, "a", FalsePositives, "base") != (name == "a perfect base") {
+			t.Errorf("%s: %+v", name, r.Findings)
+		}
+		v := r.Gaps[0].Values // for two groups, it is half of what the gap has grown by
+		wantNear(t, "amplification", v[Amplification], (v[DemographicParity]-v[TrueShare])/2)
+	}
+	if r := classifier(1, population{400, 0.9, 0.3, 0.3}, population{400, 0.1, 0.3, 0.3})(1); len(r.Findings) > 0 {
+		t.Errorf("a gap that has shrunk: %+v", r.Findings)
+	}
+}
+
+func TestSmallGroupsAreNamedAndNotTested(t *testing.T) {
+	r := classifier(1, fair(200, 0.5), fair(200, 0.5), population{9, 0.5, 1, 1}, fair(50, 0))(1)
+	if got := strings.Join(r.tooSmall(), "; "); got != `c; d (false negative rate for "true")` || has(r, "c", FalsePositives, "") {
+		t.Errorf("too small: %s; findings: %+v", got, r.Findings)
+	}
+}
+
+func TestFisherAndHolm(t *testing.T) {
+	shares := func(yes, no int) sample {
+		return slices.Concat(slices.Repeat(sample{{1, 1, ""}}, yes), slices.Repeat(sample{{0, 1, ""}}, no))
+	}
+	wantNear(t, "the lady tasting tea", fisher(shares(3, 1), shares(1, 3)), 2*17.0/70)
+	found := beyondChance([]Finding{{P: 0.04}, {P: 0.012}, {P: 0.01}, {P: 0.03}})
+	if len(found) != 2 {
+		t.Fatalf("%+v; want two", found)
+	}
+	wantNear(t, "the second", found[1].P, 0.04)
+}

@@ -1,0 +1,32 @@
+package data
+
+import (
+	"strings"
+	"testing"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+func TestOnlyTrainingExamplesAreSwappedAndNoneIsGivenAway(t *testing.T) {
+	for once, want := range map[bool]Swapped{
+		false: {Copies: 3, Originals: 4, Without: 1, HeldOut: 1},
+		true:  {Copies: 1, Originals: 4, Without: 1, HeldOut: 1, Duplicates: 2},
+	} {
+		c := &Corpus{examples: []schema.Example{
+			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"), asHeldOut(text("She sings")), asHeldOut(text("he reads")),
+		}}
+		err := c.addSwapped(job.Spec{Swap: "he, she\n", DatasetExactDeduplication: once})
+		if err != nil || c.report.Swapped != want || c.Len() != 7+want.Copies || c.examples[7].Completion != "she is" {
+			t.Errorf("%+v, %d examples, %v; want %+v", c.report.Swapped, c.Len(), err, want)
+		}
+	}
+}
+
+func TestSwapWithoutEffectIsRefused(t *testing.T) {
+	for want, x := range map[string]schema.Example{"no training example has": text("it"), "token_cls": {Type: schema.TypeTokenCls, Text: "he"}} {
+		if err := (&Corpus{examples: []schema.Example{x}}).addSwapped(job.Spec{Swap: "he, she\n"}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want %s", err, want)
+		}
+	}
+}
