@@ -19,6 +19,7 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 type recipeFlags struct {
 	base    string
 	columns columnFlags
+	replay  replayFlag
 	set     []string
 	swap    string
 }
@@ -27,6 +28,7 @@ func (f *recipeFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
 	f.columns.addAll(cmd)
 	cmd.Flags().StringVar(&f.swap, "swap", "", "`file` of word lists, such as \"he, she\": train on swapped copies of the examples, too")
+	f.replay.add(cmd)
 	setFlag(cmd, &f.set)
 }
 
@@ -42,11 +44,14 @@ func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Re
 	return f.change(cmd, recipe)
 }
 
-// change applies the flags about columns, and then --set.
+// change applies the flags about columns, then --replay, and then --set.
 func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	changes, err := f.columns.changes(cmd)
 	if err == nil {
 		recipe, err = recipe.With(append(changes, keysOf("swap", f.swap)...)...)
+	}
+	if err == nil {
+		recipe, err = f.replay.apply(cmd, recipe)
 	}
 	if err != nil {
 		return recipe, err
