@@ -265,9 +265,14 @@ func (r *Report) remedies() []report.Section {
 	if len(r.Findings) == 0 && !slices.ContainsFunc(r.Pairs, func(p Pairs) bool { return p.Changed > 0 }) {
 		return nil
 	}
-	return []report.Section{{Heading: "Remedies", Text: []string{
-		"Train again with one of these keys of the recipe, and audit the result:",
-		"swap: FILE adds copies of the training examples in which the words of your lists are swapped. It helps if the group is named in the text.",
-		fmt.Sprintf("balance_by: %s gives each group, and each class in it, the same weight. It helps if a group is rare, or goes with a class.", cmp.Or(r.By, "COLUMN")),
-	}}}
+	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
+	if r.Task != job.TokenCls {
+		lines = append(lines, "swap: FILE adds copies of the training examples in which the words of your lists are swapped. It helps if the text names the group.")
+	}
+	if r.Task == job.SeqCls {
+		lines = append(lines, "balance_by: "+cmp.Or(r.By, "COLUMN")+" weights the examples so that group and class are independent. It helps if a group goes with a class in the training data.")
+	} else {
+		lines = append(lines, "weight draws more examples from a data set. It helps if a group is rare: put its examples into a file of their own.")
+	}
+	return []report.Section{{Heading: "Remedies", Text: lines}}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"carillon/data/schema"
 	"carillon/data/swap"
 	"carillon/job"
 )
@@ -67,16 +66,9 @@ func (c *Corpus) copies(lists *swap.Lists) (all []swap.Copy) {
 
 // addCopies leaves out the copies that would give away a held-out example.
 func (c *Corpus) addCopies(copies []swap.Copy, once bool) {
-	heldOut, trained, count := map[contentHash]bool{}, map[contentHash]bool{}, &c.report.Swapped
-	note := func(x schema.Example) {
-		if x.HeldOut {
-			heldOut[inputOf(x)] = true
-		} else if once {
-			trained[contentOf(x)] = true
-		}
-	}
+	heldOut, trained, count := c.heldOutInputs(), map[contentHash]bool{}, &c.report.Swapped
 	for _, x := range c.examples {
-		note(x)
+		trained[contentOf(x)] = true
 	}
 	for _, x := range copies {
 		switch {
@@ -86,7 +78,7 @@ func (c *Corpus) addCopies(copies []swap.Copy, once bool) {
 			count.Duplicates++
 		default:
 			c.examples, count.Copies = append(c.examples, x.Example), count.Copies+1
-			note(x.Example)
+			trained[contentOf(x.Example)] = true
 		}
 	}
 }
