@@ -43,6 +43,7 @@ type Plan struct {
 	noWeights error        // see CheckWeights
 	corpus    *data.Corpus // nil: not read yet
 	tokenized *data.Tokenized
+	self      []byte // the examples that the base model has written; nil: none
 }
 
 // Make makes the plan of a new job.
@@ -51,7 +52,7 @@ func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
+	for _, step := range []func(context.Context, run.Env) error{p.readData, p.writeSelf, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
 		if err := step(ctx, env); err != nil {
 			return nil, job.BadInput(err)
 		}
@@ -91,7 +92,7 @@ func (p *Plan) With(ctx context.Context, env run.Env, changes ...string) (_ *Pla
 		key, value, _ := strings.Cut(change, "=")
 		err = cmp.Or(err, q.Spec.Set(key, value))
 	}
-	if err = cmp.Or(err, q.Spec.Validate()); err == nil {
+	if err = cmp.Or(err, q.Spec.Validate(), checkSameMix(p.Spec, q.Spec)); err == nil {
 		err = q.inspect(ctx, env)
 	}
 	if err == nil {
