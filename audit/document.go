@@ -220,7 +220,7 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 	if p.Share != nil {
 		s.Text = append(s.Text, fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isShare: true}.describe(*p.Share)))
 	}
-	s.Text = append(s.Text, fmt.Sprintf("Within a set, the %s differs by %s on average.", r.valueName(), rate{}.describe(p.Spread)))
+	s.Text = append(s.Text, fmt.Sprintf("Within a set, the %s differs by %s on average.", r.valueName(), rate{isShare: len(r.Classes) == 1}.describe(p.Spread)))
 	if p.Unmeasured > 0 {
 		s.Warnings = []string{fmt.Sprintf("swapped copies that could not be measured: %d", p.Unmeasured)}
 	}

@@ -7,6 +7,5 @@ datasets:
     input: [request]
     output: priority
 val_set_size: 0.4 # an audit needs many held-out examples
-method: lora
-num_epochs: 3
+method: feature
 output_dir: "runs/repairs"
