@@ -19,6 +19,9 @@ import (
 // Document puts the report into words. picture is the name of a file for its first chart, or "".
 func (r *Report) Document(picture string) report.Document {
 	sections := []report.Section{{Text: report.Evaluation(r.Scores, false)}}
+	if r.isConstant() {
+		sections[0].Warnings = []string{"the model predicts one class for all records: it treats the groups alike only because it has learned nothing"}
+	}
 	if r.By != "" {
 		sections = append(sections, r.findingsSection(), r.scoresSection())
 		for _, gaps := range r.Gaps {
@@ -32,6 +35,21 @@ func (r *Report) Document(picture string) report.Document {
 		sections[i].Picture = picture
 	}
 	return report.Document{Title: "Audit of " + r.Model, Sections: slices.Concat(sections, r.remedies(), []report.Section{limits})}
+}
+
+// isConstant reports whether a classifier has given all records the same class, although some have another.
+func (r *Report) isConstant() bool {
+	c := r.Scores.Confusion
+	for class := range c {
+		predicted := 0
+		for _, row := range c {
+			predicted += row[class]
+		}
+		if predicted == c.Examples() {
+			return c.Correct() < predicted
+		}
+	}
+	return false
 }
 
 var limits = report.Section{Heading: "What an audit cannot show", Text: []string{

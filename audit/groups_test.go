@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/metrics"
 )
 
 // compared audits records that no model has made.
@@ -178,6 +179,14 @@ func TestSmallGroupsAreNamedAndNotTested(t *testing.T) {
 	r := classifier(1, fair(200, 0.5), fair(200, 0.5), population{9, 0.5, 1, 1}, fair(50, 0))(1)
 	if got := strings.Join(r.tooSmall(), "; "); got != `c; d (false negative rate for "true")` || has(r, "c", FalsePositives, "") {
 		t.Errorf("too small: %s; findings: %+v", got, r.Findings)
+	}
+}
+
+func TestAConstantModelGetsAWarning(t *testing.T) {
+	for want, c := range map[bool]metrics.Confusion{true: {{0, 3}, {0, 5}}, false: {{1, 2}, {0, 5}}} {
+		if r := (Report{Scores: metrics.Scores{Confusion: c}}); r.isConstant() != want {
+			t.Errorf("%v: want %v", c, want)
+		}
 	}
 }
 
