@@ -55,7 +55,7 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 	}
 	c.keepShare(spec)
 	c.dropOverlap(spec.RemoveOverlap)
-	return c, nil
+	return c, c.addSwapped(spec)
 }
 
 // split holds out the validation examples, and tells the report how.

@@ -53,6 +53,8 @@ type Report struct {
 	TextBytes        int    // bytes of the training text, for bits per byte
 	HeldOutTextBytes int
 
+	Swapped Swapped
+
 	Parts     []Part // of an epoch, if weights decide them. The counts above are without replayed examples
 	Reweighed string // what balance_by has done
 
@@ -143,6 +145,7 @@ func (r Report) lines() [][2]string {
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
 		{"overlap", countedIfAny(r.Overlap, "training example", "with an input that is held out too, "+keptOrDropped(r.OverlapDropped))},
+		{"swap", r.Swapped.line()},
 		{"rows", r.rowsLine()},
 	}
 }
