@@ -32,7 +32,7 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 		o := Outcome{Example: x, LeftOut: "only trained on"}
 		if own := byPlace[x.From]; len(own) > 0 {
 			o, byPlace[x.From] = own[0], own[1:]
-		} else if x.HeldOut && datasets < len(c.Sources()) { // of test_datasets
+		} else if isTest := x.HeldOut && datasets < len(c.Sources()); isTest || x.Copied {
 			continue
 		}
 		ordered.Outcomes = append(ordered.Outcomes, o)

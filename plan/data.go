@@ -109,15 +109,6 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	return nil
 }
 
-// checkSameMix returns an error if changed would draw other examples than the data that was tokenized for spec.
-func checkSameMix(spec, changed job.Spec) error {
-	hasPools := spec.HasWeights() || spec.BalanceBy != ""
-	if !slices.Equal(spec.Shares(), changed.Shares()) || spec.BalanceBy != changed.BalanceBy || spec.Swap != changed.Swap || hasPools && (spec.Balance == "sampling") != (changed.Balance == "sampling") {
-		return errors.New("swap, weight and balance_by, and with them balance: sampling, are part of the tokenized data; make a new plan to change them")
-	}
-	return nil
-}
-
 // HasData reports whether the data was read. A plan that continues a checkpoint reads it only when it is asked for.
 func (p *Plan) HasData() bool { return p.tokenized != nil }
 

@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"carillon/checkpoint"
 	"carillon/data"
@@ -79,26 +78,6 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 		p.Spec.ChatTemplate, err = p.templateAsSaved()
 	}
 	return p, job.BadInput(cmp.Or(err, p.inspect(ctx, env), p.checkMetric()))
-}
-
-// With returns the plan with other settings for the training, such as another method, rate or seed. It keeps the
-// data, its split and the other automatic settings.
-func (p *Plan) With(ctx context.Context, env run.Env, changes ...string) (_ *Plan, err error) {
-	q := *p
-	if q.Recipe, err = p.Recipe.With(changes...); err != nil {
-		return nil, err
-	}
-	for _, change := range changes {
-		key, value, _ := strings.Cut(change, "=")
-		err = cmp.Or(err, q.Spec.Set(key, value))
-	}
-	if err = cmp.Or(err, q.Spec.Validate(), checkSameMix(p.Spec, q.Spec)); err == nil {
-		err = q.inspect(ctx, env)
-	}
-	if err == nil {
-		err = q.loadInit(ctx, env)
-	}
-	return &q, job.BadInput(err)
 }
 
 // locate validates a recipe, and fetches the models that it names.

@@ -142,8 +142,11 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 // train trains on a number of nodes, into a folder of its own.
 func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
 	dir := filepath.Join(d.Out, name)
-	p, err := p.With(ctx, run.Env(d.env), fmt.Sprint("nodes=", nodes), "output_dir="+dir)
+	recipe, err := p.Recipe.With(fmt.Sprint("nodes=", nodes), "output_dir="+dir)
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
+		return nil, err
+	}
+	if p, err = (carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}).Plan(ctx, recipe); err != nil { // its notes are known
 		return nil, err
 	}
 	r, err := d.env.Train(ctx, p, o)

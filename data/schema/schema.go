@@ -45,6 +45,7 @@ type Example struct {
 	Group     string // the validation split never divides a group; "": a group of equal examples
 	From      string // file and line, for errors
 	HeldOut   bool
+	Copied    bool   // it is a swapped copy of another example
 	Set       int    // the number of its data set, from 1, if that has a weight; else 0
 	Stratum   string // its value in the column of balance_by; "": none
 

@@ -32,7 +32,7 @@ func (l *Lists) Copies(x schema.Example) (all []Copy) {
 		if s.Example = x.WithTexts(s.text); shift >= s.longest {
 			return all
 		}
-		s.From, s.Continued = x.From+" (swapped)", false
+		s.From, s.Continued, s.Copied = x.From+" (swapped)", false, true
 		all = append(all, s.Copy)
 	}
 }
