@@ -20,6 +20,7 @@ const identityFormat = 4
 var keysOutsideIdentity = []string{
 	"nodes", "min_nodes", "max_nodes", "algorithm", "store", "save_steps", "save_minutes", "save_total_limit",
 	"save_dtype", "logging_steps", "output_dir", "baseline", "cpu_threads", "metric_for_best_model", "pause_after",
+	"watch", "watch_points", "watch_tokens", "watch_limit",
 }
 
 // Identity returns the hash that names a job: two jobs with the same identity train the same

@@ -29,6 +29,8 @@ const (
 
 	ForMasking        Purpose = 11 // which tokens are masked, and what replaces them: (position)
 	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
+
+	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
 // NewRandomKey returns the key for a seed, a purpose and the place of use, such as step and

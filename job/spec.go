@@ -162,6 +162,13 @@ type Spec struct {
 	// NeftuneNoiseAlpha is the scale of NEFTune's noise on the embeddings while training; 5
 	// is common. Default: 0, no noise.
 	NeftuneNoiseAlpha float64 `json:"neftune_noise_alpha" yaml:"neftune_noise_alpha"`
+	// KLWeight guards a language model against [forgetting](difficulties/forgetting.md): it is the weight of the KL
+	// divergence from the base model in the loss, on general texts that the base model writes. Try 1. The reported
+	// losses stay those of the task. Method full then needs memory for a frozen copy. Default: 0, no such term.
+	KLWeight float64 `json:"kl_weight,omitempty" yaml:"kl_weight"`
+	// KLTexts is the number of these texts, of 32 tokens each. Each node writes them when it starts, and each lane
+	// of a step reads one. Default: 0, which means 64.
+	KLTexts int `json:"kl_texts,omitempty" yaml:"kl_texts"`
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters
 	// stay in float32. Only for GPUs. Default: false.
@@ -220,6 +227,21 @@ type Spec struct {
 	// of `compare` and the winner of `sweep`, such as macro_f1. Early stopping always follows the loss. Default: macro_f1 if a class is rare; otherwise the loss
 	// for the best state, and the task's usual score for the others.
 	MetricForBestModel string `json:"metric_for_best_model,omitempty" yaml:"metric_for_best_model"`
+
+	// Watch is the files, joined by commas, on which [forgetting](difficulties/forgetting.md) is measured: any text,
+	// chats, or an earlier task. general is a small English sample in the program; none turns it off. Default: general
+	// for causal_lm and seq2seq_lm, else none.
+	Watch string `json:"watch,omitempty" yaml:"watch"`
+	// WatchPoints is the number of evenly spaced steps after which forgetting is measured; the last step is one. Their
+	// checkpoints are kept. Default: 0, which means 4 for an adapter with 40 steps or more, else 1; a whole
+	// model's curve also has the last three checkpoints that exist anyway.
+	WatchPoints int `json:"watch_points,omitempty" yaml:"watch_points"`
+	// WatchTokens limits the measurement of a language model: a file's records are taken from all over it, until they
+	// have this many tokens. Default: 0, which means 4096.
+	WatchTokens int `json:"watch_tokens,omitempty" yaml:"watch_tokens"`
+	// WatchLimit is the growth of the loss on a watched file above which a run warns, in nats per token or example; for a
+	// regression, as a share of the squared error before. Default: 0, which means 0.1.
+	WatchLimit float64 `json:"watch_limit,omitempty" yaml:"watch_limit"`
 
 	// SaveSteps is the number of steps between two checkpoints; 0 saves only after the last
 	// step. Default: 100.

@@ -51,7 +51,7 @@ func (s Spec) ChoosesByScore() bool {
 // KeepsState reports whether the state after a step is saved, and kept beyond save_total_limit, because it is looked at
 // after the last of all steps.
 func (s Spec) KeepsState(step, steps uint64) bool {
-	return step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps)
+	return step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps) || s.WatchesState(step, steps)
 }
 
 // LastStep returns the step after which a job of so many steps ends for now.

@@ -40,7 +40,7 @@ func (s Spec) problems() (all []*keyError) {
 	for _, b := range s.bounds() {
 		add(b.check())
 	}
-	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkBest} {
+	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkBest, Spec.checkWatch, Spec.checkKL} {
 		add(check(s))
 	}
 	return all

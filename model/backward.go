@@ -21,15 +21,28 @@ type Backward struct {
 	loss    float32                // known after the first Next
 	dy      []compute.Buffer       // the output gradient of the next unit to process
 	pending map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
+	terms   []*Backward            // the passes of the loss terms
 }
 
-// Start runs a batch. dropout is the random key of its dropout; the zero key turns dropout off.
+// Start runs a batch, and the recipe's loss terms. dropout is the random key of its dropout; the zero key turns dropout off.
 func (s *Session) Start(in Input, dropout job.RandomKey) (*Backward, error) {
 	return s.start(in, dropout, false)
 }
 
 // start is Start. With once, it runs only one of the blocks that have equal programs.
 func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, error) {
+	b, err := s.startTask(in, dropout, once)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.startTerms(in, dropout); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return b, nil
+}
+
+// startTask is start without the loss terms.
+func (s *Session) startTask(in Input, dropout job.RandomKey, once bool) (*Backward, error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, err
 	}
@@ -39,19 +52,37 @@ func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, 
 		s.mu.RUnlock()
 		return nil, err
 	}
-	r.once = once
-	b := &Backward{pass: r, parts: len(s.parts), pending: map[int][]packGradient{}}
-	if b.dy, err = r.forward(); err != nil {
+	b := newBackward(r, once)
+	if err := b.runForward(); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	b.visits = len(r.visited)
 	return b, nil
+}
+
+func newBackward(r *pass, once bool) *Backward {
+	r.once = once
+	return &Backward{pass: r, parts: len(r.session.parts), pending: map[int][]packGradient{}}
+}
+
+func (b *Backward) runForward() (err error) {
+	b.dy, err = b.forward()
+	b.visits = len(b.visited)
+	return err
 }
 
 // Next computes the gradient of the next part. It is the sum of the pieces that add gets, each with its index in
 // the part. Pieces lie in the engine's memory, so add may not keep them. Next returns the loss of the
-// batch, summed over its labelled tokens (for a classifier, over its rows).
+// batch, summed over its labelled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
+	loss, err = b.next(add)
+	for i := 0; err == nil && i < len(b.terms); i++ {
+		_, err = b.terms[i].next(add)
+	}
+	return loss, err
+}
+
+// next is Next without the loss terms.
+func (b *Backward) next(add adder) (loss float32, err error) {
 	defer backend.Computing()()
 	b.parts--
 	p := b.session.parts[b.parts]
@@ -69,7 +100,7 @@ func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err er
 // Close frees the memory of the pass.
 func (b *Backward) Close() error {
 	defer b.session.mu.RUnlock()
-	return b.close()
+	return errors.Join(b.closeTerms(), b.close())
 }
 
 // last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the

@@ -3,6 +3,7 @@ package model
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"hash"
 	"math"
 	"slices"
@@ -33,6 +34,10 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 		sums[i], err = s.hashGradient(s.fingerprintInput(key, rows, lengths[i], target), key)
 		return err
 	})
+	if err == nil && s.terms != nil {
+		texts, _ := s.terms.texts()                 // the gradients had them
+		sums = append(sums, fmt.Append(nil, texts)) // a single token that is sampled differently makes another job
+	}
 	return sha256.Sum256(slices.Concat(sums...)), errors.Join(err, s.Reset())
 }
 

@@ -14,7 +14,7 @@ import (
 
 // Gradient returns the loss of a batch, summed over its tokens with a label (of a
 // classifier, over its rows), and fills grad (Size numbers) with the gradient of that
-// sum. dropout is the random key of the batch's dropout; the zero key turns dropout off.
+// sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
 func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (loss float32, err error) {
 	if len(grad) != s.size {
 		return 0, fmt.Errorf("gradient into %d numbers, want %d", len(grad), s.size)
@@ -33,7 +33,7 @@ func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (los
 // Loss returns the loss of a batch, summed as Gradient does, without dropout and noise.
 // It runs Gradient's programs: a session that trains has compiled them already.
 func (s *Session) Loss(in Input) (loss float32, err error) {
-	b, err := s.Start(in, job.RandomKey{})
+	b, err := s.startTask(in, job.RandomKey{}, false)
 	if err != nil {
 		return 0, err
 	}

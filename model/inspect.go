@@ -152,6 +152,9 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 	}
 	f.HeadNote, f.NewPooler = task.headNote(m.arch, job.MethodNamed(spec.Method)), m.lacksPooler(o.decls)
 	s := m.newSession(method, task, o)
+	if err := s.addTerms(spec); err != nil {
+		return err
+	}
 	f.Trainables, f.TrainableSize = s.params, s.size
 	for _, d := range o.decls {
 		f.Total += d.Size()

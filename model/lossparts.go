@@ -18,7 +18,7 @@ var logitsLimit = 1 << 25
 
 // lossParts returns how often a unit runs, and for how many tokens each time. x [B, T, d] goes into it.
 func (s *Session) lossParts(key programKey, u nn.Unit, x shapeOf) (parts, size int) {
-	if s.task.outputs > 0 || u != s.lastUnit(key.kind) || key.kind != gradients && key.kind != lossOnly {
+	if s.task.outputs > 0 || key.term > 0 || u != s.lastUnit(key.kind) || key.kind != gradients && key.kind != lossOnly {
 		return 1, 0
 	}
 	tokens := x.Dim(0) * x.Dim(1)

@@ -36,6 +36,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	}
 	return m, try(func() error {
 		m.measure(s, key)
+		m.addTerms(s)
 		return nil
 	})
 }

@@ -15,6 +15,9 @@ type runNodes struct {
 	at      *Node // uint32 [B]: position of the logits that are wanted
 	step    *Node // a generation step's inputs, int32 [stepInputs, B]
 	states  *Node // the hidden states for headGradients [n, d]
+
+	baseLogits *Node // the logits to compare with: [B, T, V] for a loss term, [n, V] for headDrift
+	factor     *Node // [1]: of a loss term
 }
 
 // runNodes creates the inputs for a run of the model: a batch, int32 [4, B, T]; for a model with a
@@ -28,9 +31,12 @@ func (s *Session) runNodes(g *Graph, key programKey) (in runNodes) {
 			in.mask = Parameter(g, "mask", shapes.Make(dtypes.Int32, key.rows, key.len))
 		}
 		return in
-	case headGradients:
+	case headGradients, headLogits, headDrift:
 		in.states = Parameter(g, "states", shapes.Make(dtypes.Float32, key.rows, s.model.config.Width))
 		in.labels = Parameter(g, "labels", shapes.Make(dtypes.Int32, key.rows))
+		if key.kind == headDrift {
+			in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, s.model.config.Vocab))
+		}
 		return in
 	case gradients:
 		in.dropout = Parameter(g, "dropout", shapes.Make(dtypes.Uint32, 3))
@@ -38,6 +44,10 @@ func (s *Session) runNodes(g *Graph, key programKey) (in runNodes) {
 		in.at = Parameter(g, "at", shapes.Make(dtypes.Uint32, key.rows))
 	}
 	in.inputs = s.task.batchNodes(g, key)
+	if key.term > 0 {
+		in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, key.outputLen(), s.model.config.Vocab))
+		in.factor = Parameter(g, "factor", shapes.Make(dtypes.Float32, 1))
+	}
 	return in
 }
 
@@ -46,6 +56,9 @@ func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 	arch := s.model.arch
 	switch key.kind {
 	case gradients, lossOnly:
+		if key.term > 0 {
+			return []*Node{s.termLoss(p, in, key)}
+		}
 		loss, outputs := s.task.loss(arch, p, in.inputs)
 		if outputs == nil || key.kind == gradients {
 			return []*Node{loss}
@@ -55,6 +68,10 @@ func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 		return []*Node{arch.Embed(p, in.tokens)}
 	case headGradients:
 		return []*Node{nn.ClassLoss(arch.Logits(p, in.states), in.labels, nil)}
+	case headLogits:
+		return []*Node{arch.Logits(p, in.states)}
+	case headDrift:
+		return []*Node{driftNode(arch.Logits(p, in.states), in)}
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{arch.Logits(p, Squeeze(x, 1))}

@@ -30,6 +30,8 @@ const (
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
 	headGradients                      // for hidden states [n, d] and labels: the loss, and the gradient of each pack
+	headLogits                         // for hidden states [n, d]: the logits [n, V]
+	headDrift                          // for hidden states, labels and another model's logits: a Drift
 	firstLogits                        // prefill: [B, V] at one position of each row, and the KV cache
 	stepLogits                         // generation step: [B, V] after one more token of each row, and the KV cache
 )
@@ -41,6 +43,7 @@ type programKey struct {
 	target    int // length of the decoder's rows; 0: no decoder
 	slots     int // tokens that the KV cache has room for
 	beams     int // rows generated for each prompt; of steps: 1 if rows keep their places
+	term      int // the pass is for this one of lossTerms, from 1; 0: for the task
 }
 
 func (k programKey) String() string {

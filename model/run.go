@@ -206,7 +206,7 @@ func (s *Session) number(layer int, site uint32) (compute.Buffer, error) {
 // encoder and a decoder, some runs need only one.
 func (s *Session) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 	switch {
-	case kind == headGradients:
+	case kind == headGradients || kind == headLogits || kind == headDrift:
 		return len(s.stacks), nil
 	case kind == tokenEmbeddings:
 		return 0, nil

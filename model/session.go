@@ -67,6 +67,7 @@ type Session struct {
 	parts  []part
 	stacks []nn.Layers // the stacks of blocks
 	lowest nn.Unit     // the first unit with trainable parameters
+	terms  *terms      // nil: the task has the only loss
 
 	frozenBytes int64 // of the frozen parameters on the device
 
@@ -97,7 +98,11 @@ func (m *Model) NewSession(spec job.Spec) (*Session, error) {
 	if task.bf16 && m.backendKind != backend.CUDA && m.backendKind != backend.TPU {
 		return nil, fmt.Errorf("bf16 is true, and the backend is %s; want %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
 	}
-	return m.sessionFor(method, task, spec.Seed)
+	s, err := m.sessionFor(method, task, spec.Seed)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.addTerms(spec)
 }
 
 // sessionFor puts a method into the model for a task, with the initial trainable
@@ -191,6 +196,9 @@ func (s *Session) Close() error {
 		set.free()
 	}
 	err := free(slices.AppendSeq(s.weights, maps.Values(s.numbers)))
+	if s.terms != nil {
+		err = errors.Join(err, s.terms.base.Close())
+	}
 	if s.pin != nil {
 		s.pin.Unpin()
 		pins.Delete(s.pin)

@@ -43,6 +43,24 @@ func crossEntropy(logits, class *Node) (nll, labelled *Node) {
 	return Sub(lse, picked), labelled
 }
 
+// Divergence returns the Kullback-Leibler divergence KL(base ‖ model) [...] in nats, of the logits [..., C] of
+// a model and its base: Σ p (log p − log q), with the base's probabilities p and the model's q. It is
+// the loss of distillation, less a constant (Hinton et al., 2015, https://arxiv.org/abs/1503.02531).
+func Divergence(logits, base *Node) *Node {
+	logP := logProbabilities(base)
+	return ReduceSum(Mul(Exp(logP), Sub(logP, logProbabilities(logits))), -1)
+}
+
+func logProbabilities(logits *Node) *Node {
+	z := Sub(logits, StopGradient(ReduceAndKeep(logits, ReduceMax, -1)))
+	return Sub(z, Log(ReduceAndKeep(Exp(z), ReduceSum, -1)))
+}
+
+// SumLabelled returns the sum of the losses [...] whose label, int32 [...], is not IgnoreIndex.
+func SumLabelled(losses, labels *Node) *Node {
+	return ReduceAllSum(Where(GreaterOrEqual(labels, ZerosLike(labels)), losses, ZerosLike(losses)))
+}
+
 // BinaryLoss returns the binary cross-entropy of logits [B, C] for targets int32 [B, C] of 0
 // and 1: the mean of each row, summed. Divided by B it is PyTorch's BCEWithLogitsLoss.
 // Targets that are IgnoreIndex have no loss.

@@ -1,0 +1,68 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/nn"
+)
+
+// Drift compares a language model with another one on some tokens. All numbers are nats, summed over the tokens.
+type Drift struct {
+	Loss, OtherLoss float64
+	KL              float64 // the Kullback-Leibler divergence KL(other ‖ model)
+}
+
+// driftTokens is the number of tokens whose logits exist at once in DriftFrom.
+const driftTokens = 32
+
+// DriftFrom compares the session with another one of the same vocabulary. states and otherStates [n, d] are their
+// HiddenStates at the same n positions, and labels [n] the tokens that follow there.
+func (s *Session) DriftFrom(other *Session, states, otherStates []float32, labels []int32) (d Drift, err error) {
+	width := s.model.config.Width
+	if len(states) != len(labels)*width || len(otherStates) != len(states) || other.model.config.Vocab != s.model.config.Vocab {
+		return d, fmt.Errorf("%d labels with states of %d and %d numbers, and vocabularies of %d and %d; want %d numbers, and one vocabulary",
+			len(labels), len(states), len(otherStates), s.model.config.Vocab, other.model.config.Vocab, len(labels)*width)
+	}
+	for at := 0; at < len(labels); at += driftTokens {
+		logits, err := other.runHead(headLogits, otherStates[at*width:], labels[at:], nil)
+		if err != nil {
+			return d, err
+		}
+		sums, err := s.runHead(headDrift, states[at*width:], labels[at:], logits)
+		if err != nil {
+			return d, err
+		}
+		d = Drift{d.Loss + float64(sums[0]), d.OtherLoss + float64(sums[1]), d.KL + float64(sums[2])}
+	}
+	return d, nil
+}
+
+// runHead runs the head on the first driftTokens states, padded if there are fewer.
+func (s *Session) runHead(k programKind, states []float32, labels []int32, otherLogits []float32) (out []float32, err error) {
+	c := s.model.config
+	x, y := make([]float32, driftTokens*c.Width), Input{}.targetsOrNone(driftTokens)
+	copy(x, states)
+	copy(y, labels)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	r := s.newPass(programKey{kind: k, rows: driftTokens, len: 1})
+	err = errors.Join(r.upload(x, shapes.Make(dtypes.Float32, driftTokens, c.Width)), r.upload(y, shapes.Make(dtypes.Int32, driftTokens)))
+	if err == nil && k == headDrift {
+		err = r.upload(otherLogits, shapes.Make(dtypes.Float32, driftTokens, c.Vocab))
+	}
+	if err == nil {
+		out, err = r.numbers()
+	}
+	return out, errors.Join(err, r.close())
+}
+
+// driftNode returns the fields of Drift [3] for logits [n, V].
+func driftNode(logits *Node, in runNodes) *Node {
+	sums := []*Node{nn.ClassLoss(logits, in.labels, nil), nn.ClassLoss(in.baseLogits, in.labels, nil), nn.SumLabelled(nn.Divergence(logits, in.baseLogits), in.labels)}
+	return Stack(sums, 0)
+}

@@ -1,0 +1,166 @@
+package model
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+	"carillon/nn"
+)
+
+// lossTerm is a loss that a language model minimizes besides its task's:
+//
+//	task's loss per token + weight · term's loss per token
+//
+// Each batch of the task is followed by one general text (see general.go), in a pass of its own and
+// without dropout. The term adds to the gradient only: the loss that a session returns is the task's.
+type lossTerm struct {
+	weight func(job.Spec) float64 // 0: the term is off
+	// loss returns the loss [B, T] at each position, of the logits [B, T, V] of the model and of its base.
+	loss func(logits, base *Node) *Node
+}
+
+// lossTerms are all terms. Their gradients are added in this order.
+var lossTerms = []lossTerm{
+	{func(s job.Spec) float64 { return s.KLWeight }, nn.Divergence},
+}
+
+// terms are the loss terms of a session, and what they need.
+type terms struct {
+	weights []float64               // one for each of lossTerms
+	base    *Session                // the model without the method
+	texts   func() ([]Input, error) // the general texts; the first call moves base to the device, and writes them
+}
+
+// addTerms gives a session the terms that a spec asks for, if any. It moves nothing to the device.
+func (s *Session) addTerms(spec job.Spec) error {
+	all, isOn := &terms{}, false
+	for _, term := range lossTerms {
+		all.weights, isOn = append(all.weights, term.weight(spec)), isOn || term.weight(spec) > 0
+	}
+	if !isOn {
+		return nil
+	}
+	t := task{name: s.task.name, bf16: s.task.bf16}.forArchitecture(s.model.arch)
+	o, err := s.model.outline(noMethod{}, t)
+	if err != nil {
+		return err
+	}
+	all.base = s.model.newSession(noMethod{}, t, o)
+	all.texts = sync.OnceValues(func() ([]Input, error) {
+		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
+			return nil, err
+		}
+		return all.base.writeTexts(spec.GeneralTexts(), s.generalLen(), spec.Seed)
+	})
+	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
+	return nil
+}
+
+// termKeys returns the keys of the passes of the terms that are on, for a general text.
+func (s *Session) termKeys(text Input) (keys []programKey) {
+	for i, weight := range s.terms.weights {
+		if key := s.key(gradients, text); weight > 0 {
+			key.term = i + 1
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// startTerms runs the terms for b, the pass of a batch. The batch's random key chooses the general text.
+func (b *Backward) startTerms(batch Input, random job.RandomKey) error {
+	s := b.session
+	if s.terms == nil {
+		return nil
+	}
+	texts, err := s.terms.texts()
+	if err != nil {
+		return err
+	}
+	text := texts[job.NewRandomKey(uint64(random[0])<<32|uint64(random[1]), job.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
+	logits, err := s.terms.base.logitsFor(b.pass, text)
+	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
+	share := float64(s.task.lossTokens(batch)) / float64(s.task.lossTokens(text))
+	for _, key := range s.termKeys(text) {
+		if err == nil {
+			err = b.startTerm(key, text, logits, float32(share*s.terms.weights[key.term-1]))
+		}
+	}
+	return err
+}
+
+func (b *Backward) startTerm(key programKey, text Input, baseLogits compute.Buffer, factor float32) error {
+	r, err := b.session.startBatch(key, text, dropoutInput(job.RandomKey{}))
+	if err != nil {
+		return err
+	}
+	term := newBackward(r, b.once)
+	b.terms, r.fixed = append(b.terms, term), append(r.fixed, baseLogits)
+	if err := r.upload([]float32{factor}, shapes.Make(dtypes.Float32, 1)); err != nil {
+		return err
+	}
+	return term.runForward()
+}
+
+// logitsFor returns the logits [B, T, V] of a batch. They stay on the device until the owner is closed.
+func (s *Session) logitsFor(owner *pass, in Input) (logits compute.Buffer, err error) {
+	err = s.runBatch(allLogits, in, make([]uint32, in.Rows), func(r *pass) error {
+		all, err := r.outputs()
+		if err == nil {
+			logits = r.take(all[:1])[0]
+			owner.live[logits] = true
+		}
+		return err
+	})
+	return logits, err
+}
+
+// lossTokens returns how many tokens of a language model's batch have a loss.
+func (t task) lossTokens(in Input) (n int) {
+	for i, label := range in.Labels {
+		if label != nn.IgnoreIndex && i%in.Len > 0 && !t.hasDecoder {
+			n++
+		}
+	}
+	for _, target := range in.Targets {
+		if target != nn.IgnoreIndex {
+			n++
+		}
+	}
+	return n
+}
+
+// termLoss returns the loss of a term's pass, times its factor.
+func (s *Session) termLoss(p nn.Params, in runNodes, key programKey) *Node {
+	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
+	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
+	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)
+	return Mul(nn.SumLabelled(each, Slice(s.task.predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
+}
+
+// addTerms adds the memory of the terms' passes, which run beside that of the task.
+func (m *Memory) addTerms(s *Session) {
+	if s.terms == nil {
+		return
+	}
+	for _, key := range s.termKeys(s.generalShape(s.generalLen())) {
+		var term Memory
+		term.measure(s, key)
+		logits := 4 * int64(key.outputLen()*s.model.config.Vocab)
+		m.Activations, m.Unfused, m.Kept = m.Activations+term.Activations+logits, m.Unfused+term.Unfused+logits, m.Kept+term.Kept+logits
+	}
+}
+
+// closeTerms frees the memory of the terms' passes.
+func (b *Backward) closeTerms() (err error) {
+	for _, term := range b.terms {
+		err = errors.Join(err, term.close())
+	}
+	return err
+}
