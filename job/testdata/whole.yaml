@@ -54,6 +54,12 @@ seed: 9223372036854775808
 token_dropout: 0.1
 mlm_probability: 0
 neftune_noise_alpha: 5
+kl_weight: 0
+kl_texts: 0
+watch: old.csv
+watch_points: 5
+watch_tokens: 900
+watch_limit: 0.2
 bf16: true
 gradient_checkpointing: true
 optimizer: adamw

@@ -1,0 +1,139 @@
+package model
+
+import (
+	"encoding/json"
+	"math"
+	"os"
+	"slices"
+	"testing"
+
+	"carillon/job"
+	"carillon/methods"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/nn"
+	"carillon/shard"
+)
+
+// klCase is a case of testdata/kl.py.
+type klCase struct {
+	Model, Method    string
+	Weight, Loss, KL float64
+	Gradients        map[string][2]float64 // length, and the dot product with klWave
+}
+
+func klWave(i int) float64 { return math.Sin(float64(i+1)) / 10 }
+
+func klIDs(n, step int) (ids []int32) {
+	for i := range n {
+		ids = append(ids, int32(i*step%50+5))
+	}
+	return ids
+}
+
+func klCases(t *testing.T) (cases []klCase) {
+	text, err := os.ReadFile("testdata/kl.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, &cases); err != nil {
+		t.Fatal(err)
+	}
+	return cases
+}
+
+// start returns the case's tuned session, its batch, and its general text.
+func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s *Session, batch, text Input) {
+	m := openModel(t, be, c.Model)
+	task := ownTask(m.arch)
+	change(&task)
+	s = startTask(t, m, map[string]nn.Method{"full": methods.Full{}, "prompt": methods.Prompt{N: 3, Init: "random"}}[c.Method], task)
+	flat := s.Initial()
+	if c.Method == "prompt" {
+		clear(flat)
+	}
+	for k, p := range s.Params() {
+		for i := range s.decls[k].Size() {
+			flat[p.Offset+i] += float32(klWave(i))
+		}
+	}
+	if err := s.Upload(flat); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.addTerms(job.Spec{KLWeight: c.Weight}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.terms.texts(); err == nil { // it has moved the base to the device
+		t.Fatal("texts were written without a tokenizer")
+	}
+	text = s.generalText(klIDs(6, 11), klIDs(24, 13), s.generalShape(32))
+	s.terms.texts = func() ([]Input, error) { return []Input{text}, nil }
+	batch = s.generalText(klIDs(4, 7), klIDs(5, 3), s.generalShape(12))
+	copy(batch.Labels, slices.Repeat([]int32{shard.Ignore}, 4))
+	return s, batch, text
+}
+
+// The gradient is PyTorch's, and the loss is the task's alone: also with virtual tokens, a decoder, and with logits
+// and gradient in parts, packed rows and gradient checkpointing.
+func TestKLTermEqualsPyTorch(t *testing.T) {
+	for i, c := range klCases(t) {
+		t.Run(c.Model, func(t *testing.T) {
+			change := func(*task) {}
+			if i == 0 {
+				defer func(a, b, c int) { logitsLimit, wholeLimit, partSize = a, b, c }(logitsLimit, wholeLimit, partSize)
+				logitsLimit, wholeLimit, partSize = 7*256, 1, 1
+				change = func(t *task) { t.packed, t.recompute = true, true }
+			}
+			s, batch, _ := c.start(t, backendtest.Go(t), change)
+			grad := make([]float32, s.Size())
+			loss, err := s.Gradient(batch, job.RandomKey{}, grad)
+			if err != nil || math.Abs(float64(loss)/c.Loss-1) > 1e-5 || len(s.Params()) != len(c.Gradients) {
+				t.Fatalf("loss %v of %d tensors, %v; want %v of %d", loss, len(s.Params()), err, c.Loss, len(c.Gradients))
+			}
+			for k, p := range s.Params() {
+				var square, dot float64
+				for i, x := range grad[p.Offset:][:s.decls[k].Size()] {
+					square, dot = square+float64(x)*float64(x), dot+float64(x)*klWave(i)
+				}
+				if want := c.Gradients[p.Name]; max(math.Abs(math.Sqrt(square)-want[0]), math.Abs(dot-want[1])) > 2e-4*want[0]+1e-5 {
+					t.Errorf("%s: the gradient has length %v and product %v, want %v", p.Name, math.Sqrt(square), dot, want)
+				}
+			}
+		})
+	}
+}
+
+func TestDriftEqualsPyTorch(t *testing.T) {
+	c := klCases(t)[0]
+	s, _, text := c.start(t, backendtest.Go(t), func(*task) {})
+	const tokens = 29
+	var states [2][]float32
+	for i, of := range []*Session{s, s.terms.base} {
+		all, err := of.HiddenStates(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		states[i] = slices.Repeat(all[:tokens*s.model.config.Width], 2) // more than driftTokens
+	}
+	d, err := s.DriftFrom(s.terms.base, states[0], states[1], slices.Repeat(text.Labels[1:1+tokens], 2))
+	if err != nil || math.Abs(d.KL/(2*tokens)/c.KL-1) > 1e-4 {
+		t.Errorf("the divergence is %v per token, %v; want %v", d.KL/(2*tokens), err, c.KL)
+	}
+	if want, _, err := s.Evaluate(text); err != nil || math.Abs(d.Loss/2/float64(want)-1) > 1e-5 {
+		t.Errorf("the loss is %v, want %v (%v)", d.Loss/2, want, err)
+	}
+}
+
+func TestMemoryOfKLTermHasFrozenCopy(t *testing.T) {
+	var facts [2]Facts
+	for i := range facts {
+		spec := job.Spec{BaseModel: "testdata/gpt2", Method: "full", KLWeight: float64(i), MicroBatchSize: 1, SequenceLen: 8}
+		var err error
+		if facts[i], err = Inspect(t.Context(), spec); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if without, with := facts[0].Memory, facts[1].Memory; with.Frozen-without.Frozen != 4*int64(facts[0].Parameters) || with.Activations <= without.Activations {
+		t.Errorf("with the term %+v, without %+v; want a copy of %d parameters, and more activations", with, without, facts[0].Parameters)
+	}
+}
