@@ -41,7 +41,7 @@ func ExampleEnv_Open() {
 	model, err := carillon.Env{Backend: "go"}.Open(ctx, "demo/base")
 	check(err)
 	defer model.Close()
-	result, err := model.Evaluate(ctx, "compare/neutral.txt")
+	result, err := model.Evaluate(ctx, "eval/general.txt")
 	check(err)
 	scores := result.Scores()
 	fmt.Printf("%d of %d records, %.1f bits per byte\n", scores.Examples, scores.Records, scores.Values["bits_per_byte"])

@@ -2,7 +2,6 @@ package compare
 
 import (
 	"context"
-	_ "embed"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -13,15 +12,8 @@ import (
 	"carillon/eval"
 	"carillon/feature/words"
 	"carillon/job"
-	"carillon/metrics"
 	"carillon/run"
 )
-
-// neutralText is an ordinary text that is unrelated to the user's data. If the loss on it
-// grows with the training, the model has forgotten something that the base model knew.
-//
-//go:embed neutral.txt
-var neutralText string
 
 // addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
 func (c *comparison) addBaselines(ctx context.Context) error {
@@ -96,9 +88,6 @@ func (c *comparison) addBase(ctx context.Context, examples []schema.Example, hel
 	if c.table.Rows = append(c.table.Rows, row); c.plan.Spec.TaskType != job.CausalLM {
 		return nil
 	}
-	if c.neutralLoss, err = c.lossOnNeutralText(ctx, m); err != nil {
-		return err
-	}
 	return c.addFewShot(ctx, m, examples, heldOut)
 }
 
@@ -118,13 +107,4 @@ func (c *comparison) addFewShot(ctx context.Context, m *carillon.Model, examples
 	row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.result.Shots), time.Since(began).Seconds()
 	c.table.Rows = append(c.table.Rows, row)
 	return nil
-}
-
-// lossOnNeutralText gives all models pieces of the same length.
-func (c *comparison) lossOnNeutralText(ctx context.Context, m *carillon.Model) (float64, error) {
-	r, err := m.EvaluateData(ctx, eval.Text(neutralText, c.plan.Spec.SequenceLen), eval.Options{})
-	if err != nil {
-		return 0, err
-	}
-	return r.Scores().Values[metrics.Loss], nil
 }

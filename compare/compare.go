@@ -48,10 +48,9 @@ type Config struct {
 // comparison is the state of a running comparison.
 type comparison struct {
 	Config
-	env         carillon.Env
-	plan        *carillon.Plan
-	neutralLoss float64 // the base model's loss on the neutral text; 0: not measured
-	table       Table
+	env   carillon.Env
+	plan  *carillon.Plan
+	table Table
 }
 
 // Run compares methods on a plan's data. It is an error if none of them can be trained.

@@ -42,7 +42,7 @@ type Row struct {
 	PeakBytes       int64    `json:"peak_bytes"`           // of a node's memory
 	BytesPerStep    float64  `json:"bytes_per_step"`       // sent by a node
 	FileBytes       int64    `json:"file_bytes"`           // of what is saved
-	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on neutralText
+	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on the watched text
 
 	plan   *carillon.Plan   // of a trained row
 	result *carillon.Result // the last evaluation

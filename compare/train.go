@@ -54,9 +54,9 @@ func (c *comparison) trainSeed(ctx context.Context, v variant, seed uint64, row 
 	p, runner := c.planOf(v, seed, *row.plan)
 	limited, cancel := c.withBudget(ctx)
 	defer cancel()
-	r, err := c.env.Train(limited, p, carillon.TrainOptions{Runner: runner, ExportAtDeadline: true, OnResult: func(m *carillon.Model, result *carillon.Result) error {
+	r, err := c.env.Train(limited, p, carillon.TrainOptions{Runner: runner, ExportAtDeadline: true, OnResult: func(_ *carillon.Model, result *carillon.Result) error {
 		row.result = result
-		return c.addForgetting(ctx, m, row)
+		return nil
 	}})
 	switch {
 	case errors.Is(err, carillon.ErrStopped) || errors.Is(err, context.DeadlineExceeded):
@@ -86,15 +86,6 @@ func (c *comparison) planOf(v variant, seed uint64, p carillon.Plan) (*carillon.
 	return &p, runner
 }
 
-func (c *comparison) addForgetting(ctx context.Context, m *carillon.Model, row *Row) error {
-	if c.neutralLoss == 0 {
-		return nil
-	}
-	loss, err := c.lossOnNeutralText(ctx, m)
-	row.Forgetting = new(loss - c.neutralLoss)
-	return err
-}
-
 // addRun fills in what a run's record says.
 func (c *comparison) addRun(r *carillon.Run, row *Row) error {
 	curve, err := r.Curve()
@@ -102,6 +93,7 @@ func (c *comparison) addRun(r *carillon.Run, row *Row) error {
 	c.table.Examples = r.Scores.Examples
 	row.Runs, row.Loss = append(row.Runs, c.table.qualityOf(*r.Scores)), *r.HeldOutLoss
 	row.Gap, row.Unfinished = row.Loss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
+	row.Forgetting = r.Forgets()
 	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
 	row.Steps, row.Saved, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.Export, r.BytesPerStep
 	row.Seconds, row.PeakBytes = max(row.Seconds, r.Seconds), max(row.PeakBytes, r.PeakBytes)

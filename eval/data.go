@@ -156,13 +156,8 @@ func (m *Model) kind() guess.Base {
 		return guess.EncoderDecoder
 	case !m.Generates():
 		return guess.Encoder
-	case m.Input.IsChat() || m.Input.Dataset == nil && m.network.Tokenizer().ChatTemplate() != "":
+	case m.Input.IsChat() || m.Input.Dataset == nil && m.network != nil && m.network.Tokenizer().ChatTemplate() != "":
 		return guess.ChatModel
 	}
 	return guess.Decoder
-}
-
-// Text returns the Data of one plain text, which is measured in pieces of at most length tokens.
-func Text(text string, length int) *Data {
-	return &Data{Examples: []schema.Example{{Type: schema.TypeText, Text: text, From: "the text"}}, spec: job.Spec{Input: job.InputFormat{MaxLength: length}}}
 }

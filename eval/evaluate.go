@@ -99,11 +99,8 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	if err := m.checkOpen(); err != nil {
 		return nil, err
 	}
-	asked, first := *m, d.Examples[0]
-	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task == job.Seq2SeqLM))
-	if d.spec.TaskType == "" && m.Task == job.MaskedLM && first.Type == schema.TypeText {
-		task = job.MaskedLM
-	}
+	asked := *m
+	task, otherTask := m.taskOf(d)
 	switch {
 	case task != m.Task && m.Whole && d.spec.TaskType != "": // a recipe's base model, before its training
 		untrained, err := m.network.Alone(task, d.spec.Labels)
@@ -112,8 +109,8 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		}
 		m.loader.env.Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
 		asked.use(untrained)
-	case task != m.Task:
-		return nil, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
+	case otherTask != nil:
+		return nil, otherTask
 	}
 	asked.Input = d.spec.Input
 	asked.Input.MaxLength, asked.Input.AnswerLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength), m.Input.AnswerLength
@@ -123,6 +120,16 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		asked.network = &network
 	}
 	return &asked, nil
+}
+
+// taskOf returns the task of the data, and an error if that is not the model's.
+func (m *Model) taskOf(d *Data) (string, error) {
+	first := d.Examples[0]
+	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task == job.Seq2SeqLM))
+	if task == m.Task || d.spec.TaskType == "" && m.Task == job.MaskedLM && first.Type == schema.TypeText {
+		return m.Task, nil
+	}
+	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
 }
 
 // evaluateLabelled predicts the classes or numbers.

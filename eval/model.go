@@ -89,7 +89,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 }
 
 // Generates reports whether the model writes text.
-func (m *Model) Generates() bool { return m.Task == job.CausalLM || m.Task == job.Seq2SeqLM }
+func (m *Model) Generates() bool { return job.Generates(m.Task) }
 
 // Request is a prompt for a model to continue, or a conversation to answer.
 type Request struct {

@@ -44,14 +44,15 @@ func (t *training) evalContext(ctx context.Context) context.Context {
 	return ctx
 }
 
-// evaluate evaluates the export on the held-out examples, if there are any.
+// evaluate evaluates the export on the held-out examples, if there are any, and measures what it has forgotten.
 func (t *training) evaluate(ctx context.Context) error {
 	if t.data.heldOut == 0 {
 		_ = t.readSource(ctx) // without it, the record only lacks the counts of examples
+		t.watchAlone(ctx)
 		return nil
 	}
-	if need, have := 4*int64(t.plan.Base.Total), LocalMemory(ctx, backend.CPU).Host; have > 0 && need > have*2/3 {
-		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
+	if err := t.checkRoom(ctx, 1); err != nil {
+		return err
 	}
 	t.env.Progress("evaluating the result", 0, 0)
 	d, err := t.heldOut(ctx)
@@ -63,7 +64,19 @@ func (t *training) evaluate(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	return t.score(ctx, m, d)
+	if err := t.score(ctx, m, d); err != nil {
+		return err
+	}
+	t.warnUnwatched(t.watchForgetting(ctx, m))
+	return nil
+}
+
+// checkRoom returns an error if this machine cannot hold so many copies of the model.
+func (t *training) checkRoom(ctx context.Context, copies int64) error {
+	if need, have := 4*copies*int64(t.plan.Base.Total), LocalMemory(ctx, backend.CPU).Host; have > 0 && need > have*2/3 {
+		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
+	}
+	return nil
 }
 
 func (t *training) heldOut(ctx context.Context) (*eval.Data, error) {

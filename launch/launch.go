@@ -80,6 +80,9 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	defer t.close(ctx)
+	if err := t.readWatched(ctx); err != nil {
+		return nil, err
+	}
 	if err = o.runner().train(ctx, t); !t.begun {
 		return nil, err
 	}
@@ -99,6 +102,8 @@ type training struct {
 	began time.Time
 	begun bool // the directory has this run's record
 	lock  *flock.Flock
+
+	watched []*eval.Data // one for each of spec.Watched
 
 	storeAddr string
 	store     objstore.Store

@@ -31,9 +31,10 @@ import (
 
 // The files that Write makes in a run's directory.
 const (
-	CurveFile  = "loss.svg"
-	PageFile   = "report.html"
-	EventsFile = "tensorboard/events.out.tfevents.carillon"
+	CurveFile      = "loss.svg"
+	ForgettingFile = "forgetting.svg"
+	PageFile       = "report.html"
+	EventsFile     = "tensorboard/events.out.tfevents.carillon"
 )
 
 // Write writes the files into the directory of a finished run.
@@ -45,7 +46,12 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 			return err
 		}
 	}
-	if files[PageFile], err = page(r, files[CurveFile]); err != nil {
+	if chart := forgettingChart(r.Forgetting); len(chart.Series) > 0 {
+		if files[ForgettingFile], err = chart.SVG(); err != nil {
+			return err
+		}
+	}
+	if files[PageFile], err = page(r, files[CurveFile], files[ForgettingFile]); err != nil {
 		return err
 	}
 	for name, data := range files {
@@ -67,14 +73,15 @@ var pages = template.Must(template.New("").Funcs(template.FuncMap{
 // maxPageColumns is the largest number of classes whose confusion the page shows.
 const maxPageColumns = 30
 
-func page(r *run.Run, svg []byte) ([]byte, error) {
+func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
 	recipe, err := bounded.ReadFile(r.Path(r.Files.Recipe), bounded.Config)
 	if err != nil {
 		return nil, err
 	}
 	facts := map[string]any{
-		"Run": r, "Recipe": string(recipe), "Curve": svg, "NotReproducible": NotReproducible,
-		"Took": time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
+		"Run": r, "Recipe": string(recipe), "Curve": svg, "NotReproducible": NotReproducible, "Forgetting": forgetting,
+		"Forgotten": forgettingLines(r.Record),
+		"Took":      time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
 		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat([]string{Headline(*s)}, details(*s), remarks(*s))

@@ -24,7 +24,7 @@ func Summary(r *run.Run) []string {
 	if s := r.Scores; s != nil {
 		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), remarks(*s))
 	}
-	return lines
+	return append(lines, forgettingLines(r.Record)...)
 }
 
 // effort says how long a run has trained, and to which losses.

@@ -56,6 +56,7 @@ type Record struct {
 	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the held-out examples
 	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base of a language model
 	NotEvaluated string          `json:"not_evaluated,omitempty"` // why held-out examples have no Scores
+	Forgetting   []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
 	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
 	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
 	Advice       *Advice         `json:"advice,omitempty"`        // if the model has not learned

@@ -173,6 +173,7 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 		Base  string          `json:"base_model"`
 		Train json.RawMessage `json:"datasets"`
 		Test  json.RawMessage `json:"test_datasets"`
+		Watch string          `json:"watch"`
 	}
 	_ = json.Unmarshal(r.Recipe, &written) // without it nothing changes
 	add := func(key, value string, saved ...job.Dataset) {
@@ -183,6 +184,7 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 	add("base_model", written.Base, job.Dataset{Path: saved.BaseModel})
 	add("datasets", string(written.Train), saved.Datasets...)
 	add("test_datasets", string(written.Test), saved.TestDatasets...)
+	add("watch", written.Watch, watchedFiles(saved)...)
 	return changes
 }
 
@@ -208,6 +210,7 @@ func RecipeFile(id job.ID) string { return string(id) + ".yaml" }
 func WriteRecipe(dir string, id job.ID, spec job.Spec) (name string, err error) {
 	spec.BaseModel, spec.InitFrom = hub.Portable(spec.BaseModel), hub.Portable(spec.InitFrom)
 	spec.Datasets, spec.TestDatasets = withAbsolutePaths(spec.Datasets), withAbsolutePaths(spec.TestDatasets)
+	spec.Watch = absoluteWatch(spec)
 	text, err := spec.YAML()
 	if err != nil {
 		return "", err

@@ -23,10 +23,10 @@ import (
 // evalFlags are the flags of eval.
 type evalFlags struct {
 	modelFlags
-	options         carillon.EvalOptions
-	recipe          recipeFlags
-	by, predictions string
-	json, withBase  bool
+	options            carillon.EvalOptions
+	recipe             recipeFlags
+	by, predictions    string
+	json, withBase, kl bool
 }
 
 func evalCommand() *cobra.Command {
@@ -55,6 +55,7 @@ only once, and each adapter gets a line.`,
 		Example: `  carillon eval runs/mails --by country
   carillon eval labelled.csv --adapter runs/mails --predictions predicted.csv
   carillon eval general.txt --adapter runs/chats --with-base
+  carillon eval general.txt --adapter runs/chats --kl
   carillon eval recipe.yaml --adapter lora=out/lora --adapter prefix=out/prefix`,
 		Args: arguments(1, 1, "RECIPE, RUN or DATA"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -64,6 +65,7 @@ only once, and each adapter gets a line.`,
 	setFlag(cmd, &f.recipe.set)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.withBase, "with-base", false, "evaluate the untuned base of a language model, too")
+	flags.BoolVar(&f.kl, "kl", false, "print the change of loss and the KL divergence from a language model's base, instead of the scores")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
 	flags.StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
 	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with what the model predicts")
@@ -82,6 +84,9 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	}
 	env, v := f.env(cmd)
 	defer v.end()
+	if f.kl {
+		return f.printDrift(cmd, env, v, read)
+	}
 	results, err := f.evaluate(cmd, env, read)
 	if v.end(); err != nil {
 		return err
@@ -104,6 +109,8 @@ func (f *evalFlags) check(cmd *cobra.Command) error {
 	switch {
 	case f.options.Answers < 0 || f.options.MaxNewTokens < 0:
 		return usage(cmd, "--answers %d --max-new-tokens %d: want no negative number", f.options.Answers, f.options.MaxNewTokens)
+	case f.kl && (f.withBase || f.by != "" || f.predictions != "" || f.options.Answers > 0):
+		return usage(cmd, "--kl prints no scores: leave out --with-base, --by, --predictions and --answers")
 	case f.predictions == "":
 		return nil
 	case len(f.adapters) > 1:

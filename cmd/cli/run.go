@@ -27,6 +27,7 @@ type runFlags struct {
 	envFlags
 	recipeFlags
 	name, out, store string
+	watch            []string
 	answers          int
 	json, resume     bool
 }
@@ -38,6 +39,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
 	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+	flags.StringArrayVar(&f.watch, "watch", nil, "`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; none turns it off (default: general, a sample for language models)")
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	if inCluster {
 		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
@@ -52,7 +54,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store)...)
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "watch", strings.Join(f.watch, ","))...)
 	}
 	switch recipe.Name = cmp.Or(job.ID(f.name), recipe.Name); {
 	case err != nil:
@@ -164,7 +166,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "watch"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

@@ -1,0 +1,225 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"carillon/data"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// Watch compares the states of a training with the model that it began with, on some records. That model reads each
+// record once. Of a language model Watch keeps the hidden states then, not the logits, which are far larger.
+type Watch struct {
+	data    *Data
+	start   *Model  // nil: none is for the task
+	before  *Result // nil without start
+	records *Result // of a language model: which records are measured
+	rows    []watchedRow
+}
+
+// watchedRow is a row of a language model's record.
+type watchedRow struct {
+	outcome int // the record's index
+	in      model.Input
+	at      []int     // the positions with a loss, counted from the row's end: a method's virtual tokens come first
+	labels  []int32   // the token that is to be predicted at each
+	states  []float32 // [len(at), d]: the hidden states of Watch.start there
+}
+
+// Forgetting compares a language model with its base on all records.
+func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err error) {
+	base, err := m.Base(ctx)
+	if err != nil {
+		return f, err
+	}
+	w, err := m.Watch(ctx, base, d, math.MaxInt)
+	if err != nil {
+		return f, err
+	}
+	return w.Forgetting(ctx, m, Options{})
+}
+
+// Watch prepares the comparison of m, and of other states of its training, with start. Of a language model it takes
+// records from all over the data, until they have maxTokens. For labels or numbers start may be nil.
+func (m *Model) Watch(ctx context.Context, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
+	w = &Watch{data: d, start: start}
+	switch {
+	case !job.IsLabelled(m.Task):
+		err = w.takeRows(ctx, m, maxTokens)
+	case start != nil:
+		w.before, err = start.EvaluateData(ctx, d, Options{})
+	}
+	return w, err
+}
+
+// takeRows tokenizes the records for m, and lets the start read them.
+func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
+	m, err := m.forData(w.data)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	tokens, err := m.tokenize(ctx, w.data.Examples)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	w.records = &Result{Task: m.Task, Outcomes: newOutcomes(w.data)}
+	w.chooseRows(m, tokens, maxTokens)
+	if first := w.records.Outcomes[0]; len(w.rows) == 0 {
+		return job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
+	}
+	for i := 0; err == nil && i < len(w.rows); i++ {
+		w.rows[i].states, err = w.start.statesOf(ctx, w.rows[i])
+	}
+	return err
+}
+
+func (w *Watch) chooseRows(m *Model, tokens []data.Tokens, maxTokens int) {
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
+	for k, left := 0, maxTokens; k < len(tokens); k++ {
+		i := shard.EvalOrder(k, len(tokens))
+		o := &w.records.Outcomes[i]
+		if o.LeftOut = cmp.Or(o.LeftOut, tokens[i].LeftOut); o.LeftOut == "" && left <= 0 {
+			o.LeftOut = fmt.Sprint("beyond watch_tokens ", maxTokens)
+		}
+		rows := tokens[i].Rows
+		for ; o.LeftOut == "" && len(rows) > 0 && left > 0; rows = rows[1:] {
+			row := m.watchedRow(i, rows[0], target)
+			w.rows, left = append(w.rows, row), left-len(rows[0].Tokens)
+			o.Tokens, o.Bytes = o.Tokens+len(row.labels), o.Bytes+len(m.network.Tokenizer().DecodeText(row.labels))
+		}
+		o.Prediction.TextCut = tokens[i].Cut || len(rows) > 0
+	}
+}
+
+func (m *Model) watchedRow(outcome int, x shard.Example, target int) watchedRow {
+	in, predicted := m.batchOf(x, target)
+	if m.Task == job.CausalLM { // the last position predicts nothing
+		predicted = append(predicted, shard.Ignore)
+	}
+	row := watchedRow{outcome: outcome, in: in}
+	for i, label := range predicted {
+		if label != shard.Ignore {
+			row.at, row.labels = append(row.at, len(predicted)-i), append(row.labels, label)
+		}
+	}
+	return row
+}
+
+// statesOf returns the model's hidden states [len(row.at), d].
+func (m *Model) statesOf(ctx context.Context, row watchedRow) (states []float32, err error) {
+	session, err := m.network.Session()
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return nil, err
+	}
+	all, err := session.HiddenStates(row.in)
+	if err != nil {
+		return nil, err
+	}
+	width := m.network.Weights().Config().Width
+	for _, at := range row.at {
+		states = append(states, all[len(all)-at*width:][:width]...)
+	}
+	return states, nil
+}
+
+// Drift measures a state.
+func (w *Watch) Drift(ctx context.Context, m *Model) (run.Drift, error) {
+	f, err := w.Forgetting(ctx, m, Options{})
+	return f.Drift, err
+}
+
+// Forgetting measures a state, and says on what. With o.Answers a language model and the start answer prompts, too.
+func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forgetting, err error) {
+	var after *Result
+	before := w.before
+	if job.IsLabelled(m.Task) {
+		after, err = m.EvaluateData(ctx, w.data, o)
+	} else if before, after, f.KL, err = w.compareTokens(ctx, m); err == nil && o.Answers > 0 && m.Generates() && w.data.hasPrompts() {
+		err = cmp.Or(w.answer(ctx, m, m, after, o), w.answer(ctx, w.start, m, before, o))
+	}
+	if err != nil {
+		return f, err
+	}
+	s := after.Scores()
+	f.Records, f.Examples, f.Tokens, f.Cut, f.LeftOut, f.Values = s.Records, s.Examples, s.Tokens, s.Cut, s.LeftOut, s.Values
+	if before != nil {
+		f.Before, f.LossChange = before.Scores().Values, lossChange(before, after)
+	}
+	return f, nil
+}
+
+// answer adds the answers of m to its result. They may be as long as those of the trained model.
+func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Options) error {
+	m, err := m.forData(w.data)
+	if o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels)); err != nil {
+		return err
+	}
+	return m.evaluateAnswers(ctx, r, o)
+}
+
+func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
+
+// compareTokens returns the losses of the start and of a language model, and the KL divergence.
+func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Result, kl *metrics.Estimate, err error) {
+	before, after, divergence := w.records.clone(), w.records.clone(), w.records.clone()
+	for _, row := range w.rows {
+		d, err := w.compareRow(ctx, m, row)
+		if err == nil && d.KL-d.KL != 0 {
+			err = fmt.Errorf("the KL divergence is %v", d.KL)
+		}
+		if err != nil {
+			return nil, nil, nil, fmt.Errorf("%s: %w", after.Outcomes[row.outcome].Example.From, err)
+		}
+		before.Outcomes[row.outcome].Loss += d.OtherLoss
+		after.Outcomes[row.outcome].Loss += d.Loss
+		divergence.Outcomes[row.outcome].Loss += max(0, d.KL) // only rounding makes it negative
+	}
+	kl = divergence.lossEstimate()
+	kl.Low = max(0, kl.Low)
+	return before, after, kl, nil
+}
+
+func (w *Watch) compareRow(ctx context.Context, m *Model, row watchedRow) (d model.Drift, err error) {
+	states, err := m.statesOf(ctx, row)
+	if err != nil {
+		return d, err
+	}
+	start, err1 := w.start.network.Session()
+	session, err2 := m.network.Session()
+	if err := cmp.Or(err1, err2); err != nil {
+		return d, err
+	}
+	return session.DriftFrom(start, states, row.states, row.labels)
+}
+
+func (r *Result) clone() *Result {
+	c := *r
+	c.Outcomes = slices.Clone(r.Outcomes)
+	return &c
+}
+
+func (r *Result) lossEstimate() *metrics.Estimate {
+	mean, margin := r.meanLoss(), metrics.Margin(r.deviations())
+	return &metrics.Estimate{Value: mean, Low: mean - margin, High: mean + margin}
+}
+
+// lossChange returns by how much the loss has grown on the records that both results have measured, or nil if there are none.
+func lossChange(before, after *Result) *metrics.Estimate {
+	change := after.clone()
+	for i, o := range before.Outcomes {
+		c := &change.Outcomes[i]
+		c.Loss, c.LeftOut = c.Loss-o.Loss, cmp.Or(c.LeftOut, o.LeftOut)
+	}
+	if len(change.measured()) == 0 {
+		return nil
+	}
+	return change.lossEstimate()
+}

@@ -1,0 +1,74 @@
+package eval
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/run"
+)
+
+// general is the sample on which forgetting is measured by default: ordinary paragraphs, each below a question that
+// it answers. Nothing may be trained on it.
+//
+//go:embed general.txt
+var general string
+
+// ReadWatched reads a file of a resolved spec's watch, as ReadFile of the job's result would. It is an error if the
+// records are for another task.
+func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
+	if file == job.WatchGeneral {
+		return generalSample(spec), nil
+	}
+	m := &Model{Name: "the model", Task: spec.TaskType, Labels: spec.Labels, Input: spec.Input, loader: &loader{env: env}}
+	d, err := m.ReadFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
+	if err != nil {
+		return nil, err
+	}
+	if len(d.Examples) == 0 {
+		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
+	}
+	if !job.IsLabelled(m.Task) { // the training's lengths are for other texts
+		d.spec.Input.MaxLength, d.spec.Input.MaxTargetLength = 0, 0
+	}
+	_, err = m.taskOf(d)
+	return d, job.BadInput(err)
+}
+
+// generalSample returns the general sample in the form that a job trains on, but without its system message and prefix.
+func generalSample(spec job.Spec) *Data {
+	d := &Data{}
+	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
+		question, answer, _ := strings.Cut(part, "\n")
+		x := schema.Example{Type: schema.TypeText, Text: answer}
+		if spec.TaskType == job.Seq2SeqLM {
+			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
+		} else if spec.Input.IsChat() {
+			x = schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}}}
+		}
+		x.From = fmt.Sprint("the general sample, paragraph ", i+1)
+		d.Examples = append(d.Examples, x)
+	}
+	return d
+}
+
+// OpenBeside opens a model that shares with m what they have in common, such as the base of two adapters. It is closed with m.
+func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
+	if err := m.checkOpen(); err != nil {
+		return nil, err
+	}
+	return m.loader.open(ctx, Adapter{Path: dir})
+}
+
+// hasPrompts reports whether a language model can answer some of the records.
+func (d *Data) hasPrompts() bool {
+	return slices.ContainsFunc(d.Examples, func(x schema.Example) bool {
+		_, _, _, ok := x.Question()
+		return ok
+	})
+}

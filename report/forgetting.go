@@ -1,0 +1,116 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/run"
+)
+
+// forgettingLines has a line for each watched file.
+func forgettingLines(r run.Record) (lines []string) {
+	for _, f := range r.Forgetting {
+		lines = append(lines, fmt.Sprintf("forgetting on %s: %s", watchedName(f), Forgotten(f)))
+	}
+	return lines
+}
+
+func watchedName(f run.Forgetting) string {
+	if f.File == job.WatchGeneral {
+		return "general text"
+	}
+	return filepath.Base(f.File)
+}
+
+// ownScores are the scores of a watched task that are shown. A file has those of its task.
+var ownScores = []string{metrics.Accuracy, metrics.MacroF1, metrics.EntityF1, metrics.MAE, metrics.ExactMatch, metrics.RougeL}
+
+// Forgotten says in one line how a model has changed on a watched file.
+func Forgotten(f run.Forgetting) string {
+	var parts []string
+	for _, key := range ownScores {
+		if _, ok := f.Values[key]; ok {
+			parts = append(parts, metrics.Named(key).Name+" "+beforeAndAfter(key, f))
+		}
+	}
+	loss := "loss " + beforeAndAfter(metrics.Loss, f)
+	if c := f.LossChange; c != nil && c.High > c.Low {
+		loss += fmt.Sprintf(" (%+.3f ± %.3f)", c.Value, c.High-c.Value)
+	} else if c != nil {
+		loss += fmt.Sprintf(" (%+.3f)", c.Value)
+	}
+	if parts = append(parts, loss); f.KL != nil {
+		parts = append(parts, fmt.Sprintf("KL divergence %.3f nats per token", f.KL.Value))
+	}
+	return strings.Join(parts, ", ") + notWatched(f)
+}
+
+func beforeAndAfter(key string, f run.Forgetting) string {
+	m := metrics.Named(key)
+	if before, ok := f.Before[key]; ok {
+		return m.Format(before) + " -> " + m.Format(f.Values[key])
+	}
+	return m.Format(f.Values[key])
+}
+
+// notWatched counts the records that were cut or left out.
+func notWatched(f run.Forgetting) (text string) {
+	for _, why := range slices.Sorted(maps.Keys(f.LeftOut)) {
+		text += fmt.Sprintf("; %d of %d records left out: %s", f.LeftOut[why], f.Records, why)
+	}
+	if f.Cut > 0 {
+		text += fmt.Sprintf("; %d of %d records cut", f.Cut, f.Records)
+	}
+	return text
+}
+
+// ForgettingWarning returns a warning with the remedies if the loss on a watched file has grown by more than the
+// spec's watch_limit, and otherwise "".
+func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
+	limit := spec.ForgettingLimit()
+	if spec.TaskType == job.Regression { // its loss has the targets' unit
+		limit *= f.Before[metrics.Loss]
+	}
+	if f.LossChange == nil || f.LossChange.Value <= limit {
+		return ""
+	}
+	return fmt.Sprintf("the model forgets: its loss on %s has grown by %.3g, above watch_limit %v; if it must keep that skill, %s",
+		watchedName(f), f.LossChange.Value, spec.ForgettingLimit(), strings.Join(remedies(spec), ", or "))
+}
+
+func remedies(spec job.Spec) (all []string) {
+	m := job.MethodNamed(spec.Method)
+	if spec.KLWeight > 0 {
+		all = append(all, "raise kl_weight")
+	} else if job.Generates(spec.TaskType) && !m.Fitted {
+		all = append(all, "set kl_weight: 1")
+	}
+	all = append(all, "replay such data in the training")
+	if spec.InitFrom == "" && !job.IsLabelled(spec.TaskType) && !m.Fitted && (m.Merges || m.WholeModel) {
+		all = append(all, "merge with a scale of 0.5")
+	}
+	return all
+}
+
+// forgettingChart draws the curves of the watched files. It has no series if none has a curve.
+func forgettingChart(all []run.Forgetting) Chart {
+	c := Chart{X: "step", Y: "change of loss"}
+	for _, f := range all {
+		change, kl := Series{Name: "change of loss on " + watchedName(f)}, Series{Name: "KL divergence on " + watchedName(f)}
+		for _, d := range f.Curve {
+			if d.LossChange == nil { // nothing came before
+				c.Y, change.Name, d.LossChange = "loss", "loss on "+watchedName(f), &metrics.Estimate{Value: d.Values[metrics.Loss]}
+			}
+			if change.Points = append(change.Points, Point{float64(d.Step), *d.LossChange}); d.KL != nil {
+				c.Y, kl.Points = "nats per token", append(kl.Points, Point{float64(d.Step), *d.KL})
+			}
+		}
+		c.Series = append(c.Series, slices.DeleteFunc([]Series{change, kl}, func(s Series) bool { return len(s.Points) == 0 })...)
+	}
+	return c
+}
