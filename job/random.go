@@ -30,6 +30,8 @@ const (
 	ForMasking        Purpose = 11 // which tokens are masked, and what replaces them: (position)
 	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
 
+	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)
+
 	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
