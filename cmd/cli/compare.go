@@ -35,7 +35,7 @@ class and a bag of words. Then it recommends a method, and says why. In the tabl
 
   +-       half the difference between the best and the worst run (with --seeds)
   gap      held-out loss minus training loss: a large gap means overfitting
-  forgets  how much the loss on an unrelated text has grown: what the model has forgotten
+  forgets  how much the loss on the watched text has grown: what the model has forgotten
   rate     the learning rate
   merges   the result can become an ordinary model, as vLLM, llama.cpp and Ollama need
 
