@@ -21,5 +21,6 @@ lr_scheduler: linear
 compression: q8 # gradients are sent in 8 bits
 save_steps: 8
 seed: 42
+watch: none # the demo does not measure forgetting
 nodes: 3 # changes the speed, never the bits
 output_dir: out/demo

@@ -23,5 +23,6 @@ weight_decay: 0
 compression: q8 # gradients are sent in 8 bits
 save_steps: 40
 seed: 42
+watch: none # the demo does not measure forgetting
 nodes: 3 # changes the speed, never the bits
 output_dir: out/demo # checkpoints are in out/demo/store

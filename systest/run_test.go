@@ -22,6 +22,7 @@ import (
 // recipe is the tests' recipe. It has five lanes, which only 1 or 5 nodes can share evenly.
 const recipe = `
 base_model: %q
+watch: none
 datasets: [{path: %q}]
 sequence_len: 32
 method: lora

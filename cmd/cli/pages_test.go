@@ -70,8 +70,8 @@ func linkRealModel(ts *testscript.TestScript, name string) {
 
 // shortFlags make a verb quick, unless the models are real.
 var shortFlags = map[string]string{
-	"train":    "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60",
-	"compare":  "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60",
+	"train":    "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60 --set watch_tokens=1",
+	"compare":  "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60 --set watch_tokens=1",
 	"eval":     "--backend go --max-new-tokens 2",
 	"predict":  "--backend go --max-new-tokens 2",
 	"generate": "--backend go --max-new-tokens 2",

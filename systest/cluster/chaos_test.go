@@ -141,6 +141,7 @@ const manyPositions = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel
 // chaosRecipe is the recipe of all jobs.
 const chaosRecipe = `
 base_model: %q
+watch: none
 datasets: [{path: %q}]
 sequence_len: 32
 method: lora
