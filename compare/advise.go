@@ -95,7 +95,7 @@ func prefer(rows []Row, wanted func(Row) bool) []Row {
 // drawbacks says what speaks against a choice.
 func (t Table) drawbacks(choice Row) (text string) {
 	if forgotten := valueOrZero(choice.Forgetting); forgotten > muchForgotten {
-		text += fmt.Sprintf(" It forgets: its loss on an unrelated text has grown by %.2f.", forgotten)
+		text += fmt.Sprintf(" It forgets: its loss on the watched text has grown by %.2f.", forgotten)
 	}
 	if !t.Generates || choice.Merges {
 		return text
@@ -107,7 +107,7 @@ func (t Table) drawbacks(choice Row) (text string) {
 	return text
 }
 
-// muchForgotten is how much more the loss on an unrelated text may grow than with another method, in nats
+// muchForgotten is how much more the loss on the watched text may grow than with another method, in nats
 // per token.
 const muchForgotten = 0.1
 

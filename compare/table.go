@@ -45,7 +45,7 @@ type Row struct {
 	PeakBytes       int64    `json:"peak_bytes"`           // of a node's memory
 	BytesPerStep    float64  `json:"bytes_per_step"`       // sent by a node
 	FileBytes       int64    `json:"file_bytes"`           // of what is saved
-	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on neutralText
+	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on the watched text
 
 	changes  []string         // of the recipe, for a trained row
 	outcomes *carillon.Result // of the last seed, in all folds
@@ -104,7 +104,7 @@ func (t Table) Best() (best Row, ok bool) {
 
 func newTable(task string, m metrics.Metric, warnings []string) Table {
 	return Table{
-		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: !job.IsLabelled(task) && task != job.MaskedLM, Warnings: warnings,
+		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: job.Generates(task), Warnings: warnings,
 		metric: m, labelled: job.IsLabelled(task) && task != job.TokenCls,
 	}
 }
@@ -136,7 +136,7 @@ func (t Table) Document() report.Document {
 }
 
 var legend = []string{
-	"+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on an unrelated text has grown",
+	"+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on the watched text has grown",
 	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 

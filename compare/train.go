@@ -59,6 +59,7 @@ func (row *Row) add(t trial.Result) error {
 	}
 	row.Gap, row.Unfinished = *r.HeldOutLoss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
 	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
+	row.Forgetting = r.Forgets()
 	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep
 	row.Seconds, row.PeakBytes = max(row.Seconds, r.Seconds), max(row.PeakBytes, r.PeakBytes)
 	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond) // 0 if the vectors were in the cache

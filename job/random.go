@@ -36,6 +36,8 @@ const (
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 
 	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)
+
+	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
 // SeedOfSplit returns the seed that decides which examples are held out.

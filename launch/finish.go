@@ -46,13 +46,14 @@ func (t *training) evalContext(ctx context.Context) context.Context {
 	return ctx
 }
 
-// evaluate evaluates the export on the held-out examples, if there are any.
+// evaluate evaluates the export on the held-out examples, if there are any, and measures what it has forgotten.
 func (t *training) evaluate(ctx context.Context) error {
 	if t.data.heldOut == 0 {
 		_ = t.readSource(ctx) // without it, the record only lacks the counts of examples
+		t.watchAlone(ctx)
 		return nil
 	}
-	if err := checkFits(ctx, t.plan.Base.Total); err != nil {
+	if err := t.checkRoom(ctx, 1); err != nil {
 		return err
 	}
 	t.env.Progress("evaluating the result", 0, 0)
@@ -66,7 +67,16 @@ func (t *training) evaluate(ctx context.Context) error {
 	}
 	defer m.Close()
 	t.probe(ctx, m)
-	return t.score(ctx, m, d)
+	if err := t.score(ctx, m, d); err != nil {
+		return err
+	}
+	t.warnUnwatched(t.watchForgetting(ctx, m))
+	return nil
+}
+
+// checkRoom returns an error if this machine cannot hold so many copies of the model.
+func (t *training) checkRoom(ctx context.Context, copies int) error {
+	return checkFits(ctx, copies*t.plan.Base.Total)
 }
 
 func (t *training) heldOut(ctx context.Context) (*eval.Data, error) {

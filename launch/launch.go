@@ -85,6 +85,9 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	if t.probes, err = eval.ReadProbes(ctx, env, t.spec.Probes, t.spec.TaskType, t.spec.Input); err != nil {
 		return nil, err
 	}
+	if err := t.readWatched(ctx); err != nil {
+		return nil, err
+	}
 	if err = o.runner().train(ctx, t); !t.begun {
 		return nil, err
 	}
@@ -107,6 +110,8 @@ type training struct {
 
 	probes []eval.Probe // for the result, without outputs
 	probed bool         // the result has its reference
+
+	watched []*eval.Data // one for each of spec.Watched
 
 	storeAddr string
 	store     objstore.Store

@@ -71,7 +71,7 @@ func (t *training) ensureReference(ctx context.Context) error {
 	if t.probed {
 		return nil
 	}
-	err := checkFits(ctx, t.plan.Base.Total)
+	err := t.checkRoom(ctx, 1)
 	if err == nil {
 		err = openAndProbe(ctx, t.env, t.run.Export, "", Probes{File: t.spec.Probes})
 	}

@@ -30,12 +30,20 @@ func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bo
 	return slices.CompactFunc(all, func(a, b checkpoint.Manifest) bool { return a.Step == b.Step }), err
 }
 
-// withState opens a checkpoint as a model, for as long as use runs.
-func (t *training) withState(ctx context.Context, state checkpoint.Manifest, use func(*eval.Model) error) error {
+// withState opens a checkpoint as a model, for as long as use runs. An adapter shares the base model and the programs of
+// beside, unless that is nil.
+func (t *training) withState(ctx context.Context, state checkpoint.Manifest, beside *eval.Model, use func(*eval.Model) error) error {
 	dir := t.run.Path(".state")
 	defer os.RemoveAll(dir)
 	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
 		return err
+	}
+	if beside != nil && !beside.Whole {
+		m, err := beside.OpenBeside(ctx, dir)
+		if err != nil {
+			return err
+		}
+		return use(m)
 	}
 	m, err := eval.Open(ctx, t.env, dir)
 	if err != nil {
@@ -62,7 +70,7 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	metric, choice := t.plan.Metric(), &run.Choice{Metric: t.spec.MetricForBestModel}
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
-		err := t.withState(ctx, state, func(m *eval.Model) error {
+		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
 			result, err := m.EvaluateData(ctx, d, eval.Options{}.For(metric, t.Answers))
 			if err == nil {
 				choice.States = append(choice.States, run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)})

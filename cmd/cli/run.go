@@ -30,6 +30,7 @@ type runFlags struct {
 	keepsLast                bool // --metric does not choose among the states
 	answers                  int
 	json, resume             bool
+	watch                    []string
 }
 
 func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
@@ -39,6 +40,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
 	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+	flags.StringArrayVar(&f.watch, "watch", nil, "`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; none turns it off (default: general, a sample for language models)")
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
 	if inCluster {
@@ -54,7 +56,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric)...)
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", strings.Join(f.watch, ","))...)
 	}
 	if err == nil && f.metric != "" && !f.keepsLast && !job.MethodNamed(recipe.Spec().Method).Fitted {
 		recipe, err = recipe.With("load_best_model_at_end=true")
@@ -178,7 +180,7 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...), f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:
