@@ -16,7 +16,7 @@
 //
 // # Who decides
 //
-// The scores alone. No decision looks at a clock.
+// The scores and the held-out losses alone. No decision looks at a clock.
 package sweep
 
 import (

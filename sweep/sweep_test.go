@@ -111,15 +111,16 @@ func TestSampleCoversEachRange(t *testing.T) {
 func rowOf(name, failed string, scoresAndLosses ...float64) Row {
 	r := Row{Trial: name, Settings: []string{"k=" + name}, Failed: failed}
 	for pair := range slices.Chunk(scoresAndLosses, 2) {
-		r.Rungs = append(r.Rungs, Stage{Score: trial.Score{Estimate: metrics.Estimate{Value: pair[0]}, Loss: pair[1]}})
+		r.Rungs = append(r.Rungs, Stage{Score: trial.Score{Estimate: metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}, Loss: pair[1]}})
 	}
 	return r
 }
 
-// A resumed sweep, which knows later scores, chooses the same entrants. The loss decides between equal scores.
+// A resumed sweep, which knows later scores, chooses the same entrants. The loss decides between equal scores, and
+// before the end between those that are about as good as the best.
 func TestDecisions(t *testing.T) {
 	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{5, 0.3}, {3, 1}}, Rows: []Row{
-		rowOf("a", "diverged"), rowOf("b", "", 0.8, 0.5), rowOf("c", "", 0.8, 0.4, 0.1, 2), rowOf("d", "diverged", 0.9, 0.3), rowOf("e", "", 0.85, 0.9, 0.9, 0.2),
+		rowOf("a", "diverged"), rowOf("b", "", 0.8, 0.5), rowOf("c", "", 0.8, 0.4, 0.1, 2), rowOf("d", "diverged", 0.9, 0.9), rowOf("e", "", 0.85, 0.8, 0.9, 0.2),
 	}}
 	var entrants, order string
 	for _, r := range table.entrants(1) {
@@ -129,7 +130,7 @@ func TestDecisions(t *testing.T) {
 	for _, r := range table.Rows {
 		order += r.Trial
 	}
-	if entrants != "dec" || order != "ecbda" {
+	if entrants != "edc" || order != "ecbda" {
 		t.Errorf("the entrants are %s, and the order is %s", entrants, order)
 	}
 	for _, want := range []string{"The winner is k=e", "is optimistic", "warning: d has failed: diverged"} {

@@ -3,15 +3,11 @@ package sweep
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
-	"github.com/dustin/go-humanize/english"
-
 	"carillon"
 	"carillon/metrics"
-	"carillon/report"
 	"carillon/trial"
 )
 
@@ -88,131 +84,41 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 		}
 	}
 	if rung > 0 {
-		slices.SortStableFunc(rows, func(a, b *Row) int { return b.Rungs[rung-1].Compare(a.Rungs[rung-1].Score, metrics.Named(t.Metric)) })
+		order := t.orderAt(rung - 1)
+		slices.SortStableFunc(rows, func(a, b *Row) int { return order(a.Rungs[rung-1], b.Rungs[rung-1]) })
 	}
 	return rows[:min(len(rows), t.Rungs[rung].Trials)]
 }
 
-// sort orders the rows by how far they have come, and then by their score there.
+// orderAt returns the order of the trials at the end of a rung, the best first. Early in a training, a score such as
+// accuracy is mostly noise. So before the last rung the loss orders all trials within the interval of the best score.
+func (t *Table) orderAt(rung int) func(a, b Stage) int {
+	m, stages := metrics.Named(t.Metric), []Stage{}
+	for _, r := range t.Rows {
+		if rung < len(r.Rungs) {
+			stages = append(stages, r.Rungs[rung])
+		}
+	}
+	byScore := func(a, b Stage) int { return b.Compare(a.Score, m) }
+	if len(stages) == 0 || rung == len(t.Rungs)-1 {
+		return byScore
+	}
+	best := slices.MinFunc(stages, byScore)
+	return func(a, b Stage) int {
+		if best.Contains(a.Value) && best.Contains(b.Value) {
+			return cmp.Or(cmp.Compare(a.Loss, b.Loss), byScore(a, b))
+		}
+		return byScore(a, b)
+	}
+}
+
+// sort orders the rows by how far they have come, and then by their place there.
 func (t *Table) sort() {
+	orders := []func(a, b Stage) int{func(Stage, Stage) int { return 0 }} // by the number of finished rungs
+	for rung := range t.Rungs {
+		orders = append(orders, t.orderAt(rung))
+	}
 	slices.SortStableFunc(t.Rows, func(a, b Row) int {
-		return cmp.Or(len(b.Rungs)-len(a.Rungs), min(1, len(a.Failed))-min(1, len(b.Failed)), b.last().Compare(a.last().Score, metrics.Named(t.Metric)))
+		return cmp.Or(len(b.Rungs)-len(a.Rungs), min(1, len(a.Failed))-min(1, len(b.Failed)), orders[len(a.Rungs)](a.last(), b.last()))
 	})
-}
-
-// Document returns the table for people.
-func (t *Table) Document() report.Document {
-	m := metrics.Named(t.Metric)
-	return report.Document{Title: "Sweep", Sections: []report.Section{
-		{Text: []string{t.effort()}, Chart: t.chart(m), Picture: "sweep.svg", Table: t.table(m)},
-		{Text: t.verdict(m), Warnings: t.warnings()},
-	}}
-}
-
-// effort says how much was trained.
-func (t *Table) effort() string {
-	var made, all uint64
-	for _, r := range t.Rows {
-		made, all = made+r.last().Steps, all+r.Steps
-	}
-	if len(t.Rungs) == 1 || made == all {
-		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), made)
-	}
-	return fmt.Sprintf("%s: %d steps in all, instead of %d for every trial to its end.", describeRungs(t.Rungs), made, all)
-}
-
-func (t *Table) table(m metrics.Metric) *report.Table {
-	out := &report.Table{Head: []string{"trial"}, Texts: 1}
-	for _, change := range t.Rows[0].Settings {
-		key, _, _ := strings.Cut(change, "=")
-		out.Head = append(out.Head, key)
-	}
-	for _, r := range t.Rungs[:len(t.Rungs)-1] {
-		out.Head = append(out.Head, fmt.Sprintf("at %.0f %%", 100*r.Until))
-	}
-	out.Head = append(out.Head, m.Name+" (95 % interval)")
-	for _, r := range t.Rows {
-		out.Rows = append(out.Rows, t.cells(r, m))
-	}
-	return out
-}
-
-func (t *Table) cells(r Row, m metrics.Metric) []string {
-	cells, scores := []string{r.Trial}, make([]string, len(t.Rungs))
-	for _, change := range r.Settings {
-		_, value, _ := strings.Cut(change, "=")
-		cells = append(cells, value)
-	}
-	for i, stage := range r.Rungs {
-		if scores[i] = m.Format(stage.Value); i == len(scores)-1 {
-			scores[i] = m.Describe(stage.Estimate)
-		}
-	}
-	if r.Failed != "" {
-		scores[len(r.Rungs)] = "failed"
-	}
-	return append(cells, scores...)
-}
-
-// chart shows each trial's way through the rungs, or with one rung each trial's score.
-func (t *Table) chart(m metrics.Metric) *report.Chart {
-	c := &report.Chart{X: "% of a trial's steps", Y: m.Name}
-	for i, r := range t.Rows {
-		s := report.Series{Pale: i > 0}
-		for rung, stage := range r.Rungs {
-			at := report.Point{X: math.Round(100 * t.Rungs[rung].Until), Estimate: metrics.Estimate{Value: stage.Value}}
-			if len(t.Rungs) == 1 {
-				at = report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate}
-				c.X, c.Names = "trial", append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
-			} else if i == 0 {
-				c.Ticks = append(c.Ticks, at.X)
-			}
-			s.Points = append(s.Points, at)
-		}
-		c.Series = slices.Insert(c.Series, 0, s) // the winner is drawn last
-	}
-	c.Series[len(c.Series)-1].Name = strings.Join(t.Rows[0].Settings, " ")
-	return c
-}
-
-func (t *Table) verdict(m metrics.Metric) []string {
-	best, w := t.Rows[0], t.Winner
-	lines := []string{fmt.Sprintf("The winner is %s, with %s %s.", strings.Join(best.Settings, " "), m.Name, m.Format(best.last().Value))}
-	if n := t.rivals(); n > 0 {
-		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))
-	}
-	if w.Test == nil {
-		lines = append(lines, "That score is optimistic, because the same examples have chosen the winner. For a fair one, keep a test set aside: test_datasets.")
-	} else {
-		lines = append(lines, fmt.Sprintf("On the test set, which has taken no part in that choice, it has %s.", m.Describe(w.Test.Estimate)))
-	}
-	if w.Run != "" {
-		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
-	}
-	return lines
-}
-
-// rivals counts the other trials that have ended about as well as the winner.
-func (t *Table) rivals() (n int) {
-	for _, r := range t.Rows[1:] {
-		if len(r.Rungs) == len(t.Rungs) && t.Rows[0].last().Contains(r.last().Value) {
-			n++
-		}
-	}
-	return n
-}
-
-func (t *Table) warnings() (all []string) {
-	best := t.Rows[0].last()
-	for _, r := range t.Rows {
-		if r.Failed != "" {
-			all = append(all, r.Trial+" has failed: "+r.Failed)
-		} else if n := r.last().Examples; n != best.Examples {
-			all = append(all, fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared", r.Trial, n, best.Examples))
-		}
-	}
-	if t.Winner.TestChooses {
-		all = append(all, "with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")
-	}
-	return all
 }
