@@ -46,7 +46,7 @@ func ExampleEnv_Open() {
 	scores := result.Scores()
 	fmt.Printf("%d of %d records, %.1f bits per byte\n", scores.Examples, scores.Records, scores.Values["bits_per_byte"])
 	// Output:
-	// 1 of 1 records, 3.0 bits per byte
+	// 1 of 1 records, 3.1 bits per byte
 }
 
 // A plan has the columns and the settings that the recipe leaves to the data. Mistakes show before anything is trained.

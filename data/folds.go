@@ -33,14 +33,14 @@ func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
 	return nil
 }
 
-// groups are examples that stay together.
-type groups struct {
+// grouping says which examples stay together.
+type grouping struct {
 	examples []schema.Example
 	members  map[string][]int // indexes of examples, by groupName
 }
 
-func (c *Corpus) trainingGroups() groups {
-	g := groups{c.examples, map[string][]int{}}
+func (c *Corpus) trainingGroups() grouping {
+	g := grouping{c.examples, map[string][]int{}}
 	for i, x := range c.examples {
 		if !x.HeldOut {
 			g.members[groupName(x)] = append(g.members[groupName(x)], i)
@@ -50,7 +50,7 @@ func (c *Corpus) trainingGroups() groups {
 }
 
 // classes counts the examples of each class in a group. Data without classes has one.
-func (g groups) classes(name string) map[string]int {
+func (g grouping) classes(name string) map[string]int {
 	counts := map[string]int{}
 	for _, i := range g.members[name] {
 		counts[g.examples[i].Label]++
@@ -59,7 +59,7 @@ func (g groups) classes(name string) map[string]int {
 }
 
 // sizes counts the examples of each class in all groups, and in all classes.
-func (g groups) sizes() (byClass map[string]int, all int) {
+func (g grouping) sizes() (byClass map[string]int, all int) {
 	byClass = map[string]int{}
 	for _, members := range g.members {
 		for _, i := range members {
@@ -72,7 +72,7 @@ func (g groups) sizes() (byClass map[string]int, all int) {
 
 // stratifiedFolds returns the fold of each group, from 1. Each group, the largest first, joins the fold that has the
 // smallest share of its classes so far, as in scikit-learn's StratifiedGroupKFold.
-func stratifiedFolds(g groups, spec job.Spec) map[string]int {
+func stratifiedFolds(g grouping, spec job.Spec) map[string]int {
 	order, foldOf := shuffledGroups(g.members, spec.SeedOfSplit()), map[string]int{}
 	slices.SortStableFunc(order, func(a, b string) int { return len(g.members[b]) - len(g.members[a]) })
 	sizes, _ := g.sizes()
@@ -114,7 +114,7 @@ func (f *foldSize) crowding(group, sizes map[string]int) (sum float64) {
 
 // foldsInTime returns the fold of each date. The oldest have 0. All folds have about as many examples, and at least one
 // date (scikit-learn's TimeSeriesSplit, for whole dates).
-func foldsInTime(g groups, spec job.Spec) map[string]int {
+func foldsInTime(g grouping, spec job.Spec) map[string]int {
 	dates, foldOf := slices.Sorted(maps.Keys(g.members)), map[string]int{}
 	_, all := g.sizes()
 	fold, before := 0, 0

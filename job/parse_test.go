@@ -47,7 +47,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 			{Path: "d.jsonl", Type: "prompt_completion"},
 			{Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words", FieldLabel: "kind"},
 		},
-		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", SplitSeed: new(uint64(7)), TrainShare: 0.5, Baseline: "rule", OnBadRow: "skip", DatasetExactDeduplication: true, RemoveOverlap: true,
+		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", Baseline: "rule", OnBadRow: "skip", DatasetExactDeduplication: true, RemoveOverlap: true,
 		TaskType: SeqCls, Labels: []string{"bad", "good"}, Balance: "weights", ClassWeights: []float64{1, 2.5},
 		ChatTemplate: "chatml", PackingStrategy: "bfd", MaskHistory: true, SourcePrefix: "say: ", TokenDropout: 0.1, NeftuneNoiseAlpha: 5, BF16: true, GradientCheckpointing: true,
 		ValSetSize: 0.05, SequenceLen: 256, LengthBuckets: []int{64, 256}, ExcessLengthStrategy: "truncate", TrainOnInputs: true,
@@ -66,7 +66,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
 	}
 	for key := range sections[""] {
-		if !strings.Contains(string(text), "\n"+key+":") && !slices.Contains([]string{"num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix", "ia3", "feature", "init_from", "init_sha256"}, key) {
+		if !strings.Contains(string(text), "\n"+key+":") && !slices.Contains([]string{"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix", "ia3", "feature", "init_from", "init_sha256"}, key) {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}
 	}

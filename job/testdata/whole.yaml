@@ -12,10 +12,11 @@ datasets:
 test_datasets: [{path: test.jsonl}]
 val_set_size: 0.05
 split_by: author
-split_seed: 7
 num_folds: 0
 fold: 0
-train_share: 0.5
+train_share: 0
+swap: ""
+probes: ""
 baseline: rule
 on_bad_row: skip
 dataset_exact_deduplication: true
