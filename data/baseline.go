@@ -15,9 +15,13 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	if column == "" {
 		return nil
 	}
+	examples, err := c.WithBaseline(column)
+	if err != nil {
+		return err
+	}
 	var scored []records.Record
 	classes := map[string]bool{}
-	for _, x := range c.examples {
+	for _, x := range examples {
 		if classes[fold(x.Label)] = true; all || x.HeldOut {
 			scored = append(scored, x.Record)
 		}
@@ -25,12 +29,14 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	switch first := c.examples[0]; {
 	case len(scored) == 0:
 		return fmt.Errorf("baseline: %s; nothing is held out: set val_set_size or test_datasets, or leave it out", column)
+	case !schema.HasField(scored, column) && earlierForm.MatchString(column):
+		return fmt.Errorf("baseline: %s; the data does not reach so far back", column)
 	case !schema.HasField(scored, column):
 		return fmt.Errorf("baseline: no column %q; the columns are %s", column, records.ListNames(records.FieldNames(scored), column))
 	case first.Type == schema.TypeText:
 		return fmt.Errorf("baseline: %s; plain texts have no output to compare it with", column)
 	}
-	if !slices.ContainsFunc(c.examples, func(x schema.Example) bool {
+	if !slices.ContainsFunc(examples, func(x schema.Example) bool {
 		other, ok := x.AnsweredBy(column)
 		return ok && (all || x.HeldOut) && classes[fold(other.Label)]
 	}) {

@@ -8,25 +8,48 @@ import (
 	"carillon/metrics"
 )
 
-// scoreBaseline scores the predictions in the column Baseline, for the measured records that have one. It returns nil
-// if there is no such column.
-func (r *Result) scoreBaseline() *metrics.Baseline {
-	if r.Baseline == "" {
-		return nil
+// baseline predicts without the model. ok is false if it has no prediction for the record.
+type baseline func(*Outcome) (p Prediction, ok bool)
+
+// column returns the baseline whose predictions are in a column of the records.
+func column(name string) baseline {
+	return func(o *Outcome) (Prediction, bool) {
+		x, ok := o.Example.AnsweredBy(name)
+		return Prediction{Class: x.Label, Value: x.Value, Labels: x.Labels, Answer: x.Completion}, ok
 	}
-	other := Result{Task: r.Task, Labels: r.Labels}
+}
+
+// beside returns the measured outcomes for which a baseline has a prediction: with the model's, and with that one.
+func (r *Result) beside(b baseline) (ours, theirs *Result) {
+	ours, theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}, &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	for _, o := range r.measured() {
-		if x, ok := o.Example.AnsweredBy(r.Baseline); ok {
-			predicted := *o
-			predicted.Prediction, predicted.Answered = Prediction{Class: x.Label, Value: x.Value, Labels: x.Labels, Answer: x.Completion}, true
-			other.Outcomes = append(other.Outcomes, predicted)
+		if p, ok := b(o); ok {
+			other := *o
+			other.Prediction, other.Answered = p, true
+			ours.Outcomes, theirs.Outcomes = append(ours.Outcomes, *o), append(theirs.Outcomes, other)
 		}
 	}
-	s := metrics.Scores{Examples: len(other.Outcomes), Values: metrics.Values{}}
-	if len(other.Outcomes) > 0 {
-		other.scorePredictions(&s)
+	return ours, theirs
+}
+
+func (r *Result) hasPrediction(o *Outcome) bool { return o.Answered || job.IsLabelled(r.Task) }
+
+// scoreBaselines scores the column Baseline, and the simple answers to the prompts that the model has answered.
+func (r *Result) scoreBaselines(s *metrics.Scores) {
+	scoresOf := func(b baseline) metrics.Scores {
+		_, theirs := r.beside(b)
+		return theirs.Scores()
 	}
-	return &metrics.Baseline{Column: r.Baseline, Examples: s.Examples, Values: s.Values}
+	if r.Baseline != "" {
+		of := scoresOf(column(r.Baseline))
+		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
+	}
+	if s.Answers > 0 {
+		s.CopyInput = scoresOf(copyInput).Values
+	}
+	if slices.ContainsFunc(r.measured(), hasSecondSentence) {
+		s.FirstSentence = scoresOf(firstSentence).Values
+	}
 }
 
 // scorePredictions computes the metrics that need no probabilities.
@@ -37,6 +60,7 @@ func (r *Result) scorePredictions(s *metrics.Scores) {
 		c := metrics.NewConfusion(len(r.Labels)+1, truth, predicted)
 		s.Values.Set(metrics.Accuracy, c.Accuracy())
 		s.Values.Set(metrics.MacroF1, c.MacroF1())
+		s.Values.Set(metrics.Matthews, c.Matthews())
 	case job.Regression:
 		s.Values = metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value }))
 	case job.MultiLabel:

@@ -33,7 +33,11 @@ var ErrNothingHeldOut = errors.New("nothing is held out: set val_set_size or tes
 
 // HeldOut returns the held-out examples of a corpus. spec must be resolved.
 func HeldOut(c *data.Corpus, spec job.Spec) (*Data, error) {
-	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return !x.HeldOut })}
+	examples, err := c.WithBaseline(spec.Baseline)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.HeldOut })}
 	for _, s := range c.Sources()[len(spec.Datasets):] {
 		d.Skipped, d.Incomplete = append(d.Skipped, s.Skipped...), append(d.Incomplete, s.Incomplete...)
 	}

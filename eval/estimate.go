@@ -68,7 +68,7 @@ func (r *Result) withoutEachBlock(m metrics.Metric, b blocks) []float64 {
 	}
 	all := slices.Repeat([]float64{whole}, min(len(b), maxBlocks))
 	for block := range all {
-		rest := Result{Task: r.Task, Labels: r.Labels}
+		rest := Result{Task: r.Task, Labels: r.Labels, predictionsOnly: r.predictionsOnly}
 		for i, o := range measured {
 			if blockOf[i] != block {
 				rest.Outcomes = append(rest.Outcomes, *o)

@@ -48,7 +48,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline}
+	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline, Metric: d.spec.MetricForBestModel}
 	if job.HasLabelLists(m.Task) {
 		err = m.evaluateLabelLists(ctx, r)
 	} else if job.IsLabelled(m.Task) {

@@ -44,7 +44,7 @@ func (r *Result) By(field string) (groups []Group, err error) {
 		return nil, job.BadInput(fmt.Errorf("field %q has %d values; want a field with at most %d", field, len(byValue), maxGroups))
 	}
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
-		groups = append(groups, Group{value, &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline}})
+		groups = append(groups, Group{value, &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric}})
 	}
 	return groups, nil
 }

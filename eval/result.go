@@ -41,6 +41,9 @@ type Result struct {
 	Outcomes []Outcome
 	Shots    int    // examples before each prompt
 	Baseline string // a column of the records with other predictions, or ""
+	Metric   string // decides whether the model beats a baseline; "": the task's usual one
+
+	predictionsOnly bool // the outcomes' losses and probabilities are not scored
 }
 
 // measured returns the outcomes that are not left out.
@@ -60,6 +63,10 @@ func (r *Result) Scores() metrics.Scores {
 	if s.Examples == 0 {
 		return s
 	}
+	if r.predictionsOnly {
+		r.scorePredictions(&s)
+		return s
+	}
 	loss, margin := r.meanLoss(), metrics.Margin(r.deviations())
 	if s.Values.Set(metrics.Loss, loss); margin > 0 {
 		s.Intervals[metrics.Loss] = [2]float64{max(0, loss-margin), loss + margin}
@@ -77,7 +84,7 @@ func (r *Result) Scores() metrics.Scores {
 		r.scoreTokens(&s)
 		r.scoreAnswers(&s)
 	}
-	s.Baseline = r.scoreBaseline()
+	r.scoreBaselines(&s)
 	return s
 }
 
@@ -173,11 +180,11 @@ func (r *Result) Answered() (groups [][]*Outcome) {
 }
 
 func (r *Result) scoreAnswers(s *metrics.Scores) {
-	var answers, inputs []string
+	var answers []string
 	var references [][]string
 	for i, group := range r.Answered() {
 		first := group[0]
-		answers, inputs, references = append(answers, first.Prediction.Answer), append(inputs, first.Example.Given()), append(references, nil)
+		answers, references = append(answers, first.Prediction.Answer), append(references, nil)
 		for _, o := range group {
 			_, _, reference, _ := o.Example.Question()
 			references[i] = append(references[i], reference)
@@ -188,6 +195,5 @@ func (r *Result) scoreAnswers(s *metrics.Scores) {
 	}
 	if s.Answers = len(answers); s.Answers > 0 {
 		maps.Copy(s.Values, metrics.OfTexts(answers, references))
-		s.CopyInput = metrics.OfTexts(inputs, references)
 	}
 }

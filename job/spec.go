@@ -37,7 +37,8 @@ type Spec struct {
 	// records are drawn at random, from each class its share.
 	SplitBy string `json:"split_by,omitempty" yaml:"split_by"`
 	// Baseline is a column with another prediction, such as that of the system in use. It is scored
-	// beside the model, and is not trained on. Default: none.
+	// beside the model, and is not trained on. If split_by has dates, it may also be a text such as
+	// "6 months earlier" (or days, weeks, years): the output of that time is the prediction. Default: none.
 	Baseline string `json:"baseline,omitempty" yaml:"baseline"`
 	// OnBadRow says what to do with a record that cannot be used: error (stop) or skip
 	// (count it and continue). A record with a missing value is always counted and left out. Default: error.

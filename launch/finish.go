@@ -167,5 +167,5 @@ func (t *training) scoresOf(result *eval.Result) *metrics.Scores {
 	for i := range scored.Outcomes {
 		scored.Outcomes[i].Answered = scored.Outcomes[i].Answered && (t.Answers > 0 || t.plan.Metric().OfAnswers)
 	}
-	return new(scored.Scores())
+	return new(scored.Judged())
 }

@@ -58,6 +58,7 @@ type Scores struct {
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
 
 	Baseline *Baseline `json:"baseline,omitempty"`
+	Verdict  []Match   `json:"verdict,omitempty"` // the model beside each baseline
 
 	// A classifier has these.
 	Labels    []string  `json:"labels,omitempty"`
@@ -71,6 +72,8 @@ type Scores struct {
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
 	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the limit of their length
 	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
+	// FirstSentence has the metrics of answers that are their prompt's first sentence, if some prompt has several.
+	FirstSentence Values `json:"first_sentence,omitempty"`
 }
 
 // Baseline says how good the predictions in a column of the data are.

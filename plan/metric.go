@@ -13,21 +13,7 @@ import (
 
 // Metric returns the score by which runs of the plan are compared: metric_for_best_model, or the task's usual one.
 func (p *Plan) Metric() metrics.Metric {
-	return metrics.Named(cmp.Or(p.Spec.MetricForBestModel, p.usualMetric()))
-}
-
-func (p *Plan) usualMetric() string {
-	switch task := p.Spec.TaskType; {
-	case task == job.TokenCls && metrics.MarkEntities(p.Spec.Labels):
-		return metrics.EntityF1
-	case task == job.SeqCls || task == job.TokenCls:
-		return metrics.Accuracy
-	case task == job.MultiLabel:
-		return metrics.MicroF1
-	case task == job.Regression:
-		return metrics.MSE
-	}
-	return metrics.Loss
+	return metrics.Named(cmp.Or(p.Spec.MetricForBestModel, metrics.Usual(p.Spec.TaskType, p.Spec.Labels).Key))
 }
 
 // chooseMetric checks metric_for_best_model. With a rare class its default is macro F1, because a model that never

@@ -78,6 +78,7 @@ func page(r *run.Run, svg []byte) ([]byte, error) {
 	}
 	if s := r.Scores; s != nil {
 		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat([]string{Headline(*s)}, details(*s), remarks(*s))
+		facts["Verdict"], facts["BeatsAll"] = Verdict(*s), beatsAll(*s)
 	}
 	if s := r.BaseScores; s != nil {
 		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)

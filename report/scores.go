@@ -105,7 +105,11 @@ func answerLines(s metrics.Scores) []string {
 	if s.Answers == 0 {
 		return nil
 	}
-	return []string{english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values), "copying the input: " + list(answerMetrics, s.CopyInput)}
+	lines := []string{english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values), simpleNames[metrics.CopyInput] + ": " + list(answerMetrics, s.CopyInput)}
+	if s.FirstSentence != nil {
+		lines = append(lines, simpleNames[metrics.FirstSentence]+": "+list(answerMetrics, s.FirstSentence))
+	}
+	return lines
 }
 
 // baselineLine returns the scores of the column that stands beside the model.
@@ -144,11 +148,11 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	lines := append([]string{Headline(s)}, remarks(s)...)
 	switch {
 	case !only:
-		return append(lines, answerLines(s)...)
+		return slices.Concat(lines, answerLines(s), verdictLines(s))
 	case job.HasLabels(s.Task):
-		return append(append(lines, details(s)...), classTable(s))
+		return slices.Concat(lines, details(s), []string{classTable(s)}, verdictLines(s))
 	}
-	return append(lines, details(s)...)
+	return slices.Concat(lines, details(s), verdictLines(s))
 }
 
 // Groups returns a line for each value of a field.

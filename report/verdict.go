@@ -22,7 +22,7 @@ func Summary(r *run.Run) []string {
 		lines = append(lines, NotReproducible)
 	}
 	if s := r.Scores; s != nil {
-		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), remarks(*s))
+		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), remarks(*s), verdictLines(*s))
 	}
 	return lines
 }

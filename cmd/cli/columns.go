@@ -39,7 +39,7 @@ func (f *columnFlags) addOutputs(cmd *cobra.Command) {
 	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to write (default: guessed)")
 	flags.StringVar(&f.data.Output, "label", "", "the same as --output `column`")
 	flags.StringVar(&f.data.Type, "type", "", "the `type` of the records, such as classification or regression (default: guessed)")
-	flags.StringVar(&f.baseline, "baseline", "", "`column` with other predictions, which are scored beside the model's")
+	flags.StringVar(&f.baseline, "baseline", "", "`column` with other predictions, which are scored beside the model's; with dates also such as '6 months earlier'")
 }
 
 // addAll adds those, and the flag that says what is held out.

@@ -50,6 +50,9 @@ With --answers 50 a language model also answers 50 prompts. The answers are comp
 the data: exact match and F1 of words (as for SQuAD), ROUGE and BLEU. Records with the same prompt
 are references of one answer.
 
+One sentence says whether the model beats its baselines by more than chance: the column --baseline,
+and for answers copying the input and its first sentence.
+
 For several adapters of one base model pass --adapter NAME=DIR for each: the base model is loaded
 only once, and each adapter gets a line.`,
 		Example: `  carillon eval runs/mails --by country
@@ -220,7 +223,7 @@ const shownAnswers = 10
 
 // print prints one of all results.
 func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result) error {
-	e := evalJSON{Model: r.Model, Scores: r.Scores(), By: map[string]metrics.Scores{}, Samples: r.Samples(shownAnswers)}
+	e := evalJSON{Model: r.Model, Scores: r.Judged(), By: map[string]metrics.Scores{}, Samples: r.Samples(shownAnswers)}
 	if f.by != "" {
 		groups, _ := r.By(f.by) // the field was checked
 		for _, g := range groups {

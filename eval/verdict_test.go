@@ -1,0 +1,77 @@
+package eval
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// forecasts returns a result of the classes d and u. Each word of rows is a record: its class, the model's answer, and
+// that of the column rule, which is missing for "-". Each run of perGroup records is a group.
+func forecasts(rows string, perGroup int) *Result {
+	r := &Result{Task: job.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
+	for i, row := range strings.Fields(rows) {
+		x := schema.Example{Type: schema.TypeClassification, Label: row[:1], Group: fmt.Sprint(i / perGroup), Record: records.Record{Fields: map[string]any{}}}
+		if row[2] != '-' {
+			x.Record.Fields["rule"] = row[2:]
+		}
+		p := Prediction{Class: row[1:2], outputs: []float64{0.5, float64(r.numberOf(row[1:2]))}}
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Prediction: p, Tokens: 1, target: float64(r.numberOf(x.Label))})
+	}
+	return r
+}
+
+func TestVerdictOnAColumn(t *testing.T) {
+	n := strings.Repeat
+	for _, tt := range []struct {
+		name, rows, metric string
+		perGroup           int
+		want               string
+	}{
+		{"better", n("uud ", 10) + n("ddd ", 30), "", 1, "accuracy 1.00 0.75 better"},
+		{"worse", n("udu ", 10) + n("ddd ", 30), "", 1, "accuracy 0.75 1.00 worse"},
+		{"ahead by chance", n("uud ", 10) + n("udu ", 7) + n("ddd ", 23), "", 1, "accuracy 0.82 0.75 unclear"},
+		{"equal", n("uuu ddd ", 20), "", 1, "accuracy 1.00 1.00 unclear"},
+		{"too few", n("uud ", 5), "", 1, "accuracy 1.00 0.00 unclear"},
+		{"ahead in two groups of eight", n("uud ", 10) + n("ddd ", 30), "", 5, "accuracy 1.00 0.75 unclear"},
+		{"only where both predict", n("uud ", 10) + n("ud- ", 30), "", 1, "accuracy 1.00 0.00 better"},
+		{"by the plan's metric", n("uud ", 10) + n("ddd ", 30), metrics.MacroF1, 1, "macro_f1 1.00 0.43 better"},
+		{"a column has no loss", n("uud ", 10) + n("ddd ", 30), metrics.Loss, 1, "accuracy 1.00 0.75 better"},
+	} {
+		r := forecasts(tt.rows, tt.perGroup)
+		r.Metric = tt.metric
+		m := r.Judged().Verdict[0]
+		if got := fmt.Sprintf("%s %.2f %.2f %s", m.Metric, m.Model, m.Baseline, m.Standing); got != tt.want {
+			t.Errorf("%s: %s (%+v), want %s", tt.name, got, m, tt.want)
+		}
+	}
+}
+
+// For independent records the margin is that of the paired t-test: scipy.stats.ttest_1samp([1]*10 + [-1]*7 + [0]*23, 0).
+func TestMarginOfAMatchIsPaired(t *testing.T) {
+	n := strings.Repeat
+	if m := forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1).Judged().Verdict[0]; math.Abs(m.Margin-0.209749) > 1e-5 {
+		t.Errorf("%+v", m)
+	}
+}
+
+func TestVerdictOnAnswers(t *testing.T) {
+	r := &Result{Task: job.Seq2SeqLM}
+	for i := range 12 {
+		x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i), Completion: "4.1. The rent is due"}
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: Prediction{Answer: "the rent is"}})
+	}
+	var got []string
+	for _, m := range r.Judged().Verdict {
+		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Simple, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
+	}
+	if want := "copy_input rougeL 0.67 0.55 8 better, first_sentence rougeL 0.67 0.83 8 worse"; strings.Join(got, ", ") != want {
+		t.Errorf("%q, want %s", got, want)
+	}
+}

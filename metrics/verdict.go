@@ -1,0 +1,46 @@
+package metrics
+
+// The simple answers that a language model is compared with, by their names in a Match.
+const (
+	CopyInput     = "copy_input"
+	FirstSentence = "first_sentence"
+)
+
+// Standing says how a model compares with a baseline.
+type Standing string
+
+// The standings.
+const (
+	Better  Standing = "better"
+	Unclear Standing = "unclear" // the difference can be chance
+	Worse   Standing = "worse"
+)
+
+// Match compares a model with a baseline by one metric, on the records for which both have a prediction.
+type Match struct {
+	Column   string   `json:"column,omitempty"` // the baseline is a column of the data,
+	Simple   string   `json:"simple,omitempty"` // or CopyInput or FirstSentence
+	Metric   string   `json:"metric"`
+	Model    float64  `json:"model"`
+	Baseline float64  `json:"baseline"`
+	Groups   int      `json:"groups"` // independent records, or groups of records
+	Margin   float64  `json:"margin"` // the difference that chance alone exceeds in one of twenty cases
+	Standing Standing `json:"standing"`
+}
+
+// MinGroups is the least number of groups that can show a difference. With five, chance alone puts one side ahead in
+// all of them in one of sixteen cases.
+const MinGroups = 6
+
+// Decided returns the match with its Standing.
+func (m Match) Decided() Match {
+	switch gain := Named(m.Metric).Gain(m.Model, m.Baseline); {
+	case m.Groups < MinGroups || max(gain, -gain) <= m.Margin:
+		m.Standing = Unclear
+	case gain > 0:
+		m.Standing = Better
+	default:
+		m.Standing = Worse
+	}
+	return m
+}
