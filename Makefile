@@ -14,6 +14,7 @@
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
+# make uses              measures the tables of docs/uses beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
 RACE = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
@@ -54,6 +55,13 @@ PAIRS = 5
 
 bench-jobs:
 	go run ./systest/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/bench.md
+
+# USES chooses among legal, medquad, beige and fomc. What is in out/uses already is not trained again.
+uses:
+	@test -d "$(DATA)" || { echo "set DATA to the folder with the files that docs/uses names"; exit 1; }
+	mkdir -p out/uses
+	go build -o out/uses/carillon ./cmd/carillon
+	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B systest/bench/uses.py '$(DATA)' out/uses $(USES)
 
 bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
@@ -104,9 +112,9 @@ published:
 
 newcomer: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 newcomer:
-	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages)' ./cmd/cli -real
+	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|uses)' ./cmd/cli -real
 
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer cluster-test
+.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer uses cluster-test

@@ -24,7 +24,7 @@ import torch
 import transformers as t
 
 MODELS = {"seq_cls": t.AutoModelForSequenceClassification, "causal_lm": t.AutoModelForCausalLM, "seq2seq_lm": t.AutoModelForSeq2SeqLM}
-PEFT_TASKS = {"seq_cls": "SEQ_CLS", "causal_lm": "CAUSAL_LM"}
+PEFT_TASKS = {"seq_cls": "SEQ_CLS", "causal_lm": "CAUSAL_LM", "seq2seq_lm": "SEQ_2_SEQ_LM"}
 
 
 def main():
@@ -54,7 +54,8 @@ def load(spec):
     if spec["method"] == "lora":
         lora = {key: spec["lora"][key] for key in ("r", "lora_alpha", "lora_dropout", "target_modules")}
         if lora["target_modules"] == ["all-linear"]:  # PEFT's own "all-linear" fails on DistilBERT's head
-            lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, torch.nn.Linear)]
+            linear = (torch.nn.Linear, t.Conv1D)
+            lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
         model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
     return model, t.AutoTokenizer.from_pretrained(name, revision=revision)
 

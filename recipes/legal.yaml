@@ -1,0 +1,16 @@
+# Says a clause of a contract in plain words: docs/uses/legal.md
+# The data is MADE UP. Its contracts do not exist, and nothing in it is legal advice.
+base_model: "google-t5/t5-small"
+datasets:
+  - path: "recipes/data/made-up-clauses.jsonl"
+    type: seq2seq
+    input: [clause]
+    output: summary
+source_prefix: "summarize: " # T5 knows the task by this name
+split_by: contract # no contract is on both sides
+remove_overlap: true # nor is a clause that several contracts share
+method: lora
+num_epochs: 3
+eval_steps: 0 # only at the end
+metric_for_best_model: rougeL # so train writes the held-out summaries, and compares with simple answers
+output_dir: "runs/legal"
