@@ -12,6 +12,7 @@ var layers = []struct {
 	folders, why string
 }{
 	{"cmd systest deploy", "commands, and tests of the whole system: nothing imports them"},
+	{"reproduce verify", "check a result: they use the API"},
 	{"compare audit", "several runs, advice and audits: they use the API"},
 	{".", "the API: plan, train, open, evaluate, predict"},
 	{"launch", "trains a plan here or elsewhere, and ends with its scores and report"},
