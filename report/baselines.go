@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"carillon/job"
 	"carillon/metrics"
 )
 
@@ -35,7 +36,7 @@ func Verdict(s metrics.Scores) string {
 	switch {
 	case parts != nil:
 		return "the model " + strings.Join(parts, "; it ")
-	case s.Baseline != nil && s.Baseline.Examples > 0:
+	case s.Baseline != nil && s.Baseline.Examples > 0 && s.Answers == 0 && !job.IsLabelled(s.Task):
 		return fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records", s.Baseline.Column)
 	}
 	return ""

@@ -1,8 +1,10 @@
 package report
 
 import (
+	"strings"
 	"testing"
 
+	"carillon/job"
 	"carillon/metrics"
 )
 
@@ -15,5 +17,14 @@ func TestVerdictNamesTheWorstFirst(t *testing.T) {
 		`it beats copying the input (ROUGE-L 0.5000 against 0.1000; chance explains up to 0.2000)`
 	if got := Verdict(s); got != want || beatsAll(s) {
 		t.Errorf("%s\nwant %s", got, want)
+	}
+}
+
+func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
+	for task, want := range map[string]bool{job.CausalLM: true, job.SeqCls: false} {
+		got := Verdict(metrics.Scores{Task: task, Baseline: &metrics.Baseline{Column: "rule", Examples: 3}})
+		if strings.Contains(got, "is not compared") != want {
+			t.Errorf("%s: %q", task, got)
+		}
 	}
 }
