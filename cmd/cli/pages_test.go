@@ -77,6 +77,9 @@ var shortFlags = map[string]string{
 	"predict":  "--backend go --max-new-tokens 2",
 	"generate": "--backend go --max-new-tokens 2",
 	"chat":     "--backend go --max-new-tokens 2",
+
+	"reproduce": "--backend go",
+	"verify":    "--backend go",
 }
 
 // user VERB ARG... runs carillon as a user types it, or in short.
