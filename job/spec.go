@@ -48,7 +48,8 @@ type Spec struct {
 	// smaller share is a part of each larger one. The flag `--shares` sets it. Default: 0, all.
 	TrainShare float64 `json:"train_share,omitempty" yaml:"train_share"`
 	// Baseline is a column with another prediction, such as that of the system in use. It is scored
-	// beside the model, and is not trained on. Default: none.
+	// beside the model, and is not trained on. If split_by has dates, it may also be a text such as
+	// "6 months earlier" (or days, weeks, years): the output of that time is the prediction. Default: none.
 	Baseline string `json:"baseline,omitempty" yaml:"baseline"`
 	// Probes is a file with up to 100 records in the columns of the data, without answers. They are stored with the
 	// result, and published with it; `carillon verify` checks their outputs. Default: eight short texts of Carillon's own.

@@ -84,6 +84,7 @@ func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
 	}
 	if s := r.Scores; s != nil {
 		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), Sentences(*s)
+		facts["Verdict"], facts["BeatsAll"] = Verdict(*s), beatsAll(*s)
 	}
 	if s := r.BaseScores; s != nil {
 		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)

@@ -44,7 +44,7 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 		return nil, err
 	}
 	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
-	v := &CrossValidation{Metric: s.Metric.Key, Score: r.Score, Scores: all.Scores(), Predictions: s.Path("predictions.csv"), Optimistic: s.Plan.Spec.LoadBestModelAtEnd}
+	v := &CrossValidation{Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"), Optimistic: s.Plan.Spec.LoadBestModelAtEnd}
 	if v.Doubted = all.Mistakes(shownDoubts); all.Task == job.SeqCls {
 		wrong := all.LikelyWrong()
 		v.LikelyWrong, v.LikelyWrongFile, v.Doubted = len(wrong.Outcomes), s.Path("likely-wrong-labels.csv"), wrong.Mistakes(shownDoubts)
@@ -69,7 +69,7 @@ func (v *CrossValidation) sections() []report.Section {
 	} else {
 		s.Text = append(s.Text, "the folds: "+formatAll(m, v.Score.Folds))
 	}
-	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{"each record with its prediction: " + v.Predictions})
+	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions})
 	if v.Optimistic {
 		s.Warnings = []string{"the score is optimistic: with load_best_model_at_end, each fold has also chosen the state that it scores"}
 	}

@@ -72,6 +72,7 @@ func linkRealModel(ts *testscript.TestScript, name string) {
 var shortFlags = map[string]string{
 	"train":    "--backend go --set num_epochs=0.02 --set eval_examples=4 --set lanes=1 --limit 60 --set watch_tokens=1",
 	"compare":  "--backend go --set max_steps=1 --set eval_examples=4 --set lanes=1 --shots 0 --limit 60 --set watch_tokens=1",
+	"sweep":    "--backend go --set max_steps=2 --set eval_examples=4 --set lanes=1 --limit 60",
 	"eval":     "--backend go --max-new-tokens 2",
 	"audit":    "--backend go",
 	"predict":  "--backend go --max-new-tokens 2",
@@ -91,7 +92,7 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	if verb := strings.Fields(line)[1]; !*realModels {
 		flags := shortFlags[verb]
-		if (verb == "train" || verb == "compare") && strings.Contains(line, "mails") { // a token of a stand-in is one byte
+		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") { // a token of a stand-in is one byte
 			flags += " --set sequence_len=16"
 		}
 		line = strings.Replace(line, " "+verb, " "+verb+" "+flags, 1)
