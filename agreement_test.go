@@ -97,7 +97,7 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
-	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
+	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\nwatch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
 		base, k.file(t, 0, 40, ""), map[bool]string{true: k.name}[job.HasLabelLists(k.name)], test, filepath.Join(t.TempDir(), "run"))
 	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }

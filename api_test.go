@@ -7,10 +7,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 // The program of docs/api.md is built in a module of its own, as the page says, and trains a small model.
 func TestProgramInAnotherModule(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	_, text, _ := strings.Cut(string(must(os.ReadFile("docs/api.md"))), "```go\n")
 	text, _, _ = strings.Cut(text, "```")

@@ -10,8 +10,8 @@ import (
 	"carillon/job"
 )
 
-// labelled returns n different examples, of which each tenth has the class rare.
-func labelled(n int, group func(i int) string) (all []schema.Example) {
+// withRareClass returns n different examples, of which each tenth has the class rare.
+func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 	for i := range n {
 		all = append(all, schema.Example{Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i)})
 	}
@@ -44,7 +44,7 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 	for name, group := range map[string]func(int) string{"alone": noGroup, "in groups": func(i int) string { return fmt.Sprint("g", i/4) }} {
 		seen := map[string]int{}
 		for fold := 1; fold <= 5; fold++ {
-			train, heldOut, _ := foldOf(t, labelled(200, group), fold, 5, false)
+			train, heldOut, _ := foldOf(t, withRareClass(200, group), fold, 5, false)
 			if len(heldOut) != 40 || countRare(heldOut) != 4 {
 				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(heldOut), countRare(heldOut))
 			}
@@ -68,7 +68,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 	} {
 		before := 0
 		for fold := 1; fold <= 3; fold++ {
-			train, heldOut, later := foldOf(t, labelled(120, date), fold, 3, true)
+			train, heldOut, later := foldOf(t, withRareClass(120, date), fold, 3, true)
 			switch {
 			case len(train) == 0 || len(heldOut) == 0 || train[len(train)-1].Group >= heldOut[0].Group:
 				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, heldOut)
@@ -83,7 +83,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 }
 
 func TestFoldsNeedGroups(t *testing.T) {
-	c := &Corpus{examples: labelled(30, func(i int) string { return fmt.Sprint(i % 3) })}
+	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
 	if err := c.holdOutFold(job.Spec{NumFolds: 3, Fold: 1}, true); err == nil || !strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
 		t.Errorf("got %v", err)
 	}
@@ -95,7 +95,7 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		share       float64
 		train, rare int
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
-		c := &Corpus{examples: append(labelled(200, noGroup), schema.Example{Text: "held out", HeldOut: true})}
+		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", HeldOut: true})}
 		c.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
 		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countHeldOut(c.examples) != 1 || c.report.NotInShare != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)

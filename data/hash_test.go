@@ -9,7 +9,7 @@ import (
 	"carillon/data/schema"
 )
 
-// Changing any field but From and Record changes the hash. The test covers fields that are added
+// Changing any field but those that say where an example is from changes the hash. The test covers fields that are added
 // later, too.
 func TestHashIncludesEveryField(t *testing.T) {
 	hash := func(x schema.Example) [32]byte { return (&Corpus{examples: []schema.Example{x, {}}}).Hash() }
@@ -22,7 +22,7 @@ func TestHashIncludesEveryField(t *testing.T) {
 		}
 		change(t, reflect.ValueOf(&x).Elem().Field(i))
 		before, known := seen[hash(x)]
-		if name == "From" || name == "Record" {
+		if name == "From" || name == "Record" || name == "Copied" {
 			if before != "nothing" {
 				t.Errorf("%s changes the hash", name)
 			}

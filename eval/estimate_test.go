@@ -10,6 +10,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/schema"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/metrics"
 )
@@ -34,6 +35,7 @@ func simulated(random *rand.Rand, n int) *Result {
 }
 
 func TestIntervalsHoldTheTrueScore(t *testing.T) {
+	testtool.Long(t)
 	const samples = 100
 	random := rand.New(rand.NewPCG(1, 2))
 	truth := simulated(random, 50_000).Scores().Values

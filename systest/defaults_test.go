@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
@@ -14,6 +15,7 @@ import (
 // With nothing but a base model and data, a model learns which words are kind, and knows them in texts that it
 // has not seen. docs/defaults.md has larger tasks.
 func TestDefaultsLearn(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	dir, files := t.TempDir(), [2]strings.Builder{}
 	for i, thing := range strings.Fields("soup room tea bus shop staff bed food door road") {

@@ -9,6 +9,7 @@ import (
 	"carillon"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/leader"
+	"carillon/internal/testtool"
 	"carillon/objstore/dir"
 )
 
@@ -29,6 +30,7 @@ func pruneStore(t *testing.T, folder string) inputs.Pruned {
 // A queued job keeps its inputs although its submitter has gone. When it has finished, only its base
 // model goes. The job can be submitted again, and that submitter releases the inputs itself.
 func TestPruneFollowsAClustersJob(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	c, s := startCluster(t), spec(t, "max_nodes=1")
 	queued := start(t, s, 1, "")

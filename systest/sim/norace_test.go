@@ -1,6 +1,0 @@
-//go:build !race
-
-package sim
-
-// usualLives is how many lives go test runs.
-const usualLives = 200
