@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"carillon"
+	"carillon/data"
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/data/swap"
@@ -56,13 +57,13 @@ type Text struct {
 
 type set []Text
 
-// cell returns a record's value in a column, or "".
+// cell returns the name of a record's pair or group, or "" if it has none.
 func cell(o *eval.Outcome, column string) string {
-	if column == "" {
+	value, _ := records.LookUp(o.Example.Record.Fields, column)
+	if column == "" || records.Missing(value) {
 		return ""
 	}
-	value, _ := records.LookUp(o.Example.Record.Fields, column)
-	return records.Text(value)
+	return data.GroupOf(o.Example.Record, column)
 }
 
 func checkColumn(d *carillon.Data, column string) error {

@@ -25,9 +25,9 @@ func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
 	}
 	foldOf := divide(groups, spec)
 	for i, x := range c.examples {
-		c.examples[i].HeldOut = foldOf[groupName(x)] == spec.Fold
+		c.examples[i].HeldOut = foldOf[foldGroup(x)] == spec.Fold
 	}
-	c.countAndDrop(true, &c.report.Later, func(x schema.Example) bool { return byDate && foldOf[groupName(x)] > spec.Fold })
+	c.countAndDrop(true, &c.report.Later, func(x schema.Example) bool { return byDate && foldOf[foldGroup(x)] > spec.Fold })
 	c.describeSplit(spec.SplitBy, byDate)
 	c.report.HeldOutHow = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, c.report.HeldOutHow), ", ")
 	return nil
@@ -36,14 +36,17 @@ func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
 // grouping says which examples stay together.
 type grouping struct {
 	examples []schema.Example
-	members  map[string][]int // indexes of examples, by groupName
+	members  map[string][]int // indexes of examples, by foldGroup
 }
+
+// foldGroup returns an example's group. Without one, all examples with the same input are a group, whatever its case and spaces.
+func foldGroup(x schema.Example) string { return cmp.Or(x.Group, inputOf(x).String()) }
 
 func (c *Corpus) trainingGroups() grouping {
 	g := grouping{c.examples, map[string][]int{}}
 	for i, x := range c.examples {
 		if !x.HeldOut {
-			g.members[groupName(x)] = append(g.members[groupName(x)], i)
+			g.members[foldGroup(x)] = append(g.members[foldGroup(x)], i)
 		}
 	}
 	return g
@@ -142,5 +145,5 @@ func (c *Corpus) keepShare(spec job.Spec) {
 			earlier[class] += n
 		}
 	}
-	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.HeldOut && !kept[groupName(x)] })
+	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.HeldOut && !kept[foldGroup(x)] })
 }

@@ -108,3 +108,27 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		smaller = c.examples
 	}
 }
+
+func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
+	c := &Corpus{examples: []schema.Example{{Text: "a", Group: "2020-01-01"}, {Text: "b", Group: "2020-02-01", HeldOut: true}}}
+	for _, tt := range []struct {
+		text, group  string
+		byDate, want bool
+	}{{"B ", "", false, true}, {"c", "", true, false}, {"c", "2020-01-01", true, false}, {"c", "2020-02-01", false, true}, {"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true}} {
+		if c.byDate = tt.byDate; c.givesAway()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
+			t.Errorf("%+v", tt)
+		}
+	}
+}
+
+func TestFoldsKeepEqualInputsTogether(t *testing.T) {
+	all := withRareClass(20, noGroup)
+	for _, x := range all[:20] {
+		x.Text += " "
+		all = append(all, x)
+	}
+	train, heldOut, _ := foldOf(t, all, 1, 4, false)
+	if n := (&Corpus{examples: train}).CountTrained(heldOut); n > 0 || len(heldOut) != 10 {
+		t.Errorf("%d of %d held-out examples are trained on", n, len(heldOut))
+	}
+}

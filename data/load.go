@@ -17,6 +17,7 @@ type Corpus struct {
 	examples   []schema.Example
 	report     Report
 	valSetSize float64 // the val_set_size that Load chose, if the recipe does not set it
+	byDate     bool    // split_by has dates
 
 	replay  *Corpus          // the examples of replayed files, which are not among the others; nil: nothing is replayed
 	self    []schema.Example // the replayed examples that the base model has written
@@ -64,7 +65,7 @@ func (c *Corpus) split(spec job.Spec) (err error) {
 	for _, s := range c.report.Sources {
 		byDate = byDate && (s.Replay || s.Reading.Column(spec.SplitBy).Kind == guess.Date)
 	}
-	if spec.NumFolds > 0 {
+	if c.byDate = byDate; spec.NumFolds > 0 {
 		return c.holdOutFold(spec, byDate)
 	}
 	if byDate {

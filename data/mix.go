@@ -23,7 +23,7 @@ type Part struct {
 	Trained  float64 `json:"trained_tokens"`  // with loss, in an epoch
 	Cut      int     `json:"truncated"`       // this and the following count replayed examples; the Report has the others
 	Dropped  int     `json:"dropped"`         // unusable, or too long even to be cut
-	Overlap  int     `json:"held_out_inputs"` // left out, because the task holds out the same input
+	Overlap  int     `json:"held_out_inputs"` // left out, because the task holds out the same input, group or date
 }
 
 // cell names a pool of the shard. Its class and group are set only if they decide how often a row is drawn.
@@ -187,7 +187,7 @@ func (r Report) mixLines() (lines [][2]string) {
 			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
 		}
 		facts := []string{text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
-			countedIfAny(p.Overlap, "example", "with an input that is held out, dropped")}
+			countedIfAny(p.Overlap, "example", "with an input, group or date that is held out, dropped")}
 		lines = append(lines, [2]string{"each epoch", strings.Join(slices.DeleteFunc(facts, func(s string) bool { return s == "" }), "; ")})
 	}
 	return lines

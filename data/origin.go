@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash"
 	"iter"
+	"slices"
 
 	"carillon/data/records"
 	"carillon/shard"
@@ -16,7 +17,7 @@ import (
 func (c *Corpus) FileHashes() map[string]string {
 	hashes, sums := map[string]hash.Hash{}, map[string]string{}
 	var b []byte
-	for _, x := range c.examples {
+	for _, x := range slices.Concat(c.examples, cmp.Or(c.replay, &Corpus{}).examples) {
 		file := cmp.Or(x.Record.File, &records.File{}).Name
 		if hashes[file] == nil {
 			hashes[file] = sha256.New()

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,9 +28,42 @@ func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base gues
 	}
 	examples, source, err := readDataset(ctx, d, spec, o, env)
 	if o.Like = nil; err != nil && !job.IsLabelled(o.Task) {
-		return readDataset(ctx, d, spec, o, env)
+		examples, source, err = readDataset(ctx, d, spec, o, env)
+	}
+	if by := source.Reading.Column(spec.SplitBy); by != nil {
+		for i, x := range examples {
+			examples[i].Group, _ = groupOf(x.Record, by) // replayed records need none
+		}
 	}
 	return examples, source, err
+}
+
+// givesAway returns a function that reports whether an example has the input or the group of a held-out one, or with
+// dates is as new as one.
+func (c *Corpus) givesAway() func(schema.Example) bool {
+	inputs, groups, oldest := c.heldOutInputs(), map[string]bool{}, ""
+	for _, x := range c.examples {
+		if x.HeldOut && x.Group != "" {
+			groups[x.Group], oldest = true, min(x.Group, cmp.Or(oldest, x.Group))
+		}
+	}
+	return func(x schema.Example) bool {
+		return inputs[inputOf(x)] || groups[x.Group] || c.byDate && oldest != "" && x.Group >= oldest
+	}
+}
+
+// CountTrained returns how many of some examples have the input of a training or replayed example.
+func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
+	trained := map[contentHash]bool{}
+	for _, x := range slices.Concat(c.examples, c.replayed()) {
+		trained[inputOf(x)] = trained[inputOf(x)] || !x.HeldOut
+	}
+	for _, x := range examples {
+		if trained[inputOf(x)] {
+			n++
+		}
+	}
+	return n
 }
 
 // setReplayedAside moves the replayed examples to a corpus of their own, so that they play no part in the split, the input
@@ -138,8 +172,7 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 	if own.Len() == 0 && spec.Datasets[set-1].IsSelf() {
 		return nil, Report{}, errors.New("the base model has not written the data set self yet")
 	}
-	heldOut := c.heldOutInputs()
-	own.countAndDrop(true, &own.report.Overlap, func(x schema.Example) bool { return heldOut[inputOf(x)] })
+	own.countAndDrop(true, &own.report.Overlap, c.givesAway())
 	own.report.OverlapDropped, own.written = true, spec.Datasets[set-1].IsSelf()
 	rows, report, err := own.tokenizeRows(ctx, spec, tok, 0, env)
 	if err != nil {

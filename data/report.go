@@ -83,6 +83,15 @@ type LabelCount struct {
 	Train, HeldOut int
 }
 
+// Overlapping returns the number of training and replayed examples whose input is held out, dropped or not.
+func (r Report) Overlapping() int {
+	n := r.Overlap
+	for _, p := range r.Parts {
+		n += p.Overlap
+	}
+	return n
+}
+
 // RareClass returns the class of seq_cls with the fewest training examples, if it is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"carillon/data/guess"
 	"carillon/data/records"
@@ -27,12 +29,23 @@ func checkBalanceBy(s Source, name string) error {
 	return nil
 }
 
-// stratumOf returns a record's value in the column of balance_by, whatever its case, or "" if it has none.
-func stratumOf(r records.Record, column string) string {
-	if value, _ := records.LookUp(r.Fields, column); column != "" && !records.Missing(value) {
-		return fold(records.Text(value))
+// GroupOf returns a record's value in a column of groups, whatever its case and however a number is written, or "" if
+// it has none.
+func GroupOf(r records.Record, column string) string {
+	value, _ := records.LookUp(r.Fields, column)
+	text := fold(records.Text(value))
+	if x, err := strconv.ParseFloat(text, 64); err == nil && strings.Contains(text, ".") { // 007 may be another id than 7
+		return strconv.FormatFloat(x, 'f', -1, 64)
 	}
-	return ""
+	return text
+}
+
+// stratumOf is GroupOf for balance_by, where a mark such as NA means no group.
+func stratumOf(r records.Record, column string) string {
+	if value, _ := records.LookUp(r.Fields, column); column == "" || records.Missing(value) {
+		return ""
+	}
+	return GroupOf(r, column)
 }
 
 // weigh returns each cell's share of the draws from its set, and tells the report what balance_by has done.

@@ -9,6 +9,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
+	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -90,5 +91,20 @@ func TestLikelyWrongLabels(t *testing.T) {
 	}
 	if want := []string{"7", "3"}; !slices.Equal(got, want) { // record 2 is a mistake, but the model is not sure
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestGroupsHaveOneRowForAllSpellings(t *testing.T) {
+	r := &Result{}
+	for _, value := range []string{"f", "F ", "f ", "20", "20.0", "007", "7", "", "NA"} {
+		r.Outcomes = append(r.Outcomes, Outcome{Example: schema.Example{Record: records.Record{Fields: map[string]any{"g": value}}}})
+	}
+	groups, err := r.By("g")
+	got := ""
+	for _, g := range groups {
+		got += fmt.Sprint(g.Value, ":", len(g.Outcomes), " ")
+	}
+	if want := "(none):1 007:1 20/20.0:2 7:1 F/f:3 NA:1 "; got != want || err != nil {
+		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }

@@ -49,15 +49,17 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 // LikelyWrong returns the records of seq_cls whose label is probably wrong, the most doubtful first. No model must have
 // trained on the records that it has predicted. A record counts if another class has the highest probability, and that
 // is at least the class's mean probability on its own records (confident learning: Northcutt, Jiang and Chuang, JAIR 70,
-// 2021, equations 1 and 2).
+// 2021, equations 1 and 2). It must also be clearly above the label's, or a model that only guesses would doubt half of them.
 func (r *Result) LikelyWrong() *Result {
+	const sure = 3 // times as likely
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
 	if r.Task != job.SeqCls {
 		return doubted
 	}
 	thresholds := r.selfConfidence()
 	for _, o := range r.measured() {
-		if best := floats.MaxIdx(o.Prediction.Probabilities); !r.isRight(o) && o.Prediction.Probabilities[best] >= thresholds[best] {
+		p := o.Prediction.Probabilities
+		if best := floats.MaxIdx(p); p[best] >= max(thresholds[best], sure*p[int(o.target)]) {
 			doubted.Outcomes = append(doubted.Outcomes, *o)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"carillon/data"
 	"carillon/data/records"
 	"carillon/job"
 	"carillon/run"
@@ -16,7 +17,7 @@ import (
 
 // Group is the outcomes whose records have the same value in a field.
 type Group struct {
-	Value string // "(none)" for records that lack the field
+	Value string // all its spellings, as in "F/f"; "(none)" for records that lack the field
 	*Result
 }
 
@@ -29,12 +30,11 @@ func (d *Data) CheckField(field string) error {
 	return err
 }
 
-// By divides the outcomes by the value of a field, sorted.
+// By divides the outcomes by the value of a field, sorted. Case and the spelling of a number make no difference.
 func (r *Result) By(field string) (groups []Group, err error) {
 	byValue, all := map[string][]Outcome{}, []records.Record{}
 	for _, o := range r.Outcomes {
-		value, _ := records.LookUp(o.Example.Record.Fields, field)
-		name := cmp.Or(records.Text(value), "(none)")
+		name := cmp.Or(data.GroupOf(o.Example.Record, field), "(none)")
 		byValue[name], all = append(byValue[name], o), append(all, o.Example.Record)
 	}
 	switch {
@@ -44,9 +44,19 @@ func (r *Result) By(field string) (groups []Group, err error) {
 		return nil, job.BadInput(fmt.Errorf("field %q has %d values; want a field with at most %d", field, len(byValue), maxGroups))
 	}
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
-		groups = append(groups, Group{value, &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric}})
+		groups = append(groups, Group{spellings(byValue[value], field), &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric}})
 	}
 	return groups, nil
+}
+
+// spellings returns the ways in which the records of a group write its name.
+func spellings(group []Outcome, field string) string {
+	all := map[string]bool{}
+	for _, o := range group {
+		value, _ := records.LookUp(o.Example.Record.Fields, field)
+		all[cmp.Or(strings.TrimSpace(records.Text(value)), "(none)")] = true
+	}
+	return strings.Join(slices.Sorted(maps.Keys(all)), "/")
 }
 
 // Mistakes returns the n worst predictions of a classifier or a regression: the wrong ones with the highest loss.

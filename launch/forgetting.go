@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -114,19 +113,22 @@ func (t *training) watchFile(ctx context.Context, m, start *eval.Model, i int) (
 	}
 	f.File, f.Step = file, cmp.Or(t.run.BestStep, t.run.Steps)
 	t.run.Forgetting = append(t.run.Forgetting, f)
-	if slices.ContainsFunc(t.spec.Datasets, func(d job.Dataset) bool { return isSameFile(d.Path, file) }) {
-		t.keepWarning(fmt.Sprintf("watch: the model was trained on %s, so it forgets more than that file shows; watch another one", file))
-	}
+	t.warnOfTrained(ctx, file, t.watched[i])
 	if warning := report.ForgettingWarning(t.spec, f); warning != "" {
 		t.keepWarning(warning)
 	}
 	return w, nil
 }
 
-func isSameFile(a, b string) bool {
-	x, err1 := os.Stat(a)
-	y, err2 := os.Stat(b)
-	return err1 == nil && err2 == nil && os.SameFile(x, y)
+// warnOfTrained warns if the model was trained on records of a watched file.
+func (t *training) warnOfTrained(ctx context.Context, file string, d *eval.Data) {
+	corpus, err := t.plan.Corpus(ctx, t.env)
+	if err != nil { // the job was resumed without its data
+		return
+	}
+	if n := corpus.CountTrained(d.Examples); n > 0 {
+		t.keepWarning(fmt.Sprintf("watch: the model was trained on %s (%d of its %d records), so it forgets more than that file shows; watch another one", file, n, len(d.Examples)))
+	}
 }
 
 // addCurves measures the other states that were kept. Whoever only compares results (OnResult) gets no curve.

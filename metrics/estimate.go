@@ -3,8 +3,6 @@ package metrics
 import (
 	"fmt"
 	"math"
-
-	"gonum.org/v1/gonum/stat"
 )
 
 // Estimate is a score with its 95 % confidence interval.
@@ -42,11 +40,12 @@ func (m Metric) Around(value, margin float64, n int) Estimate {
 	return Estimate{value, min(low, value), max(high, value)}
 }
 
-// MeanOfFolds returns the mean of the folds' scores. Its interval is the wider of two: Student's t over the folds, and
-// that of all folds' records together, which pooled has.
-func (m Metric) MeanOfFolds(folds []float64, pooled Estimate) Estimate {
-	mean, margin := stat.Mean(folds, nil), Margin(folds)
-	return m.clip(Estimate{mean, mean - max(margin, pooled.Value-pooled.Low), mean + max(margin, pooled.High-pooled.Value)})
+// OverFolds returns the score of all folds' records together, with an interval that is at least as wide as Student's t
+// over the folds. The mean of the folds would hide a class that only some of them have (Forman and Scholz, Apples-to-apples
+// in cross-validation studies, 2010).
+func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
+	margin := Margin(folds)
+	return m.clip(Estimate{pooled.Value, min(pooled.Low, pooled.Value-margin), max(pooled.High, pooled.Value+margin)})
 }
 
 // clip ends an interval where the metric's values end.

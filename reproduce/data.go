@@ -92,7 +92,7 @@ func (x *reproduction) changedRows(then *shard.Set) string {
 	lost := english.Plural(gone, "row", "") + " of the run " + english.PluralWord(gone, "is", "are") + " gone"
 	switch n := len(places); {
 	case n == 0 && gone == 0:
-		return "they are in another order, or others are held out"
+		return "the texts and labels are the same, but not their order, their groups, or which are held out"
 	case n == 0:
 		return lost
 	case n > maxPlaces:

@@ -142,7 +142,7 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	if err = cmp.Or(err, errRead); err != nil {
 		return recipe, err
 	}
-	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "init_sha256=", "cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
 	recipe.Name = x.run.Job
 	if _, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
 		recipe.Name = job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job))

@@ -132,7 +132,9 @@ func RecordExport(dir, sha256 string) error {
 
 // Result returns the directory of the adapter or the model. It is an error if the run has none.
 func (r *Run) Result() (string, error) {
-	switch {
+	switch _, err := os.Stat(r.Export); {
+	case r.Export != "" && err != nil:
+		return "", job.BadInput(fmt.Errorf("%s: %w: its folder %s is gone", r.Dir, ErrNoResult, r.Files.Export))
 	case r.Export != "":
 		return r.Export, nil
 	case r.State == Failed:
@@ -229,4 +231,23 @@ func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 		}
 	}
 	return datasets
+}
+
+// Around returns the run in a directory, or the one whose result that is, or nil.
+func Around(dir string) *Run {
+	if r, err := Open(dir); err == nil {
+		return r
+	}
+	r, _ := Open(filepath.Dir(filepath.Clean(dir)))
+	return r
+}
+
+// TrainedOn reports whether a file is one of the run's datasets.
+func (r *Run) TrainedOn(file string) bool {
+	recipe, _ := r.Settings() // one that cannot be read has no data sets
+	info, err := os.Stat(file)
+	return err == nil && slices.ContainsFunc(recipe.Spec().Datasets, func(d job.Dataset) bool {
+		its, err := os.Stat(d.Path)
+		return err == nil && os.SameFile(info, its)
+	})
 }

@@ -49,11 +49,11 @@ func (t *Table) table(m metrics.Metric) *report.Table {
 	for _, r := range t.Rungs[:len(t.Rungs)-1] {
 		out.Head = append(out.Head, fmt.Sprintf("at %.0f %%", 100*r.Until))
 	}
-	out.Head = append(out.Head, m.Name+" (95 % interval)")
+	out.Head = append(out.Head, m.Name+" (95 % interval)", "forgets")
 	for _, r := range t.Rows {
 		out.Rows = append(out.Rows, t.cells(r, m))
 	}
-	return out
+	return out.WithoutEmptyColumns()
 }
 
 func (t *Table) cells(r Row, m metrics.Metric) []string {
@@ -72,7 +72,10 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	if r.Failed != "" {
 		scores[len(r.Rungs)] = "failed"
 	}
-	return append(cells, scores...)
+	if cells = append(cells, scores...); r.Forgets == nil {
+		return append(cells, "")
+	}
+	return append(cells, fmt.Sprintf("%+.3f", *r.Forgets))
 }
 
 // chart shows each trial's way through the rungs, or with one rung each trial's score.
@@ -131,6 +134,9 @@ func (t *Table) warnings() (all []string) {
 		} else if n := r.last().Examples; n != best.Examples {
 			all = append(all, fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared", r.Trial, n, best.Examples))
 		}
+	}
+	if t.TestTrained > 0 {
+		all = append(all, fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials have had them: remove them for a fair score", t.TestTrained))
 	}
 	if t.Winner.TestChooses {
 		all = append(all, "with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")

@@ -112,6 +112,9 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 	if err = cmp.Or(err, cfg.Space.check(p.Recipe, candidates)); err != nil {
 		return nil, job.BadInput(err)
 	}
+	if p.Steps() == 0 && !slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" }) { // nothing can pause
+		rungs = []Rung{{len(candidates), 1}}
+	}
 	s := &sweep{space: cfg.Space, table: newTable(p, cfg, candidates, rungs)}
 	if s.Series, err = trial.Open(ctx, env, p, cfg.Config, fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget), common...); err != nil {
 		return nil, err

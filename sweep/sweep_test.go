@@ -139,3 +139,10 @@ func TestDecisions(t *testing.T) {
 		}
 	}
 }
+
+func TestTheScoreDecidesOnceATrialHasEnded(t *testing.T) {
+	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{2, 0.5}, {1, 1}}, Rows: []Row{rowOf("a", "", 0.8, 0.1), rowOf("b", "", 0.85, 0.9)}}
+	if table.Rows[1].Rungs[0].Ended = true; table.entrants(1)[0].Trial != "b" {
+		t.Error("the loss has decided")
+	}
+}

@@ -18,14 +18,17 @@ type Table struct {
 	Rungs  []Rung `json:"rungs"`
 	Rows   []Row  `json:"rows"` // the best first
 	Winner Winner `json:"winner"`
+	// TestTrained counts the records of test_datasets that the trials may have trained on, because other data sets have them too.
+	TestTrained int `json:"test_trained,omitempty"`
 }
 
 // Row is a trial.
 type Row struct {
-	Trial    string   `json:"trial"`    // its folder
-	Settings []string `json:"settings"` // key=value
-	Rungs    []Stage  `json:"rungs"`    // those that it has finished
-	Steps    uint64   `json:"steps"`    // of the whole trial, in all folds
+	Trial    string   `json:"trial"`                // its folder
+	Settings []string `json:"settings"`             // key=value
+	Rungs    []Stage  `json:"rungs"`                // those that it has finished
+	Steps    uint64   `json:"steps"`                // of the whole trial, in all folds
+	Forgets  *float64 `json:"forgetting,omitempty"` // the growth of its loss on the watched text, in the last fold
 	Failed   string   `json:"failed,omitempty"`
 }
 
@@ -48,6 +51,9 @@ type Winner struct {
 
 func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung) Table {
 	t := Table{Metric: p.Metric().Key, Search: cfg.Search, Rungs: rungs}
+	if p.Spec.TestDatasets != nil {
+		t.TestTrained = p.Report().Overlapping()
+	}
 	for i, values := range candidates {
 		t.Rows = append(t.Rows, Row{Trial: fmt.Sprintf("trial-%02d", i+1), Settings: cfg.Space.changes(values)})
 	}
@@ -57,7 +63,7 @@ func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung)
 func (r *Row) add(result trial.Result) {
 	stage := Stage{Score: result.Score, Ended: !result.Paused()}
 	for _, run := range result.Runs {
-		stage.Steps += run.Steps
+		stage.Steps, r.Forgets = stage.Steps+run.Steps, run.Forgets()
 	}
 	stage.Outcomes = nil // a sweep that is resumed has none either
 	r.Rungs, r.Steps = append(r.Rungs, stage), result.Steps
@@ -91,7 +97,8 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 }
 
 // orderAt returns the order of the trials at the end of a rung, the best first. Early in a training, a score such as
-// accuracy is mostly noise. So before the last rung the loss orders all trials within the interval of the best score.
+// accuracy is mostly noise. So before the last rung the loss orders all trials within the interval of the best score,
+// unless one has ended already.
 func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	m, stages := metrics.Named(t.Metric), []Stage{}
 	for _, r := range t.Rows {
@@ -100,7 +107,7 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 		}
 	}
 	byScore := func(a, b Stage) int { return b.Compare(a.Score, m) }
-	if len(stages) == 0 || rung == len(t.Rungs)-1 {
+	if len(stages) == 0 || rung == len(t.Rungs)-1 || slices.ContainsFunc(stages, func(s Stage) bool { return s.Ended }) {
 		return byScore
 	}
 	best := slices.MinFunc(stages, byScore)

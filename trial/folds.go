@@ -12,6 +12,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/jedib0t/go-pretty/v6/text"
+	"gonum.org/v1/gonum/stat"
 
 	"carillon"
 	"carillon/internal/durable"
@@ -64,10 +65,9 @@ func writeCSV(path string, t carillon.Table) error {
 func (v *CrossValidation) sections() []report.Section {
 	m := metrics.Named(v.Metric)
 	s := report.Section{Heading: "Cross-validation", Picture: "folds.svg", Chart: v.chart(m)}
-	if s.Text = []string{fmt.Sprintf("%s %s: the mean of %d folds, with its 95 %% interval", m.Name, m.Describe(v.Score.Estimate), len(v.Score.Folds))}; v.Score.Folds == nil {
-		s.Text = []string{fmt.Sprintf("%s %s: that of all folds together, because one of them has none", m.Name, m.Describe(v.Score.Estimate))}
-	} else {
-		s.Text = append(s.Text, "the folds: "+formatAll(m, v.Score.Folds))
+	s.Text = []string{fmt.Sprintf("%s %s on the records of all folds, with its 95 %% interval", m.Name, m.Describe(v.Score.Estimate))}
+	if folds := v.Score.Folds; folds != nil {
+		s.Text = append(s.Text, fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), formatAll(m, folds), m.Format(stat.Mean(folds, nil))))
 	}
 	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions})
 	if v.Optimistic {

@@ -12,16 +12,15 @@ import (
 
 // Score says how good a trial is, by the metric of its series.
 type Score struct {
-	metrics.Estimate           // with folds, their mean
-	Folds            []float64 `json:"folds,omitempty"`
+	metrics.Estimate           // with folds, of all their records together
+	Folds            []float64 `json:"folds,omitempty"` // nil if one lacks the metric, as one with a single class lacks AUC
 	Loss             float64   `json:"held_out_loss"`
 	Examples         int       `json:"held_out_examples"` // that were measured, in all folds
 
 	Outcomes *carillon.Result `json:"-"` // of all folds; may be nil
 }
 
-// scoreOf scores the evaluations of the folds, or the only one. If a fold lacks the metric, as one with a single class
-// lacks AUC, the score is that of all outcomes together.
+// scoreOf scores the evaluations of the folds, or the only one.
 func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
 	all, ok := s.Outcomes.Scores(), false
@@ -37,7 +36,7 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 		}
 		s.Folds = append(s.Folds, x)
 	}
-	s.Estimate = m.MeanOfFolds(s.Folds, s.Estimate)
+	s.Estimate = m.OverFolds(s.Estimate, s.Folds)
 	return s, nil
 }
 

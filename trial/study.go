@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
+	"strings"
 
 	"carillon"
 	"carillon/eval"
@@ -38,6 +40,18 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 		}
 	}
 	return Open(ctx, env, p, cfg, "")
+}
+
+// UnfinishedStudies returns the directories of the studies in a run's directory that have no table yet.
+func UnfinishedStudies(dir string) (all []string) {
+	entries, _ := os.ReadDir(dir) // a new run has no directory
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if _, err := os.Stat(filepath.Join(path, JSONFile)); strings.HasPrefix(e.Name(), StudyDir) && err != nil {
+			all = append(all, path)
+		}
+	}
+	return all
 }
 
 // asBegun returns the plan of a resumed run's recipe as its user wrote it. The one beside the run has all settings, but

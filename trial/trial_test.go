@@ -47,3 +47,11 @@ func TestLearningCurveVerdict(t *testing.T) {
 		}
 	}
 }
+
+// Three of five folds lack the class that the model misses, and have a macro F1 of 1.
+func TestFoldsDoNotHideARareClass(t *testing.T) {
+	got := metrics.Named(metrics.MacroF1).OverFolds(metrics.Estimate{Value: 0.49, Low: 0.4, High: 0.6}, []float64{1, 1, 1, 0.65, 0.65})
+	if got.Value != 0.49 || got.Low > 0.3 || got.High < 0.7 {
+		t.Errorf("got %+v; want the score of all records, and an interval that shows how the folds differ", got)
+	}
+}

@@ -155,6 +155,11 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	case f.recipe.columns.splitBy != "":
 		return nil, usage(cmd, "--split-by: all records of %s are evaluated; --by divides the results", file)
 	}
+	for _, name := range f.adapters {
+		if r := run.Around(name); r != nil && r.TrainedOn(file) {
+			cmd.PrintErrf("warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's held-out examples\n", name, file)
+		}
+	}
 	changes, err := f.recipe.columns.changes(cmd)
 	return func(m *carillon.Model) (*carillon.Data, error) {
 		return m.ReadFile(cmd.Context(), carillon.Dataset{Path: file}, append(changes, f.recipe.set...)...)

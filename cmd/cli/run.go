@@ -40,7 +40,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
 	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
-	flags.StringArrayVar(&f.watch, "watch", nil, "`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; none turns it off (default: general, a sample for language models)")
+	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
 	if inCluster {

@@ -14,6 +14,7 @@ import (
 	"carillon/job"
 	"carillon/run"
 	"carillon/sweep"
+	"carillon/trial"
 )
 
 // trainFlags are the flags of train.
@@ -103,6 +104,9 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 		return f.printMemory(cmd, env, v, p)
 	case f.study.wanted():
 		return f.trainAndStudy(cmd, env, v, p)
+	}
+	for _, dir := range trial.UnfinishedStudies(p.Spec.OutputDir) {
+		run.Env(env).Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})
 	}
 	return f.train(cmd, env, v, p, f.local)
 }

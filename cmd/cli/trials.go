@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,10 @@ import (
 
 func metricFlag(cmd *cobra.Command, metric *string, decides string) {
 	cmd.Flags().StringVar(metric, "metric", "", "the `score` that "+decides+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
+}
+
+func watchFlag(cmd *cobra.Command, files *[]string) {
+	cmd.Flags().StringArrayVar(files, "watch", nil, "`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; none turns it off (default: general, a sample for language models)")
 }
 
 func foldsFlag(cmd *cobra.Command, folds *int) {
@@ -35,6 +40,7 @@ type trialFlags struct {
 	cluster       clusterFlags
 	local         carillon.Local
 	metric, drill string
+	watch         []string
 	nodes         int
 	json          bool
 }
@@ -43,6 +49,7 @@ func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
 	flags := cmd.Flags()
 	metricFlag(cmd, &f.metric, "decides")
 	foldsFlag(cmd, &f.Folds)
+	watchFlag(cmd, &f.watch)
 	flags.IntVar(&f.Answers, "answers", 0, "`number` of held-out prompts to answer, for a score such as rougeL (default: all)")
 	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+usualDir+")")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
@@ -92,7 +99,7 @@ func (f *trialFlags) parse(cmd *cobra.Command, set []string) (_ []string, err er
 	case changed("nodes"):
 		set = append(set, "nodes="+strconv.Itoa(f.nodes))
 	}
-	return append(set, keysOf("metric_for_best_model", f.metric)...), checkFolds(cmd, f.Folds)
+	return append(set, keysOf("metric_for_best_model", f.metric, "watch", strings.Join(f.watch, ","))...), checkFolds(cmd, f.Folds)
 }
 
 // sayHowToContinue returns the error that has ended a series of trials.
