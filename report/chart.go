@@ -75,13 +75,14 @@ func (c Chart) layOut(p *plot.Plot) {
 	if ticks != nil {
 		p.X.Tick.Marker = ticks
 	}
+	p.Legend.Left = c.Ticks != nil // such curves rise, and a dot of the legend would look like their end
 	height, entries := p.Y.Max-p.Y.Min, 0.0
 	for _, s := range c.Series {
 		if s.Name != "" {
 			entries++
 		}
 	}
-	p.Y.Min, p.Y.Max = p.Y.Min-0.05*height, p.Y.Max+(0.05+0.11*entries)*height
+	p.Y.Min, p.Y.Max = p.Y.Min-0.05*height, p.Y.Max+(0.05+0.13*entries)*height
 }
 
 func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
@@ -113,11 +114,25 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 
 func newPlot(x, y string) *plot.Plot {
 	p := plot.New()
-	p.X.Label.Text, p.Y.Label.Text, p.Legend.Top = x, y, true
+	p.X.Label.Text, p.Y.Label.Text, p.Legend.Top, p.Legend.Padding = x, y, true, 2
+	p.X.Tick.Marker, p.Y.Tick.Marker = plainTicks{}, plainTicks{}
 	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
 		style.Font.Variant, style.Font.Size = "Sans", 11
 	}
 	return p
+}
+
+// plainTicks are the usual ticks, without zeros after the point.
+type plainTicks struct{}
+
+func (plainTicks) Ticks(low, high float64) []plot.Tick {
+	ticks := plot.DefaultTicks{}.Ticks(low, high)
+	for i, t := range ticks {
+		if x, err := strconv.ParseFloat(t.Label, 64); err == nil {
+			ticks[i].Label = strconv.FormatFloat(x, 'g', 7, 64)
+		}
+	}
+	return ticks
 }
 
 func render(p *plot.Plot) ([]byte, error) {

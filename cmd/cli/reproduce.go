@@ -7,8 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon"
-	"carillon/job"
 	"carillon/reproduce"
 )
 
@@ -16,10 +14,8 @@ import (
 type reproduceFlags struct {
 	envFlags
 	reproduce.Options
-	local   carillon.Local
-	cluster clusterFlags
-	drill   string
-	json    bool
+	where whereFlags
+	json  bool
 }
 
 func reproduceCommand() *cobra.Command {
@@ -44,32 +40,26 @@ is 1 if there is a difference.`,
 	flags.Uint64Var(&f.From, "from", 0, "begin with the run's checkpoint of this `step` (default: the start)")
 	flags.Uint64Var(&f.Steps, "steps", 0, "`number` of steps to check (default: to the run's end)")
 	flags.IntVar(&f.Nodes, "nodes", 0, "`number` of nodes (default: 1, or all of a cluster)")
-	flags.StringVar(&f.drill, "drill", "", "failures to rehearse, such as kill=n2@7")
 	flags.StringVar(&f.Out, "out", "", "`directory` to create (default: RUN followed by -again, and a number if that exists)")
 	flags.StringVar(&f.Base, "base", "", "the base `model`, if it has moved")
 	flags.StringArrayVar(&f.Data, "data", nil, "the data's `path`, if it has moved; one for each of the recipe's datasets and test_datasets")
 	flags.StringVar(&f.InitFrom, "init-from", "", "the `adapter` that the run began with, if it has moved")
 	flags.StringVar(&f.Store, "store", "", "the `address` of the run's checkpoints, if they have moved")
-	flags.BoolVar(&f.local.Force, "force", false, "start even if the job is predicted not to fit into memory")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
 	f.envFlags.add(cmd)
-	f.cluster.add(cmd)
-	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
+	f.where.add(cmd)
 	return cmd
 }
 
 func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
-	if err := f.parse(cmd); err != nil {
+	if err := f.check(cmd); err != nil {
 		return err
 	}
-	if f.Runner = f.local; cmd.Flags().Changed("coordinators") {
-		c, err := f.cluster.dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		f.Runner = carillon.Cluster{Client: c}
+	runner, done, err := f.where.runner(cmd)
+	if f.Runner = runner; err != nil {
+		return err
 	}
+	defer done()
 	env, v := f.env(cmd)
 	r, err := reproduce.Run(cmd.Context(), env, dir, f.Options)
 	if v.end(); err != nil {
@@ -78,14 +68,8 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 	return f.print(cmd, r)
 }
 
-// parse checks the flags, and converts them.
-func (f *reproduceFlags) parse(cmd *cobra.Command) (err error) {
-	changed := cmd.Flags().Changed
-	switch f.local.Drills, err = job.ParseDrills(f.drill); {
-	case err != nil:
-		return usage(cmd, "--drill: %v", err)
-	case changed("drill") && changed("coordinators"):
-		return usage(cmd, "--drill is for nodes on this machine: leave out --coordinators")
+func (f reproduceFlags) check(cmd *cobra.Command) error {
+	switch changed := cmd.Flags().Changed; {
 	case changed("nodes") && f.Nodes < 1:
 		return usage(cmd, "--nodes %d: want a number from 1", f.Nodes)
 	case changed("steps") && f.Steps == 0:

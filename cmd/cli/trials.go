@@ -37,12 +37,11 @@ func checkFolds(cmd *cobra.Command, folds int) error {
 // trialFlags are the flags of commands that train a recipe many times.
 type trialFlags struct {
 	trial.Config
-	cluster       clusterFlags
-	local         carillon.Local
-	metric, drill string
-	watch         []string
-	nodes         int
-	json          bool
+	where  whereFlags
+	metric string
+	watch  []string
+	nodes  int
+	json   bool
 }
 
 func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
@@ -53,11 +52,8 @@ func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
 	flags.IntVar(&f.Answers, "answers", 0, "`number` of held-out prompts to answer, for a score such as rougeL (default: all)")
 	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+usualDir+")")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
-	flags.BoolVar(&f.local.Force, "force", false, "also train what is predicted not to fit into memory")
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes on this machine (default: the recipe's nodes, or 1)")
-	flags.StringVar(&f.drill, "drill", "", "failures to rehearse in each run on this machine, such as kill=n2@7")
-	f.cluster.add(cmd)
-	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
+	f.where.add(cmd)
 }
 
 // run plans a recipe, lets try train its trials, and prints the table.
@@ -66,14 +62,11 @@ func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file stri
 	if r.set, err = f.parse(cmd, r.set); err != nil {
 		return err
 	}
-	if f.Runner = f.local; cmd.Flags().Changed("coordinators") {
-		c, err := f.cluster.dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		f.Runner = carillon.Cluster{Client: c}
+	runner, done, err := f.where.runner(cmd)
+	if f.Runner = runner; err != nil {
+		return err
 	}
+	defer done()
 	env, v := e.env(cmd)
 	defer v.end()
 	p, err := r.newPlan(cmd, env, file)
@@ -89,13 +82,12 @@ func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file stri
 }
 
 // parse checks the flags, and adds the keys that they stand for to the changes of the recipe.
-func (f *trialFlags) parse(cmd *cobra.Command, set []string) (_ []string, err error) {
-	changed := cmd.Flags().Changed
-	switch f.local.Drills, err = job.ParseDrills(f.drill); {
-	case err != nil:
-		return nil, usage(cmd, "--drill: %v", err)
-	case changed("coordinators") && (changed("nodes") || changed("drill")):
-		return nil, usage(cmd, "--nodes and --drill are for this machine: leave them out, or --coordinators")
+func (f trialFlags) parse(cmd *cobra.Command, set []string) ([]string, error) {
+	switch changed := cmd.Flags().Changed; {
+	case changed("nodes") && changed("coordinators"):
+		return nil, usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
+	case changed("nodes") && f.nodes < 1:
+		return nil, usage(cmd, "--nodes %d: want a number from 1", f.nodes)
 	case changed("nodes"):
 		set = append(set, "nodes="+strconv.Itoa(f.nodes))
 	}

@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"carillon"
+	"carillon/job"
+)
+
+// whereFlags choose between this machine and a cluster, for commands that train on the way to an answer.
+type whereFlags struct {
+	cluster clusterFlags
+	local   carillon.Local
+	drill   string
+}
+
+func (f *whereFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.BoolVar(&f.local.Force, "force", false, "also train what is predicted not to fit into memory")
+	flags.StringVar(&f.drill, "drill", "", "failures to rehearse in each run on this machine, such as kill=n2@7")
+	f.cluster.add(cmd)
+	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
+}
+
+// runner returns where to train. Call done afterwards.
+func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), err error) {
+	switch f.local.Drills, err = job.ParseDrills(f.drill); {
+	case err != nil:
+		return nil, nil, usage(cmd, "--drill: %v", err)
+	case !cmd.Flags().Changed("coordinators"):
+		return f.local, func() {}, nil
+	case f.drill != "":
+		return nil, nil, usage(cmd, "--drill is for nodes on this machine: leave out --coordinators")
+	}
+	c, err := f.cluster.dial(cmd)
+	return carillon.Cluster{Client: c}, func() { c.Close() }, err
+}
