@@ -132,3 +132,18 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 		t.Errorf("%d of %d held-out examples are trained on", n, len(heldOut))
 	}
 }
+
+func TestRareClassesAreWeightedUnlessTheRecipeDecides(t *testing.T) {
+	for _, tt := range []struct {
+		examples  int
+		set, want string
+	}{
+		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"}, {100, "labels=common,rare,absent", "[]"},
+	} {
+		recipe, _ := job.Recipe{}.With("task_type=seq_cls", "labels=common,rare", tt.set)
+		spec, err := (&Corpus{examples: withRareClass(tt.examples, noGroup)}).WeighRare(recipe.Spec())
+		if got := fmt.Sprint(spec.ClassWeights); got != tt.want || err != nil || (spec.Balance == "weights") != (got != "[]") {
+			t.Errorf("%+v: balance %s with %s, %v", tt, spec.Balance, got, err)
+		}
+	}
+}

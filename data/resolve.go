@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -174,6 +175,24 @@ func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 	if len(spec.Labels) < 2 {
 		return spec, fmt.Errorf("every training example has the label %s: want two classes or more%s", quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
+	return resolveClassWeights(spec, counts)
+}
+
+// minWeighted is the fewest examples of a class that get a weight by default. Fewer may be mistakes, and their weight would be huge.
+const minWeighted = 10
+
+// WeighRare returns a resolved spec with balance: weights if a class is rare, and the recipe says nothing on how often
+// examples count.
+func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
+	if !spec.Auto.Balance || spec.TaskType != job.SeqCls || spec.BalanceBy != "" || spec.HasWeights() {
+		return spec, nil
+	}
+	counts, _ := c.trainingGroups().sizes()
+	sizes := slices.Sorted(maps.Values(counts))
+	if len(sizes) < len(spec.Labels) || sizes[0] < minWeighted || !job.IsRare(sizes[0], sizes[len(sizes)-1]) {
+		return spec, nil
+	}
+	spec.Balance = "weights"
 	return resolveClassWeights(spec, counts)
 }
 

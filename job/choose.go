@@ -10,7 +10,7 @@ import (
 
 // Auto marks the unset keys of a recipe that Choose decides.
 type Auto struct {
-	Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps bool
+	Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps, Balance bool
 	// Target is true only after max_target_length was chosen. Until then its value 0 says that it is unset.
 	Target bool
 }
@@ -30,6 +30,8 @@ func (o *Auto) close(key string) {
 		o.Batch = false
 	case "val_set_size", "test_datasets", "num_folds":
 		o.HeldOut = false
+	case "balance", "class_weights":
+		o.Balance = false
 	case "eval_steps":
 		o.EvalSteps = false
 	case "sequence_len", "length_buckets":
@@ -153,6 +155,7 @@ func (s Spec) Chosen() string {
 	add(s.Auto.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)", s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
 	add(s.Auto.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
+	add(s.Auto.Balance && s.Balance != "none", "balance %s (a class is rare; none turns it off)", s.Balance)
 	add(s.Auto.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)
 	add(s.Auto.Target, "max_target_length %d (for the longest target)", s.MaxTargetLength)
 	return strings.Join(all, ", ")
@@ -191,6 +194,9 @@ func (s Spec) withChosen(saved Spec) Spec {
 	}
 	if s.Auto.HeldOut {
 		s.ValSetSize = saved.ValSetSize
+	}
+	if s.Auto.Balance {
+		s.Balance = saved.Balance
 	}
 	if s.Auto.EvalSteps {
 		s.EvalSteps = saved.EvalSteps

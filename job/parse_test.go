@@ -18,7 +18,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Spec{
-		Auto:      Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true},
+		Auto:      Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true, Balance: true},
 		BaseModel: "demo/base", Datasets: []Dataset{{Path: "d.jsonl"}},
 		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
 		Method: "lora", LoRA: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
@@ -276,7 +276,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 	}
 	// The weights in demo/base were trained with these settings.
 	want := Spec{
-		BaseModel: "demo/base", ReinitWeights: true, Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
+		Auto: Auto{Balance: true}, BaseModel: "demo/base", ReinitWeights: true, Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
 		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1, Method: "full",
 		Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42, Optimizer: "adamw", LearningRate: 1.5e-3,
 		LRScheduler: "cosine", WarmupSteps: 100, WeightDecay: 0.1, AdamBeta1: 0.9, AdamBeta2: 0.95, AdamEpsilon: 1e-8,

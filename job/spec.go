@@ -81,7 +81,7 @@ type Spec struct {
 	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to balance classes of different size: none, weights (in the loss:
 	// examples / (classes x examples of the class)) or sampling (draws each class equally
-	// often, with replacement). Default: none.
+	// often, with replacement). Default: weights if a class is [rare](difficulties/little-data.md#which-score-decides), else none.
 	Balance string `json:"balance" yaml:"balance"`
 	// BalanceBy is a column of groups, such as the region. Examples are [drawn so often](data.md#weights-by-group) that
 	// group and class are independent. The model does not read the column. Only for seq_cls. Default: none.

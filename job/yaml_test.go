@@ -32,6 +32,7 @@ func TestSpecsAreWrittenAsRecipes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			want.Auto.Balance = false // it is written now
 			if got, err := Parse(file, written); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s with %s: %v\n%+v\nwant\n%+v\n%s", file, change, err, got, want, written)
 			}

@@ -29,7 +29,7 @@ func (t *training) finish(ctx context.Context) error {
 	if err := t.ensureReference(t.evalContext(ctx)); err != nil {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
-	r.Warnings = append(r.Warnings, curve.Warnings(t.spec.TotalSteps(t.data.train))...)
+	r.Warnings = append(r.Warnings, t.newHealth().Of(curve, t.spec.TotalSteps(t.data.train))...)
 	r.Advice = report.Training{Record: r.Record, Spec: t.spec, Width: t.plan.Base.Width, Curve: curve}.Advise()
 	if err := report.Write(r, curve); err != nil {
 		return fmt.Errorf("the result is in %s, but its report cannot be written: %w", r.Export, err)
@@ -37,6 +37,8 @@ func (t *training) finish(ctx context.Context) error {
 	r.Files.Report = report.PageFile
 	return nil
 }
+
+func (t *training) newHealth() run.Health { return run.Health{Weighted: t.spec.ClassWeights != nil} }
 
 // evalContext returns the context of the evaluation: a run's time limit does not end that.
 func (t *training) evalContext(ctx context.Context) context.Context {

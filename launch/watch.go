@@ -42,7 +42,7 @@ const (
 
 // watch returns when the job has ended, with its error.
 func (w *watcher) watch(ctx context.Context) error {
-	w.since, w.told, w.joined = time.Now(), map[string]bool{}, map[string]bool{}
+	w.since, w.told, w.joined, w.health = time.Now(), map[string]bool{}, map[string]bool{}, w.newHealth()
 	detach := ctx.Done()
 	if !w.keepRunning {
 		detach = nil

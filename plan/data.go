@@ -33,6 +33,9 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		p.Spec.Input.Unit = p.Spec.TargetScale
 		p.Spec.NewHead, err = needsNewHead(p.Spec, env)
 	}
+	if err == nil {
+		p.Spec, err = p.corpus.WeighRare(p.Spec)
+	}
 	return err
 }
 

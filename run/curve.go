@@ -43,9 +43,8 @@ func (c Curve) IsStillFalling() bool {
 	return len(c) > 0 && (len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8))
 }
 
-// Warnings returns what Health says about all steps of a job with so many.
-func (c Curve) Warnings(steps uint64) (all []string) {
-	var h Health
+// Of returns the warnings about all steps of a job with so many.
+func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
 		if all = append(all, h.SeeStep(m, steps)); m.EvalLoss != nil {
 			all = append(all, h.SeeHeldOut(m))
@@ -56,6 +55,8 @@ func (c Curve) Warnings(steps uint64) (all []string) {
 
 // Health notices when a training goes wrong. Each warning comes once.
 type Health struct {
+	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
+
 	from, step          uint64    // the first and the last one seen
 	recent              []float64 // losses of the last steps seen
 	first, lowest       float64   // mean of recent
@@ -82,12 +83,20 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 		return ""
 	}
 	h.from, h.step = cmp.Or(h.from, m.Step), m.Step
-	if h.recent = append(h.recent, m.Loss); len(h.recent) < healthWindow {
+	if h.recent = append(h.recent, m.Loss); len(h.recent) < h.window() {
 		return ""
 	}
 	mean := stat.Mean(h.recent, nil)
 	h.recent, h.first, h.lowest = h.recent[1:], cmp.Or(h.first, mean), min(cmp.Or(h.lowest, mean), mean)
 	return h.judge(mean, steps)
+}
+
+// window returns the number of steps whose mean loss is compared. With one rare example in ten, weights triple the variance.
+func (h *Health) window() int {
+	if h.Weighted {
+		return 3 * healthWindow
+	}
+	return healthWindow
 }
 
 // judge returns a warning about the mean loss of the last steps, or "".
@@ -97,7 +106,7 @@ func (h *Health) judge(mean float64, steps uint64) string {
 	case mean > min(muchHigher*h.first, h.lowest+jump*h.first):
 		h.jumped = true
 		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
-	case !h.checkedFlat && h.step >= max(steps*2/3, 3*healthWindow):
+	case !h.checkedFlat && h.step >= max(steps*2/3, 3*uint64(h.window())):
 		h.checkedFlat = true // once, for noise would sooner or later look flat
 		if mean < hardlyLower*h.first {
 			return ""
