@@ -57,6 +57,7 @@ func TestSameBitsThroughDrills(t *testing.T) {
 
 // All nodes are killed in one step. The job resumes from its checkpoint with more nodes.
 func TestSameBitsWhenAllNodesDie(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
 	r := start(t, spec(t), 2, "kill=n1@7,kill=n2@7")

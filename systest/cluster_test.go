@@ -283,6 +283,7 @@ func (c *cluster) damageNewest(id job.ID) {
 // All machines leave during training, one after the other. No step is lost, and a machine that
 // joins later continues the job.
 func TestJobContinuesAfterMachinesLeave(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
 	c := startCluster(t)

@@ -53,6 +53,7 @@ func TestLeavingAtAnyMoment(t *testing.T) {
 // A node that does not train yet leaves at once, in whatever state it is, even if the store never
 // answers.
 func TestLeavingBeforeItTrains(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	known := wire.JobInfo{ID: "bells", Spec: spec(t).Encode()}
 	stuck := known

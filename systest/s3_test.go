@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/objstore/storetest/s3test"
 )
 
@@ -31,6 +32,7 @@ func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 // The newest checkpoint in the bucket is damaged. The job reports it, resumes from the
 // checkpoint before, and ends with the same bits.
 func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
+	testtool.Long(t)
 	server := s3test.Start(t, false)
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")

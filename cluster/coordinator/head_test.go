@@ -137,6 +137,7 @@ func (c *testCluster) checkGoesOnFrom4() {
 // A user restores an older checkpoint of a job that a cluster knows. The cluster goes on from
 // there: whether the job has ended, waits for nodes, or trains.
 func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	t.Run("ended", func(t *testing.T) {
 		c, n1, info := savedTwice(t)

@@ -167,6 +167,7 @@ func TestRunSurvivesItsReader(t *testing.T) {
 
 // The metrics cannot be written, as on a full disk. The run's last words say why.
 func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := newTraining(t)
 	r.start()
