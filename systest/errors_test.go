@@ -59,6 +59,7 @@ func TestDrillThatDoesNotFireIsAnError(t *testing.T) {
 
 // A job that needs too much memory is refused before anything starts.
 func TestTooLargeJobIsRefused(t *testing.T) {
+	testtool.Long(t)
 	t.Parallel()
 	r := start(t, spec(t, "micro_batch_size=65536", "lanes=64"), 64, "")
 	r.refused(t, "activations of 65536 x 32 tokens", "use ")

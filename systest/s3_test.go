@@ -13,6 +13,7 @@ import (
 // All processes are killed and the machine is lost with its folders. Another machine resumes
 // from the bucket, with another number of nodes.
 func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
+	testtool.Long(t)
 	server := s3test.Start(t, false)
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 3, "")

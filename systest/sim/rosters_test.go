@@ -9,6 +9,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
+	"carillon/internal/testtool"
 	"carillon/train/nettest"
 	"carillon/train/roster"
 )
@@ -124,6 +125,7 @@ var halfReachable = [][]nettest.Way{bothWays("m2", "m4")[:1], bothWays("m2", "m4
 // A node that does not reach every member, or that not every member reaches, costs the others
 // at most one step in twenty: also after a death, when each node is needed.
 func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
+	testtool.Long(t)
 	s := usual
 	s.pace = time.Second
 	took := func(blocked []nettest.Way) (d time.Duration) {
