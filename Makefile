@@ -1,4 +1,5 @@
 # make check             format, vet, staticcheck and all tests, the long ones too: run it before you commit (CI runs more: .ci/run)
+# make accelerators      XLA's plugins compile the programs for an H100 and a TPU v5e that are not there; SET=real for the table of docs/backends.md
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
@@ -14,6 +15,7 @@
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
+# make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
 # make uses              measures the tables of docs/uses beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
@@ -40,6 +42,16 @@ demo:
 
 bits:
 	go test -count=1 -timeout=3h -run TestBits -v ./systest -bits
+
+# The plugins are downloaded once: 233 MB for h100, 205 MB for v5e.
+TARGETS = h100,v5e
+SET = tiny
+
+accelerators:
+	go run ./systest/accelerators -targets $(TARGETS) -set $(SET)
+
+standin:
+	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion' ./systest -standin
 
 FUZZTIME = 20000x
 
@@ -117,4 +129,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer uses cluster-test

@@ -15,7 +15,7 @@ import (
 var doors = []struct {
 	module, allowed, why string
 }{
-	{"github.com/gomlx/", "model/backend model nn model/gpt2 model/bert model/llama model/t5 methods internal/xlaplugin", "everything else sees numbers as []float32, names and shapes"},
+	{"github.com/gomlx/", "model/backend model/backend/backendtest model/backend/offload model/backend/standin model/precision model/rounding systest/accelerators model nn nn/flash model/gpt2 model/bert model/llama model/t5 methods internal/xlaplugin", "everything else sees numbers as []float32, names and shapes"},
 	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},
 	{"github.com/nats-io/", "cluster/wire", "the other packages know rosters and heartbeats, not NATS subjects"},
 	{"github.com/minio/", "objstore/s3", "checkpoints must save to memory and to disk too"},
@@ -62,7 +62,7 @@ var detours = []struct {
 	packages, imports, why string
 }{
 	{"cmd/cli cmd/demo", "plan launch eval feature feature/words shard model model/infer data", "commands plan, train and evaluate through the root package"},
-	{"compare sweep trial audit reproduce verify", "launch feature model/infer", "they train and open models through the root package"},
+	{"compare sweep trial audit reproduce verify doctor", "launch feature model/infer", "they train and open models through the root package"},
 	{"report run eval plan", "cluster", "a result does not depend on where it was trained"},
 }
 

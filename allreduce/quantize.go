@@ -54,6 +54,9 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 // Bits returns b: the integers of a lane are in [-2^(b-1), 2^(b-1)].
 func (q Quantizer) Bits() int { return q.bits }
 
+// Codec returns the quantizer's codec.
+func (q Quantizer) Codec() Codec { return q.codec }
+
 // Lane is one lane of a step.
 type Lane struct {
 	Gradient []float32
@@ -69,7 +72,12 @@ type Lane struct {
 // b is Bits, and E the block's exponent from Agree. u is the lane's noise in [0, 1) at the
 // value's index (q8), or 1/2. Blocks with exponent 0 or 255 become zero. All vectors have
 // the same length, and len(exps) is its Blocks.
-func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
+func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) { q.add(sum, exps, lanes, true) }
+
+// AddLanes is SumLanes, but adds to sum.
+func (q Quantizer) AddLanes(sum []int32, exps []byte, lanes ...Lane) { q.add(sum, exps, lanes, false) }
+
+func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 	mustMatch("sum", len(sum), len(exps))
 	for _, l := range lanes {
 		mustMatch("gradient", len(l.Gradient), len(exps))
@@ -77,7 +85,9 @@ func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
 	inParallel(len(exps), func(from, to int) {
 		for b := from; b < to; b++ { // all lanes of one block, while its sum is in the cache
 			s := block(sum, b)
-			clear(s)
+			if fromZero {
+				clear(s)
+			}
 			if exps[b] == absent || exps[b] == notFinite {
 				continue
 			}

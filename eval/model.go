@@ -23,6 +23,7 @@ type Model struct {
 	Dir      string          // its files
 	Whole    bool            // it is a whole model, not an adapter or a classifier
 	BaseName string          // the model that it was trained from; "": none, or unknown
+	BaseBits int             // the bits to which that model is quantized here; 0: it is not
 	Task     string          // a recipe's task_type
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
@@ -77,7 +78,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
 	}
-	b, err := m.loader.openBase(ctx, m.BaseName)
+	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits)
 	if err != nil {
 		return nil, err
 	}

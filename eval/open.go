@@ -60,7 +60,7 @@ func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) 
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
 	}
-	l := &loader{env: env, base: base, bases: map[string]*infer.Base{}}
+	l := &loader{env: env, base: base, bases: map[baseKey]*infer.Base{}, noted: map[string]bool{}}
 	if len(adapters) == 0 {
 		l.base, adapters = "", []Adapter{{Path: base}}
 	}
@@ -79,9 +79,16 @@ type loader struct {
 	env     run.Env
 	base    string // of the adapters
 	backend *backend.Backend
-	bases   map[string]*infer.Base // by directory
+	bases   map[baseKey]*infer.Base
+	noted   map[string]bool // what was said already
 	closers []func() error
 	closed  bool
+}
+
+// baseKey identifies a loaded model.
+type baseKey struct {
+	dir  string
+	bits int // see model.Options
 }
 
 // kinds are the kinds of directories, each known by a file.
@@ -126,19 +133,20 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 }
 
 // openBase loads a whole model, once.
-func (l *loader) openBase(ctx context.Context, name string) (*infer.Base, error) {
+func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
-	if err != nil || l.bases[dir] != nil {
-		return l.bases[dir], err
+	key := baseKey{dir, bits}
+	if err != nil || l.bases[key] != nil {
+		return l.bases[key], err
 	}
 	if err := l.openBackend(ctx); err != nil {
 		return nil, err
 	}
-	b, err := infer.OpenBase(l.backend, dir)
+	b, err := infer.OpenBase(l.backend, dir, bits)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	l.bases[dir], l.closers = b, append(l.closers, b.Close)
+	l.bases[key], l.closers = b, append(l.closers, b.Close)
 	return b, nil
 }
 
@@ -165,7 +173,7 @@ func (l *loader) close() (err error) {
 }
 
 func (l *loader) openWhole(ctx context.Context, m *Model) error {
-	b, err := l.openBase(ctx, m.Dir)
+	b, err := l.openBase(ctx, m.Dir, 0)
 	if err != nil {
 		return err
 	}
@@ -185,7 +193,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
-	b, err := l.baseOf(ctx, m, info.Base)
+	b, err := l.baseOf(ctx, m, info.Base, info.Spec.BaseBits())
 	if err != nil {
 		return err
 	}
@@ -200,12 +208,19 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 // ErrNoBase is in the chain of the error if the base model that an adapter names cannot be opened.
 var ErrNoBase = errors.New("its base model cannot be opened")
 
-// baseOf opens the base model of an adapter or a classifier, which names one itself.
-func (l *loader) baseOf(ctx context.Context, m *Model, named string) (*infer.Base, error) {
+// baseOf opens the base model of an adapter or a classifier, which names one itself, and was trained on it in so many bits.
+func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (*infer.Base, error) {
+	if note := job.BaseNote(bits, l.env.Unquantized); note != "" && !l.noted[note] {
+		l.noted[note] = true
+		l.env.Note(note)
+	}
+	if !l.env.Unquantized {
+		m.BaseBits = bits
+	}
 	given := l.base != ""
 	l.base = cmp.Or(l.base, m.BaseName, named)
 	m.BaseName = l.base
-	b, err := l.openBase(ctx, l.base)
+	b, err := l.openBase(ctx, l.base, m.BaseBits)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
 	}
@@ -217,7 +232,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
 	}
-	b, err := l.baseOf(ctx, m, c.Base)
+	b, err := l.baseOf(ctx, m, c.Base, c.BaseBits)
 	if err != nil {
 		return err
 	}

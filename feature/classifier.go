@@ -32,6 +32,7 @@ type Classifier struct {
 	Task     string   `json:"task_type"`
 	Base     string   `json:"base_model"`
 	BaseHash string   `json:"base_sha256"`
+	BaseBits int      `json:"base_bits,omitempty"` // see job.Spec.BaseBits
 	Pooling  string   `json:"pooling"`
 	Kind     string   `json:"classifier"` // logistic or ridge
 	Labels   []string `json:"labels"`
@@ -67,7 +68,7 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 		return r, err
 	}
 	defer vectors.Close()
-	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input}
+	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input}
 	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
@@ -245,7 +246,7 @@ func Load(dir string) (*Classifier, error) {
 		return nil, err
 	}
 	c := &Classifier{Task: job.SeqCls}
-	switch err := json.Unmarshal(text, c); {
+	switch err := cmp.Or(json.Unmarshal(text, c), job.CheckBaseBits(c.BaseBits)); {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":

@@ -82,7 +82,7 @@ type training struct {
 // vectors returns n vectors of a kind from the cache. If they are not there, compute returns them for one range of
 // examples at a time.
 func (t *training) vectors(kind string, n int, compute func(from, to int) ([]float32, error)) (*Vectors, error) {
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\n", t.Base.Hash, t.Data.Hash(), kind, t.backend))
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\nbits %d\n", t.Base.Hash, t.Data.Hash(), kind, t.backend, t.Spec.BaseBits()))
 	path := filepath.Join(t.Cache, fmt.Sprintf("%x.features", key[:16]))
 	if v, err := openVectors(path, n, t.Base.Width); err == nil {
 		return v, nil

@@ -63,7 +63,7 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}, nil))
 	must(tokenized.Write(path + ".shard"))
 	return Job{
-		Spec: spec, Base: must(model.Inspect(t.Context(), spec)), Data: openSet(t, path+".shard"),
+		Spec: spec, Base: must(model.Inspect(spec)), Data: openSet(t, path+".shard"),
 		Cache: filepath.Join(dir, "cache"), Out: filepath.Join(dir, "out"), Progress: func(string, int, int) {},
 	}
 }

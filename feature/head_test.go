@@ -48,7 +48,7 @@ func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task string) {
 	if again, batches := train(t, be, j); batches != 0 || again.SHA256 != r.SHA256 {
 		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)
 	}
-	base := must(infer.OpenBase(be, j.Spec.BaseModel))
+	base := must(infer.OpenBase(be, j.Spec.BaseModel, 0))
 	defer base.Close()
 	alone, tuned := must(base.Alone("", nil)), must(base.WithAdapter("tuned", j.Out))
 	if tuned.Task() != task {

@@ -36,12 +36,13 @@ var foreignKeys = []Foreign{
 	{Different, "write weight under each of datasets", "interleave_probs"},
 	{Different, "write nodes: %s", "num_processes"},
 	{Different, "training uses float32; write save_dtype for the type of the weights that method full exports", "torch_dtype"},
+	{Different, "write load_in_%sbit: true, for 4 or 8 bits", "quantization_bit"},
 	{Different, "write task_type: masked_lm", "mlm"},
 
 	{NoEffect, "eval_steps, a number of steps, decides", "eval_strategy evaluation_strategy do_eval"},
 	{NoEffect, "save_steps, a number of steps, decides", "save_strategy"},
 	{NoEffect, "evaluation takes micro_batch_size examples at a time", "per_device_eval_batch_size eval_batch_size"},
-	{NoEffect, "XLA chooses how to compute", "tf32 torch_compile flash_attention flash_attn flash_optimum xformers_attention sdp_attention attn_implementation enable_liger_kernel use_unsloth plugins"},
+	{NoEffect, "XLA chooses how to compute", "tf32 torch_compile flash_attn flash_optimum xformers_attention sdp_attention attn_implementation enable_liger_kernel use_unsloth plugins"},
 	{NoEffect, "every node has the whole model; the key nodes, or a cluster, adds machines", "deepspeed fsdp fsdp_config"},
 	{NoEffect, "machines may leave and join, and need no numbers", "ddp_timeout local_rank"},
 	{NoEffect, "the base model's files say it", "model_type tokenizer_type tokenizer_config base_model_config is_llama_derived_model is_mistral_derived_model"},
@@ -65,7 +66,6 @@ var foreignKeys = []Foreign{
 	{NoEffect, "gradient_checkpointing has no options", "gradient_checkpointing_kwargs"},
 	{NoEffect, "a warning says when the loss rises", "loss_watchdog_threshold loss_watchdog_patience"},
 
-	{Unsupported, "the base model is loaded unquantized, which takes more memory", "load_in_8bit load_in_4bit quantization_bit"},
 	{Unsupported, "training is in float32; bf16: true is for GPUs", "fp16"},
 	{Unsupported, "Carillon lacks this feature", "s2_attention lora_fan_in_fan_out label_smoothing label_smoothing_factor cosine_min_lr_ratio lr_groups whole_word_mask " +
 		"special_tokens tokens early_stopping_min_delta lora.lora_bias lora.layers_pattern lora.layer_replication lora.target_parameters " +

@@ -25,7 +25,7 @@ func whole(t *testing.T) Spec {
 // its meaning, raise identityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	id := whole(t).Identity([32]byte{1}, [32]byte{2})
-	const want = "d7d0f773ab805762b7422f8e728e78877ab74701679ec5956a51620ea50f2328"
+	const want = "b4e8715dd6fd8c27ed1d475919725dc89fdadb55f660e06202a64f047275b966"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
@@ -46,7 +46,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"val_set_size": "0", "excess_length_strategy": "drop", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
 		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",
-		"mask_history": "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false", "gradient_checkpointing": "false", "source_prefix": "", "chat_template": "zephyr",
+		"mask_history": "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false", "flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "", "chat_template": "zephyr",
 	}
 	for _, tt := range []struct {
 		changes map[string]string

@@ -119,7 +119,7 @@ func namesOf(wanted func(Method) bool) (names []string) {
 
 // methodAliases maps other trainers' names of methods to those here.
 func methodAliases() map[string]string {
-	names := map[string]string{}
+	names := map[string]string{"qlora": "lora with load_in_4bit: true"}
 	for _, m := range Methods {
 		for _, alias := range m.aliases {
 			names[alias] = m.Name

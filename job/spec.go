@@ -193,8 +193,16 @@ type Spec struct {
 	KLTexts int `json:"kl_texts,omitempty" yaml:"kl_texts"`
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters
-	// stay in float32. Only for GPUs. Default: false.
+	// stay in float32. Only for GPUs and TPUs. Default: false.
 	BF16 bool `json:"bf16" yaml:"bf16"`
+	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It needs bf16 and an
+	// NVIDIA GPU, and does not go with sample_packing or method prefix. It has never run on a real GPU, so the device test tries it first. Default: false.
+	FlashAttention bool `json:"flash_attention,omitempty" yaml:"flash_attention"`
+	// LoadIn4Bit keeps the frozen matrices of the base model's blocks in [4 bits](memory.md#a-quantized-base), as QLoRA
+	// does (NF4). For every method but full. Default: false.
+	LoadIn4Bit bool `json:"load_in_4bit,omitempty" yaml:"load_in_4bit"`
+	// LoadIn8Bit is the same with 8 bits, which changes the model far less. Default: false.
+	LoadIn8Bit bool `json:"load_in_8bit,omitempty" yaml:"load_in_8bit"`
 	// GradientCheckpointing saves memory: the backward pass computes each layer's
 	// activations again. On the cores of one machine, train does so by itself if the job does
 	// not fit otherwise. Default: false.

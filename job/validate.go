@@ -40,7 +40,7 @@ func (s Spec) problems() (all []*keyError) {
 	for _, b := range s.bounds() {
 		add(b.check())
 	}
-	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL} {
+	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision} {
 		add(check(s))
 	}
 	return all
@@ -108,7 +108,7 @@ type choice struct {
 }
 
 var choices = []choice{
-	{"method", func(s Spec) string { return s.Method }, MethodNames(), []string{"qlora", "p_tuning"}, methodAliases()},
+	{"method", func(s Spec) string { return s.Method }, MethodNames(), []string{"p_tuning"}, methodAliases()},
 	{"excess_length_strategy", func(s Spec) string { return cmp.Or(s.ExcessLengthStrategy, "drop") }, []string{"drop", "truncate", "error"},
 		nil, map[string]string{"raise": "error"}},
 	{"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped}, []string{"bfd_split"}, nil},
@@ -152,7 +152,7 @@ func (c choice) problem(value string) string {
 		return "missing; " + want
 	case slices.Contains(c.unsupported, value):
 		return value + " is not supported yet; " + want
-	case isOther && slices.Contains(c.supported, here):
+	case isOther && slices.Contains(c.supported, strings.Fields(here)[0]):
 		return fmt.Sprintf("%s is spelled %s here", value, here)
 	}
 	return fmt.Sprintf("%q is unknown; %s", value, want)

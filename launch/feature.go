@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/feature"
+	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore/open"
@@ -65,7 +66,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	defer set.Close()
 	r, export := t.run, run.ExportDir(t.spec.Method)
 	fit, err := feature.Train(ctx, be, feature.Job{
-		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Memory: LocalMemory(ctx, be.Kind()).Host, Progress: t.env.Progress,
+		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Memory: hostmemory.Total(), Progress: t.env.Progress,
 	})
 	if err != nil {
 		return err

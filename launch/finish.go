@@ -55,7 +55,7 @@ func (t *training) evaluate(ctx context.Context) error {
 		t.watchAlone(ctx)
 		return nil
 	}
-	if err := t.checkRoom(ctx, 1); err != nil {
+	if err := t.checkRoom(1); err != nil {
 		return err
 	}
 	t.env.Progress("evaluating the result", 0, 0)
@@ -77,8 +77,8 @@ func (t *training) evaluate(ctx context.Context) error {
 }
 
 // checkRoom returns an error if this machine cannot hold so many copies of the model.
-func (t *training) checkRoom(ctx context.Context, copies int) error {
-	return checkFits(ctx, copies*t.plan.Base.Total)
+func (t *training) checkRoom(copies int64) error {
+	return checkFits(copies * t.plan.Base.TotalBytes)
 }
 
 func (t *training) heldOut(ctx context.Context) (*eval.Data, error) {

@@ -35,7 +35,7 @@ func (t *training) watchAlone(ctx context.Context) {
 		return
 	}
 	var m *eval.Model
-	err := t.checkRoom(ctx, 1)
+	err := t.checkRoom(1)
 	if err == nil {
 		m, err = eval.Open(ctx, t.env, t.run.Export)
 	}
@@ -79,7 +79,7 @@ func (t *training) watchForgetting(ctx context.Context, m *eval.Model) error {
 // openStart opens the model that the training began with. It is nil if that had no head for the task.
 func (t *training) openStart(ctx context.Context, m *eval.Model) (start *eval.Model, err error) {
 	if m.Whole {
-		if err := t.checkRoom(ctx, 2); err != nil {
+		if err := t.checkRoom(2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
 		}
 	}
@@ -140,7 +140,7 @@ func (t *training) addCurves(ctx context.Context, m *eval.Model, watches []*eval
 	if err != nil || len(states) == 0 {
 		return err
 	}
-	if err := t.checkRoom(ctx, 3); err != nil && m.Whole {
+	if err := t.checkRoom(3); err != nil && m.Whole {
 		return fmt.Errorf("with its base and an earlier state %w", err)
 	}
 	curves := make([][]run.Drift, len(watches))

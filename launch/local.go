@@ -10,6 +10,7 @@ import (
 
 	"carillon/cluster/client"
 	"carillon/cluster/node"
+	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore/open"
@@ -122,17 +123,19 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 // predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes compute
 // activations again, the flags say so.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
-	threads := cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
-	choice, err := backend.Choose(ctx, env.BackendOptions(threads))
+	j := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Threads: cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))}
+	choice, err := chooseBackend(ctx, env, j)
 	if err != nil {
 		return Prediction{}, nil, err
 	}
-	env.Note("backend: " + choice.Why)
-	machine, flags := LocalMemory(ctx, choice.Kind), choice.Flags()
-	fitted, err := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Kind: choice.Kind, Threads: threads}.Fit(ctx, machine)
+	j.Kind, j.DeviceMemory, flags = choice.Kind, choice.Memory, choice.Flags()
+	if j, err = j.OnBackend(); err != nil {
+		return Prediction{}, nil, err
+	}
+	fitted, err := j.Fit(hostmemory.Total())
 	prediction := fitted.Predict()
 	prediction.platform = choice.Platform()
-	env.Note(prediction.String() + prediction.unchecked(machine))
+	env.Note(prediction.String())
 	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
 		env.Note("this machine has too little memory to keep all activations for the gradient: nodes compute them again, which is slower and gives the same result")
 		flags = append(flags, "--"+node.RecomputeFlag)

@@ -3,9 +3,7 @@ package launch
 import (
 	"fmt"
 	"math/bits"
-	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
 	"carillon/allreduce"
@@ -51,6 +49,9 @@ const (
 	coordinatorBytes = 60 << 20
 )
 
+// workspaceBytes is what cuBLAS needs on the device, with a margin for a batch and other small inputs.
+const workspaceBytes = 36 << 20
+
 // fragmentation is the ratio of the memory that XLA allocates to the most that is in use
 // at once. The rest is gaps, and copies in another layout.
 const fragmentation = 1.15
@@ -60,17 +61,53 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	s, m, flat := j.Spec, j.Base.Memory, 4*int64(j.Base.TrainableSize)
 	lanes := (s.Lanes + nodes - 1) / nodes
 	const smaller = "method lora, or a smaller base_model"
+	onHost, onDevice := j.gradientBytes(int64(lanes))
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
-		{Name: "frozen base weights", Device: m.Frozen, Hint: "a smaller base_model"},
-		{Name: "trained weights", Host: flat, Device: j.deviceWeights(flat), Hint: smaller},
+		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
+		{Name: "trained weights", Host: flat, Device: j.deviceWeights(), Hint: smaller},
 		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
-		{Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: int64(lanes) * m.Part, Hint: "fewer lanes with a larger micro_batch_size, or method lora"},
+		{Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice, Hint: "fewer lanes with a larger micro_batch_size, or method lora"},
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
 		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(lanes), Hint: j.activationsHint()},
 	}
+	if backend.IsDevice(j.Kind) {
+		n = append(n, MemoryItem{Name: "offloaded from the device", Host: j.offloaded(n.Device()), Hint: j.activationsHint() + ", or " + j.frozenHint()})
+	}
 	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host))})
+}
+
+func (j MemoryPlan) frozenHint() string {
+	if j.Spec.LoadIn4Bit || j.Spec.Method == "full" {
+		return "a smaller base_model"
+	}
+	return "load_in_4bit: true, or a smaller base_model"
+}
+
+// gradientBytes is the memory of the gradients that wait for the agreed exponents. A device that rounds them itself has
+// them in its precision, and the host one lane at most. Tied gradients wait on the device from part to part.
+func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
+	m := j.Base.Memory
+	if m.Parts > 1 && backend.IsDevice(j.Kind) {
+		device = (lanes - 1) * m.Tied // the running lane's are among its activations
+	}
+	switch {
+	case !m.Rounds:
+		return lanes * m.Part, device
+	case j.Spec.BF16:
+		return m.Part, device + lanes*m.Part/2
+	}
+	return m.Part, device + lanes*m.Part
+}
+
+// offloaded is how much waits on the host, if a node would like so many bytes on its device. The device also needs
+// room to stream it.
+func (j MemoryPlan) offloaded(wanted int64) int64 {
+	if j.DeviceMemory == 0 || wanted <= j.DeviceMemory {
+		return 0
+	}
+	return min(wanted, wanted-j.DeviceMemory+j.Base.Memory.Least)
 }
 
 // programBytes is the memory of a node without its model.
@@ -83,11 +120,11 @@ func (j MemoryPlan) programBytes() int64 {
 
 // deviceWeights is the memory of the device's copy of the trained weights. XLA on the CPU computes
 // with the host's.
-func (j MemoryPlan) deviceWeights(flat int64) int64 {
+func (j MemoryPlan) deviceWeights() int64 {
 	if j.Kind == backend.CPU {
 		return 0
 	}
-	return flat
+	return j.Base.Memory.Trained
 }
 
 // activationBytes is the memory of activations: of the lanes that run at the same time and, if the gradient is
@@ -100,8 +137,11 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	if m.Parts > 1 {
 		others = (int64(lanes) - running) * m.Kept
 	}
-	if j.Kind == backend.Go {
+	switch {
+	case j.Kind == backend.Go:
 		return m.Unfused + others
+	case backend.IsDevice(j.Kind): // as its compiler counts; gaps only make more wait on the host
+		return m.Activations + others + workspaceBytes
 	}
 	return int64(fragmentation * float64(running*m.Activations+others))
 }
@@ -143,6 +183,7 @@ type MemoryPlan struct {
 	Coordinators int
 	Drills       []job.Drill
 	Kind         string // of backend
+	DeviceMemory int64  // the bytes of its device that each node may use; 0: not known
 	Threads      int    // of each node on the CPU: as many lanes run at the same time; 0 means 1
 }
 
@@ -152,26 +193,33 @@ type Prediction struct {
 	Coordinators   int
 	NodesLeft      int        // after two are lost
 	SeparateDevice bool       // the compute device has its own memory
+	DeviceMemory   int64      // see MemoryPlan
+	DeviceLeast    int64      // what a node needs on its device if all else is offloaded
 	Node           NodeMemory // of each node
 	Lost           NodeMemory // of each remaining node, after two are lost
 
 	platform string // of the chosen backend, if one was
 }
 
+// processes returns the number of nodes, with the joiners of drills.
+func (j MemoryPlan) processes() int {
+	n := max(1, j.Spec.Nodes)
+	for _, d := range j.Drills {
+		if d.Kind == job.DrillJoin {
+			n++
+		}
+	}
+	return n
+}
+
 // Predict predicts the job's memory from the plan alone.
 func (j MemoryPlan) Predict() Prediction {
 	nodes := max(1, j.Spec.Nodes)
 	left := max(1, nodes-2, min(j.Spec.MinNodes, nodes))
-	joiners := 0
-	for _, d := range j.Drills {
-		if d.Kind == job.DrillJoin {
-			joiners++
-		}
-	}
 	return Prediction{
-		Nodes: nodes + joiners, Coordinators: j.Coordinators, NodesLeft: left,
-		SeparateDevice: j.Kind == backend.CUDA || j.Kind == backend.TPU,
-		Node:           j.nodeMemory(nodes), Lost: j.nodeMemory(left),
+		Nodes: j.processes(), Coordinators: j.Coordinators, NodesLeft: left,
+		SeparateDevice: backend.IsDevice(j.Kind), DeviceMemory: j.DeviceMemory, DeviceLeast: j.Base.Memory.Least,
+		Node: j.nodeMemory(nodes), Lost: j.nodeMemory(left),
 	}
 }
 
@@ -182,14 +230,6 @@ func (p Prediction) Host() (all, lost int64) {
 	return int64(p.Nodes)*p.nodeHostBytes(p.Node) + others, int64(p.NodesLeft)*p.nodeHostBytes(p.Lost) + others
 }
 
-// Device is the same for the compute device's memory, or 0 if it has none of its own.
-func (p Prediction) Device() (all, lost int64) {
-	if !p.SeparateDevice {
-		return 0, 0
-	}
-	return int64(p.Nodes) * p.Node.Device(), int64(p.NodesLeft) * p.Lost.Device()
-}
-
 // nodeHostBytes is the machine's memory that one node needs.
 func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
 	if p.SeparateDevice {
@@ -198,45 +238,10 @@ func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
 	return n.Host() + n.Device()
 }
 
-// String sums up the prediction in one line.
-func (p Prediction) String() string {
-	all, _ := p.Host()
-	line := "memory: about " + formatBytes(all)
-	if p.Nodes > 1 {
-		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
+// OnBackend returns j with the memory of its kind of backend, and an error if that cannot train the job.
+func (j MemoryPlan) OnBackend() (_ MemoryPlan, err error) {
+	if backend.IsDevice(j.Kind) || j.Spec.BF16 {
+		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Spec)
 	}
-	if p.NodesLeft < p.Nodes {
-		line += fmt.Sprintf("; with two lost, %s each", formatBytes(p.nodeHostBytes(p.Lost)))
-	}
-	if d, _ := p.Device(); p.SeparateDevice {
-		line += fmt.Sprintf("; device memory: %s", formatBytes(d))
-	}
-	return line
+	return j, job.BadInput(err)
 }
-
-// Table lists a node's items, one per line: their size now, and after two nodes are lost.
-func (p Prediction) Table() string {
-	var b strings.Builder
-	p.row(&b, "memory of a node", "now", "two lost")
-	for i, item := range p.Node {
-		p.row(&b, item.Name, formatBytes(item.Host+item.Device), formatBytes(p.Lost[i].Host+p.Lost[i].Device))
-	}
-	all, lost := p.Host()
-	p.row(&b, "a node", formatBytes(p.nodeHostBytes(p.Node)), formatBytes(p.nodeHostBytes(p.Lost)))
-	p.row(&b, fmt.Sprintf("%s, %s", english.Plural(p.Nodes, "node", ""), english.Plural(p.Coordinators, "coordinator", "")), formatBytes(all), formatBytes(lost))
-	if p.SeparateDevice {
-		all, lost := p.Device()
-		p.row(&b, "device memory", formatBytes(all), formatBytes(lost))
-	}
-	return strings.TrimSuffix(b.String(), "\n")
-}
-
-func (p Prediction) row(b *strings.Builder, name, now, lost string) {
-	fmt.Fprintf(b, "%-38s %10s", name, now)
-	if p.NodesLeft < p.Nodes {
-		fmt.Fprintf(b, " %10s", lost)
-	}
-	b.WriteByte('\n')
-}
-
-func formatBytes(n int64) string { return humanize.Bytes(uint64(n)) }

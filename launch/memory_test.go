@@ -1,6 +1,7 @@
 package launch_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -20,7 +21,7 @@ const (
 func plan(trained int64) launch.MemoryPlan {
 	return launch.MemoryPlan{
 		Spec: job.Spec{Nodes: 3, MinNodes: 1, Lanes: 9, MicroBatchSize: 2, SequenceLen: 64, Compression: "q8", MaxSteps: 100, SaveSteps: 10, LengthBuckets: []int{64}},
-		Base: model.Facts{TrainableSize: int(trained * mb / 4), Memory: model.Memory{Frozen: (100 - trained) * mb, Activations: 100 * mb, Parts: 1, Part: trained * mb, Operations: 0}},
+		Base: model.Facts{TrainableSize: int(trained * mb / 4), Memory: model.Memory{Frozen: (100 - trained) * mb, Trained: trained * mb, Least: 50 * mb, Activations: 100 * mb, Parts: 1, Part: trained * mb, Operations: 0}},
 		Kind: backend.CPU, Coordinators: 3,
 	}
 }
@@ -77,10 +78,9 @@ func TestDeviceMemoryIsSeparate(t *testing.T) {
 	onCUDA := j.Predict()
 	cpu, _ := onCPU.Host()
 	cuda, _ := onCUDA.Host()
-	device, lost := onCUDA.Device()
-	const weights = 3 * 100 * mb // the CPU computes with the host's
-	if cpu-cuda != device-weights || device/mb != 644 || lost/mb != 214 {
-		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 644 (214)", cpu/mb, cuda/mb, device/mb, lost/mb)
+	device, lost := 3*onCUDA.Node.Device(), onCUDA.Lost.Device()
+	if cpu-cuda != 3*onCPU.Node.Device() || device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
+		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 708 (236)", cpu/mb, cuda/mb, device/mb, lost/mb)
 	}
 	j.Kind = backend.Go
 	j.Base.Memory.Unfused = 300 * mb
@@ -90,32 +90,32 @@ func TestDeviceMemoryIsSeparate(t *testing.T) {
 	if _, held := memoryItem(t, j.Predict().Node, "activations"); held != 300 {
 		t.Errorf("activations on the Go backend: %d MB, want 300", held)
 	}
-	if none, _ := onCPU.Device(); none != 0 {
-		t.Errorf("%d bytes of device memory with the CPU", none)
-	}
 }
 
 func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*launch.MemoryPlan)
-		have   launch.MachineMemory
+		have   int64
 		want   []string // nil: it fits
 	}{
-		"large enough":      {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 16 * gb}, nil},
-		"memory is unknown": {func(*launch.MemoryPlan) {}, launch.MachineMemory{}, nil},
-		"two nodes fit":     {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 6 * gb}, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"}},
-		"no number fits":    {func(*launch.MemoryPlan) {}, launch.MachineMemory{Host: 2 * gb}, []string{"copies for checkpoints", "method lora"}},
-		"many lanes": {func(p *launch.MemoryPlan) { p.Spec.Lanes = 900 }, launch.MachineMemory{Host: 20 * gb},
+		"large enough":      {func(*launch.MemoryPlan) {}, 16 * gb, nil},
+		"memory is unknown": {func(*launch.MemoryPlan) {}, 0, nil},
+		"two nodes fit":     {func(*launch.MemoryPlan) {}, 6 * gb, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"}},
+		"no number fits":    {func(*launch.MemoryPlan) {}, 2 * gb, []string{"copies for checkpoints", "method lora"}},
+		"many lanes": {func(p *launch.MemoryPlan) { p.Spec.Lanes = 900 }, 20 * gb,
 			[]string{"gradients of 300 lanes", "fewer lanes with a larger micro_batch_size"}},
-		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, launch.MachineMemory{Host: 20 * gb},
+		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, 20 * gb,
 			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
-		"long rows, checkpointed": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, launch.MachineMemory{Host: 20 * gb},
+		"long rows, checkpointed": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, 20 * gb,
 			[]string{"use a smaller micro_batch_size or sequence_len"}},
-		"a large base": {func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, launch.MachineMemory{Host: 20 * gb}, []string{"frozen base weights", "a smaller base_model"}},
-		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.Spec.Nodes = backend.CUDA, 1 }, launch.MachineMemory{Host: 20 * gb, Device: 200 * mb},
-			[]string{"225 MB of the device's memory, which has 210 MB", "activations"}},
-		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, launch.MachineMemory{Host: 20 * gb}, nil},
-		"a tiny machine":           {func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, launch.MachineMemory{Host: 100 * mb}, []string{"program", "use a larger machine"}},
+		"a large base":   {func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, 20 * gb, []string{"frozen base weights", "a smaller base_model"}},
+		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 60*mb }, 20 * gb, nil},
+		"a device for no block": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 40*mb }, 20 * gb,
+			[]string{"52 MB of the device's memory, which has 42 MB", "smaller micro_batch_size"}},
+		"no room for offloading": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory, p.Base.Memory.Frozen = backend.CUDA, 16*gb, 40*gb }, 20 * gb,
+			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"}},
+		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, 20 * gb, nil},
+		"a tiny machine":           {func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, 100 * mb, []string{"program", "use a larger machine"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := plan(100)
@@ -145,10 +145,10 @@ func TestTableHasALineForEachItem(t *testing.T) {
 	j := plan(100)
 	j.Spec.Nodes, j.Kind = 1, backend.CUDA
 	p = j.Predict()
-	if table := p.Table(); strings.Contains(table, "two lost") || !strings.Contains(table, "device memory") {
+	if table := p.Table(); strings.Contains(table, "two lost") || !regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
 		t.Errorf("table of one node with a device:\n%s", table)
 	}
-	if line := p.String(); strings.Contains(line, "lost") || !strings.Contains(line, "device memory: 225 MB") {
+	if line := p.String(); strings.Contains(line, "lost") || !strings.Contains(line, "on the device 248 MB") {
 		t.Errorf("line: %s", line)
 	}
 }

@@ -21,7 +21,7 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := job.Spec{BaseModel: base, Method: "full", Lanes: 1, MicroBatchSize: 512, SequenceLen: 64, Nodes: 1}
-	facts, err := model.Inspect(t.Context(), spec)
+	facts, err := model.Inspect(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		"far too large": {backend.CPU, 1 << 20, false, true},
 	} {
 		plan.Kind = tt.kind
-		got, err := plan.Fit(t.Context(), launch.MachineMemory{Host: tt.have})
+		got, err := plan.Fit(tt.have)
 		var tooLarge *launch.TooLargeError
 		if got.Spec.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
 			t.Errorf("%s: computed again: %v, %v", name, got.Spec.GradientCheckpointing, err)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"carillon/eval"
+	"carillon/internal/hostmemory"
 	"carillon/model"
-	"carillon/model/backend"
 	"carillon/run"
 )
 
@@ -33,7 +33,7 @@ func noProbes(why error) run.Warning {
 }
 
 func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) error {
-	if err := checkFits(ctx, model.ParametersIn(dir)+model.ParametersIn(base)); err != nil {
+	if err := checkFits(4 * int64(model.ParametersIn(dir)+model.ParametersIn(base))); err != nil {
 		return err
 	}
 	env.Progress("computing the probes", 0, 0)
@@ -53,9 +53,9 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	return m.WriteReference(ctx, probes)
 }
 
-// checkFits returns an error if this machine has too little memory to run a model with so many parameters.
-func checkFits(ctx context.Context, parameters int) error {
-	if need, have := 4*int64(parameters), LocalMemory(ctx, backend.CPU).Host; have > 0 && need > have*2/3 {
+// checkFits returns an error if this machine has too little memory to run a model of so many bytes.
+func checkFits(need int64) error {
+	if have := hostmemory.Total(); have > 0 && need > have*2/3 {
 		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
 	}
 	return nil
@@ -71,7 +71,7 @@ func (t *training) ensureReference(ctx context.Context) error {
 	if t.probed {
 		return nil
 	}
-	err := t.checkRoom(ctx, 1)
+	err := t.checkRoom(1)
 	if err == nil {
 		err = openAndProbe(ctx, t.env, t.run.Export, "", Probes{File: t.spec.Probes})
 	}

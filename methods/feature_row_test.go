@@ -23,7 +23,7 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 	}
 	f.task, f.labels = job.SeqCls, classes
 	data, dir := f.examples(t, m.Config().Vocab), t.TempDir()
-	base, err := model.Inspect(t.Context(), spec.WithMethod(job.Spec{}))
+	base, err := model.Inspect(spec.WithMethod(job.Spec{}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {
 		s := startTask(t, m, lora, task{name: job.CausalLM, recompute: again})
-		if err := s.Upload(s.fingerprintWeights(key)); err != nil {
+		if err := s.Upload(disturbed(s, key)); err != nil {
 			t.Fatal(err)
 		}
 		grads[i] = make([]float32, s.Size())

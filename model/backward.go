@@ -74,27 +74,47 @@ func (b *Backward) runForward() (err error) {
 // the part. Pieces lie in the engine's memory, so add may not keep them. Next returns the loss of the
 // batch, summed over its labelled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
-	loss, err = b.next(add)
+	from := b.session.parts[b.parts-1].from
+	return b.nextOfAll(b.session.toHost(func(at int, piece []float32) { add(at-from, piece) }))
+}
+
+// nextOfAll gives the gradients of the next part to take: the task's, then those of the loss terms.
+func (b *Backward) nextOfAll(take taker) (loss float32, err error) {
+	loss, err = b.next(take)
 	for i := 0; err == nil && i < len(b.terms); i++ {
-		_, err = b.terms[i].next(add)
+		_, err = b.terms[i].next(take)
 	}
 	return loss, err
 }
 
-// next is Next without the loss terms.
-func (b *Backward) next(add adder) (loss float32, err error) {
+// next is nextOfAll without the loss terms.
+func (b *Backward) next(take taker) (loss float32, err error) {
 	defer backend.Computing()()
 	b.parts--
-	p := b.session.parts[b.parts]
-	inPart := func(at int, piece []float32) { add(at-p.from, piece) }
 	if b.parts == len(b.session.parts)-1 {
-		err = b.last(b.dy, inPart)
+		b.prefetchNext()
+		err = b.last(b.dy, take)
 	}
-	for err == nil && b.visits > 0 && !before(b.visited[b.visits-1].unit, p.unit) {
+	for err == nil && b.hasNext() {
 		b.visits--
-		err = b.unit(b.visited[b.visits], inPart)
+		b.prefetchNext()
+		err = b.unit(b.visited[b.visits], take)
 	}
 	return b.loss, err
+}
+
+// hasNext reports whether another unit belongs to the current part.
+func (b *Backward) hasNext() bool {
+	return b.visits > 0 && !before(b.visited[b.visits-1].unit, b.session.parts[b.parts].unit)
+}
+
+// prefetchNext prefetches what the next unit needs. Between two parts other lanes run, so only the weights then.
+func (b *Backward) prefetchNext() {
+	if b.hasNext() {
+		b.prefetch(b.visited[b.visits-1].unit, b.visited[b.visits-1].saved()...)
+	} else if b.visits > 0 && b.parts > 0 {
+		b.prefetch(b.visited[b.visits-1].unit)
+	}
 }
 
 // Close frees the memory of the pass.
@@ -105,10 +125,10 @@ func (b *Backward) Close() error {
 
 // last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the
 // gradients.
-func (b *Backward) last(x []compute.Buffer, add adder) error {
+func (b *Backward) last(x []compute.Buffer, take taker) error {
 	u := b.session.lastUnit(b.key.kind)
 	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.wanted(u, len(x))}
-	sums, err := b.zeros(b.session.sumShapes(key, shapesOf(x)))
+	sums, err := b.zeros(b.session.sumShapes(key, backend.ShapesOf(x)))
 	if err != nil {
 		return err
 	}
@@ -126,14 +146,14 @@ func (b *Backward) last(x []compute.Buffer, add adder) error {
 		return err
 	}
 	b.dy = sums[:key.wanted]
-	return b.fetch(u, p, sums[key.wanted:], add)
+	return errors.Join(b.drop(x...), b.fetch(u, p, sums[key.wanted:], take))
 }
 
 // unit computes a unit's input gradient from its output gradient. An input that the blocks of
 // a stack share has one gradient, which accumulates over the blocks.
-func (b *Backward) unit(v visit, add adder) error {
+func (b *Backward) unit(v visit, take taker) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.wanted(v.unit, len(v.in))}
-	missing, err := b.zeros(shapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
+	missing, err := b.zeros(backend.ShapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
 	if err != nil {
 		return err
 	}
@@ -143,7 +163,7 @@ func (b *Backward) unit(v visit, add adder) error {
 		return err
 	}
 	b.dy = all[:key.wanted]
-	return errors.Join(b.drop(append(dy, v.kept...)...), b.fetch(v.unit, p, all[key.wanted:], add))
+	return errors.Join(b.drop(append(dy, v.saved()...)...), b.fetch(v.unit, p, all[key.wanted:], take))
 }
 
 // wanted returns how many of a unit's n inputs need a gradient. A block always returns
@@ -158,18 +178,21 @@ func (s *Session) wanted(u nn.Unit, n int) int {
 	return n
 }
 
-// fetch gives add the gradients of the packs that a unit reads. A shared pack's gradients wait for its last use in
+// fetch gives take the gradients of the packs that a unit reads. A shared pack's gradients wait for its last use in
 // the backward pass, because it belongs to that unit's part.
-func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, add adder) (err error) {
+func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take taker) (err error) {
 	for k, i := range p.packs {
-		n := p.packOutputs[k]
-		b.pending[i], outputs = append(b.pending[i], outputs[:n]), outputs[n:]
-		if pack := b.session.packs[i]; pack.last(u) {
-			for _, g := range b.pending[i] {
-				err = errors.Join(err, g.addTo(add, pack, b.session.model.compute.HasSharedBuffers()), b.drop(g...))
-			}
-			delete(b.pending, i)
+		var g packGradient
+		g, outputs = outputs[:p.packOutputs[k]], outputs[p.packOutputs[k]:]
+		pack := b.session.packs[i]
+		if b.pending[i] = append(b.pending[i], g); !pack.last(u) {
+			b.park(g...)
+			continue
 		}
+		for _, g := range b.pending[i] {
+			err = errors.Join(err, take(pack, b.take(g)))
+		}
+		delete(b.pending, i)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
@@ -14,7 +15,7 @@ type baseValues struct{ model *Model }
 // Vocab returns the number of tokens.
 func (b baseValues) Vocab() int { return b.model.config.Vocab }
 
-// Weight returns the values of a parameter.
+// Weight returns the values of a parameter; of a quantized one, those that the model computes with.
 func (b baseValues) Weight(name string) (data []float32, err error) {
 	i := slices.IndexFunc(b.model.params, func(d nn.Decl) bool { return d.Name == name })
 	if i < 0 {
@@ -22,7 +23,9 @@ func (b baseValues) Weight(name string) (data []float32, err error) {
 	}
 	d := b.model.params[i]
 	data = make([]float32, d.Size())
-	return data, b.model.read([]nn.Decl{d}, func(r reader) error { return r.value(d, data) })
+	err = b.model.read([]nn.Decl{d}, func(r reader) error { return r.value(d, data) })
+	b.model.formatOf(d, false).Round(data)
+	return data, err
 }
 
 // Tokens returns the ids of a text by the tokenizer in the model's directory; special
@@ -56,7 +59,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 			return err
 		}
 		slots := slices.Concat(r.cache...)
-		for i, shape := range shapesOf(slots) {
+		for i, shape := range backend.ShapesOf(slots) {
 			x, err := floats(slots[i]) // [1, H, T, hd]
 			if err != nil {
 				return err

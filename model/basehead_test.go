@@ -49,16 +49,16 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: job.Seq2SeqLM}, "is not used"},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
-		if f, err := Inspect(t.Context(), tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
+		if f, err := Inspect(tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
 			t.Errorf("%s: %q, new pooler %v, %v; want %q", tt.class, f.HeadNote, f.NewPooler, err, tt.note)
 		}
 	}
 	spec := job.Spec{Method: "full", BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)}
-	if _, err := Inspect(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
+	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
 		t.Errorf("as it is: %v", err)
 	}
 	spec.BaseModel, spec.TaskType = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2), job.CausalLM
-	if _, err := Inspect(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
+	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
 		t.Errorf("a tensor outside the head: %v", err)
 	}
 }
@@ -85,7 +85,7 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		if tt.labels == "" {
 			spec.TaskType = job.Regression
 		}
-		f, err := Inspect(t.Context(), spec)
+		f, err := Inspect(spec)
 		if err != nil || !strings.Contains(f.HeadNote, tt.note) {
 			t.Fatalf("%q: %q, %v; want %q", tt.labels, f.HeadNote, err, tt.note)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/job"
+	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
 
@@ -29,7 +30,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			if err := s.Upload(s.fingerprintWeights(job.RandomKey{5, 6})); err != nil {
+			if err := s.Upload(disturbed(s, job.RandomKey{5, 6})); err != nil {
 				t.Fatal(err)
 			}
 			checkSteps(t, s, [][]int32{{9, 8, 7}, {100, 3, 50, 61, 72, 83, 94, 105, 16, 27, 38}})
@@ -42,7 +43,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
 	batch := s.newTextBatch(prompts, len(prompts), len(prompts[1]), GenerationConfig{MaxNewTokens: 9, Decoding: Decoding{NumBeams: 2}})
 	defer func() {
-		if err := free(slices.Concat(append(batch.cache, batch.mask)...)); err != nil {
+		if err := backend.Free(slices.Concat(append(batch.cache, batch.mask)...)...); err != nil {
 			t.Error(err)
 		}
 	}()

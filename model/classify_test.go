@@ -34,7 +34,7 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 		if want := []int{2, 32}; !slices.Equal(p.Shape, want) || !p.Decay || math.Abs(rms(heads[p.Name])-0.02) > 0.004 {
 			t.Errorf("%s: %+v with root mean square %v, want %v and 0.02", method, p, rms(heads[p.Name]), want)
 		}
-		facts, err := Inspect(t.Context(), spec)
+		facts, err := Inspect(spec)
 		if err != nil || !slices.EqualFunc(facts.Trainables, s.Params(), func(a, b Param) bool { return a.Name == b.Name && a.Offset == b.Offset }) {
 			t.Errorf("%s: Inspect finds %d trainable tensors (%v), the session %d", method, len(facts.Trainables), err, len(s.Params()))
 		}
@@ -141,7 +141,7 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 		{"gpt2", job.Spec{TaskType: job.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", "testdata/"+tt.dir
-		_, err := Inspect(t.Context(), tt.spec)
+		_, err := Inspect(tt.spec)
 		if (err == nil) != (tt.want == nil) {
 			t.Errorf("%s, %+v: error %v", tt.dir, tt.spec, err)
 		}

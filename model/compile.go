@@ -7,6 +7,7 @@ import (
 	"github.com/gomlx/compute"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
@@ -82,7 +83,7 @@ func (s *Session) firstLike(set *programSet, key unitKey, p *program) int {
 func (s *Session) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
 	g, p := NewGraph(s.model.compute, "unit"), &program{}
 	err := try(func() error {
-		shapes := values[shapeOf]{shapesOf(v.in), shapesOf(v.cache), shapesOf(v.kept), shapesOf(v.dy)}
+		shapes := values[shapeOf]{backend.ShapesOf(v.in), backend.ShapesOf(v.cache), backend.ShapesOf(v.kept), backend.ShapesOf(v.dy)}
 		if err := g.Compile(s.build(g, key, shapes, p)...); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 
 	"carillon/nn"
@@ -18,7 +19,7 @@ func (m *Model) outline(method nn.Method, t task) (outline, error) {
 	if err := m.checkTrainable(o.decls); err != nil {
 		return o, err
 	}
-	return o, m.checkHead(t, o.decls)
+	return o, cmp.Or(m.checkHead(t, o.decls), m.checkDevice(t, o))
 }
 
 // checkTrainable refuses a method that trains far more than the model has. An adapter from a

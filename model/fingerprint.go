@@ -21,10 +21,9 @@ import (
 // at the same time. Afterwards the trainable parameters have their Initial values again.
 func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, workers int) (sum [sha256.Size]byte, err error) {
 	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
-	if s.flat == nil {
-		err = s.Upload(s.fingerprintWeights(key))
-	} else if err = s.Reset(); err == nil { // no copy: they may fill half of the memory
+	if err = s.Reset(); err == nil { // no copy: they may fill half of the memory
 		disturb(s.flat, key)
+		err = s.Upload(s.flat)
 	}
 	if err != nil {
 		return sum, err
@@ -54,13 +53,6 @@ func (s *Session) hashGradient(in Input, dropout job.RandomKey) ([]byte, error) 
 	}
 	writeFloats(h, []float32{b.loss})
 	return h.Sum(nil), errors.Join(err, b.Close())
-}
-
-// fingerprintWeights returns the initial trainable parameters, disturbed.
-func (s *Session) fingerprintWeights(key job.RandomKey) []float32 {
-	flat := s.Initial()
-	disturb(flat, key)
-	return flat
 }
 
 // disturb adds small numbers, so that no product in the gradient has a factor 0.

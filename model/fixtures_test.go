@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/nn"
@@ -187,4 +188,11 @@ func furthest(a, b []float32) float64 {
 		m = max(m, d)
 	}
 	return m
+}
+
+// disturbed returns the initial trainable parameters with small numbers added, so that no gradient is zero.
+func disturbed(s *Session, key job.RandomKey) []float32 {
+	flat := s.Initial()
+	disturb(flat, key)
+	return flat
 }

@@ -38,7 +38,7 @@ func (s *Session) Loss(in Input) (loss float32, err error) {
 		return 0, err
 	}
 	defer backend.Computing()()
-	err = b.last(b.dy, func(int, []float32) {})
+	err = b.last(b.dy, discard)
 	return b.loss, errors.Join(err, b.Close())
 }
 
@@ -171,7 +171,7 @@ func (s *Session) HeadGradient(states []float32, labels []int32, grad []float32)
 	b := Backward{pass: r, pending: map[int][]packGradient{}}
 	if err == nil {
 		clear(grad)
-		err = b.last(nil, addInto(grad))
+		err = b.last(nil, s.toHost(addInto(grad)))
 	}
 	return b.loss, errors.Join(err, r.close())
 }

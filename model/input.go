@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -60,7 +61,7 @@ func (s *Session) checkInput(in Input) error {
 	if len(in.Tokens) != n || len(in.Mask) != n || in.Labels != nil && len(in.Labels) != n {
 		return fmt.Errorf("a batch of %d x %d has %d tokens, %d mask entries and %d labels", in.Rows, in.Len, len(in.Tokens), len(in.Mask), len(in.Labels))
 	}
-	if err := checkIDs(in.Tokens, in.Len, vocab); err != nil {
+	if err := cmp.Or(checkIDs(in.Tokens, in.Len, vocab), s.task.checkPadding(in)); err != nil {
 		return err
 	}
 	switch {

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
+	"carillon/model/precision"
 )
 
 // Facts describe a base model and a method; no program runs to find them.
@@ -22,8 +22,10 @@ type Facts struct {
 	Trainables    []Param           // trained by the method, in flat order
 	TrainableSize int               // elements of Trainables
 	Total         int               // elements of all parameters, trained or not, with those that method and head add
+	TotalBytes    int64             // their size without bf16, as in an evaluation
 	VirtualTokens int               // positions of the context that the method takes
 	Memory        Memory            // needed for a gradient
+	CouldFlash    bool              // nothing in the model or the recipe stands against flash attention
 	HeadNote      string            // for people: what becomes of the base model's head; "" if it has none, or a language model's
 	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
 }
@@ -107,31 +109,48 @@ func HeadHasBias(dir string) bool {
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the
 // tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
 // sessions do.
-func Inspect(ctx context.Context, spec job.Spec) (f Facts, err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("base model %s: %w", hub.Portable(spec.BaseModel), err)
-		}
-	}()
-	// The Go backend is always available. It only builds graphs here.
-	be, err := backend.Open(ctx, backend.Options{Name: backend.Go})
+func Inspect(spec job.Spec) (Facts, error) {
+	f, err := inspect(spec, "")
+	if err == nil {
+		f.Hash, err = HashDir(spec.BaseModel, OptionsOf(spec))
+	}
+	if err != nil {
+		return f, fmt.Errorf("base model %s: %w", hub.Portable(spec.BaseModel), err)
+	}
+	return f, nil
+}
+
+// MemoryOn returns Facts.Memory for a kind of backend, and an error if that cannot train the spec.
+func MemoryOn(kind string, spec job.Spec) (Memory, error) {
+	f, err := inspect(spec, kind)
+	return f.Memory, err
+}
+
+// inspect is Inspect without the hash, for a kind of backend or, with "", any.
+func inspect(spec job.Spec, kind string) (f Facts, err error) {
+	m, err := openForGraphs(spec.BaseModel, OptionsOf(spec))
 	if err != nil {
 		return f, err
 	}
-	defer be.Close()
-	opts := OptionsOf(spec)
-	m, err := open(be.Compute(), spec.BaseModel, opts)
-	if err != nil {
-		return f, err
-	}
-	f.Config = m.config
+	defer m.compute.Finalize()
+	f.Config, m.backendKind = m.config, kind
 	if spec.Method != "" {
-		if err := f.declare(m, spec); err != nil {
-			return f, err
-		}
+		err = f.declare(m, spec)
 	}
-	f.Hash, err = HashDir(spec.BaseModel, opts)
 	return f, err
+}
+
+// openForGraphs opens a model that builds graphs and runs none. The caller finalizes its compute.
+func openForGraphs(dir string, opts Options) (*Model, error) {
+	be, err := backend.ForGraphs()
+	if err != nil {
+		return nil, err
+	}
+	m, err := open(be, dir, opts)
+	if err != nil {
+		be.Finalize()
+	}
+	return m, err
 }
 
 // declare finds the parameters that a spec's method trains, and the memory that this
@@ -151,13 +170,14 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 		return err
 	}
 	f.HeadNote, f.NewPooler = task.headNote(m.arch, job.MethodNamed(spec.Method)), m.lacksPooler(o.decls)
+	f.CouldFlash = o.params.FlashObstacle() == ""
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(spec); err != nil {
 		return err
 	}
 	f.Trainables, f.TrainableSize = s.params, s.size
 	for _, d := range o.decls {
-		f.Total += d.Size()
+		f.Total, f.TotalBytes = f.Total+d.Size(), f.TotalBytes+precision.Bytes(m.formatOf(d, false), d.Shape)
 	}
 	f.Memory, err = s.GradientMemory(spec)
 	return err

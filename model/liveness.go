@@ -17,9 +17,17 @@ type liveness struct {
 	given map[*Node]bool // outputs, which are not counted
 }
 
-// newLiveness prepares the nodes of a graph, in creation order. Without
-// fusing, every computed result is stored in memory.
-func newLiveness(all, outputs []*Node, fusing bool) *liveness {
+// fusion says which elementwise results a compiler stores in memory.
+type fusion int
+
+const (
+	unfused fusion = iota // all
+	asOnCPU               // those that a product reads, or a reduction beside other readers
+	asOnGPU               // those that a product reads
+)
+
+// newLiveness prepares the nodes of a graph, in creation order.
+func newLiveness(all, outputs []*Node, fusing fusion) *liveness {
 	l := &liveness{at: map[*Node]int{}, given: map[*Node]bool{}}
 	needed := map[*Node]bool{}
 	var need func(n *Node)
@@ -47,12 +55,12 @@ func newLiveness(all, outputs []*Node, fusing bool) *liveness {
 }
 
 // keep marks the nodes whose results are stored in memory.
-func (l *liveness) keep(fusing bool) {
+func (l *liveness) keep(fusing fusion) {
 	readers, summed := make([]int, len(l.nodes)), make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
 	for i, n := range l.nodes {
 		k := fateOf(n)
-		l.kept[i] = l.kept[i] || k == stored || k == summing || l.given[n] || k == fused && !fusing
+		l.kept[i] = l.kept[i] || k == stored || k == summing || l.given[n] || k == fused && fusing == unfused
 		if k == alias {
 			continue
 		}
@@ -66,7 +74,7 @@ func (l *liveness) keep(fusing bool) {
 		}
 	}
 	for i, n := range l.nodes {
-		if summed[i] && readers[i] > 1 && fateOf(n) == fused {
+		if fusing == asOnCPU && summed[i] && readers[i] > 1 && fateOf(n) == fused {
 			l.kept[i] = true
 		}
 	}
@@ -102,7 +110,7 @@ func (l *liveness) peak() (maxBytes int64) {
 	var now int64
 	for i, n := range l.nodes {
 		if l.kept[i] && !l.given[n] {
-			size := int64(n.Shape().ByteSize())
+			size := resultBytes(n)
 			now += size
 			freed[max(i, l.last[i])] += size
 		}
@@ -110,6 +118,17 @@ func (l *liveness) peak() (maxBytes int64) {
 		now -= freed[i]
 	}
 	return maxBytes
+}
+
+// resultBytes returns the size of a node's results. Those of flash attention are as large as the queries.
+func resultBytes(n *Node) int64 {
+	switch n.Type() {
+	case NodeTypeFusedScaledDotProductAttention:
+		return resultBytes(n.Inputs()[0])
+	case NodeTypeFusedScaledDotProductAttentionVJP:
+		return 3 * resultBytes(n.Inputs()[0])
+	}
+	return int64(n.Shape().ByteSize())
 }
 
 // fate says how an operation's result is computed and stored.
@@ -131,7 +150,8 @@ func fateOf(n *Node) fate {
 		return given
 	case NodeTypeReduceSum, NodeTypeReduceMax, NodeTypeReduceMin, NodeTypeReduceProduct:
 		return summing
-	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax, NodeTypeCumSum:
+	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax, NodeTypeCumSum,
+		NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
 		return stored
 	}
 	return fused
@@ -146,10 +166,11 @@ func source(n *Node) *Node {
 }
 
 // ofParameter reports whether a node is a transposed or reshaped parameter, which matrix
-// products read in place.
+// products read in place. It may have been converted to another type and back.
 func ofParameter(n *Node) bool {
-	for fateOf(n) == alias || n.Type() == NodeTypeTranspose {
+	dtype := n.DType()
+	for fateOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
 		n = n.Inputs()[0]
 	}
-	return fateOf(n) == given
+	return fateOf(n) == given && n.DType() == dtype
 }

@@ -8,21 +8,26 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/model/backend"
 	"carillon/nn"
 )
 
 // logitsLimit is the most logits that are computed at once for a language model's loss. With a large
 // vocabulary, the logits of all tokens would need more memory than everything else. So the last unit
-// then runs several times, on one range of tokens at a time. Tests change it.
-var logitsLimit = 1 << 25
+// then runs several times, on one range of tokens at a time. On a device each run reads the head's weights
+// again, so the parts are larger there. Tests change them.
+var logitsLimit, deviceLogitsLimit = 1 << 25, 1 << 28
 
 // lossParts returns how often a unit runs, and for how many tokens each time. x [B, T, d] goes into it.
 func (s *Session) lossParts(key programKey, u nn.Unit, x shapeOf) (parts, size int) {
 	if s.task.outputs > 0 || key.term > 0 || u != s.lastUnit(key.kind) || key.kind != gradients && key.kind != lossOnly {
 		return 1, 0
 	}
-	tokens := x.Dim(0) * x.Dim(1)
-	parts = 1 + (tokens*s.model.config.Vocab-1)/logitsLimit
+	tokens, limit := x.Dim(0)*x.Dim(1), logitsLimit
+	if backend.IsDevice(s.model.backendKind) {
+		limit = deviceLogitsLimit
+	}
+	parts = 1 + (tokens*s.model.config.Vocab-1)/limit
 	return parts, (tokens + parts - 1) / parts
 }
 
@@ -101,7 +106,7 @@ func (s *Session) sumShapes(key unitKey, in []shapeOf) (all []shapeOf) {
 func (r *pass) eachPart(x []compute.Buffer, run func() error) error {
 	parts := 1
 	if len(x) > 0 && !r.once {
-		parts, _ = r.session.lossParts(r.key, r.session.lastUnit(r.key.kind), shapesOf(x)[0])
+		parts, _ = r.session.lossParts(r.key, r.session.lastUnit(r.key.kind), backend.ShapesOf(x)[0])
 	}
 	defer func() { r.part = 0 }()
 	for r.part = range parts {

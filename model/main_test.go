@@ -10,15 +10,12 @@ import (
 	"carillon/model/backend"
 )
 
-// bf16Products counts the products of tests that try bf16 on the CPU, which a job cannot.
-var bf16Products int
-
 // TestMain fails if any test has compiled a product that is not ours, or a call of the C library.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the models are tiny and their graphs short-lived, so by default it runs very often
 	status := m.Run()
-	if found := backend.MachineDependent(); len(found) > bf16Products {
-		fmt.Printf("FAIL: %d operations in the tests' programs may give other bits on other processors, want 0: %q\n", len(found)-bf16Products, slices.Compact(found))
+	if found := backend.MachineDependent(); len(found) > 0 {
+		fmt.Printf("FAIL: %d operations in the tests' programs may give other bits on other processors, want 0: %q\n", len(found), slices.Compact(found))
 		status = 1
 	}
 	os.Exit(status)

@@ -2,23 +2,28 @@ package model
 
 import (
 	"cmp"
+	"slices"
 
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 
-// Memory is the device memory that a gradient takes, in bytes, beside the trainable
-// parameters and their gradient.
+// Memory is the device memory that a gradient takes, in bytes.
 type Memory struct {
 	Frozen      int64 // frozen parameters
+	Trained     int64 // the device's copy of the trainable parameters
 	Activations int64 // peak of the intermediate results
 	Kept        int64 // the part of Activations that stays until the backward pass
 	Parts       int   // number of gradient parts, which are computed one after the other
 	Part        int64 // size of the largest one
-	Unfused     int64 // the same on the Go backend, which fuses no operations
+	Tied        int64 // gradients of tied parameters, which a lane keeps from one part to another
+	Rounds      bool  // see Session.RoundsOnDevice
+	Least       int64 // the most that one program needs with its weights: a device's memory must hold that
+	Unfused     int64 // Activations on the Go backend, which fuses no operations
 	Operations  int   // nodes of the gradient's graph
 }
 
@@ -26,7 +31,11 @@ type Memory struct {
 // without compiling it. If the batch exceeds the model's context, Activations is 0:
 // another check reports that error.
 func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
-	m.Frozen, m.Parts = s.frozenBytes, len(s.parts)
+	m.Frozen, m.Parts, m.Rounds = s.frozenBytes, len(s.parts), s.RoundsOnDevice()
+	for _, p := range s.packs {
+		m.Trained += precision.Bytes(s.formatOf(p), p.shape.Dimensions)
+		m.Tied += int64(len(p.users)-1) * int64(p.shape.ByteSize())
+	}
 	for _, p := range s.parts {
 		m.Part = max(m.Part, 4*int64(p.to-p.from))
 	}
@@ -37,6 +46,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	return m, try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
+		m.addRounding()
 		return nil
 	})
 }
@@ -45,12 +55,30 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 // backward pass.
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
-	m.Activations = s.eachGradient(key, func(g *Graph, outputs []*Node) {
-		maxFused, maxUnfused = max(maxFused, newLiveness(g.Nodes(), outputs, true).peak()), max(maxUnfused, newLiveness(g.Nodes(), outputs, false).peak())
-		m.Operations = max(m.Operations, len(g.Nodes()))
+	m.Kept = s.eachGradient(key, func(g *Graph, outputs []*Node) {
+		fused, results := newLiveness(g.Nodes(), outputs, asOnCPU).peak(), bytesOf(outputs)
+		if backend.IsDevice(s.model.backendKind) { // on the host, the table has a line for the gradients
+			fused = newLiveness(g.Nodes(), outputs, asOnGPU).peak() + results
+		}
+		inputs := bytesOf(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
+		maxFused, maxUnfused = max(maxFused, fused), max(maxUnfused, newLiveness(g.Nodes(), outputs, unfused).peak())
+		m.Operations, m.Least = max(m.Operations, len(g.Nodes())), max(m.Least, inputs+fused)
 	})
-	m.Kept, m.Unfused = m.Activations, m.Activations+maxUnfused
-	m.Activations += maxFused
+	m.Activations, m.Unfused = m.Kept+maxFused, m.Kept+maxUnfused
+}
+
+// addRounding adds what Backward.Keep needs: a part's pieces in float32, and the vector that it makes of them.
+func (m *Memory) addRounding() {
+	if m.Rounds {
+		m.Activations, m.Least = max(m.Activations, m.Kept+m.Part+m.Tied), max(m.Least, 2*m.Part+m.Tied)
+	}
+}
+
+func bytesOf(all []*Node) (n int64) {
+	for _, x := range all {
+		n += resultBytes(x)
+	}
+	return n
 }
 
 // eachGradient builds the programs of a run without compiling them, and shows those for gradients.
@@ -63,8 +91,8 @@ func (s *Session) eachGradient(key programKey, look func(*Graph, []*Node)) (kept
 		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.wanted(u, len(in))}
 		if u != s.lastUnit(key.kind) {
 			v.kept, v.dy = keeps, append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
-		} else {
-			v.dy = s.sumShapes(back, in)
+		} else { // it runs forward and backward in one program
+			v.dy, outputs, keeps = s.sumShapes(back, in), nil, nil
 		}
 		if !before(u, s.lowest) {
 			s.dryRun(back, v, look)

@@ -38,7 +38,7 @@ func TestLivenessPeak(t *testing.T) {
 			defer g.Finalize()
 			x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8)), Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
 			outputs := tt.build(x, w)
-			fused, one := newLiveness(g.Nodes(), outputs, true).peak(), newLiveness(g.Nodes(), outputs, false).peak()
+			fused, one := newLiveness(g.Nodes(), outputs, asOnCPU).peak(), newLiveness(g.Nodes(), outputs, unfused).peak()
 			if fused != tt.want*byte4 || one != tt.one*byte4 {
 				t.Errorf("%d bytes, and %d one by one; want %d and %d", fused, one, tt.want*byte4, tt.one*byte4)
 			}
@@ -83,7 +83,7 @@ func memoryOf(t *testing.T, dir string, change func(*job.Spec)) Memory {
 	if change != nil {
 		change(&spec)
 	}
-	f, err := Inspect(t.Context(), spec)
+	f, err := Inspect(spec)
 	if err != nil {
 		t.Fatal(err)
 	}

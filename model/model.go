@@ -10,8 +10,8 @@
 // holds the trainable tensors in the order in which the model uses them, each in its file's
 // layout.
 //
-// Frozen parameters go to the device once. A step moves only the trainable parameters
-// there, and their gradient back. Programs are compiled for each batch shape, when the first
+// Frozen parameters go to the device once, as far as it has room (package offload). A step moves only the trainable
+// parameters there, and their gradient back. Programs are compiled for each batch shape, when the first
 // batch comes; Fingerprint does it beforehand.
 //
 // Generation keeps a KV cache on the device: one program reads the prompts, another reads
@@ -46,6 +46,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/backend/offload"
 	"carillon/nn"
 )
 
@@ -60,11 +61,15 @@ type Options struct {
 	// with mapped memory use it (XLA on the CPU does). With other engines, with "", and
 	// if the disk is full, each process has its own copy.
 	ShareDir string
+	// Bits quantizes the frozen weights of the blocks' linear layers: 8 or 4 (package precision), or 0 for not at all.
+	Bits int
+	// NoValues leaves all parameters without values, for a device that has only shapes. It needs ReinitWeights.
+	NoValues bool
 }
 
 // OptionsOf returns how a recipe loads its base model.
 func OptionsOf(spec job.Spec) Options {
-	return Options{ReinitWeights: spec.ReinitWeights, Seed: spec.Seed}
+	return Options{ReinitWeights: spec.ReinitWeights, Seed: spec.Seed, Bits: spec.BaseBits()}
 }
 
 // Config describes a model to other packages.
@@ -79,8 +84,10 @@ type Config struct {
 // Model is a base model. It is safe for concurrent use.
 type Model struct {
 	compute     compute.Backend
-	backendKind string
-	engine      *backend.Backend // owns compute; nil in some tests
+	backendKind string            // "" if the model only builds graphs for any backend
+	device      *offload.Device   // compute, if it has memory of its own; else nil
+	programs    *backend.Programs // those that are no unit's
+	engine      *backend.Backend  // owns compute; nil in some tests
 	config      Config
 	arch        architecture
 	options     Options
@@ -89,10 +96,10 @@ type Model struct {
 	dir         string
 	tensors     map[string]string // parameter -> tensor in dir's files; nil with ReinitWeights
 
-	mu       sync.Mutex                   // guards the fields below
-	buffers  map[bufferKey]compute.Buffer // frozen parameters on the device
-	shared   *sharedWeights               // the file that they are mapped from, or nil
-	shareErr error                        // why ShareDir could not be used
+	mu       sync.Mutex                     // guards the fields below
+	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device
+	shared   *sharedWeights                 // the file that they are mapped from, or nil
+	shareErr error                          // why ShareDir could not be used
 }
 
 // Load opens the Hugging Face directory dir: config.json and safetensors files. Each
@@ -105,7 +112,7 @@ func Load(be *backend.Backend, dir string, opts Options) (*Model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
-	m.backendKind, m.engine = be.Kind(), be
+	m.backendKind, m.engine, m.device = be.Kind(), be, be.Offload()
 	return m, nil
 }
 
@@ -115,7 +122,7 @@ func open(be compute.Backend, dir string, opts Options) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey]compute.Buffer{}}
+	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey][]compute.Buffer{}, programs: backend.NewPrograms(be)}
 	m.hash = sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) })
 	if m.config.Type, m.arch, err = parseConfig(data); err != nil {
 		return nil, configError(err)
@@ -142,6 +149,9 @@ func open(be compute.Backend, dir string, opts Options) (*Model, error) {
 // Config describes the model.
 func (m *Model) Config() Config { return m.config }
 
+// Bits returns Options.Bits.
+func (m *Model) Bits() int { return m.options.Bits }
+
 // Hash returns the base hash, see HashDir. The first call reads all files.
 func (m *Model) Hash() ([sha256.Size]byte, error) { return m.hash() }
 
@@ -150,7 +160,8 @@ func (m *Model) Hash() ([sha256.Size]byte, error) { return m.hash() }
 func (m *Model) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	err := free(slices.Collect(maps.Values(m.buffers)))
+	m.programs.Close()
+	err := backend.Free(slices.Concat(slices.Collect(maps.Values(m.buffers))...)...)
 	clear(m.buffers)
 	if m.shared != nil {
 		err = errors.Join(err, m.shared.memory.Unmap())

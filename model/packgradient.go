@@ -1,7 +1,10 @@
 package model
 
 import (
+	"errors"
 	"slices"
+
+	"carillon/model/backend"
 
 	"github.com/gomlx/compute"
 	. "github.com/gomlx/gomlx/core/graph"
@@ -23,6 +26,19 @@ func addInto(vector []float32) adder {
 // table [V, d] it is the gradient of the rows that were looked up [..., d], and then their ids, int32 [...],
 // like PyTorch's sparse gradient. A lane touches few of the table's rows.
 type packGradient []compute.Buffer
+
+// taker gets the gradients of packs, and frees them.
+type taker func(pack, packGradient) error
+
+// toHost returns the taker that gives all gradients to add.
+func (s *Session) toHost(add adder) taker {
+	return func(p pack, g packGradient) error {
+		return errors.Join(g.addTo(add, p, s.model.compute.HasSharedBuffers()), backend.Free(g...))
+	}
+}
+
+// discard is the taker that needs no gradient.
+func discard(_ pack, g packGradient) error { return backend.Free(g...) }
 
 // addTo gives the gradient to add; an id's rows in the order of the tokens. shared means that the
 // buffers' memory is the host's.
@@ -46,7 +62,7 @@ func (g packGradient) addTo(add adder, p pack, shared bool) error {
 // hostMemory returns the numbers in b; shared means that b's memory is the host's.
 func hostMemory[T float32 | int32](b compute.Buffer, shared bool) ([]T, error) {
 	if !shared {
-		in := make([]T, shapesOf([]compute.Buffer{b})[0].Size())
+		in := make([]T, backend.ShapesOf([]compute.Buffer{b})[0].Size())
 		return in, b.ToFlatData(in)
 	}
 	memory, err := b.Data()

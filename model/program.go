@@ -155,9 +155,12 @@ func (s *Session) sourceOf(g *Graph, trained map[string]*Node, p *program) func(
 		if n, ok := trained[d.Key]; ok {
 			return n
 		}
-		shape := frozenShape(d, s.task.bf16)
-		p.frozen = append(p.frozen, s.model.buffer(d.Name, shape.DType))
-		return ConvertDType(Parameter(g, fmt.Sprintf("frozen_%d", len(p.frozen)), shape), dtypes.Float32)
+		f, stored := s.model.formatOf(d, s.task.bf16), []*Node(nil)
+		for _, shape := range f.Shapes(d.Shape) {
+			stored = append(stored, Parameter(g, fmt.Sprintf("frozen_%d", g.NumParameters()), shape))
+		}
+		p.frozen = append(p.frozen, s.model.frozen(d, s.task.bf16)...)
+		return f.Decode(stored, d.Shape)
 	}
 }
 
@@ -167,6 +170,9 @@ func (t task) params(g *Graph, method nn.Method, source func(nn.Decl) *Node, dro
 	if t.bf16 {
 		p = p.UseBF16()
 	}
+	if t.flash {
+		p = p.UseFlashAttention()
+	}
 	return p
 }
 
@@ -175,9 +181,9 @@ func (s *Session) trainedNodes(g *Graph, u nn.Unit, p *program) map[string]*Node
 	trained := map[string]*Node{}
 	p.packs = s.packsOf(u)
 	for k, i := range p.packs {
-		pack := s.packs[i]
-		node := Parameter(g, fmt.Sprintf("pack_%d", k+1), pack.shape)
-		for k, n := range pack.split(node, s.decls) {
+		pack, f, dims := s.packs[i], s.formatOf(s.packs[i]), s.packs[i].shape.Dimensions
+		stored := Parameter(g, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
+		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), s.decls) {
 			trained[s.decls[pack.tensors[k].decl].Key] = n
 		}
 	}
@@ -213,7 +219,8 @@ func (s *Session) gradientNodes(key unitKey, outputs []*Node, v values[*Node], t
 	wrt, ends := slices.Clone(v.in[:key.wanted]), []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		wanted, f := s.wantedOf(s.packs[i], trained, key.Unit != s.lastUnit(key.kind)) // the last unit adds up whole gradients
+		byRows := key.Unit != s.lastUnit(key.kind) && !s.RoundsOnDevice() // the last unit, and Keep, add up whole gradients
+		wanted, f := s.wantedOf(s.packs[i], trained, byRows)
 		wrt, finish = append(wrt, wanted...), append(finish, f)
 		ends = append(ends, len(wrt))
 	}

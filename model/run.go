@@ -1,7 +1,6 @@
 package model
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/model/backend"
 	"carillon/nn"
@@ -35,6 +35,9 @@ type visit struct {
 	in, kept []compute.Buffer
 }
 
+// saved returns the values that no other unit needs.
+func (v visit) saved() []compute.Buffer { return slices.Concat(v.in[:min(1, len(v.in))], v.kept) }
+
 func (s *Session) newPass(key programKey) *pass {
 	return &pass{session: s, key: key, live: map[compute.Buffer]bool{}}
 }
@@ -51,7 +54,7 @@ func (r *pass) upload(flat any, shape shapes.Shape) error {
 
 // close frees all buffers but those that the caller has taken.
 func (r *pass) close() error {
-	return free(slices.Collect(maps.Keys(r.live)))
+	return backend.Free(slices.Collect(maps.Keys(r.live))...)
 }
 
 // take makes the caller responsible for buffers.
@@ -88,7 +91,7 @@ func (r *pass) numbers() ([]float32, error) {
 
 // floats returns the numbers in a buffer.
 func floats(b compute.Buffer) ([]float32, error) {
-	all := make([]float32, shapesOf([]compute.Buffer{b})[0].Size())
+	all := make([]float32, backend.ShapesOf([]compute.Buffer{b})[0].Size())
 	return all, b.ToFlatData(all)
 }
 
@@ -125,6 +128,7 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	if step {
 		v.cache = r.cache[u.Layer]
 	}
+	r.prefetch(r.session.unitAfter(u))
 	p, all, err := r.execute(unitKey{programKey: r.key, Unit: u}, r.site, v)
 	if err != nil {
 		return nil, err
@@ -137,8 +141,9 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 		r.cache = append(r.cache, cached)
 	}
 	if r.key.kind == gradients {
-		r.visited = append(r.visited, visit{u, r.site, in, kept})
-		r.site += p.dropouts
+		v := visit{u, r.site, in, kept}
+		r.visited, r.site = append(r.visited, v), r.site+p.dropouts
+		r.park(v.saved()...)
 	} else if len(in) > 0 {
 		err = r.drop(in[0])
 	}
@@ -147,18 +152,7 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 
 // drop frees buffers that are no longer needed.
 func (r *pass) drop(all ...compute.Buffer) error {
-	return free(r.take(all))
-}
-
-// free frees buffers; some may be nil.
-func free(all []compute.Buffer) error {
-	var errs []error
-	for _, b := range all {
-		if b != nil {
-			errs = append(errs, b.Finalize())
-		}
-	}
-	return errors.Join(errs...)
+	return backend.Free(r.take(all)...)
 }
 
 // execute runs the program of a unit, or of its gradient.
@@ -223,27 +217,22 @@ func (s *Session) lastUnit(kind programKind) nn.Unit {
 	return nn.Unit{Stack: first + len(stacks), Layer: nn.Between}
 }
 
-// zeros returns buffers of zeros.
+// zeros returns float32 buffers of zeros. The device makes them itself.
 func (r *pass) zeros(all []shapeOf) (zeros []compute.Buffer, err error) {
-	for _, shape := range all {
-		b, err := r.session.model.compute.BufferFromFlatData(0, make([]float32, shape.Size()), shapes.Make(dtypes.Float32, shape.Dimensions...))
-		if err != nil {
-			return nil, oneLine{err}
+	if len(all) == 0 {
+		return nil, nil
+	}
+	zeros, err = r.session.model.programs.Run(fmt.Sprint("zeros ", all), nil, func(g *Graph, _ []*Node) (nodes []*Node) {
+		for _, shape := range all {
+			nodes = append(nodes, Zeros(g, shapes.Make(dtypes.Float32, shape.Dimensions...)))
 		}
+		return nodes
+	})
+	if err != nil {
+		return nil, oneLine{err}
+	}
+	for _, b := range zeros {
 		r.live[b] = true
-		zeros = append(zeros, b)
 	}
 	return zeros, nil
-}
-
-// shapesOf returns the shapes of buffers.
-func shapesOf(all []compute.Buffer) (out []shapeOf) {
-	for _, b := range all {
-		shape, err := b.Shape()
-		if err != nil {
-			panic(oneLine{err}) // the buffer was finalized
-		}
-		out = append(out, shape)
-	}
-	return out
 }

@@ -2,7 +2,6 @@ package model
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"runtime"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -69,12 +69,13 @@ type Session struct {
 	lowest nn.Unit     // the first unit with trainable parameters
 	terms  *terms      // nil: the task has the only loss
 
-	frozenBytes int64 // of the frozen parameters on the device
+	frozenOf    map[nn.Unit][]nn.Decl // the frozen parameters that each unit reads
+	frozenBytes int64                 // of all of them on the device
 
 	mu      sync.RWMutex     // guards the fields below and their memory; read-locked while a program runs
 	weights []compute.Buffer // the trainable parameters on the device, one buffer a pack
 	flat    []float32        // see Memory
-	pin     *runtime.Pinner  // keeps flat in its place
+	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
 
 	building sync.Mutex // held while a graph is built: a method may note what the model asks of it
 
@@ -94,9 +95,6 @@ func (m *Model) NewSession(spec job.Spec) (*Session, error) {
 	task, err := taskOf(spec, m.arch)
 	if err != nil {
 		return nil, err
-	}
-	if task.bf16 && m.backendKind != backend.CUDA && m.backendKind != backend.TPU {
-		return nil, fmt.Errorf("bf16 is true, and the backend is %s; want %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
 	}
 	s, err := m.sessionFor(method, task, spec.Seed)
 	if err != nil {
@@ -120,7 +118,7 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64) (*Session, err
 	if err := m.moveFrozen(o.decls, t.bf16); err != nil {
 		return nil, err
 	}
-	if err := s.shareMemory(); err != nil {
+	if err := s.allocate(); err != nil {
 		return nil, err
 	}
 	return s, s.Reset()
@@ -128,7 +126,7 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64) (*Session, err
 
 // newSession returns a session whose parameters are not on the device yet.
 func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
-	s := &Session{model: m, method: method, task: t, stacks: o.params.Stacks(), programs: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
+	s := &Session{model: m, method: method, task: t, stacks: o.params.Stacks(), frozenOf: map[nn.Unit][]nn.Decl{}, programs: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
 	s.addParams(o)
 	return s
 }
@@ -138,8 +136,11 @@ func (s *Session) addParams(o outline) {
 	for _, d := range o.decls {
 		if d.Key != "" {
 			s.decls = append(s.decls, d)
-		} else {
-			s.frozenBytes += int64(frozenShape(d, s.task.bf16).ByteSize())
+			continue
+		}
+		s.frozenBytes += precision.Bytes(s.model.formatOf(d, s.task.bf16), d.Shape)
+		for _, u := range o.params.Users(d.Name) {
+			s.frozenOf[u] = append(s.frozenOf[u], d)
 		}
 	}
 	s.packs = packsOf(s.decls, o.params.Users)
@@ -195,7 +196,7 @@ func (s *Session) Close() error {
 	for _, set := range s.programs {
 		set.free()
 	}
-	err := free(slices.AppendSeq(s.weights, maps.Values(s.numbers)))
+	err := backend.Free(slices.AppendSeq(s.weights, maps.Values(s.numbers))...)
 	if s.terms != nil {
 		err = errors.Join(err, s.terms.base.Close())
 	}

@@ -17,10 +17,14 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/edsrzf/mmap-go"
 	"github.com/gofrs/flock"
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
 
 	"carillon/internal/diskspace"
 	"carillon/internal/floatbytes"
 	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 
@@ -75,7 +79,7 @@ func aligned(n int) int {
 // canShare reports whether the frozen parameters can be mapped; half: they are stored as
 // bfloat16.
 func (m *Model) canShare(half bool) bool {
-	return m.options.ShareDir != "" && !half && m.engine != nil && m.engine.CanView()
+	return m.options.ShareDir != "" && !half && m.options.Bits == 0 && m.engine != nil && m.engine.CanView()
 }
 
 // ShareError returns why this model has its own copy of the frozen parameters although
@@ -97,7 +101,7 @@ func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 		return decls, err
 	}
 	for i, d := range decls {
-		x, shape := s.value(d), frozenShape(d, false)
+		x, shape := s.value(d), shapes.Make(dtypes.Float32, d.Shape...)
 		if x == nil {
 			rest = append(rest, d)
 			continue
@@ -106,7 +110,7 @@ func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 		if err != nil {
 			return append(rest, decls[i:]...), fmt.Errorf("map %s into the engine: %w", d.Name, oneLine{err})
 		}
-		m.buffers[bufferKey{d.Name, shape.DType}] = b
+		m.buffers[bufferKey{d.Name, precision.Float32}] = []compute.Buffer{b}
 	}
 	return rest, nil
 }

@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gomlx/compute/dtypes"
-
 	"carillon/job"
 	"carillon/model/backend/backendtest"
 )
@@ -28,7 +26,7 @@ func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 		defer m.Close()
 		s := startTask(t, m, loraCase, ownTask(m.arch))
 		defer s.Close()
-		if err := s.Upload(s.fingerprintWeights(job.RandomKey{3, 4})); err != nil {
+		if err := s.Upload(disturbed(s, job.RandomKey{3, 4})); err != nil {
 			t.Fatal(err)
 		}
 		out, err := s.Logits(in)
@@ -170,7 +168,7 @@ func TestSharedWeightsOnAFullDisk(t *testing.T) {
 	if err := m.moveFrozen(m.params[:1], false); err != nil || write != nil {
 		t.Fatal(err, write)
 	}
-	if m.buffer(m.params[0].Name, dtypes.Float32) == nil {
+	if m.frozen(m.params[0], false) == nil {
 		t.Error("there is no copy")
 	}
 	if err := m.ShareError(); be.CanView() != errors.Is(err, syscall.ENOTDIR) {

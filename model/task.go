@@ -21,6 +21,7 @@ type task struct {
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
+	flash      bool      // causal attention is cuDNN's, where that applies
 	recompute  bool      // gradient checkpointing: each block is recomputed in the backward pass
 	hasDecoder bool      // the model has an encoder and a decoder
 	segmentIDs bool      // the mask holds segment numbers even without packing (token types)
@@ -80,7 +81,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 		t.weights = append(t.weights, float32(w))
 	}
 	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
-	t.bf16, t.recompute = spec.BF16, spec.GradientCheckpointing
+	t.bf16, t.flash, t.recompute = spec.BF16, spec.FlashAttention, spec.GradientCheckpointing
 	t = t.forArchitecture(arch)
 	if err := t.check(arch); err != nil || spec.ReinitWeights && t.outputs > 0 {
 		return t, err

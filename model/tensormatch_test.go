@@ -94,11 +94,11 @@ func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 // would predict noise. Heads of other tasks in its file are no error.
 func TestFilesWithOtherHeads(t *testing.T) {
 	spec := job.Spec{Method: "full", BaseModel: "testdata/bert-base", TaskType: job.SeqCls, Labels: []string{"a", "b"}}
-	if _, err := Inspect(t.Context(), spec); err != nil {
+	if _, err := Inspect(spec); err != nil {
 		t.Error(err)
 	}
 	spec.TaskType, spec.Labels = job.MaskedLM, nil
-	if _, err := Inspect(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "needs the head of a language model") {
+	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "needs the head of a language model") {
 		t.Errorf("a bare encoder was accepted as a masked LM: %v", err)
 	}
 	// The pooler belongs to the classification head, but the base's file has it.
@@ -118,7 +118,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 		{"llama", job.Seq2SeqLM, "needs a model with an encoder and a decoder"},
 	} {
 		spec := job.Spec{Method: "full", BaseModel: "testdata/" + tt.dir, TaskType: tt.task}
-		_, err := Inspect(t.Context(), spec)
+		_, err := Inspect(spec)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s for %q: %v, want %q", tt.dir, tt.task, err, tt.want)
 		}

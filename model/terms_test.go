@@ -129,7 +129,7 @@ func TestMemoryOfKLTermHasFrozenCopy(t *testing.T) {
 	for i := range facts {
 		spec := job.Spec{BaseModel: "testdata/gpt2", Method: "full", KLWeight: float64(i), MicroBatchSize: 1, SequenceLen: 8}
 		var err error
-		if facts[i], err = Inspect(t.Context(), spec); err != nil {
+		if facts[i], err = Inspect(spec); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 
+	"carillon/model/backend"
+
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
@@ -50,7 +52,7 @@ func (s *Session) newTextBatch(prompts [][]int32, rows, longest int, c Generatio
 func (b *textBatch) generate(generators []generator) (texts [][]int32, err error) {
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
-	defer func() { err = errors.Join(err, free(slices.Concat(b.cache...)), free(b.mask)) }()
+	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...)) }()
 	tokens, from := make([]int32, len(b.positions)), make([]int32, len(b.positions))
 	logits, err := b.prefill()
 	for err == nil && b.add(generators, logits, tokens, from) {
@@ -103,7 +105,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 		b.positions[r]++
 	}
 	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2)}
-	for _, shape := range shapesOf(b.mask) {
+	for _, shape := range backend.ShapesOf(b.mask) {
 		key.len = shape.Dim(1)
 	}
 	r := b.session.newPass(key)

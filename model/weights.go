@@ -8,11 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gomlx/compute"
-	"github.com/gomlx/compute/dtypes"
-	"github.com/gomlx/compute/dtypes/bfloat16"
-	"github.com/gomlx/compute/shapes"
-
 	"carillon/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -110,64 +105,6 @@ func (m *tensorMatch) checkCopies(files *safetensors.Dir) error {
 		}
 	}
 	return nil
-}
-
-// bufferKey identifies a frozen parameter on the device.
-type bufferKey struct {
-	name  string
-	dtype dtypes.DType
-}
-
-// frozenShape returns the shape and type of a frozen parameter on the device; with half,
-// weights that only matrix products use are bfloat16.
-func frozenShape(d nn.Decl, half bool) shapes.Shape {
-	if half && d.MatMulOnly {
-		return shapes.Make(dtypes.BFloat16, d.Shape...)
-	}
-	return shapes.Make(dtypes.Float32, d.Shape...)
-}
-
-// moveFrozen moves frozen parameters to the device, where all sessions share them.
-func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
-		return m.buffers[bufferKey{d.Name, frozenShape(d, half).DType}] != nil || d.Key != ""
-	})
-	if m.canShare(half) {
-		missing, m.shareErr = m.viewFrozen(missing)
-	}
-	var scratch []float32
-	return m.read(missing, func(r reader) error {
-		for _, d := range missing {
-			scratch = slices.Grow(scratch[:0], d.Size())[:d.Size()]
-			if err := r.value(d, scratch); err != nil {
-				return err
-			}
-			shape := frozenShape(d, half)
-			b, err := m.toDevice(scratch, shape)
-			if err != nil {
-				return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{err})
-			}
-			m.buffers[bufferKey{d.Name, shape.DType}] = b
-		}
-		return nil
-	})
-}
-
-// toDevice returns a buffer with x in the type of shape.
-func (m *Model) toDevice(x []float32, shape shapes.Shape) (compute.Buffer, error) {
-	if shape.DType == dtypes.BFloat16 {
-		return m.compute.BufferFromFlatData(0, bfloat16.FromFloat32s(x...), shape)
-	}
-	return m.compute.BufferFromFlatData(0, x, shape)
-}
-
-// buffer returns a base parameter that moveFrozen has moved to the device.
-func (m *Model) buffer(name string, dtype dtypes.DType) compute.Buffer {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.buffers[bufferKey{name, dtype}]
 }
 
 // ErrNoWeights is in the chain of the error of a model whose directory lacks a file of weights.

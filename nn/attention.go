@@ -1,8 +1,6 @@
 package nn
 
 import (
-	"slices"
-
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
@@ -111,27 +109,31 @@ func rotatePairs(x, cos, sin *Node) *Node {
 }
 
 // Attention returns softmax(scale·q·kᵀ + bias)·v [B, H, T, hd] for q [B, H, T, hd], k and
-// v [B, KV, S, hd] and bias [B, 1, T, S] (Vaswani et al., 2017,
+// v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
 // https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
 // neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
-// https://arxiv.org/abs/2305.13245). These query heads become rows of one product, so no key or value
+// https://arxiv.org/abs/2305.13245). These query heads are an axis of one product, so no key or value
 // is copied.
 func Attention(q, k, v, bias *Node, scale float64) *Node {
-	b, h, t, hd := q.Shape().Dim(0), q.Shape().Dim(1), q.Shape().Dim(2), q.Shape().Dim(3)
-	kv, s := k.Shape().Dim(1), k.Shape().Dim(2)
-	rows := h / kv * t
-	scores := einsum(reshape(MulScalar(q, scale), b, kv, rows, hd), k, "bhtd", "bhsd", "bhts")
-	weights := softmax(Add(reshape(scores, b, h, t, s), bias))
-	y := einsum(reshape(weights, b, kv, rows, s), v, "bhts", "bhsd", "bhtd")
-	return reshape(y, b, h, t, hd)
+	kv := k.Shape().Dim(1)
+	if kv == q.Shape().Dim(1) {
+		return attend(MulScalar(q, scale), k, v, bias, "t")
+	}
+	// With a reshape between the product and the bias, XLA would write the bias out for every head.
+	y := attend(groupHeads(MulScalar(q, scale), kv), k, v, groupHeads(bias, kv), "gt")
+	return Reshape(y, q.Shape().Dimensions...)
 }
 
-// reshape is Reshape without the copy that some backends make if x has the shape already.
-func reshape(x *Node, dims ...int) *Node {
-	if slices.Equal(x.Shape().Dimensions, dims) {
-		return x
-	}
-	return Reshape(x, dims...)
+// attend is Attention for scaled queries; rows names their axes between the key head and the last one.
+func attend(q, k, v, bias *Node, rows string) *Node {
+	weights := softmax(Add(einsum(q, k, "bh"+rows+"d", "bhsd", "bh"+rows+"s"), bias))
+	return einsum(weights, v, "bh"+rows+"s", "bhsd", "bh"+rows+"d")
+}
+
+// groupHeads turns x [B, H, T, n] into [B, KV, H/KV, T, n], and x [B, 1, T, n] into [B, 1, 1, T, n].
+func groupHeads(x *Node, kv int) *Node {
+	s := x.Shape()
+	return Reshape(x, s.Dim(0), min(kv, s.Dim(1)), -1, s.Dim(2), s.Dim(3))
 }
 
 // softmax is taken over the last axis. GoMLX's own becomes a fused operation on the Go

@@ -33,13 +33,16 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 // Dropouts returns the number of dropouts in the graph so far.
 func (p Params) Dropouts() uint32 { return p.b.dropouts }
 
-// randomBits is job.RandomKey.Uint32 for each element of a tensor; site is a uint32. The first
-// two numbers of key, a uint32 [3], are the random key.
+// randomBits is RandomBits for each element of a tensor.
 func randomBits(key, site *Node, shape shapes.Shape) *Node {
-	g := key.Graph()
-	index := Reshape(Iota(g, shapes.Make(dtypes.Uint32, shape.Size()), 0), shape.Dimensions...)
-	h := scramble(BitwiseXor(index, element(key, 0)))
-	h = Add(h, Mul(site, constUint32(g, 0x9E3779B9)))
+	return RandomBits(key, site, Reshape(Iota(key.Graph(), shapes.Make(dtypes.Uint32, shape.Size()), 0), shape.Dimensions...))
+}
+
+// RandomBits is job.RandomKey.Uint32 of the indices with these high and low 32 bits, all uint32. The first two numbers
+// of key are the random key.
+func RandomBits(key, high, low *Node) *Node {
+	h := scramble(BitwiseXor(low, element(key, 0)))
+	h = Add(h, Mul(high, constUint32(key.Graph(), 0x9E3779B9)))
 	return scramble(BitwiseXor(h, element(key, 1)))
 }
 

@@ -3,6 +3,7 @@ package nn
 import (
 	"math"
 
+	"carillon/internal/parallel"
 	"carillon/job"
 )
 
@@ -32,9 +33,11 @@ func Uniform(bound float64) Init {
 // deviation.
 func Normal(std float64) Init {
 	return func(key job.RandomKey, dst []float32) {
-		for i := range dst {
-			dst[i] = float32(std * approxNormal(key, uint64(i)))
-		}
+		parallel.Chunks(len(dst), 1<<14, func(from, to int) {
+			for i := from; i < to; i++ {
+				dst[i] = float32(std * approxNormal(key, uint64(i)))
+			}
+		})
 	}
 }
 

@@ -16,7 +16,8 @@ type Decl struct {
 	Added        bool         // added by the method: not in the base model's files
 	Key          string       // the name under which it is trained and saved; "" if it is frozen
 	Decay        bool         // subject to weight decay when it is trained
-	MatMulOnly   bool         // only matrix products use it, so that it can be stored as bfloat16
+	Matrix       bool         // only matrix products and lookups read it, so that it can be stored as bfloat16
+	InBlock      bool         // it is the weight of a linear layer in a block, which can be quantized
 }
 
 // Size returns the number of elements.
@@ -46,6 +47,7 @@ type builder struct {
 	dropout  *Node    // uint32 [3]: random key, and 1 if dropout is on; nil: none
 	dropouts uint32   // number of dropout sites so far
 	cache    *KVCache // set for text generation
+	flash    flashState
 
 	stacks []Layers          // so far
 	unit   *UnitBuilder      // set where only one unit is built
@@ -83,7 +85,15 @@ func (p Params) Weight(name string, init Init, shape ...int) *Node {
 
 // linearWeight returns the weight of the linear layer at p.
 func (p Params) linearWeight(init Init, shape ...int) *Node {
-	return p.modelParam(Decl{Name: p.In("weight").path, Shape: shape, Init: init, Decay: true, MatMulOnly: true})
+	return p.modelParam(Decl{Name: p.In("weight").path, Shape: shape, Init: init, Decay: true, Matrix: true, InBlock: p.inBlock()})
+}
+
+// inBlock reports whether a block is being built.
+func (p Params) inBlock() bool {
+	if u := p.b.unit; u != nil {
+		return u.Layer != Between
+	}
+	return p.b.at.Layer != Between
 }
 
 // Vector returns a bias or a norm's parameter of the base model: a Weight without weight

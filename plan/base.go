@@ -33,7 +33,7 @@ func (p *Plan) choosePooling(env run.Env) (err error) {
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := p.Spec
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
-	if p.Base, err = model.Inspect(ctx, s); err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
+	if p.Base, err = model.Inspect(s); err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
 		return err
 	}
 	lora := *s.LoRA // other plans may share the section

@@ -42,7 +42,7 @@ func (p *Plan) writeSelf(ctx context.Context, env run.Env) error {
 	if p.Spec.ReinitWeights {
 		return errors.New("replay of self: with reinit_weights the model knows nothing that it could forget; leave one of the two out")
 	}
-	file, err := selfFile(ctx, env, p.Spec.BaseModel, p.Spec.Seed)
+	file, err := selfFile(ctx, env, p.Spec.BaseModel, p.Spec.Seed, p.Spec.BaseBits())
 	if err == nil {
 		p.self, err = os.ReadFile(file.Path)
 	}
@@ -61,7 +61,7 @@ func (p *Plan) SaveSelf(path string) error {
 }
 
 // selfFile returns the file of a model's own examples in the user's cache. It writes them if they are not there.
-func selfFile(ctx context.Context, env run.Env, dir string, seed uint64) (file job.Dataset, err error) {
+func selfFile(ctx context.Context, env run.Env, dir string, seed uint64, bits int) (file job.Dataset, err error) {
 	kind, err := model.KindOf(dir)
 	if err != nil {
 		return file, err
@@ -71,11 +71,11 @@ func selfFile(ctx context.Context, env run.Env, dir string, seed uint64) (file j
 		return file, err
 	}
 	defer be.Close()
-	w := selfWriter{env: env, seed: seed, isChat: kind == guess.ChatModel}
+	w := selfWriter{env: env, seed: seed, bits: bits, isChat: kind == guess.ChatModel}
 	if file.Type = schema.TypeText; w.isChat {
 		file.Type = schema.TypeMessages
 	}
-	if file.Path, err = selfPath(dir, seed, be.Kind()); err != nil {
+	if file.Path, err = selfPath(dir, seed, bits, be.Kind()); err != nil {
 		return file, err
 	}
 	if _, err = os.Stat(file.Path); errors.Is(err, fs.ErrNotExist) {
@@ -101,14 +101,14 @@ func openCPU(ctx context.Context, env run.Env) (*backend.Backend, error) {
 }
 
 // selfPath returns a path in the cache that is named after everything that decides the examples.
-func selfPath(dir string, seed uint64, backendKind string) (string, error) {
+func selfPath(dir string, seed uint64, bits int, backendKind string) (string, error) {
 	weights, err := model.HashDir(dir, model.Options{})
 	cache, cacheErr := os.UserCacheDir()
 	if err = cmp.Or(err, cacheErr); err != nil {
 		return "", err
 	}
 	h := sha256.New()
-	fmt.Fprintln(h, selfVersion, weights, seed, backendKind, runtime.GOARCH, selfPrompts)
+	fmt.Fprintln(h, selfVersion, weights, seed, bits, backendKind, runtime.GOARCH, selfPrompts)
 	for _, name := range model.TokenizerFiles {
 		text, _ := os.ReadFile(filepath.Join(dir, name)) // a model has only some of them
 		fmt.Fprintln(h, name, sha256.Sum256(text))
@@ -121,11 +121,12 @@ func selfPath(dir string, seed uint64, backendKind string) (string, error) {
 type selfWriter struct {
 	env    run.Env
 	seed   uint64
+	bits   int // of the base model, as in the training
 	isChat bool
 }
 
 func (w selfWriter) write(ctx context.Context, be *backend.Backend, dir, path string) (err error) {
-	base, err := infer.OpenBase(be, dir)
+	base, err := infer.OpenBase(be, dir, w.bits)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,8 @@ type Env struct {
 	// WeightsOptional makes it a warning, not an error, if the base model of a new plan has no weights. Such a plan shows
 	// the data and the settings, but cannot be trained.
 	WeightsOptional bool
+	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
+	Unquantized bool
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
 	OnEvent func(Event)
 }

@@ -17,6 +17,7 @@ type laneGradient struct {
 	started          bool                // its forward pass has run
 	backward         Backward            // nil after the last part
 	grad             *allreduce.Gradient // one part's gradient, summed over the lane's tokens with loss
+	onDevice         DeviceGradient      // with a Rounder, in place of grad, until the lanes are added up
 	loss             float32             // summed alike
 	tokens, examples int64
 }
@@ -61,8 +62,7 @@ func (t *Trainer) concurrently(ctx context.Context, n int, compute func(i int) e
 func (t *Trainer) gradient(l *laneGradient, step uint64, part int) error {
 	err := t.forward(l, step)
 	if err == nil && l.backward != nil {
-		l.grad.Reset(t.updater.partSize(part))
-		l.loss, err = l.backward.Next(l.grad.Add)
+		err = t.nextPart(l, part)
 	}
 	if err == nil && part == 0 {
 		err = l.close()
@@ -71,6 +71,17 @@ func (t *Trainer) gradient(l *laneGradient, step uint64, part int) error {
 		return fmt.Errorf("gradient of lane %d: %w", l.lane, err)
 	}
 	return nil
+}
+
+// nextPart continues a lane's backward pass.
+func (t *Trainer) nextPart(l *laneGradient, part int) (err error) {
+	if r := t.cfg.Rounder; r != nil {
+		l.onDevice, l.loss, err = r.Keep(l.backward)
+		return err
+	}
+	l.grad.Reset(t.updater.partSize(part))
+	l.loss, err = l.backward.Next(l.grad.Add)
+	return err
 }
 
 // prepare computes the gradients of some more lanes for the next step, while other members catch up. It
@@ -122,12 +133,29 @@ func (l *laneGradient) close() error {
 	return l.backward.Close()
 }
 
-// withNoise adds to each lane's gradient the random key for rounding it.
-func withNoise(lanes []*laneGradient, seed, step uint64, part int) (all []allreduce.Lane) {
-	for _, l := range lanes {
-		all = append(all, l.grad.Lane(job.NewRandomKey(seed, job.ForRounding, step, uint64(l.lane), uint64(part))))
+func (l *laneGradient) maxExponents(dst []byte) {
+	if l.onDevice != nil {
+		l.onDevice.MaxExponents(dst)
+	} else {
+		l.grad.MaxExponents(dst)
 	}
-	return all
+}
+
+// sumLanes rounds a part of the lanes' gradients, and adds them up.
+func (t *Trainer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, part int) error {
+	var onHost []allreduce.Lane
+	var onDevice []DeviceGradient
+	var noise []job.RandomKey
+	for i, l := range lanes {
+		noise = append(noise, job.NewRandomKey(t.cfg.Spec.Seed, job.ForRounding, t.state.Step, uint64(l.lane), uint64(part)))
+		onHost, onDevice = append(onHost, l.grad.Lane(noise[i])), append(onDevice, l.onDevice)
+		l.onDevice = nil
+	}
+	if r := t.cfg.Rounder; r != nil {
+		return fatal(r.SumLanes(t.updater.quantizer, sum, exps, onDevice, noise))
+	}
+	t.updater.quantizer.SumLanes(sum, exps, onHost...)
+	return nil
 }
 
 func (l *laneGradient) addTo(counters *allreduce.Counters) {
@@ -159,15 +187,22 @@ func (c *laneCache) keepOnly(step uint64, lanes []int) (all []*laneGradient) {
 func (c *laneCache) evict(lane int) {
 	l := c.gradients[lane]
 	_ = l.close() // its numbers are not needed
+	if l.onDevice != nil {
+		_ = l.onDevice.Close()
+	}
 	c.free = append(c.free, l.grad)
 	delete(c.gradients, lane)
 }
 
-// endStep removes what cannot be used again if the step's sum has failed: gradients of which only a
-// part is here, and passes that have not ended.
-func (c *laneCache) endStep(parts int) {
+// reusesLanes reports whether a lane's gradient outlasts a failed sum. It does not if only a part of it is here, or if
+// the device may have added it up.
+func (t *Trainer) reusesLanes() bool { return t.updater.parts() == 1 && t.cfg.Rounder == nil }
+
+// endStep removes what cannot be used again if the step's sum has failed: gradients that are not reusable, and passes
+// that have not ended.
+func (c *laneCache) endStep(reusable bool) {
 	for lane, l := range c.gradients {
-		if parts > 1 || l.backward != nil {
+		if !reusable || l.backward != nil {
 			c.evict(lane)
 		}
 	}

@@ -1,6 +1,7 @@
 package train
 
 import (
+	"carillon/allreduce"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -29,5 +30,21 @@ type Backward interface {
 	// keep them. Next returns the batch's loss, summed over the tokens with loss.
 	Next(add func(at int, piece []float32)) (loss float32, err error)
 	// Close frees the pass's memory.
+	Close() error
+}
+
+// Rounder is a device that rounds and adds up its lanes itself, to the integers that the host would get.
+type Rounder interface {
+	// Keep is b.Next, but the gradient stays on the device.
+	Keep(b Backward) (g DeviceGradient, loss float32, err error)
+	// SumLanes is q.SumLanes for these gradients, each with the random key for rounding it. It closes them.
+	SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []DeviceGradient, noise []job.RandomKey) error
+}
+
+// DeviceGradient is one part of a lane's gradient, on the device.
+type DeviceGradient interface {
+	// MaxExponents is allreduce.MaxExponents for this gradient.
+	MaxExponents(dst []byte)
+	// Close frees it.
 	Close() error
 }

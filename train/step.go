@@ -24,7 +24,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	start, sentBefore, sumSeconds := time.Now(), mesh.BytesSent(), 0.0
 	done := t.state.Step // steps done so far; random numbers use it, too
 	u := t.updater
-	defer t.lanes.endStep(u.parts())
+	defer t.lanes.endStep(t.reusesLanes())
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its
@@ -43,7 +43,7 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		sum, exps := u.buffers(part)
 		clear(exps)
 		for _, l := range lanes {
-			l.grad.MaxExponents(exps)
+			l.maxExponents(exps)
 		}
 		mesh.Begin(done+1, uint32(u.parts()-1-part))
 		if counters, directive, err = t.agree(ctx, mesh, exps, counters); err != nil {
@@ -51,7 +51,9 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 		}
 
 		// 3. Round each lane to integers, on the scale that these exponents set, and add them up.
-		u.quantizer.SumLanes(sum, exps, withNoise(lanes, t.cfg.Spec.Seed, done, part)...)
+		if err := t.sumLanes(sum, exps, lanes, part); err != nil {
+			return Directive{}, err
+		}
 
 		// 4. Add up the integers of all nodes.
 		if err := t.sumOfNodes(ctx, mesh, directive.Algorithm, sum, exps, part); err != nil {

@@ -114,9 +114,10 @@ type Config struct {
 	Identity    string // the job's identity, in hex; sent in hellos
 	Fingerprint string // the compute backend's fingerprint, in hex; sent in hellos
 	Params      []Param
-	Parts       []int  // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
-	Limits      Limits // optional
-	Start       State  // initial or from a checkpoint; the Trainer changes it in place
+	Rounder     Rounder // the Model's device, if that rounds the lanes' gradients; nil: the host does
+	Parts       []int   // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
+	Limits      Limits  // optional
+	Start       State   // initial or from a checkpoint; the Trainer changes it in place
 
 	Model    Model
 	Data     *shard.Set

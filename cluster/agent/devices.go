@@ -28,7 +28,7 @@ func parseDevices(text, dev string) ([]Device, error) {
 	switch {
 	case text == "all":
 		return allDevices(dev), nil
-	case kind == backend.CPU || kind == backend.Go:
+	case kind == backend.CPU || kind == backend.Go || kind == backend.StandIn:
 		n := 1
 		if numbered {
 			var err error

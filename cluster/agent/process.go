@@ -44,6 +44,7 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 	}
 	d, opts := a.cfg.Devices[s.Device], a.cfg.Backend
 	opts.Name, opts.Threads = d.Backend, cmp.Or(spec.CPUThreads, backend.ShareOfCores(len(a.cfg.Devices)))
+	opts.ProberEnv, opts.FlashAttention = d.Env, spec.FlashAttention
 	choice, err := backend.Choose(s.Leave, opts)
 	if err != nil {
 		return nil, err

@@ -69,7 +69,7 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 		return nil, err
 	}
 	setState("compiling")
-	device, err := newSessionDevice(be, session, spec)
+	device, err := newSessionDevice(be, session, spec, c.log)
 	if err != nil {
 		return nil, err
 	}
@@ -78,10 +78,15 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 	if err != nil {
 		return nil, err
 	}
+	compiled, loaded := backend.Compilations()
+	c.log.Info("programs", "compiled", compiled, "from the cache", loaded)
 	if found := backend.MachineDependent(); len(found) > 0 {
 		c.log.Warn("other kinds of processor may compute other bits, and would be refused", "operations", found)
 	}
 	m := &Model{Device: device, Params: paramsOf(session), Parts: session.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
+	if m.Rounder, err = device.rounder(); err != nil {
+		return nil, err
+	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(GCPercent(session.Size()))
 	}

@@ -3,13 +3,16 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"sync"
 
+	"carillon/allreduce"
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/rounding"
 	"carillon/objstore"
 	"carillon/shard"
 	"carillon/train"
@@ -18,6 +21,7 @@ import (
 // Model is a job's model, compiled for this node's device.
 type Model struct {
 	Device
+	Rounder     train.Rounder // see train.Config
 	Params      []train.Param
 	Parts       []int    // see train.Config
 	BaseHash    [32]byte // hash of the base model's weights
@@ -27,8 +31,7 @@ type Model struct {
 // Device computes with a model.
 type Device interface {
 	train.Model
-	// Weights returns memory for the trainable parameters, [parameters]: the device's own, if the
-	// device computes with the host's memory.
+	// Weights returns memory for the trainable parameters, [parameters], which Upload need not copy.
 	Weights() []float32
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
 	// starts from an adapter, that is in the store.
@@ -41,12 +44,13 @@ type sessionDevice struct {
 	backend     *backend.Backend
 	session     *model.Session
 	spec        job.Spec
+	log         *slog.Logger
 	activations int64 // bytes that a running lane takes; 0 if only one runs at a time
 	uploaded    sync.Once
 }
 
-func newSessionDevice(be *backend.Backend, session *model.Session, spec job.Spec) (*sessionDevice, error) {
-	d := &sessionDevice{backend: be, session: session, spec: spec}
+func newSessionDevice(be *backend.Backend, session *model.Session, spec job.Spec, log *slog.Logger) (*sessionDevice, error) {
+	d := &sessionDevice{backend: be, session: session, spec: spec, log: log}
 	if be.Threads() < 2 {
 		return d, nil
 	}
@@ -57,25 +61,14 @@ func newSessionDevice(be *backend.Backend, session *model.Session, spec job.Spec
 
 func (d *sessionDevice) Upload(flat []float32) ([]float32, error) {
 	d.uploaded.Do(debug.FreeOSMemory) // what loading took
-	err := d.session.Upload(flat)
-	if own := d.session.Memory(); own != nil {
-		return own, err
-	}
-	return flat, err
+	return d.session.Memory(), d.session.Upload(flat)
 }
 
-func (d *sessionDevice) Weights() []float32 {
-	if own := d.session.Memory(); own != nil {
-		return own
-	}
-	return make([]float32, d.session.Size())
-}
+func (d *sessionDevice) Weights() []float32 { return d.session.Memory() }
 
 func (d *sessionDevice) Initial(ctx context.Context, store objstore.Store) ([]float32, error) {
 	w := d.session.Memory()
-	if w == nil {
-		w = d.session.Initial()
-	} else if err := d.session.Reset(); err != nil { // a damaged checkpoint may have overwritten it
+	if err := d.session.Reset(); err != nil { // a damaged checkpoint may have overwritten it
 		return nil, err
 	}
 	if d.spec.InitFrom == "" {
@@ -106,4 +99,38 @@ func (d *sessionDevice) Loss(b *shard.Batch) (float32, error) {
 
 func (d *sessionDevice) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
 
-func (d *sessionDevice) Close() { d.backend.Close() }
+func (d *sessionDevice) Close() {
+	if cache := d.backend.Offload(); cache != nil {
+		s := cache.Stats()
+		d.log.Info("bytes of the device", "peak", s.Peak, "up", s.Up, "down", s.Down)
+	}
+	d.backend.Close()
+}
+
+// rounder returns the device as a train.Rounder, after it has passed a test, or nil if the host rounds the job's gradients.
+func (d *sessionDevice) rounder() (train.Rounder, error) {
+	if !d.session.RoundsOnDevice() {
+		return nil, nil
+	}
+	q, err := allreduce.NewQuantizer(allreduce.Codec(d.spec.Compression), d.spec.Lanes)
+	if err != nil {
+		return nil, err
+	}
+	return d, d.session.CheckRounding(q)
+}
+
+func (d *sessionDevice) Keep(b train.Backward) (train.DeviceGradient, float32, error) {
+	g, loss, err := b.(*model.Backward).Keep()
+	if err != nil {
+		return nil, 0, err
+	}
+	return g, loss, nil
+}
+
+func (d *sessionDevice) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []train.DeviceGradient, noise []job.RandomKey) error {
+	own := make([]*rounding.Lane, len(lanes))
+	for i, l := range lanes {
+		own[i] = l.(*rounding.Lane)
+	}
+	return d.session.SumLanes(q, sum, exps, own, noise)
+}

@@ -186,7 +186,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	defer saver.wait()
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,
-		Params: m.Params, Parts: m.Parts, Start: start, Limits: n.Limits,
+		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
 		Model: m, Data: data, Plan: shard.PlanOf(spec), Links: n.Links, Reporter: n, Saver: saver,
 		Restore: func(ctx context.Context, received func()) (train.State, error) {
 			return restore(ctx, received, make([]float32, size)) // the trainer has a state still

@@ -13,6 +13,7 @@ import (
 
 	"carillon"
 	"carillon/internal/gguf"
+	"carillon/job"
 	"carillon/model/export"
 )
 
@@ -20,6 +21,7 @@ import (
 type mergeFlags struct {
 	base, adapter, out, gguf string
 	scale                    float64
+	unquantized              bool
 }
 
 func mergeCommand() *cobra.Command {
@@ -34,6 +36,9 @@ type, and are split into files of at most 5 GB. Prints the SHA-256 of the weight
 A Carillon adapter can only be merged into the exact base model it was trained on, which it
 knows by its hash. With --gguf the result also has a file for llama.cpp and Ollama.
 
+An adapter that was trained with load_in_4bit or load_in_8bit is merged into the quantized
+values, so that the result computes what was trained. It is stored as floats all the same.
+
 --scale 0.5 writes the model halfway between the base model and the result, which has
 forgotten less and learned less. ADAPTER may then also be a whole model of method full. A new
 head has no counterpart in the base model, and stays as it was trained.`,
@@ -44,6 +49,7 @@ head has no counterpart in the base model, and stays as it was trained.`,
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model` (default: the one that the adapter names)")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create")
 	cmd.Flags().Float64Var(&f.scale, "scale", 1, "the `share` of the training's change to keep: base + scale x (result - base), from 0 to 1")
+	unquantizedFlag(cmd, &f.unquantized)
 	ggufFlag(cmd, &f.gguf)
 	return cmd
 }
@@ -94,8 +100,12 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 		return nil, err
 	}
 	f.base = cmp.Or(f.base, info.Base)
-	err = locateResult(cmd, &f.base)
-	return export.MergeScaled, err
+	if note := job.BaseNote(info.Spec.BaseBits(), f.unquantized); note != "" {
+		cmd.PrintErrln(note)
+	}
+	return func(dir, base, adapter string, scale float64) (export.Scaled, error) {
+		return export.MergeScaled(dir, base, adapter, scale, f.unquantized)
+	}, locateResult(cmd, &f.base)
 }
 
 func (f *mergeFlags) locateBaseOfModel(cmd *cobra.Command) error {

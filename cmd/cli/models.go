@@ -13,8 +13,9 @@ import (
 // modelFlags name the models of a command that runs some.
 type modelFlags struct {
 	envFlags
-	base     string
-	adapters []string
+	base        string
+	adapters    []string
+	unquantized bool
 }
 
 // baseName is the name of the base model among adapters.
@@ -23,7 +24,12 @@ const baseName = "base"
 func (f *modelFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.base, "base", "", "the `model`: a run, a directory, a GGUF file or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
 	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil, "a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
+	unquantizedFlag(cmd, &f.unquantized)
 	f.envFlags.add(cmd)
+}
+
+func unquantizedFlag(cmd *cobra.Command, value *bool) {
+	cmd.Flags().BoolVar(value, "unquantized", false, "use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
 }
 
 func (f modelFlags) isEmpty() bool { return f.base == "" && len(f.adapters) == 0 }
@@ -34,6 +40,7 @@ func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Mode
 	if err != nil {
 		return nil, err
 	}
+	env.Unquantized = f.unquantized
 	return env.OpenAll(cmd.Context(), f.base, adapters...)
 }
 

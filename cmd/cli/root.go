@@ -85,7 +85,7 @@ func Carillon() *cobra.Command {
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
 	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
 	add("Look after checkpoints:", checkpointsCommand(), storeCommand())
-	cmd.AddCommand(versionCommand())
+	cmd.AddCommand(doctorCommand(), versionCommand())
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package xlaplugin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,9 @@ type Bundle struct {
 
 	libraryOnly bool // install the library itself, not a folder with all files
 }
+
+// Name returns the bundle's name, with its version.
+func (b Bundle) Name() string { return b.name }
 
 // Size returns how many bytes are fetched.
 func (b Bundle) Size() (n int64) {
@@ -127,3 +131,12 @@ var TPU = Bundle{
 			librarySize: 574812664, libraryXXH3: "0695e65db5fa3ee8edd70a52beb9baa8"},
 	},
 }
+
+// CUDACompiler is the part of CUDA that compiles for a GPU, which need not be there.
+var CUDACompiler = func() Bundle {
+	b := CUDA
+	b.name, b.wheels = CUDA.name+"-compiler", slices.DeleteFunc(slices.Clone(CUDA.wheels), func(w wheel) bool {
+		return !slices.Contains([]string{"jax-cuda13-pjrt", "nvidia-cuda-nvcc", "nvidia-nvvm"}, w.pkg)
+	})
+	return b
+}()

@@ -2,7 +2,10 @@ package xlaplugin
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/url"
 
 	"github.com/gomlx/go-xla/installer"
 )
@@ -18,12 +21,15 @@ func lookUp(ctx context.Context, w wheel) (string, error) {
 	answers := make(chan answer, 1)
 	go func() {
 		info, err := installer.GetPipInfo(w.pkg)
+		if _, isText := errors.AsType[*json.SyntaxError](err); isText { // go-xla ignores the answer's status
+			err = errors.New("the registry answers with no list of files, so it, or a proxy, refuses the package")
+		}
 		if err != nil {
 			answers <- answer{"", err}
 			return
 		}
-		url, err := addressOf(info, w)
-		answers <- answer{url, err}
+		address, err := addressOf(info, w)
+		answers <- answer{address, err}
 	}()
 	select {
 	case a := <-answers:
@@ -42,8 +48,22 @@ func addressOf(info *installer.PipPackageInfo, w wheel) (string, error) {
 		case r.Digests["sha256"] != w.sha256:
 			return "", fmt.Errorf("the registry's file has sha256 %s, want %s", r.Digests["sha256"], w.sha256)
 		default:
-			return r.URL, nil
+			return absolute(r.URL, info.Info.ProjectURL)
 		}
 	}
 	return "", fmt.Errorf("the registry has no such file in %s %s", w.pkg, w.version)
+}
+
+// absolute resolves a file's address, which mirrors give relative to the list of files. go-xla does not tell the
+// address of the list, but that of the project's page is as deep, on the same host.
+func absolute(file, page string) (string, error) {
+	base, err := url.Parse(page)
+	if err != nil {
+		return "", err
+	}
+	address, err := base.Parse(file)
+	if err != nil {
+		return "", err
+	}
+	return address.String(), nil
 }

@@ -9,7 +9,7 @@ import (
 func TestTheRegistrysFileIsFoundByNameAndHash(t *testing.T) {
 	w := cpuWheels["linux/amd64"]
 	file := func(name, sum string) installer.PipReleaseInfo {
-		return installer.PipReleaseInfo{Filename: name, URL: "address of " + name, Digests: map[string]string{"sha256": sum}}
+		return installer.PipReleaseInfo{Filename: name, URL: "../../files/" + name, Digests: map[string]string{"sha256": sum}}
 	}
 	for _, tt := range []struct {
 		name string
@@ -22,10 +22,11 @@ func TestTheRegistrysFileIsFoundByNameAndHash(t *testing.T) {
 		{"nothing", nil, "no such file in xla-cpu-pjrt 0.0.1"},
 	} {
 		info := &installer.PipPackageInfo{Releases: map[string][]installer.PipReleaseInfo{w.version: tt.has}}
+		info.Info.ProjectURL = "https://mirror.example/project/xla-cpu-pjrt/"
 		url, err := addressOf(info, w)
 		if tt.err != "" {
 			wantError(t, err, tt.err)
-		} else if err != nil || url != "address of "+w.name {
+		} else if err != nil || url != "https://mirror.example/files/"+w.name {
 			t.Errorf("%s: address %q, %v", tt.name, url, err)
 		}
 	}

@@ -67,6 +67,9 @@ watch_points: 5
 watch_tokens: 900
 watch_limit: 0.2
 bf16: true
+flash_attention: true
+load_in_4bit: true
+load_in_8bit: false
 gradient_checkpointing: true
 optimizer: adamw
 learning_rate: 2e-4

@@ -126,3 +126,26 @@ func listedTargets(k key) Note {
 	}
 	return partOf(targetModules)(k)
 }
+
+// quantized translates the bits of the base model.
+func quantized(bits int) rule {
+	return func(k key) Note {
+		switch {
+		case !k.isLoRA():
+			return refused("only frozen weights can be quantized; remove the key, or train an adapter")
+		case bits == 4:
+			return k.keep("load_in_4bit", true, "")
+		case bits == 8:
+			return k.keep("load_in_8bit", true, "the weights have a scale for each 64, and the activations are not quantized")
+		}
+		return k.keep("load_in_4bit", true, "there are only 4 and 8 bits")
+	}
+}
+
+// quantizer translates the library or the type of a quantization.
+func quantizer(k key) Note {
+	if slices.Contains([]string{"bnb", "bitsandbytes", "nf4"}, k.text()) {
+		return harmless("4 bits are NF4, as in bitsandbytes")
+	}
+	return miss("4 bits are NF4, as in bitsandbytes")(k)
+}

@@ -53,7 +53,14 @@ func init() {
 		{axolotl, "special_tokens.pad_token special_tokens.unk_token", noEffect("padding is masked by its place, and the tokenizer knows its unknown token")},
 		{axolotl, "special_tokens.*_token", ifOn(specialToken)},
 		{both, "special_tokens.* tokens add_tokens add_special_tokens", refuse("the tokens are those of the base model; remove the key if they are the same, or else change the base model's tokenizer")},
-		{both, "load_in_8bit load_in_4bit quantization_bit gptq", miss("the base model is not quantized, which takes more memory")},
+		{axolotl, "load_in_4bit", ifOn(quantized(4))},
+		{axolotl, "load_in_8bit", ifOn(quantized(8))},
+		{llamaFactory, "quantization_bit", ifOn(func(k key) Note { return quantized(int(number(k.value)))(k) })},
+		{llamaFactory, "quantization_method quantization_type", quantizer},
+		{axolotl, "bnb_config_kwargs", open},
+		{axolotl, "bnb_config_kwargs.bnb_4bit_quant_type", quantizer},
+		{both, "double_quantization bnb_config_kwargs.*", noEffect("the scales of a quantized base stay float32, and bf16 says how it multiplies")},
+		{axolotl, "gptq", miss("GPTQ's files are not read; name the unquantized model, with load_in_4bit")},
 		{both, "resume_from_checkpoint", resumed},
 
 		// The method
@@ -167,6 +174,7 @@ func init() {
 
 		// Nothing that a model learns depends on these.
 		{both, "bf16 fp16 bfloat16 float16 pure_bf16 fp8 fp8_* torch_dtype mixed_precision upcast_*", noEffect("training is in float32; bf16: true is for GPUs")},
+		{axolotl, "flash_attention", noEffect("it is off here; on an NVIDIA GPU, set it together with bf16")},
 		{both, "liger_* lora_*_kernel flash_attn_* *_attention use_*kernels use_scattermoe use_sonicmoe experts_implementation fused_attn_kernel cut_cross_entropy " +
 			"chunked_cross_entropy tiled_mlp torch_compile_* flex_attn_* *_fusion use_kt kt_*", noEffect("XLA chooses how to compute")},
 		{both, "activation_offloading disable_gradient_checkpointing use_reentrant_gc use_unsloth_gc low_cpu_mem_usage device_map max_memory gpu_memory_limit " +
@@ -177,7 +185,7 @@ func init() {
 		{both, "evals_per_epoch saves_per_epoch save_first_step save_safetensors eval_on_each_dataset", noEffect("eval_steps and save_steps decide")},
 		{both, "remove_unused_columns skip_prepare_dataset dataset_num_proc dataloader_* preprocessing_batch_size tokenized_path cache_dir streaming buffer_size " +
 			"sample_packing_* tokenizer_use_fast use_fast_tokenizer hf_use_auth_token hf_hub_token base_model_ignore_patterns", noEffect("it is only about how files are loaded")},
-		{both, "bnb_config_kwargs quantization_method quantization_type double_quantization quantize_moe_experts gptq_* galore_* apollo_* badam_* pissa_* " +
+		{both, "quantize_moe_experts gptq_* galore_* apollo_* badam_* pissa_* " +
 			"lisa_* relora_* jagged_restart_*", noEffect("it is an option of a missing feature")},
 	}
 }

@@ -12,11 +12,6 @@ import (
 // machine: "dot" for each product by XLA itself, and the names of the C library's functions. For
 // Carillon's models it is empty.
 func MachineDependent() []string {
-	openMu.Lock()
-	defer openMu.Unlock()
-	if kept == nil {
-		return nil
-	}
 	kept.mu.Lock()
 	defer kept.mu.Unlock()
 	return slices.Clone(kept.foreign)
@@ -26,7 +21,10 @@ func MachineDependent() []string {
 const dotOpcode = "\x12\x03dot"
 
 // audit notes what is machine dependent in a serialized program, which holds its operations and its object files.
-func (k *keeper) audit(program []byte) {
+func (k *keeper) audit(c *client, program []byte) {
+	if !c.onCPU {
+		return
+	}
 	found := slices.Repeat([]string{"dot"}, bytes.Count(program, []byte(dotOpcode)))
 	for i := bytes.Index(program, []byte(elf.ELFMAG)); i >= 0; i = bytes.Index(program, []byte(elf.ELFMAG)) {
 		found, program = append(found, libraryCalls(program[i:])...), program[i+1:]

@@ -19,7 +19,8 @@
 //
 // A device is tried first: a separate process (Options.Prober) opens the plugin, runs one
 // graph three times under the same flags and compares the results with the Go backend's.
-// A device that gives wrong results, crashes or takes too long is not opened.
+// A device that gives wrong results, crashes or takes too long is not opened. The memory of an open device is
+// a cache (package offload).
 //
 // # Failure
 //
@@ -59,7 +60,12 @@ const (
 	TPU  = "tpu"  // XLA on a TPU
 	CPU  = "cpu"  // XLA on the host's cores
 	Go   = "go"   // GoMLX's pure Go backend
+
+	StandIn = "standin" // XLA on the host's cores, behaving like a GPU (package standin); Auto never takes it
 )
+
+// IsDevice reports whether a kind of backend has memory of its own, and multiplies bfloat16.
+func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == StandIn }
 
 // ShareOfCores returns the Threads for each of several processes that compute on this machine.
 func ShareOfCores(processes int) int {
@@ -72,6 +78,7 @@ type Options struct {
 	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library; "" means Auto
 	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
+	Memory   int64        // the most bytes of a device's memory that are used; 0 means the value of MemoryEnv, else all
 	CacheDir string       // where plugins are stored; "" means carillon's folder in the user's cache
 	Offline  bool         // use what is installed, never the network
 	Progress io.Writer    // messages for a person while a plugin is fetched or tried; nil: none
@@ -82,6 +89,10 @@ type Options struct {
 	Prober []string
 	// Tried says that the process that started this one has tried the device.
 	Tried bool
+	// ProberEnv is added to the environment of that process, to select one device of several.
+	ProberEnv []string
+	// FlashAttention makes the device test try cuDNN's flash attention, too.
+	FlashAttention bool
 
 	plugin string // the FILE of Name
 	root   string // the system's files: "/", except in tests
@@ -95,10 +106,12 @@ type Backend struct {
 
 // A Choice is a backend that can be opened here.
 type Choice struct {
-	Kind     string // CUDA, TPU, CPU or Go
+	Kind     string // CUDA, TPU, CPU, Go or StandIn
+	Device   string // the model of a GPU or TPU, if it was tested or opened
+	Memory   int64  // the bytes of a device that may be used; 0: not known
 	Name     string // the Options.Name that opens exactly this one in another process
 	Why      string // in one line what it is and why it was taken; if Fallback, also how to get a better one
-	Threads  int    // see Backend.Threads
+	Threads  int    // the cores that XLA uses, if it computes on the host
 	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
 }
 
@@ -114,6 +127,9 @@ func (c Choice) Flags() []string {
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))
 	}
+	if c.Memory > 0 {
+		flags = append(flags, "--device-memory", strconv.FormatInt(c.Memory, 10))
+	}
 	return flags
 }
 
@@ -124,7 +140,7 @@ func (b *Backend) Compute() compute.Backend { return b.compute }
 // Choice returns what was opened.
 func (b *Backend) Choice() Choice { return b.choice }
 
-// Kind returns CUDA, TPU, CPU or Go.
+// Kind returns CUDA, TPU, CPU, Go or StandIn.
 func (b *Backend) Kind() string { return b.choice.Kind }
 
 // Why says in one line what was opened and why; after a fallback, also how to get a
@@ -133,7 +149,12 @@ func (b *Backend) Why() string { return b.choice.Why }
 
 // Threads returns how many cores XLA uses on the CPU, and so how many programs are worth running at
 // the same time. It is 0 for other backends.
-func (b *Backend) Threads() int { return b.choice.Threads }
+func (b *Backend) Threads() int {
+	if b.choice.Kind != CPU {
+		return 0
+	}
+	return b.choice.Threads
+}
 
 // Close frees the engine. Nothing that was made with it may be used afterwards.
 func (b *Backend) Close() { b.compute.Finalize() }
@@ -206,14 +227,16 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	}
 	be, err := openCPU(ctx, o)
 	switch {
+	case err == nil && o.Name == StandIn:
+		return be.standIn(o), nil
 	case err == nil:
 		be.choice.Why = strings.Join(append([]string{be.choice.Why}, reasons...), "; ")
 		be.choice.Fallback = len(reasons) > 0
 		return be, nil
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("open the cpu backend: %w", ctx.Err())
-	case o.Name == CPU:
-		return nil, fmt.Errorf("open the cpu backend: %w", err)
+	case o.Name != Auto:
+		return nil, fmt.Errorf("open the %s backend: %w", o.Name, err)
 	}
 	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(err)}, reasons...)
 	be, err = openGo(o, strings.Join(reasons, "; "))
@@ -238,6 +261,11 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Threads < 1 || o.Threads > 256 {
 		return o, fmt.Errorf("threads %d is out of range; use 1 to 256", o.Threads)
 	}
+	if o.Memory == 0 {
+		if o.Memory, err = memoryFromEnv(); err != nil {
+			return o, err
+		}
+	}
 	return o.withCache()
 }
 
@@ -251,7 +279,7 @@ func CheckName(name string) error {
 func (o Options) parseName() (Options, error) {
 	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")
 	switch kind {
-	case Auto, CPU, Go:
+	case Auto, CPU, Go, StandIn:
 		if given {
 			return o, fmt.Errorf("backend %q: only cuda and tpu take a file", o.Name)
 		}

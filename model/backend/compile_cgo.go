@@ -14,7 +14,9 @@ func carillonCreate(args unsafe.Pointer) unsafe.Pointer { return kept.create(arg
 // carillonCompile takes the place of its PJRT_Client_Compile.
 //
 //export carillonCompile
-func carillonCompile(args unsafe.Pointer) unsafe.Pointer { return kept.compile(args) }
+func carillonCompile(args unsafe.Pointer) unsafe.Pointer {
+	return kept.compile((*compileRequest)(args))
+}
 
 // carillonDestroy takes the place of its PJRT_LoadedExecutable_Destroy.
 //

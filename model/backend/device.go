@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +21,7 @@ type device struct {
 	files    []string               // the plugin's names in the folders of pluginDirs
 	flags    []xlaFlag              // XLA's, for reproducible bits
 	env      []setting              // the same for the libraries below XLA
+	options  string                 // go-xla's, each after a comma
 	bundle   xlaplugin.Bundle       // the plugin and its dependencies
 }
 
@@ -37,7 +39,8 @@ var cuda = device{
 		{"CUBLAS_WORKSPACE_CONFIG", ":4096:8"}, // one workspace per stream: cuBLAS needs it for reproducible bits
 		{"GOPJRT_CUDA_CHECKS", "0"},            // no search for libraries by go-xla, which would add to XLA_FLAGS
 	},
-	bundle: xlaplugin.CUDA,
+	options: ",preallocate=false,memory_fraction=0.95", // several nodes may share a GPU; by default XLA uses only 75 % of it
+	bundle:  xlaplugin.CUDA,
 }
 
 var tpu = device{
@@ -45,6 +48,7 @@ var tpu = device{
 	evidence: "a TPU on the PCI bus, or TPU_NAME",
 	present:  hasTPU,
 	files:    []string{"pjrt_c_api_tpu_plugin.so", "libtpu.so"},
+	env:      []setting{{"LIBTPU_INIT_ARGS", ""}}, // the flags of its compiler
 	bundle:   xlaplugin.TPU,
 }
 
@@ -81,6 +85,8 @@ func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, 
 			return c, reasons, nil
 		case ctx.Err() != nil:
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, ctx.Err())
+		case errors.Is(err, ErrFlashAttention): // no other backend could train this job
+			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, err)
 		}
 		reasons = append(reasons, notUsed(d.kind, err))
 	}
@@ -100,10 +106,11 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 	if o.Tried {
 		return c, nil
 	}
-	v, err := o.tryDevice(ctx, c.Name)
+	v, err := o.Test(ctx, c.Name)
 	if err != nil {
 		return Choice{}, fmt.Errorf("%w (plugin %s)", err, path)
 	}
+	c.Device, c.Memory = v.Device, lesserLimit(v.Memory, o.Memory)
 	c.Why = fmt.Sprintf("%s: %s, XLA's plugin %s, tried: within %.0e of the Go backend", d.kind, v.Device, path, v.Worst)
 	return c, nil
 }
@@ -228,3 +235,32 @@ func readTrimmed(path string) string {
 	b, _ := os.ReadFile(path)
 	return strings.TrimSpace(string(b))
 }
+
+// Driver returns the version of the kernel's driver for a kind of backend, or "" if it has none or does not tell.
+func Driver(kind string) string {
+	if kind != CUDA {
+		return ""
+	}
+	return readTrimmed("/sys/module/nvidia/version")
+}
+
+// InstallFor returns the plugin of a bundle for a kind of device, which it installs first if needed, and sets this
+// process's environment as Open does for that device. It is for compiling without a device.
+func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options) (plugin string, err error) {
+	if o, err = o.withDefaults(); err != nil {
+		return "", err
+	}
+	if plugin, err = o.installer(b).Run(ctx); err != nil {
+		return "", err
+	}
+	d, _ := deviceOf(kind)
+	openMu.Lock()
+	defer openMu.Unlock()
+	return plugin, setEnvironment(d.settings(o.Threads, plugin, os.Environ()), o.Log)
+}
+
+// beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
+var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
+
+// HasBF16 reports whether the device has hardware for bfloat16, or stands in for one that has.
+func (c Choice) HasBF16() bool { return IsDevice(c.Kind) && !beforeAmpere.MatchString(c.Device) }

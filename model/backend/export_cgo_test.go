@@ -2,9 +2,6 @@
 
 package backend
 
-// LoadedPrograms returns how many programs this process has taken from the cache.
-func LoadedPrograms() int64 { return kept.loaded.Load() }
-
 // ProgramsInMemory returns how many different programs this process has.
 func ProgramsInMemory() int {
 	kept.mu.Lock()

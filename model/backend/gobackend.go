@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"sync"
 
+	"carillon/model/backend/standin"
+
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/gobackend"
 )
@@ -51,4 +53,13 @@ func unlimitWorkers(be compute.Backend) error {
 	}
 	pool.SetMaxParallelism(-1)
 	return nil
+}
+
+// ForGraphs returns a backend for building graphs that never run. It is always available, and takes a GPU's operations.
+func ForGraphs() (compute.Backend, error) {
+	be, err := gobackend.New("")
+	if err != nil {
+		return nil, fmt.Errorf("open the go backend: %w", err)
+	}
+	return standin.New(be, 0, temporaryBytes), nil
 }

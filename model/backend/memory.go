@@ -1,40 +1,61 @@
 package backend
 
 import (
-	"context"
+	"cmp"
+	"fmt"
+	"log/slog"
+	"math"
 	"os"
-	"os/exec"
-	"strconv"
 	"strings"
-	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/gomlx/compute"
+
+	"carillon/model/backend/offload"
+	"carillon/model/backend/standin"
 )
 
-// driverTimeout is how long nvidia-smi may take.
-const driverTimeout = 10 * time.Second
+// MemoryEnv is the environment variable that limits how much of a device's memory is used, as in 20GB. It is also the
+// size of the stand-in.
+const MemoryEnv = "CARILLON_DEVICE_MEMORY"
 
-// DeviceBytes returns the memory of the first device of a kind, the one that nodes use,
-// according to nvidia-smi. It is 0 if unknown, as for every kind but CUDA.
-func DeviceBytes(ctx context.Context, kind string) int64 {
-	if kind != CUDA {
-		return 0
+// memoryFromEnv returns the value of MemoryEnv in bytes, or 0.
+func memoryFromEnv() (int64, error) {
+	text := os.Getenv(MemoryEnv)
+	if text == "" {
+		return 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, "nvidia-smi", "--query-gpu=memory.total", "--format=csv,noheader,nounits").Output()
-	if err != nil {
-		return 0
+	bytes, err := humanize.ParseBytes(text)
+	if err != nil || bytes < 1000 || bytes > math.MaxInt64 {
+		return 0, fmt.Errorf("%s is %q; want a size with its unit, such as 20GB", MemoryEnv, text)
 	}
-	return firstMebibytes(string(out))
+	return int64(bytes), nil
 }
 
-// firstMebibytes returns the first line of nvidia-smi's output, which is in MiB, in bytes.
-func firstMebibytes(out string) int64 {
-	line, _, _ := strings.Cut(out, "\n")
-	n, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
-	if err != nil || n < 0 { // "[N/A]": the device shares the host's memory
-		return 0
+// lesserLimit returns the smaller of two limits, of which 0 is none.
+func lesserLimit(a, b int64) int64 { return cmp.Or(min(a, b), a, b) }
+
+// OnDevice returns the Backend that computes on a device, whose memory is a cache of c.Memory bytes. Open calls it;
+// other callers bring a device of their own. log may not be nil.
+func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
+	return &Backend{compute: offload.New(device, c.Memory, temporaryBytes, log), choice: c}
+}
+
+// Offload returns the cache of a device's memory, or nil if the backend computes with the host's.
+func (b *Backend) Offload() *offload.Device {
+	d, _ := b.compute.(*offload.Device)
+	return d
+}
+
+// standIn returns a backend on the host as a stand-in for a device, with o.Memory bytes.
+func (b *Backend) standIn(o Options) *Backend {
+	size := "no limit on its memory"
+	if o.Memory > 0 {
+		size = humanize.Bytes(uint64(o.Memory))
 	}
-	return n << 20
+	c := Choice{Kind: StandIn, Name: StandIn, Threads: b.choice.Threads, Memory: o.Memory, Device: "stand-in"}
+	c.Why = fmt.Sprintf("%s: the CPU in place of a device, with %s (%s)", StandIn, size, b.choice.Why)
+	return OnDevice(standin.New(b.compute, o.Memory, temporaryBytes), c, o.Log)
 }
 
 // tunablesVar holds the C library's settings, which it reads when a process starts.

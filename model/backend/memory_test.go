@@ -1,21 +1,21 @@
 package backend
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
-func TestTheFirstDevicesMemoryIsRead(t *testing.T) {
-	for out, want := range map[string]int64{
-		"81559\n":         81559 << 20,
-		"81559\n143771\n": 81559 << 20,
-		" 24564 \n":       24564 << 20,
-		"[N/A]\n":         0,
-		"":                0,
-		"no devices":      0,
-	} {
-		if got := firstMebibytes(out); got != want {
-			t.Errorf("%q: %d, want %d", out, got, want)
+func TestMemoryFromTheEnvironment(t *testing.T) {
+	for text, want := range map[string]int64{"": 0, "20GB": 20e9, "0.5 GB": 5e8, "16GiB": 16 << 30} {
+		t.Setenv(MemoryEnv, text)
+		if got, err := memoryFromEnv(); got != want || err != nil {
+			t.Errorf("%q is %d bytes, %v; want %d", text, got, err, want)
 		}
 	}
-	if got := DeviceBytes(t.Context(), CPU); got != 0 {
-		t.Errorf("the CPU has %d bytes of its own", got)
+	for _, text := range []string{"20", "0", "-1GB", "much", "15EB"} {
+		t.Setenv(MemoryEnv, text)
+		if _, err := Open(t.Context(), Options{Name: Go}); err == nil || !strings.Contains(err.Error(), MemoryEnv+` is "`+text+`"; want`) {
+			t.Errorf("%q: error %v, want one that names the variable", text, err)
+		}
 	}
 }

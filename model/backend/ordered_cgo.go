@@ -13,6 +13,7 @@ import (
 	"github.com/gomlx/go-xla/compute/xla"
 	"github.com/gomlx/go-xla/stablehlo"
 	xlashapes "github.com/gomlx/go-xla/types/shapes"
+	"github.com/gomlx/gomlx/core/graph"
 
 	"carillon/model/backend/kernels"
 )
@@ -21,6 +22,13 @@ import (
 type ordered struct{ *xla.Backend }
 
 func (o ordered) Builder(name string) compute.Builder { return orderedBuilder{o.Backend.Builder(name)} }
+
+// UseExpansionKernel makes y the result of kernels.Expansion, which must be what y is anyway. XLA's own loop for that
+// takes half as long as the products of a short text.
+func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
+	value := func(x *graph.Node) compute.Value { return (*field[[]compute.Value](x, "outputOps"))[0] }
+	return replace(value(y), kernels.Expansion(y.Shape().Dim(0)), value(codes), value(scales), value(levels))
+}
 
 type orderedBuilder struct{ compute.Builder }
 

@@ -167,7 +167,7 @@ func TestProgramsRunOnTheCallersThread(t *testing.T) {
 		run()
 	}
 	if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) / (processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.4 {
-		t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see keeper.create", 100*share)
+		t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see runOnCaller", 100*share)
 	}
 }
 

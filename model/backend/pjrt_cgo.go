@@ -4,6 +4,8 @@ package backend
 
 // #cgo LDFLAGS: -ldl
 // #include <dlfcn.h>
+// #include <stdbool.h>
+// #include <stdint.h>
 // #include <stdlib.h>
 // #include <string.h>
 //
@@ -17,6 +19,10 @@ package backend
 // typedef struct { size_t size; void *extensions, *executable; char *bytes; size_t bytes_size; void *holder; void (*free_holder)(void *); } serialize_args;
 // typedef struct { size_t size; void *extensions, *client; char *bytes; size_t bytes_size; void *loaded; char *options; size_t options_size; } load_args;
 // typedef struct { size_t size; void *extensions, *object; } destroy_args;
+// typedef struct { size_t size; void *extensions, *device, *description; } description_args;
+// typedef struct { size_t size; void *extensions, *description; char *kind; size_t kind_size; } kind_args;
+// typedef struct { int64_t value; bool is_set; } statistic;
+// typedef struct { size_t size; void *extensions, *device; int64_t in_use; statistic before[3], limit, after[6]; } memory_args;
 //
 // static api *api_of(void *get) { return ((api *(*)(void))get)(); }
 // static void *call(api *a, int function, void *args) { return ((void *(*)(void *))a->functions[function])(args); }
@@ -37,16 +43,15 @@ package backend
 //	return copy;
 // }
 //
-// // run_on_caller clears xla::PjRtCpuClient::asynchronous_, see keeper.create.
+// // run_on_caller clears xla::PjRtCpuClient::asynchronous_, see runOnCaller.
 // static void run_on_caller(void *client, size_t offset) { (*(char **)client)[offset] = 0; }
 import "C"
 
 import (
+	"errors"
 	"fmt"
-	"maps"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 
 	"github.com/gomlx/go-xla/pjrt"
@@ -56,194 +61,133 @@ import (
 
 // Places of functions in PJRT's API.
 const (
-	errorDestroy        = 0
-	clientCreate        = 10
-	clientCompile       = 20
-	executableDestroy   = 40
-	executableSerialize = 49
-	loadedDestroy       = 50
-	loadedGetExecutable = 51
-	deserializeAndLoad  = 56
+	errorDestroy         = 0
+	clientCreate         = 10
+	clientCompile        = 20
+	descriptionKind      = 26
+	deviceGetDescription = 29
+	deviceMemoryStats    = 34
+	executableDestroy    = 40
+	executableSerialize  = 49
+	loadedDestroy        = 50
+	loadedGetExecutable  = 51
+	deserializeAndLoad   = 56
 )
 
-// asynchronousOffset is the place of the field asynchronous_ in the pinned plugin's client, on amd64 and arm64.
-const asynchronousOffset = 464
-
-// keeper compiles programs for a plugin, and keeps them in a cache. Programs with the same text,
-// such as a model's block programs, are compiled and in memory once.
-type keeper struct {
-	api    *C.api
-	loaded atomic.Int64 // number of programs that came from the cache
-
-	mu      sync.Mutex // guards the fields below
-	next    programCache
-	clients map[unsafe.Pointer]programCache // what a client compiles depends on when it was created
-	shared  map[programID]unsafe.Pointer
-	users   map[unsafe.Pointer]int // each shared program's reference count
-	foreign []string               // see MachineDependent
+// plugin is an open library with PJRT's API.
+type plugin struct {
+	api             *C.api
+	registerKernels func() error // only the first call does it
 }
 
-// programID names a program in this process.
-type programID struct {
-	client unsafe.Pointer
-	path   string // in the cache
-}
+// plugins are those of this process, by path. Guarded by openMu.
+var plugins = map[string]*plugin{}
 
-// kept is the keeper of this process's CPU plugin. It is set once, under openMu.
-var kept *keeper
-
-// keepPrograms makes go-xla use a plugin with a function to compile that keeps what it
-// has compiled, because go-xla itself cannot. The next client uses the given cache. The first call registers
-// the kernels.
-func keepPrograms(path string, cache programCache) error {
-	if kept != nil {
-		kept.mu.Lock()
-		defer kept.mu.Unlock()
-		kept.next = cache
-		return nil
+// openPlugin makes go-xla use a plugin with the keeper's functions, because go-xla itself cannot keep what it has
+// compiled.
+func openPlugin(path string) (*plugin, error) {
+	if p, ok := plugins[path]; ok {
+		return p, nil
 	}
 	name, symbol := C.CString(path), C.CString(pjrt.GetPJRTApiFunctionName)
 	defer C.free(unsafe.Pointer(name))
 	defer C.free(unsafe.Pointer(symbol))
 	library := C.dlopen(name, C.RTLD_LAZY|C.RTLD_LOCAL)
 	if library == nil {
-		return fmt.Errorf("open %s: %s", path, C.GoString(C.dlerror()))
+		return nil, errors.New(C.GoString(C.dlerror()))
 	}
 	get := C.dlsym(library, symbol)
 	if get == nil {
-		return fmt.Errorf("%s has no %s", path, pjrt.GetPJRTApiFunctionName)
+		return nil, fmt.Errorf("it has no %s", pjrt.GetPJRTApiFunctionName)
 	}
 	api := C.api_of(get)
-	if err := kernels.Register(unsafe.Pointer(api)); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy)))); err != nil {
+		return nil, err
 	}
-	kept = &keeper{api: api, next: cache, clients: map[unsafe.Pointer]programCache{}, shared: map[programID]unsafe.Pointer{}, users: map[unsafe.Pointer]int{}}
-	return pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy))))
+	plugins[path] = &plugin{api, sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}
+	return plugins[path], nil
 }
 
-// create creates a client that runs each program on the thread that calls it. It returns PJRT's error, or nil.
+// create is PJRT_Client_Create. Like compile and free, it takes PJRT's arguments, and returns its error or nil.
+func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
+	failure = C.call(p.api, clientCreate, args)
+	return (*C.create_args)(args).client, failure
+}
+
+// asynchronousOffset is the place of the field asynchronous_ in the pinned CPU plugin's client, on amd64 and arm64.
+const asynchronousOffset = 464
+
+// runOnCaller makes a client of the CPU's plugin run each program on the thread that calls it.
 //
 // By default a client queues its programs for a thread of its own. So one runs at a time, and handing over takes
 // a quarter of a step with short texts. XLA has a switch for that (in JAX: jax_cpu_enable_async_dispatch), but this
 // plugin's C API lacks it. The plugin is pinned by its hash, so the switch is set in its memory;
 // TestProgramsRunOnTheCallersThread fails for a plugin that has it elsewhere.
-func (k *keeper) create(args unsafe.Pointer) unsafe.Pointer {
-	if failure := C.call(k.api, clientCreate, args); failure != nil {
-		return failure
-	}
-	client := (*C.create_args)(args).client
-	C.run_on_caller(client, asynchronousOffset)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.clients[client] = k.next
-	return nil
+func runOnCaller(client unsafe.Pointer) { C.run_on_caller(client, asynchronousOffset) }
+
+// compileRequest holds the arguments and the result of PJRT_Client_Compile.
+type compileRequest C.compile_args
+
+func (r *compileRequest) texts() (program, options []byte) {
+	return view(r.program.code, r.program.code_size), view(r.options, r.options_size)
 }
 
-func (k *keeper) cacheOf(client unsafe.Pointer) programCache {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.clients[client]
+func (p *plugin) compile(r *compileRequest) unsafe.Pointer {
+	return C.call(p.api, clientCompile, unsafe.Pointer(r))
 }
 
-// compile finds a program in this process or in the cache, or compiles it. It returns PJRT's
-// error, or nil.
-func (k *keeper) compile(args unsafe.Pointer) unsafe.Pointer {
-	a := (*C.compile_args)(args)
-	file := k.cacheOf(a.client).file(view(a.program.code, a.program.code_size), view(a.options, a.options_size))
-	defer file.lock()()
-	id := programID{a.client, file.path}
-	if a.loaded = k.use(id); a.loaded != nil {
-		return nil
-	}
-	if data := file.read(); data != nil && k.load(a, data) {
-		k.share(id, a.loaded)
-		k.audit(data)
-		return nil
-	}
-	if failure := C.call(k.api, clientCompile, args); failure != nil {
-		return failure
-	}
-	k.share(id, a.loaded)
-	k.serialize(a.loaded, func(data []byte) {
-		file.write(data)
-		k.audit(data)
-	})
-	return nil
-}
+// loadedIn returns the program in the arguments of PJRT_LoadedExecutable_Destroy.
+func loadedIn(args unsafe.Pointer) unsafe.Pointer { return (*C.destroy_args)(args).object }
 
-// use returns a program that this process has, or nil.
-func (k *keeper) use(id programID) unsafe.Pointer {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	loaded := k.shared[id]
-	if loaded != nil {
-		k.users[loaded]++
-	}
-	return loaded
-}
+func (p *plugin) free(args unsafe.Pointer) unsafe.Pointer { return C.call(p.api, loadedDestroy, args) }
 
-func (k *keeper) share(id programID, loaded unsafe.Pointer) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.shared[id], k.users[loaded] = loaded, 1
-}
-
-// free frees a program when nobody uses it any more.
-func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
-	loaded := (*C.destroy_args)(args).object
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.users[loaded]--; k.users[loaded] > 0 {
-		return nil
-	}
-	delete(k.users, loaded)
-	maps.DeleteFunc(k.shared, func(_ programID, p unsafe.Pointer) bool { return p == loaded })
-	return C.call(k.api, loadedDestroy, args)
-}
-
-// load makes an executable of a program from the cache, and reports whether it could.
-func (k *keeper) load(a *C.compile_args, data []byte) bool {
+// load answers a request with a serialized program, and reports whether it could.
+func (p *plugin) load(r *compileRequest, data []byte) bool {
 	var pinned runtime.Pinner
 	defer pinned.Unpin()
 	pinned.Pin(unsafe.SliceData(data))
-	l := C.load_args{client: a.client, bytes: (*C.char)(unsafe.Pointer(unsafe.SliceData(data))), bytes_size: C.size_t(len(data))}
-	l.size = C.size_t(unsafe.Sizeof(l))
-	if !k.ok(C.call(k.api, deserializeAndLoad, unsafe.Pointer(&l))) {
-		return false
-	}
-	a.loaded = l.loaded
-	k.loaded.Add(1)
-	return true
+	l := C.load_args{client: r.client, bytes: (*C.char)(unsafe.Pointer(unsafe.SliceData(data))), bytes_size: C.size_t(len(data))}
+	ok := call(p, deserializeAndLoad, &l)
+	r.loaded = l.loaded
+	return ok
 }
 
 // serialize gives the bytes of a compiled program to use, if the plugin can.
-func (k *keeper) serialize(loaded unsafe.Pointer, use func([]byte)) {
+func (p *plugin) serialize(loaded unsafe.Pointer, use func([]byte)) {
 	g := C.get_executable_args{loaded: loaded}
-	g.size = C.size_t(unsafe.Sizeof(g))
-	if !k.ok(C.call(k.api, loadedGetExecutable, unsafe.Pointer(&g))) {
+	if !call(p, loadedGetExecutable, &g) {
 		return
 	}
-	defer k.destroy(executableDestroy, g.executable)
-	s := C.serialize_args{executable: g.executable}
-	s.size = C.size_t(unsafe.Sizeof(s))
-	if k.ok(C.call(k.api, executableSerialize, unsafe.Pointer(&s))) {
+	defer call(p, executableDestroy, &C.destroy_args{object: g.executable})
+	if s := (C.serialize_args{executable: g.executable}); call(p, executableSerialize, &s) {
 		use(view(s.bytes, s.bytes_size))
 		C.free_holder(&s)
 	}
 }
 
-// ok reports whether a function has returned no error, and frees the error.
-func (k *keeper) ok(failure unsafe.Pointer) bool {
-	if failure != nil {
-		k.destroy(errorDestroy, failure)
+// describe returns a device's model, such as "NVIDIA H100 80GB HBM3", and the bytes that XLA may allocate on it. They
+// are "" and 0 if the plugin does not tell.
+func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
+	handle := *field[unsafe.Pointer](device, "cDevice")
+	if d := (C.description_args{device: handle}); call(p, deviceGetDescription, &d) {
+		if k := (C.kind_args{description: d.description}); call(p, descriptionKind, &k) {
+			model = string(view(k.kind, k.kind_size))
+		}
 	}
-	return failure == nil
+	if m := (C.memory_args{device: handle}); call(p, deviceMemoryStats, &m) && bool(m.limit.is_set) {
+		memory = int64(m.limit.value)
+	}
+	return model, memory
 }
 
-func (k *keeper) destroy(function C.int, object unsafe.Pointer) {
-	d := C.destroy_args{object: object}
-	d.size = C.size_t(unsafe.Sizeof(d))
-	C.call(k.api, function, unsafe.Pointer(&d))
+// call calls a function whose arguments begin with their size, and reports whether it has returned no error.
+func call[Args any](p *plugin, function C.int, args *Args) bool {
+	*(*C.size_t)(unsafe.Pointer(args)) = C.size_t(unsafe.Sizeof(*args))
+	failure := C.call(p.api, function, unsafe.Pointer(args))
+	if failure != nil {
+		C.call(p.api, errorDestroy, unsafe.Pointer(&C.destroy_args{size: C.sizeof_destroy_args, object: failure}))
+	}
+	return failure == nil
 }
 
 // view returns C's memory as a slice.

@@ -16,16 +16,28 @@ import (
 )
 
 // The second time, a program comes from the cache, and computes the same.
-func TestCompiledProgramsAreKept(t *testing.T) {
-	be := backendtest.CPU(t)
-	if be.Kind() != backend.CPU {
-		t.Skipf("only the CPU's programs are kept, and the tests run on %s", be.Kind())
-	}
+func TestCompiledProgramsAreKept(t *testing.T) { withEachClient(t, testProgramsAreKept) }
+
+// withEachClient runs a test on the CPU, on the stand-in, and with the CPU's plugin opened as that of a device.
+func withEachClient(t *testing.T, test func(*testing.T, *backend.Backend)) {
+	t.Run(backend.CPU, func(t *testing.T) { test(t, backendtest.CPU(t)) })
+	t.Run(backend.StandIn, func(t *testing.T) { test(t, backendtest.StandIn(t, 0)) })
+	t.Run(backend.TPU, func(t *testing.T) {
+		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + standIn(t), Tried: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer be.Close()
+		test(t, be)
+	})
+}
+
+func testProgramsAreKept(t *testing.T, be *backend.Backend) {
 	first := cosines(t, be)
-	before := backend.LoadedPrograms()
+	_, before := backend.Compilations()
 	second := cosines(t, be)
-	if loaded := backend.LoadedPrograms() - before; loaded != 1 {
-		t.Errorf("%d programs came from the cache, want 1", loaded)
+	if _, loaded := backend.Compilations(); loaded != before+1 {
+		t.Errorf("%d programs came from the cache, want 1", loaded-before)
 	}
 	if !slices.Equal(first, second) {
 		t.Errorf("the compiled program gives %v, the kept one %v", first, second)
@@ -33,11 +45,9 @@ func TestCompiledProgramsAreKept(t *testing.T) {
 }
 
 // Equal programs, such as those of a model's blocks, are in memory once, until the last one is freed.
-func TestEqualProgramsAreShared(t *testing.T) {
-	be := backendtest.CPU(t)
-	if be.Kind() != backend.CPU {
-		t.Skipf("only the CPU's programs are shared, and the tests run on %s", be.Kind())
-	}
+func TestEqualProgramsAreShared(t *testing.T) { withEachClient(t, testProgramsAreShared) }
+
+func testProgramsAreShared(t *testing.T, be *backend.Backend) {
 	before := backend.ProgramsInMemory()
 	first, second := cosine(t, be), cosine(t, be)
 	if n := backend.ProgramsInMemory() - before; n != 1 {

@@ -8,7 +8,7 @@ package backend
 import "C"
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,53 +16,79 @@ import (
 	"unsafe"
 
 	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
 	"github.com/gomlx/go-xla/compute/xla"
+	"github.com/gomlx/go-xla/pjrt"
+	"github.com/gomlx/go-xla/stablehlo"
 )
 
 // noXLA returns nil: this build has XLA.
 func noXLA() error { return nil }
 
-// deviceOptions follow the plugin's path when go-xla opens it: float32 products in full
-// precision, no preallocated memory (several processes share a device), and no buffers
-// shared with the host, whatever go-xla infers from the path.
-const deviceOptions = ",tf32=false,preallocate=false,shared_buffers=false"
-
 // openDevice opens the plugin in this process.
 func openDevice(o Options, c Choice) (*Backend, error) {
-	d, ok := deviceOf(c.Kind)
-	if !ok {
-		return nil, errors.New(c.Kind + " is not a device")
-	}
+	d, _ := deviceOf(c.Kind)
 	path := strings.TrimPrefix(c.Name, c.Kind+":")
 	openMu.Lock()
 	defer openMu.Unlock()
-	if err := setEnvironment(d.settings(o.Threads, path, os.Environ()), o.Log); err != nil {
+	environment := d.settings(o.Threads, path, os.Environ())
+	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
 	preload(path)
-	options := deviceOptions
-	if c.Kind != CUDA {
-		options = strings.Replace(options, ",preallocate=false", "", 1)
-	}
-	be, err := xla.NewWithOptions(path+options, nil)
+	var client client
+	be, err := client.open(path, deviceOptions+d.options, nil)
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
+		return nil, err
 	}
 	if be.NumDevices() == 0 {
 		return nil, fmt.Errorf("open %s: it finds no device", path)
 	}
-	return &Backend{compute: be, choice: c}, nil
+	multiplyAsOnCUDA(be)
+	own := *field[*pjrt.Client](be, "client")
+	model, memory := client.describe(own.AddressableDevices()[0])
+	c.Device, c.Memory = cmp.Or(model, be.DeviceDescription(0)), lesserLimit(memory, o.Memory)
+	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, own.PlatformVersion(), Driver(c.Kind), processor())
+	return OnDevice(be, c, o.Log), nil
 }
 
-// description returns the plugin's name of the device.
-func description(be *Backend) string {
-	x, ok := be.Compute().(interface {
-		DeviceDescription(compute.DeviceNum) string
-	})
-	if !ok {
-		return be.Kind()
+// deviceOptions follow the plugin's path when go-xla opens it: float32 products in full
+// precision, and no buffers shared with the host, whatever go-xla infers from the path.
+const deviceOptions = ",tf32=false,shared_buffers=false"
+
+// multiplyAsOnCUDA makes go-xla ask for the highest precision of products, which it does only for a plugin with "cuda"
+// in its name. For others it leaves float32 products at the default precision, which on a TPU is bfloat16, and gives
+// bfloat16 products an algorithm that a TPU's compiler refuses. Without "cpu" in the name it adds no workarounds.
+func multiplyAsOnCUDA(be *xla.Backend) {
+	*field[string](*field[*pjrt.Plugin](be, "plugin"), "name") = CUDA
+}
+
+// Absent returns go-xla's backend for a device without any plugin. It builds the StableHLO that such a device would
+// get, which ProgramText returns, and can neither compile nor hold buffers.
+func Absent() compute.Backend {
+	be := &xla.Backend{}
+	*field[*pjrt.Plugin](be, "plugin"), *field[int](be, "numDevices") = &pjrt.Plugin{}, 1
+	*field[compute.Capabilities](be, "capabilities") = xla.Capabilities.Clone()
+	multiplyAsOnCUDA(be)
+	return be
+}
+
+// ProgramText returns the StableHLO of a finished builder of Absent, and the shapes of the program's outputs.
+func ProgramText(b compute.Builder) (text []byte, outputs []shapes.Shape, err error) {
+	for _, node := range *field[[]*xla.Node](b.Main(), "outputs") {
+		outputs = append(outputs, *field[shapes.Shape](node, "shape"))
 	}
-	return x.DeviceDescription(0)
+	text, err = (*field[*stablehlo.Builder](b, "builder")).Build()
+	return text, outputs, err
+}
+
+// fileVersion tells a file from another one that was at its path before.
+func fileVersion(path string) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprint(info.Size(), info.ModTime().UnixNano())
 }
 
 // preloaded are NVIDIA's libraries that others load by name. The dynamic linker does not

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -14,7 +15,7 @@ import (
 
 // ProbeCommand is the process that tries a device, which Options.Prober starts: it opens
 // the plugin, runs the trial graph, compares the results with the Go backend's and prints
-// a trialResult as one line of JSON. It ends when ctx ends, or soon after stdin closes.
+// a TestResult as one line of JSON. It ends when ctx ends, or soon after stdin closes.
 func ProbeCommand(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	return probeWith(ctx, args, stdin, stdout, stderr, runTrialGraph)
 }
@@ -28,6 +29,7 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	o := Options{Tried: true, Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags.StringVar(&o.Name, "backend", "", "the device to try: cuda:FILE or tpu:FILE, or another backend")
 	flags.IntVar(&o.Threads, "threads", 0, "size of XLA's thread pool on the host")
+	flags.BoolVar(&o.FlashAttention, "flash-attention", false, "compare flash attention with plain attention instead")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -45,12 +47,15 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 
 // probe opens the backend in this process and compares its results with those that
 // runReference gets from the Go backend.
-func probe(ctx context.Context, o Options, runReference trialFunc) (trialResult, error) {
+func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, error) {
 	be, err := Open(ctx, o)
 	if err != nil {
-		return trialResult{}, err
+		return TestResult{}, err
 	}
-	result := trialResult{Device: description(be)}
+	result := TestResult{Device: cmp.Or(be.choice.Device, be.Kind()), Memory: be.choice.Memory}
+	if o.FlashAttention {
+		return result, tryFlashAttention(be.Compute())
+	}
 	o.Name = Go
 	reference, err := Open(ctx, o)
 	if err != nil {

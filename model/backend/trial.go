@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -18,24 +19,40 @@ import (
 // gigabyte of libraries.
 const trialTimeout = 3 * time.Minute
 
-// A trialResult is what the trial's process reports, as one line of JSON.
-type trialResult struct {
+// A TestResult is what the device test's process reports, as one line of JSON.
+type TestResult struct {
 	Error  string  `json:"error,omitempty"` // why the device must not be used, or ""
 	Device string  `json:"device"`          // as the plugin describes it
+	Memory int64   `json:"memory"`          // the bytes that XLA may allocate on it; 0: not known
 	Worst  float64 `json:"worst"`           // the largest difference from the Go backend, relative to the largest value of its tensor
 }
 
-// tryDevice tries the named device in a separate process, which may crash or hang. It
-// returns an error if the device must not be used.
-func (o Options) tryDevice(ctx context.Context, name string) (trialResult, error) {
+// Test tries the backend with a Choice.Name in a separate process, which may crash or hang. It
+// returns an error if the backend must not be used. Open and Choose do it for GPUs and TPUs.
+func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	if len(o.Prober) == 0 {
-		return trialResult{}, errors.New("this program has no probe process to try a device")
+		return TestResult{}, errors.New("this program has no probe process to try a device")
 	}
-	fmt.Fprintf(o.Progress, "trying %s in a process of its own\n", name)
-	t := trial{
-		command: append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)),
-		timeout: trialTimeout,
+	if o.Progress != nil {
+		fmt.Fprintf(o.Progress, "trying %s in a process of its own\n", name)
 	}
+	t := trial{append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)), o.ProberEnv, trialTimeout}
+	result, err := t.result(ctx)
+	if err != nil || !o.FlashAttention || strings.HasPrefix(name, TPU) { // the model says that a TPU has none
+		return result, err
+	}
+	t.command = append(t.command, "--flash-attention")
+	if _, err := t.result(ctx); err != nil {
+		return result, fmt.Errorf("%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor", ErrFlashAttention, err)
+	}
+	return result, nil
+}
+
+// ErrFlashAttention is in the chain of the error of a device that works, but not with flash attention.
+var ErrFlashAttention = errors.New("flash attention fails its test on this device")
+
+// result is run, with the error that the process has reported.
+func (t trial) result(ctx context.Context) (TestResult, error) {
 	result, err := t.run(ctx)
 	if err == nil && result.Error != "" {
 		err = errors.New(result.Error)
@@ -46,20 +63,21 @@ func (o Options) tryDevice(ctx context.Context, name string) (trialResult, error
 // A trial is a process that tries a device.
 type trial struct {
 	command []string
+	env     []string // added to this process's
 	timeout time.Duration
 }
 
 // run waits until the process ends, or kills it after the timeout or when ctx ends.
-func (t trial) run(ctx context.Context) (trialResult, error) {
+func (t trial) run(ctx context.Context) (TestResult, error) {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(t.command[0], t.command[1:]...)
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout, cmd.Stderr, cmd.Env = &stdout, &stderr, append(os.Environ(), t.env...)
 	stdin, err := cmd.StdinPipe() // closes with this process, which ends the trial too
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
-		return trialResult{}, fmt.Errorf("start its trial: %w", err)
+		return TestResult{}, fmt.Errorf("start its trial: %w", err)
 	}
 	defer stdin.Close()
 	ended := make(chan error, 1)
@@ -75,7 +93,7 @@ func (t trial) run(ctx context.Context) (trialResult, error) {
 		err = context.Cause(ctx)
 	}
 	t.kill(cmd, ended)
-	return trialResult{}, err
+	return TestResult{}, err
 }
 
 // kill kills the process. One that hangs in the driver cannot be killed: it is left
@@ -90,15 +108,15 @@ func (t trial) kill(cmd *exec.Cmd, ended <-chan error) {
 
 // parseTrialResult returns the result that an ended trial printed. If there is none, the
 // error has the line of stderr that says most.
-func parseTrialResult(stdout, stderr []byte, err error) (trialResult, error) {
-	var result trialResult
+func parseTrialResult(stdout, stderr []byte, err error) (TestResult, error) {
+	var result TestResult
 	lines := bytes.Split(bytes.TrimSpace(stdout), []byte("\n"))
 	parseErr := json.Unmarshal(lines[len(lines)-1], &result)
 	switch {
 	case err != nil:
-		return trialResult{}, fmt.Errorf("its trial ended with %w%s", err, crashLine(stderr))
+		return TestResult{}, fmt.Errorf("its trial ended with %w%s", err, crashLine(stderr))
 	case parseErr != nil:
-		return trialResult{}, fmt.Errorf("its trial printed no result%s", crashLine(stderr))
+		return TestResult{}, fmt.Errorf("its trial printed no result%s", crashLine(stderr))
 	}
 	return result, nil
 }

@@ -15,7 +15,7 @@ import (
 // TestMain makes this program hang if the variable is set.
 func TestATrialThatHangsIsEnded(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
-	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, 200 * time.Millisecond}.run(t.Context())
+	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, nil, 200 * time.Millisecond}.run(t.Context())
 	wantError(t, err, "its trial took longer than 200ms")
 }
 
@@ -23,7 +23,7 @@ func TestATrialIsGivenUpWithItsContext(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
-	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, time.Minute}.run(ctx)
+	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, nil, time.Minute}.run(ctx)
 	wantError(t, err, "context canceled")
 }
 

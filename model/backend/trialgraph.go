@@ -95,18 +95,23 @@ func ramp(rows, cols int, scale float32) *tensors.Tensor {
 
 // runTrialGraph compiles the trial graph once and runs it n times.
 func runTrialGraph(b compute.Backend, n int) ([][]trialOutput, error) {
-	e, err := NewExec(b, trialGraph)
+	return runGraph(b, n, trialGraph, trialInputs, trialOutputs)
+}
+
+// runGraph compiles a graph once and runs it n times.
+func runGraph[Func ExecGraphFn](b compute.Backend, n int, graph Func, inputs func() []any, named func() []trialOutput) ([][]trialOutput, error) {
+	e, err := NewExec(b, graph)
 	if err != nil {
 		return nil, fmt.Errorf("compile the trial's graph: %w", err)
 	}
 	defer e.Finalize()
 	var runs [][]trialOutput
 	for range n {
-		out, err := e.Call(trialInputs()...)
+		out, err := e.Call(inputs()...)
 		if err != nil {
 			return nil, fmt.Errorf("run the trial's graph: %w", err)
 		}
-		outputs := trialOutputs()
+		outputs := named()
 		for i, t := range out {
 			if err := tensors.ConstFlatData(t, func(v []float32) { outputs[i].values = slices.Clone(v) }); err != nil {
 				return nil, fmt.Errorf("read %s back: %w", outputs[i].name, err)
@@ -115,6 +120,15 @@ func runTrialGraph(b compute.Backend, n int) ([][]trialOutput, error) {
 		runs = append(runs, outputs)
 	}
 	return runs, nil
+}
+
+// RunTestGraphs runs the programs of the device test once, and ignores their results: for a device that only compiles.
+func RunTestGraphs(b *Backend) error {
+	_, err := runTrialGraph(b.compute, 1)
+	if err == nil && b.Kind() != TPU {
+		_, _, err = runAttentions(b.compute)
+	}
+	return err
 }
 
 // compareOutputs compares the outputs of several runs with want. worst is the largest

@@ -61,17 +61,42 @@ func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) 
 // ProgramID returns a number that executables share if their programs are equal and compiled
 // once. It is 0 if that is not known.
 func (b *Backend) ProgramID(x compute.Executable) uintptr {
-	v := reflect.ValueOf(x)
-	for _, name := range []string{"exec", "wrapper", "c"} {
-		if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
-			return 0
-		}
-		v = v.Elem().FieldByName(name)
+	if reported, ok := innermost(x).(Compiled); ok {
+		return reported.ProgramID()
 	}
-	if v.Kind() != reflect.Pointer {
-		return 0
+	if x, ok := innermost(x).(*xla.Executable); ok {
+		return reflect.ValueOf(loadedOf(x)).Elem().FieldByName("wrapper").Elem().FieldByName("c").Pointer()
 	}
-	return v.Pointer()
+	return 0
+}
+
+// temporaryBytes returns the memory that a program needs besides its inputs and outputs, according to its compiler.
+func temporaryBytes(x compute.Executable) int64 {
+	if reported, ok := innermost(x).(Compiled); ok {
+		return reported.TemporaryBytes()
+	}
+	if x, ok := innermost(x).(*xla.Executable); ok {
+		return loadedOf(x).OnDeviceMemoryUsageStats.Temporary
+	}
+	return 0
+}
+
+// Compiled is an executable of Absent's programs, which somebody else has compiled.
+type Compiled interface {
+	ProgramID() uintptr
+	TemporaryBytes() int64
+}
+
+// innermost returns the executable without the wrappers of packages offload and standin.
+func innermost(x compute.Executable) compute.Executable {
+	if wrapper, ok := x.(interface{ Unwrap() compute.Executable }); ok {
+		return innermost(wrapper.Unwrap())
+	}
+	return x
+}
+
+func loadedOf(x *xla.Executable) *pjrt.LoadedExecutable {
+	return *field[*pjrt.LoadedExecutable](x, "exec")
 }
 
 // has reports whether a struct has a field of a name and type.

@@ -6,13 +6,11 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
-	"github.com/gomlx/go-xla/compute/xla"
 	"github.com/gomlx/go-xla/pjrt"
 
 	"carillon/model/backend/kernels"
@@ -22,6 +20,7 @@ import (
 var cpuFlags = []xlaFlag{
 	{"xla_cpu_use_xnnpack", "false", "XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there"},
 	{"xla_cpu_enable_concurrency_optimized_scheduler", "false", "lanes keep the cores busy; a program that stays on its thread needs less memory and time"},
+	{"xla_allow_excess_precision", "false", "the stand-in must round to bfloat16 where a device does"},
 }
 
 // sameCodeFlags make XLA's own loops give the same bits on every x86-64 processor. Products and sums are not among
@@ -60,14 +59,10 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
-	cache := programCache{filepath.Join(o.CacheDir, "programs"), fmt.Sprint(path, environment, processor())}
-	if err := keepPrograms(path, cache); err != nil {
-		return nil, err
-	}
-	// An absolute path keeps go-xla from looking for other plugins.
-	be, err := xla.NewWithOptions(path, pjrt.NamedValuesMap{"cpu_device_count": int64(1)}) // the pool has a thread for each device
+	c := client{cache: o.programCache(path, environment, processor()), onCPU: true}
+	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(1)}) // the pool has a thread for each device
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
+		return nil, err
 	}
 	b := &Backend{compute: be, choice: Choice{Kind: CPU, Name: CPU, Threads: o.Threads}}
 	with := "no AVX2: its bits differ from those of other processors"

@@ -19,7 +19,10 @@ func openCPU(context.Context, Options) (*Backend, error) { return nil, noXLA() }
 // openDevice returns the same.
 func openDevice(Options, Choice) (*Backend, error) { return nil, noXLA() }
 
-func description(be *Backend) string { return be.Kind() }
+func temporaryBytes(compute.Executable) int64 { return 0 }
+
+// Compilations returns 0 and 0: they are XLA's.
+func Compilations() (compiled, loaded int) { return 0, 0 }
 
 func noXLA() error {
 	if _, err := xlaplugin.CPU(runtime.GOOS, runtime.GOARCH); err != nil {

@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 
@@ -23,19 +24,23 @@ const shardSize = 5_000_000_000
 // in baseDir with the adapter in adapterDir. The adapter becomes part of the weights,
 // which are stored in the base's type, rounded once. It returns the SHA-256 of the
 // weights in hex. Adapters that change more than weights (prompts, prefixes, bottlenecks)
-// cannot be merged.
+// cannot be merged. An adapter that was trained on a quantized base is merged into the quantized values.
 func Merge(dir, baseDir, adapterDir string) (sum string, err error) {
-	out, err := MergeScaled(dir, baseDir, adapterDir, 1)
+	out, err := MergeScaled(dir, baseDir, adapterDir, 1, false)
 	return out.SHA256, err
 }
 
-// MergeScaled is Merge for a Scaled model. scale is in [0, 1].
-func MergeScaled(dir, baseDir, adapterDir string, scale float64) (out Scaled, err error) {
+// MergeScaled is Merge for a Scaled model. scale is in [0, 1]. With unquantized the adapter is merged into the base's own
+// values in any case.
+func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized bool) (out Scaled, err error) {
 	info, tensors, err := Open(adapterDir)
 	if err != nil {
 		return out, err
 	}
 	spec := info.SpecOn(baseDir)
+	if unquantized {
+		spec = spec.WithBaseBits(0)
+	}
 	s, err := newScaler(scale, baseDir, spec.Labels, spec.Input.Unit)
 	if err != nil {
 		return out, err
@@ -66,6 +71,8 @@ type merger struct {
 	untiedScale float64         // what the base multiplies its input by
 	task        string          // the job's task_type; "": unknown
 	scaler      *scaler
+	quantized   []string // the parameters that the training has seen in format
+	format      precision.Format
 }
 
 // mergeWeights merges what a job trained into its base model's weights: by the method's
@@ -112,6 +119,11 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 		return nil, nil, err
 	}
 	m.fanInFanOut, m.task = info.FanInFanOut, spec.TaskType
+	if m.format = precision.Quantized(spec.BaseBits()); m.format != nil {
+		if m.quantized, err = model.QuantizedIn(baseDir); err != nil {
+			return nil, nil, err
+		}
+	}
 	for _, t := range trained {
 		m.trained[t.Name] = t
 	}
@@ -222,6 +234,8 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 		model.NeutralPooler(t.Shape, dst)
 	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
 		return err
+	} else if slices.Contains(m.quantized, t.Name) {
+		m.format.Round(dst)
 	}
 	if m.method == nil {
 		return nil

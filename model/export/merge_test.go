@@ -13,6 +13,7 @@ import (
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/model/precision"
 )
 
 // tensorsOfDir reads a model directory's weights by name.
@@ -205,4 +206,30 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 		}
 	}
 	checkMerged(t, tensorsOfDir(t, out), tensorsOfDir(t, want), 0)
+}
+
+// The part that the adapter adds is the same on either base.
+func TestMergeIntoAQuantizedBase(t *testing.T) {
+	info, trained, err := Open("testdata/lora-embed-llama")
+	if err != nil {
+		t.Fatal(err)
+	}
+	merged := func(bits int) map[string]safetensors.Tensor {
+		dir := filepath.Join(t.TempDir(), "merged")
+		if _, err := mergeWeights(dir, modelDir("llama"), info.Spec.WithBaseBits(bits), trained, shardSize, nil); err != nil {
+			t.Fatal(err)
+		}
+		return tensorsOfDir(t, dir)
+	}
+	want := merged(0)
+	for name, base := range tensorsOfDir(t, modelDir("llama")) {
+		rounded := slices.Clone(base.Data)
+		if strings.HasSuffix(name, "_proj.weight") {
+			precision.NF4.Round(rounded)
+		}
+		for i := range rounded {
+			want[name].Data[i] += rounded[i] - base.Data[i]
+		}
+	}
+	checkMerged(t, merged(4), want, 1e-6)
 }

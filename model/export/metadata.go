@@ -25,6 +25,7 @@ type metadata struct {
 	Version    int      `json:"version"`
 	Base       string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
 	BaseName   string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
+	BaseBits   int      `json:"base_bits,omitempty"`   // an adapter was trained on its base in so many bits
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
 	job.InputFormat
@@ -76,7 +77,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.Labels, a.Spec.TaskType == job.MultiLabel, a.Spec.Input, a.Spec.Mixed})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.BaseBits(), a.Spec.Labels, a.Spec.TaskType == job.MultiLabel, a.Spec.Input, a.Spec.Mixed})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -100,6 +101,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
+	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
 	if a.Spec.TaskType == job.SeqCls && n.MultiLabel {
 		a.Spec.TaskType = job.MultiLabel
@@ -133,7 +135,7 @@ func parseMetadata(data []byte) (metadata, error) {
 	if sum, err := hex.DecodeString(n.Base); err != nil || len(sum) != sha256.Size {
 		return n, fmt.Errorf("base_sha256 is %q; want a SHA-256 in hex", n.Base)
 	}
-	return n, nil
+	return n, job.CheckBaseBits(n.BaseBits)
 }
 
 // CheckBase returns an error if the base model in dir, with this base hash, is not the

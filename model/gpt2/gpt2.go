@@ -57,11 +57,9 @@ func (m Model) block(p nn.Params, layer int, x *Node, s nn.Sequence) *Node {
 // attention is causal self-attention over x [B, T, d]; one linear layer computes q, k and
 // v.
 func (m Model) attention(p nn.Params, layer int, x *Node, s nn.Sequence) *Node {
-	d, t := m.NEmbd, x.Shape().Dim(1)
+	d := m.NEmbd
 	q, k, v := nn.SplitQKV(nn.Conv1D(p.In("c_attn"), x, 3*d, m.InitializerRange), m.NHead)
-	k, v = nn.SelfCache(p, k, v)
-	bias := nn.CausalMask(p, s, t, k.Shape().Dim(2), 0)
-	y := nn.MergeHeads(nn.Attention(q, k, v, bias, m.scale(layer)))
+	y := nn.MergeHeads(nn.CausalAttention(p, s, q, k, v, m.scale(layer), 0))
 	return nn.Conv1D(p.In("c_proj"), y, d, m.residualStd())
 }
 

@@ -31,10 +31,10 @@ type slot struct {
 // BaseName is the name of the base model alone, among adapters.
 const BaseName = "base"
 
-// OpenBase loads the model in dir.
-func OpenBase(be *backend.Backend, dir string) (b *Base, err error) {
+// OpenBase loads the model in dir. For bits, see model.Options.
+func OpenBase(be *backend.Backend, dir string, bits int) (b *Base, err error) {
 	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[string]*chat.Template{}}
-	if b.model, err = model.Load(be, dir, model.Options{}); err != nil {
+	if b.model, err = model.Load(be, dir, model.Options{Bits: bits}); err != nil {
 		return nil, err
 	}
 	if b.tok, err = model.OpenTokenizerFor(dir, b.model.Config()); err != nil {

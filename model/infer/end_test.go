@@ -14,7 +14,7 @@ import (
 // alone opens the model in dir, without an adapter.
 func alone(t *testing.T, be *backend.Backend, dir string) *Model {
 	t.Helper()
-	b, err := OpenBase(be, dir)
+	b, err := OpenBase(be, dir, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func tiny(t *testing.T) (be *backend.Backend, base, adapter string) {
 
 func openBase(t *testing.T, be *backend.Backend, dir string) *infer.Base {
 	t.Helper()
-	b, err := infer.OpenBase(be, dir)
+	b, err := infer.OpenBase(be, dir, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

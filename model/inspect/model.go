@@ -39,7 +39,7 @@ func describeModel(ctx context.Context, r *Report) error {
 // directory without weights is taken for one to start from random weights.
 func (r *Report) readModel(ctx context.Context) {
 	spec := job.Spec{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}
-	f, err := model.Inspect(ctx, spec)
+	f, err := model.Inspect(spec)
 	if err != nil {
 		r.setProblem(err)
 		return

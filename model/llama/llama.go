@@ -66,7 +66,7 @@ func (m Model) block(p nn.Params, layer int, x *Node, c attentionContext) *Node 
 	return nn.AddResidual(p.In("output_adapters"), nn.Residual{X: x, A: f, FeedForward: true})
 }
 
-// attention is causal self-attention over x [B, T, d]. SelfCache adds the method's keys
+// attention is causal self-attention over x [B, T, d]. CausalAttention adds the method's keys
 // after the rotation: they have no positions.
 func (m Model) attention(p nn.Params, layer int, x *Node, c attentionContext) *Node {
 	q := m.heads(p.In("q_proj"), x, m.NumAttentionHeads) // [B, H, T, hd]
@@ -76,9 +76,7 @@ func (m Model) attention(p nn.Params, layer int, x *Node, c attentionContext) *N
 		q, k = nn.RMSNorm(p.In("q_norm"), q, m.RMSNormEps), nn.RMSNorm(p.In("k_norm"), k, m.RMSNormEps)
 	}
 	q, k = nn.Rotate(q, c.cos, c.sin), nn.Rotate(k, c.cos, c.sin)
-	k, v = nn.SelfCache(p, k, v) // [B, KV, lead+T, hd]
-	bias := nn.CausalMask(p, c.s, x.Shape().Dim(1), k.Shape().Dim(2), m.windows[layer])
-	y := nn.Attention(q, k, v, bias, 1/math.Sqrt(float64(m.headDim)))
+	y := nn.CausalAttention(p, c.s, q, k, v, 1/math.Sqrt(float64(m.headDim)), m.windows[layer])
 	return nn.LinearOf(p.In("o_proj"), nn.MergeHeads(y), m.HiddenSize, m.outBias, m.InitializerRange)
 }
 

@@ -3,11 +3,15 @@ package backendtest
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"sync"
 	"testing"
 
+	"github.com/gomlx/compute"
+
 	"carillon/model/backend"
+	"carillon/model/backend/standin"
 )
 
 // Open returns the best backend that this build and machine have, and logs which one and
@@ -33,6 +37,35 @@ func CPU(t testing.TB) *backend.Backend {
 		t.Skipf("this test needs XLA; %s", be.Why())
 	}
 	return be
+}
+
+// StandIn returns a new stand-in for a device with so many bytes of memory, or with 0 any. It skips the test if there is
+// no XLA.
+func StandIn(t testing.TB, memory int64) *backend.Backend {
+	t.Helper()
+	CPU(t)
+	be, err := backend.Open(t.Context(), backend.Options{Name: backend.StandIn, Memory: memory})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(be.Close)
+	return be
+}
+
+// StandInOnGo is StandIn on the Go backend, which compiles nothing and is always there.
+func StandInOnGo(t testing.TB, memory int64) *backend.Backend {
+	t.Helper()
+	device := standin.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 })
+	return backend.OnDevice(device, backend.Choice{Kind: backend.StandIn, Memory: memory}, slog.New(slog.DiscardHandler))
+}
+
+// Device returns the device that DeviceEnv names, or else a StandIn without a limit.
+func Device(t testing.TB) *backend.Backend {
+	t.Helper()
+	if os.Getenv(DeviceEnv) != "" {
+		return CPU(t)
+	}
+	return StandIn(t, 0)
 }
 
 // Each runs a test on the Go backend and on XLA, which runs on the device that DeviceEnv

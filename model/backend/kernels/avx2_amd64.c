@@ -29,4 +29,20 @@ INLINE vec load_quads(const float *p, long stride) {
 #include "product.h"
 #include "sum.h"
 
-const kernels carillon_avx2 = {multiply, add_up};
+// level returns the one of 16 levels that the low four bits of each code name.
+INLINE vec level(vec low, vec high, __m256i code) {
+	return _mm256_blendv_ps(_mm256_permutevar8x32_ps(low, code), _mm256_permutevar8x32_ps(high, code), _mm256_castsi256_ps(_mm256_slli_epi32(code, 28)));
+}
+
+TARGET void carillon_expand_avx2(const expansion *e) {
+	for (long b = 0; b < e->blocks; b++) {
+		vec scale = broadcast(e->scales[b]), low = load(e->levels, WIDTH) * scale, high = load(e->levels + WIDTH, WIDTH) * scale;
+		for (long i = 0; i < 32; i += WIDTH) {
+			__m256i bytes = _mm256_cvtepu8_epi32(_mm_loadl_epi64((const __m128i *)(e->codes + 32 * b + i)));
+			store(e->y + 64 * b + i, level(low, high, bytes), WIDTH);
+			store(e->y + 64 * b + 32 + i, level(low, high, _mm256_srli_epi32(bytes, 4)), WIDTH);
+		}
+	}
+}
+
+const kernels carillon_avx2 = {multiply, add_up, carillon_expand_avx2};

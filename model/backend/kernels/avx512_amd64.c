@@ -30,4 +30,4 @@ INLINE vec load_quads(const float *p, long stride) {
 #include "product.h"
 #include "sum.h"
 
-const kernels carillon_avx512 = {multiply, add_up};
+const kernels carillon_avx512 = {multiply, add_up, carillon_expand_avx2};

@@ -4,6 +4,8 @@
 // processor, the shapes and the number of threads. These kernels do not, and give the same bits with
 // AVX2, AVX-512 and NEON, on any number of threads.
 //
+// A third kernel expands weights of 4 bits. It changes only the speed.
+//
 // # Exact definitions
 //
 // A number of a product c = a·b is one chain of fused multiply-adds in float32:

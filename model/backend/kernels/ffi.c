@@ -117,6 +117,13 @@ static void *handle_sum(const frame *f) {
 	return NULL;
 }
 
+static void *handle_expansion(const frame *f) {
+	if (tell_version(f)) return NULL;
+	buffer **in = f->args.items;
+	atomic_load(&chosen)->expand(&(expansion){(void *)in[0]->data, in[1]->data, in[2]->data, f->results.items[0]->data, f->attributes.items[0]->data[0]});
+	return NULL;
+}
+
 static int register_handler(extension *e, const char *name, void *handler) {
 	struct { size_t size; const char *name; size_t name_size; void *handler; const char *platform; size_t platform_size; int traits; } args =
 		{sizeof args, name, strlen(name), handler, "Host", 4};
@@ -130,5 +137,6 @@ void carillon_count(long change) { running += change; }
 int carillon_register(void *pjrt_api) {
 	extension *e = ((extension **)pjrt_api)[1];
 	while (e && e->type != FFI_EXTENSION) e = e->next;
-	return e && !pthread_key_create(&scratch_key, free) && register_handler(e, "carillon_product", handle_product) && register_handler(e, "carillon_sum", handle_sum);
+	return e && !pthread_key_create(&scratch_key, free) && register_handler(e, "carillon_product", handle_product) && register_handler(e, "carillon_sum", handle_sum) &&
+		register_handler(e, "carillon_expansion", handle_expansion);
 }

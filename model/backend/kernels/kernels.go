@@ -68,7 +68,7 @@ func Register(api unsafe.Pointer) error {
 // Count changes the number of batches that are being computed. They share the threads.
 func Count(change int) { C.carillon_count(C.long(change)) }
 
-// A Call is a custom call of XLA with float32 operands in row-major order. Its one attribute is Sizes.
+// A Call is a custom call of XLA with operands in row-major order. Its one attribute is Sizes.
 type Call struct {
 	Target string
 	Sizes  []int
@@ -89,3 +89,7 @@ func Product(batch, m, n, k int, aTransposed, bTransposed bool) Call {
 
 // Sum returns the call for y [outer, inner], the sum of x [outer, k, inner] over its middle axis.
 func Sum(outer, k, inner int) Call { return Call{"carillon_sum", []int{outer, k, inner}} }
+
+// Expansion returns the call for y [blocks, 64], of codes uint8 [blocks, 32], scales [blocks] and levels [16]. Numbers i
+// and i+32 of a block are its scale times the levels that the low and the high half of byte i name.
+func Expansion(blocks int) Call { return Call{"carillon_expansion", []int{blocks}} }

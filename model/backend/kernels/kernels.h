@@ -6,16 +6,24 @@ typedef struct { const float *a, *b; float *c; long m, n, k, am, ak, bk, bn; } p
 // sum is y [outer, inner] = the sum of x [outer, k, inner] over k.
 typedef struct { const float *x; float *y; long outer, k, inner; } sum;
 
+// expansion is y [blocks, 64] = levels[code] * scales [blocks]. Byte i of a block's 32 codes has the code of number i
+// in its low half, and that of number i+32 in its high half.
+typedef struct { const unsigned char *codes; const float *scales, *levels; float *y; long blocks; } expansion;
+
 // kernels are the functions for one instruction set. multiply computes columns [from, to) of c, and
 // uses SCRATCH floats of scratch, aligned to 64 bytes.
 typedef struct {
 	void (*multiply)(const product *p, long from, long to, float *scratch);
 	void (*add_up)(const sum *s);
+	void (*expand)(const expansion *e);
 } kernels;
 
 enum { MAX_DEPTH = 384, MAX_BLOCK = 96 * 1024, SCRATCH = MAX_BLOCK + 8 * MAX_DEPTH };
 
 extern const kernels carillon_avx2, carillon_avx512, carillon_neon;
+
+// carillon_expand_avx2 serves AVX-512 too: the memory limits it.
+void carillon_expand_avx2(const expansion *e);
 
 // carillon_register makes the kernels custom calls of a PJRT plugin. It returns 0 if the plugin refuses.
 int carillon_register(void *pjrt_api);

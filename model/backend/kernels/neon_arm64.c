@@ -29,4 +29,9 @@ INLINE vec load_quads(const float *p, long stride) { return vld1q_f32(p); }
 #include "product.h"
 #include "sum.h"
 
-const kernels carillon_neon = {multiply, add_up};
+static void expand(const expansion *e) {
+	for (long b = 0; b < e->blocks; b++)
+		for (long i = 0; i < 64; i++) e->y[64 * b + i] = e->levels[e->codes[32 * b + i % 32] >> i / 32 * 4 & 15] * e->scales[b];
+}
+
+const kernels carillon_neon = {multiply, add_up, expand};

@@ -1,0 +1,122 @@
+// Package doctor checks whether Carillon works on this machine, above all on its GPU or TPU, and says so in a form for a
+// bug report.
+//
+// # How
+//
+// It chooses a backend as a training does, runs the device test, and trains a small model with random weights twice. Both
+// trainings must have the same digest. It needs no model and no data, and leaves no file behind unless a training fails.
+//
+// # Failure
+//
+// A failed check is a line of the report, and the checks that need it are left out.
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/shirou/gopsutil/v4/cpu"
+	"github.com/shirou/gopsutil/v4/host"
+
+	"carillon"
+	"carillon/internal/hostmemory"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/run"
+)
+
+// Line is a line of the report: a fact, or the result of a check.
+type Line struct {
+	Name   string
+	Text   string
+	Failed bool
+}
+
+func (l Line) String() string {
+	if l.Failed {
+		l.Text = "FAILED: " + l.Text
+	}
+	return fmt.Sprintf("%-16s %s", l.Name, l.Text)
+}
+
+// ErrFailed is the error of Run if a check has failed.
+var ErrFailed = errors.New("a check has failed; put the lines above into your bug report")
+
+type doctor struct {
+	env    carillon.Env
+	show   func(Line)
+	failed bool
+}
+
+// Run makes all checks, and gives each line to show as soon as it is known.
+func Run(ctx context.Context, env carillon.Env, show func(Line)) error {
+	if err := backend.CheckName(env.Backend); err != nil {
+		return job.BadInput(err)
+	}
+	d := &doctor{env: env, show: show}
+	d.say("machine", machine(ctx))
+	d.say("NVIDIA driver", cmp.Or(backend.Driver(backend.CUDA), "none"))
+	if choice, ok := d.testBackend(ctx); ok {
+		d.trainTwice(ctx, choice)
+	}
+	if d.failed {
+		return cmp.Or(ctx.Err(), ErrFailed)
+	}
+	return nil
+}
+
+func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
+
+// check shows the result of a check, and reports whether it has passed.
+func (d *doctor) check(name, passed string, err error) bool {
+	if err != nil {
+		d.failed, passed = true, strings.Join(strings.Fields(err.Error()), " ")
+	}
+	d.show(Line{name, passed, err != nil})
+	return err == nil
+}
+
+func machine(ctx context.Context) string {
+	processor := "an unknown processor"
+	if all, err := cpu.InfoWithContext(ctx); err == nil && len(all) > 0 {
+		processor = cmp.Or(all[0].ModelName, processor)
+	}
+	kernel, _ := host.KernelVersionWithContext(ctx)
+	return fmt.Sprintf("%s/%s %s, %s, %d cores, %s", runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
+}
+
+// testBackend chooses the backend, and reports whether it can train.
+func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
+	o := run.Env(d.env).BackendOptions(0)
+	c, err := backend.Choose(ctx, o)
+	if err == nil && c.Fallback { // the user wants to know why the device, or XLA, is not used
+		d.check("backend", "", errors.New(c.Why))
+	} else if !d.check("backend", c.Why, err) {
+		return c, false
+	}
+	if c.Kind == backend.Go {
+		return c, true
+	}
+	result, err := o.Test(ctx, c.Name)
+	if !d.check("device test", passed(result), err) {
+		return c, false
+	}
+	if o.FlashAttention = true; c.HasBF16() && c.Kind != backend.TPU {
+		_, err = o.Test(ctx, c.Name)
+		d.check("flash attention", "the same bits in each run, and near plain attention", err)
+	}
+	return c, true
+}
+
+func passed(r backend.TestResult) string {
+	text := fmt.Sprintf("%s: the same bits in each run, and within %.0e of the Go backend", r.Device, r.Worst)
+	if r.Memory > 0 {
+		text += "; " + humanize.Bytes(uint64(r.Memory)) + " can be used"
+	}
+	return text
+}

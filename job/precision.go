@@ -1,0 +1,52 @@
+package job
+
+import "fmt"
+
+// BaseBits returns the bits to which the base model is quantized: 4, 8, or 0 if it is not.
+func (s Spec) BaseBits() int {
+	switch {
+	case s.LoadIn4Bit:
+		return 4
+	case s.LoadIn8Bit:
+		return 8
+	}
+	return 0
+}
+
+// WithBaseBits returns s with that value of BaseBits.
+func (s Spec) WithBaseBits(bits int) Spec {
+	s.LoadIn4Bit, s.LoadIn8Bit = bits == 4, bits == 8
+	return s
+}
+
+// CheckBaseBits returns an error unless a file's base_bits is a value of BaseBits.
+func CheckBaseBits(bits int) error {
+	if (Spec{}).WithBaseBits(bits).BaseBits() != bits {
+		return fmt.Errorf("base_bits is %d; want 4, 8, or none", bits)
+	}
+	return nil
+}
+
+func (s Spec) checkPrecision() *keyError {
+	switch {
+	case s.LoadIn4Bit && s.LoadIn8Bit:
+		return &keyError{"load_in_8bit", "true, and so is load_in_4bit; want one of them"}
+	case s.BaseBits() > 0 && s.Method == "full":
+		return &keyError{fmt.Sprintf("load_in_%dbit", s.BaseBits()), "true with method full; only frozen weights can be quantized: want another method, such as lora"}
+	case s.FlashAttention && !s.BF16:
+		return &keyError{"flash_attention", "true without bf16; want bf16: true too, and an NVIDIA GPU, or else flash_attention: false"}
+	}
+	return nil
+}
+
+// BaseNote says for people which base model a result is used with, if it was trained on one in so many bits. It is ""
+// for 0 bits.
+func BaseNote(bits int, unquantized bool) string {
+	switch {
+	case bits == 0:
+		return ""
+	case unquantized:
+		return fmt.Sprintf("the base model is used unquantized, although the training had it in %d bits", bits)
+	}
+	return fmt.Sprintf("the base model is used in %d bits, as in the training", bits)
+}

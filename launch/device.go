@@ -1,0 +1,46 @@
+package launch
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/run"
+)
+
+// chooseBackend chooses and tests the backend of a job's nodes on this machine. They share a GPU's memory in equal parts.
+func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
+	o := env.BackendOptions(j.Threads)
+	o.FlashAttention = j.Spec.FlashAttention
+	c, err := backend.Choose(ctx, o)
+	if err != nil {
+		return c, err
+	}
+	env.Note("backend: " + c.Why)
+	switch n := j.processes(); {
+	case c.Kind == backend.TPU && n > 1:
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; want 1, because only one process can open its TPU", n))
+	case c.Kind == backend.CUDA:
+		c.Memory /= int64(n)
+	}
+	if advice := speedAdvice(c, j.Spec, j.Base); advice != "" {
+		env.Note(advice)
+	}
+	return c, nil
+}
+
+// speedAdvice says which key would make a job faster on a device, or returns "". The factors are those of
+// docs/backends.md#figures.
+func speedAdvice(c backend.Choice, spec job.Spec, base model.Facts) string {
+	switch {
+	case !c.HasBF16():
+		return ""
+	case !spec.BF16:
+		return "this job multiplies in float32. With bf16: true the device's kernels would take about a third of the time, by estimate, and the weights half of the memory; the result has other bits"
+	case !spec.FlashAttention && base.CouldFlash && c.Kind != backend.TPU:
+		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. It has never run on a real GPU, so the device test would try it first"
+	}
+	return ""
+}

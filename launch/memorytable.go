@@ -1,0 +1,91 @@
+package launch
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+)
+
+// String sums up the prediction in one line.
+func (p Prediction) String() string {
+	all, _ := p.Host()
+	line := "memory: about " + formatBytes(all)
+	if p.Nodes > 1 {
+		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
+	}
+	if p.NodesLeft < p.Nodes {
+		line += fmt.Sprintf("; with two lost, %s each", formatBytes(p.nodeHostBytes(p.Lost)))
+	}
+	if p.SeparateDevice {
+		line += "; " + p.deviceLine()
+	}
+	return line
+}
+
+func (p Prediction) deviceLine() string {
+	wanted := "on the device " + formatBytes(p.Node.Device()) + " for a node"
+	switch {
+	case p.DeviceMemory == 0:
+		return wanted + "; the device's memory is unknown and not checked"
+	case p.Node.Device() > p.DeviceMemory:
+		return wanted + ", which has " + formatBytes(p.DeviceMemory) + ": the rest waits on the host, which is slower and gives the same result"
+	}
+	return wanted + ", which has " + formatBytes(p.DeviceMemory)
+}
+
+// A column of the table.
+type column struct {
+	title    string
+	items    NodeMemory
+	bytes    func(MemoryItem) int64
+	together string // of all processes
+}
+
+// columns are the memory now and after two nodes are lost, each for host and device if they are separate.
+func (p Prediction) columns() []column {
+	all, lost := p.Host()
+	both := func(i MemoryItem) int64 { return i.Host + i.Device }
+	columns := []column{{"now", p.Node, both, formatBytes(all)}, {"two lost", p.Lost, both, formatBytes(lost)}}
+	if p.SeparateDevice {
+		host, device := func(i MemoryItem) int64 { return i.Host }, func(i MemoryItem) int64 { return i.Device }
+		columns = []column{{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""}, {"two lost: host", p.Lost, host, formatBytes(lost)}, {"device", p.Lost, device, ""}}
+	}
+	if p.NodesLeft == p.Nodes {
+		return columns[:len(columns)/2]
+	}
+	return columns
+}
+
+// Table lists a node's items, one per line: their size now, and after two nodes are lost.
+func (p Prediction) Table() string {
+	lines := []string{p.row("memory of a node", func(c column) string { return c.title })}
+	for i, item := range p.Node {
+		lines = append(lines, p.row(item.Name, func(c column) string { return formatBytes(c.bytes(c.items[i])) }))
+	}
+	processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
+	lines = append(lines, p.row("a node", column.sum), p.row(processes, func(c column) string { return c.together }))
+	if p.SeparateDevice {
+		lines = append(lines, "with all else offloaded, a node needs "+formatBytes(p.DeviceLeast)+" on its device")
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (c column) sum() string {
+	var sum int64
+	for _, item := range c.items {
+		sum += c.bytes(item)
+	}
+	return formatBytes(sum)
+}
+
+func (p Prediction) row(name string, cell func(column) string) string {
+	line := fmt.Sprintf("%-38s", name)
+	for _, c := range p.columns() {
+		line += fmt.Sprintf(" %*s", max(10, len(c.title)+2), cell(c))
+	}
+	return strings.TrimRight(line, " ")
+}
+
+func formatBytes(n int64) string { return humanize.Bytes(uint64(n)) }

@@ -1,0 +1,171 @@
+package offload
+
+import (
+	"cmp"
+	"errors"
+	"reflect"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+)
+
+// role says what a buffer holds. Lower roles give way first.
+type role uint8
+
+const (
+	none role = iota
+	parked
+	weights
+	working
+)
+
+// buffer is a tensor on the device, on the host, or on both. Its values never change. Device.mu guards its fields.
+type buffer struct {
+	device   *Device
+	shape    shapes.Shape
+	role     role
+	onDevice compute.Buffer // or nil
+	host     func() any     // returns the values as a slice; nil if the host lacks them
+	pins     int            // it stays on the device while this is positive
+	lastUse  uint64
+}
+
+func own(all []compute.Buffer) []*buffer {
+	ours := make([]*buffer, len(all))
+	for i, b := range all {
+		ours[i] = b.(*buffer)
+	}
+	return ours
+}
+
+var errFinalized = errors.New("the buffer was finalized")
+
+func (b *buffer) size() int64 { return int64(b.shape.ByteSize()) }
+
+func (b *buffer) Backend() compute.Backend              { return b.device }
+func (b *buffer) Shape() (shapes.Shape, error)          { return b.shape, nil }
+func (b *buffer) DeviceNum() (compute.DeviceNum, error) { return 0, nil }
+func (b *buffer) Data() (any, error)                    { return nil, errors.ErrUnsupported }
+
+func (b *buffer) CopyToDevice(compute.DeviceNum) (compute.Buffer, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (b *buffer) Finalize() error {
+	b.device.mu.Lock()
+	defer b.device.mu.Unlock()
+	b.host = nil
+	return b.device.release(b)
+}
+
+// ToFlatData reads the device's copy, if there is one.
+func (b *buffer) ToFlatData(flat any) error {
+	b.device.mu.Lock()
+	defer b.device.mu.Unlock()
+	switch {
+	case b.onDevice != nil:
+		return b.device.download(b, flat)
+	case b.host == nil:
+		return errFinalized
+	}
+	reflect.Copy(reflect.ValueOf(flat), reflect.ValueOf(b.host()))
+	return nil
+}
+
+// In the methods below, d.mu is held.
+
+func (d *Device) fits(bytes int64) bool { return d.budget == 0 || d.used+bytes <= d.budget }
+
+func (d *Device) reserve(bytes int64) {
+	d.used += bytes
+	d.stats.Peak = max(d.stats.Peak, d.used)
+}
+
+// load copies a buffer to the device, unless it is there. Buffers up to a role give way.
+func (d *Device) load(b *buffer, upTo role) error {
+	if b.onDevice != nil {
+		return nil
+	}
+	if b.host == nil {
+		return errFinalized
+	}
+	if err := d.makeRoom(b.size(), upTo); err != nil {
+		return err
+	}
+	onDevice, err := d.Backend.BufferFromFlatData(0, b.host(), b.shape)
+	if err == nil {
+		d.stats.Up += b.size()
+		d.admit(b, onDevice)
+	}
+	return err
+}
+
+// admit notes that a buffer is on the device.
+func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
+	d.clock++
+	b.onDevice, b.lastUse, d.resident[b] = onDevice, d.clock, true
+	d.reserve(b.size())
+}
+
+// makeRoom evicts buffers up to a role, until so many more bytes fit or no such buffer is left.
+func (d *Device) makeRoom(bytes int64, upTo role) error {
+	for !d.fits(bytes) {
+		b := d.victim(upTo)
+		if b == nil {
+			break
+		}
+		if err := d.evict(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// victim returns the buffer up to a role that should give way first, or nil.
+func (d *Device) victim(upTo role) (first *buffer) {
+	for b := range d.resident {
+		if b.pins == 0 && b.role <= upTo && (first == nil || givesWayBefore(b, first)) {
+			first = b
+		}
+	}
+	return first
+}
+
+// givesWayBefore is the order of the package's comment.
+func givesWayBefore(a, b *buffer) bool {
+	switch {
+	case a.role != b.role || a.role != weights:
+		return cmp.Or(cmp.Compare(a.role, b.role), cmp.Compare(a.lastUse, b.lastUse)) < 0
+	case (a.host == nil) != (b.host == nil):
+		return a.host != nil
+	}
+	return a.lastUse > b.lastUse
+}
+
+// evict takes a buffer off the device. The host keeps its copy for good, so that it comes down only once.
+func (d *Device) evict(b *buffer) error {
+	if b.host == nil {
+		flat := reflect.MakeSlice(reflect.SliceOf(b.shape.DType.GoType()), b.shape.Size(), b.shape.Size()).Interface()
+		if err := d.download(b, flat); err != nil {
+			return err
+		}
+		b.host = func() any { return flat }
+	}
+	return d.release(b)
+}
+
+func (d *Device) download(b *buffer, flat any) error {
+	d.stats.Down += b.size()
+	return b.onDevice.ToFlatData(flat)
+}
+
+// release frees the device's copy, if there is one.
+func (d *Device) release(b *buffer) error {
+	onDevice := b.onDevice
+	if onDevice == nil {
+		return nil
+	}
+	b.onDevice, d.used = nil, d.used-b.size()
+	delete(d.resident, b)
+	return onDevice.Finalize()
+}

@@ -1,0 +1,160 @@
+// Package offload lets a device compute with more buffers than its memory holds. The device's memory is a cache: what
+// does not fit waits on the host, and goes up again when a program needs it. That changes no bit.
+//
+// # How
+//
+// A Device wraps a compute backend. Before a program runs, it makes room for the program's inputs, outputs and
+// temporary memory. Buffers give way in this order:
+//
+//  1. Parked results, the oldest first. The backward pass needs those last.
+//  2. Weights: those that the host has anyway, and the most recently used first. A model's blocks run in a cycle, so
+//     this keeps the same blocks on the device, and streams the others.
+//  3. Other results, the oldest first.
+//
+// While a program runs, the inputs of the next one go up (Prefetch).
+//
+// # Failure
+//
+// If the device is out of memory although the buffers should fit, because of fragmentation or another process, the
+// Device uses less from then on, and tries again. It returns the error only when nothing is left to give way.
+//
+// # Who decides
+//
+// The caller says which buffers are weights, which are parked, and what comes next. This package knows no models.
+package offload
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"sync"
+
+	"github.com/dustin/go-humanize"
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+)
+
+// Device is the first device of a backend, with a limit on its memory. It is safe for concurrent use, and runs one
+// program at a time.
+type Device struct {
+	compute.Backend
+	temporary func(compute.Executable) int64
+	log       *slog.Logger
+
+	running sync.Mutex // held while a program runs
+
+	mu       sync.Mutex // guards the fields below, and those of all buffers
+	budget   int64      // bytes that may be in use; 0: any
+	used     int64      // by buffers on the device, and by the running program
+	resident map[*buffer]bool
+	next     []*buffer // see Prefetch
+	clock    uint64    // counts the uses of buffers
+	stats    Stats
+}
+
+// Stats count bytes since the Device was made.
+type Stats struct {
+	Up, Down int64 // copied to the device, and from it
+	Used     int64 // on the device now
+	Peak     int64 // the most that was, with the temporary memory of programs
+}
+
+// headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
+const headroom = 32
+
+// New returns be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
+// program of be needs besides its inputs and outputs. log gets a warning if less memory is usable.
+func New(be compute.Backend, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
+	return &Device{Backend: be, temporary: temporary, log: log, budget: limit - limit/headroom, resident: map[*buffer]bool{}}
+}
+
+// Stats returns the counters.
+func (d *Device) Stats() Stats {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stats.Used = d.used
+	return d.stats
+}
+
+// HasSharedBuffers implements compute.Backend: a buffer may be anywhere, so nobody gets its memory.
+func (d *Device) HasSharedBuffers() bool { return false }
+
+// NewSharedBuffer implements compute.Backend.
+func (d *Device) NewSharedBuffer(compute.DeviceNum, shapes.Shape) (compute.Buffer, any, error) {
+	return nil, nil, errors.ErrUnsupported
+}
+
+// BufferFromFlatData implements compute.Backend. It does not keep flat.
+func (d *Device) BufferFromFlatData(_ compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := &buffer{device: d, shape: shape, role: working, host: func() any { return flat }}
+	defer func() { b.host = nil }()
+	return b, d.retry(b.size(), func() error { return d.load(b, working) })
+}
+
+// Weights returns a buffer for weights that the host keeps. They go up whenever a program needs them and the device
+// lacks them. values returns them, a slice of shape's type, and must return the same until the buffer is finalized.
+func (d *Device) Weights(shape shapes.Shape, values func() any) compute.Buffer {
+	return &buffer{device: d, shape: shape, role: weights, host: values}
+}
+
+// Move returns a buffer for weights that the host need not keep. It takes flat, and lets go of it if the device has room.
+func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := &buffer{device: d, shape: shape, role: weights, host: func() any { return flat }}
+	if d.fits(b.size()) && d.load(b, none) == nil { // after an error they go up with their first program, or fail there
+		b.host = nil
+	}
+	return b
+}
+
+// Park says that results are not needed for a while, so that they give way first.
+func (d *Device) Park(results []compute.Buffer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, b := range own(results) {
+		b.role = parked
+	}
+}
+
+// Prefetch names buffers that should go up while the next program runs, as far as there is room.
+func (d *Device) Prefetch(all []compute.Buffer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.next = own(all)
+}
+
+// Load brings a buffer to the device now.
+func (d *Device) Load(b compute.Buffer) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.retry(b.(*buffer).size(), func() error { return d.load(b.(*buffer), working) })
+}
+
+// Holds reports whether a buffer is on the device now.
+func (d *Device) Holds(b compute.Buffer) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.resident[b.(*buffer)]
+}
+
+// retry calls attempt, which needs so many bytes at once, until the device has enough memory for it. d.mu is held.
+func (d *Device) retry(need int64, attempt func() error) error {
+	for {
+		err := attempt()
+		if err == nil || !outOfMemory.MatchString(err.Error()) {
+			return err
+		}
+		if d.victim(working) == nil {
+			return fmt.Errorf("the device has too little memory for one program, which needs %s: %w", humanize.Bytes(uint64(need)), err)
+		}
+		d.budget = max(1, d.used-d.used/8)
+		d.log.Warn("the device is out of memory earlier than expected; more buffers wait on the host from now on", "usable", humanize.Bytes(uint64(d.budget)))
+	}
+}
+
+// outOfMemory matches PJRT's errors for a failed allocation. go-xla has only their text, with code 8 for RESOURCE_EXHAUSTED.
+var outOfMemory = regexp.MustCompile(`(?i)code=8\)|RESOURCE_EXHAUSTED|out of memory`)

@@ -1,0 +1,85 @@
+package backend
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+)
+
+// Programs runs small graphs on buffers. It compiles each on first use, and is safe for concurrent use.
+type Programs struct {
+	be compute.Backend
+
+	mu       sync.Mutex
+	compiled map[string]*Graph
+}
+
+// NewPrograms returns an empty set of programs for a backend.
+func NewPrograms(be compute.Backend) *Programs {
+	return &Programs{be: be, compiled: map[string]*Graph{}}
+}
+
+// Run returns the outputs of the graph that build makes of the inputs. The caller frees them. name must tell apart all
+// graphs that have inputs of equal shapes.
+func (p *Programs) Run(name string, inputs []compute.Buffer, build func(g *Graph, in []*Node) []*Node) ([]compute.Buffer, error) {
+	g, err := p.graph(name, inputs, build)
+	if err != nil {
+		return nil, fmt.Errorf("compile %s: %w", name, err)
+	}
+	return g.Executable().Execute(inputs, nil, 0)
+}
+
+func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph, []*Node) []*Node) (*Graph, error) {
+	all := ShapesOf(inputs)
+	key := fmt.Sprint(name, all)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if g, ok := p.compiled[key]; ok {
+		return g, nil
+	}
+	g, in := NewGraph(p.be, "small"), make([]*Node, len(all))
+	for i, shape := range all {
+		in[i] = Parameter(g, fmt.Sprint("input_", i), shape)
+	}
+	if err := g.Compile(build(g, in)...); err != nil {
+		return nil, err
+	}
+	p.compiled[key] = g
+	return g, nil
+}
+
+// Close frees the compiled programs.
+func (p *Programs) Close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, g := range p.compiled {
+		g.Finalize()
+	}
+	clear(p.compiled)
+}
+
+// ShapesOf returns the shapes of buffers. It panics if one was finalized.
+func ShapesOf(all []compute.Buffer) (out []shapes.Shape) {
+	for _, b := range all {
+		shape, err := b.Shape()
+		if err != nil {
+			panic(err)
+		}
+		out = append(out, shape)
+	}
+	return out
+}
+
+// Free frees buffers; some may be nil.
+func Free(all ...compute.Buffer) (err error) {
+	for _, b := range all {
+		if b != nil {
+			err = errors.Join(err, b.Finalize())
+		}
+	}
+	return err
+}

@@ -1,0 +1,96 @@
+package standin
+
+import (
+	"errors"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+)
+
+// function has a GPU's operations on bfloat16.
+type function struct{ compute.Function }
+
+// DotGeneral implements compute.Function. The product of two bfloat16 is exact in float32.
+func (f function) DotGeneral(a compute.Value, aSummed, aBatch []int, b compute.Value, bSummed, bBatch []int, config compute.DotGeneralConfig) (y compute.Value, err error) {
+	if shape, err := f.Shape(a); err != nil || shape.DType != dtypes.BFloat16 {
+		return f.Function.DotGeneral(a, aSummed, aBatch, b, bSummed, bBatch, config)
+	}
+	defer catch(&err)
+	y = must(f.Function.DotGeneral(f.wide(a), aSummed, aBatch, f.wide(b), bSummed, bBatch, compute.DotGeneralConfig{}))
+	if config.OutputDType != dtypes.Float32 {
+		y = f.half(y)
+	}
+	return y, nil
+}
+
+// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask.
+func (f function) FusedScaledDotProductAttention(q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig) (y compute.Value, states []compute.Value, err error) {
+	defer catch(&err)
+	p := f.weights(q, k, layout, c)
+	return f.half(f.product(p, 3, v, 2)), []compute.Value{must(f.ReduceMax(p, 3))}, nil // one state, in the shape of cuDNN's
+}
+
+// FusedScaledDotProductAttentionVJP implements compute.Function (Dao et al., 2022, https://arxiv.org/abs/2205.14135,
+// appendix B.2).
+func (f function) FusedScaledDotProductAttentionVJP(q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig, y compute.Value, _ []compute.Value, dy compute.Value) (dq, dk, dv compute.Value, err error) {
+	defer catch(&err)
+	p := f.weights(q, k, layout, c)
+	along := f.rows(f.ReduceSum, must(f.Mul(f.wide(dy), f.wide(y))))
+	dScores := f.scaled(must(f.Mul(p, must(f.Sub(f.product(dy, 3, v, 3), along)))), c.Scale)
+	return f.half(f.product(dScores, 3, k, 2)), f.half(f.product(dScores, 2, q, 2)), f.half(f.product(p, 2, dy, 2)), nil
+}
+
+// weights returns the attention weights [B, H, T, T].
+func (f function) weights(q, k compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig) compute.Value {
+	if layout != compute.AttentionAxesLayoutBHSD || !c.Causal || c.Mask != nil || c.Bias != nil || !must(f.Shape(q)).Equal(must(f.Shape(k))) {
+		panic(failure{errors.New("the stand-in has only causal self-attention, with a key head for each query head")})
+	}
+	scores := f.scaled(f.product(q, 3, k, 3), c.Scale)
+	square := shapes.Make(dtypes.Int32, must(f.Shape(scores)).Dimensions...)
+	later := must(f.GreaterThan(must(f.Iota(square, 3)), must(f.Iota(square, 2))))
+	scores = must(f.Add(scores, f.scaled(f.wide(later), -1e9)))
+	e := must(f.Exp(must(f.Sub(scores, f.rows(f.ReduceMax, scores)))))
+	return must(f.Div(e, f.rows(f.ReduceSum, e)))
+}
+
+// product multiplies a and b [B, H, ., .], rounded to bfloat16, and sums over an axis of each.
+func (f function) product(a compute.Value, aAxis int, b compute.Value, bAxis int) compute.Value {
+	batch := []int{0, 1}
+	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, compute.DotGeneralConfig{OutputDType: dtypes.Float32}))
+}
+
+// rows reduces x [B, H, T, n] to [B, H, T, 1].
+func (f function) rows(reduce func(compute.Value, ...int) (compute.Value, error), x compute.Value) compute.Value {
+	dims := must(f.Shape(x)).Dimensions
+	return must(f.Reshape(must(reduce(x, 3)), dims[0], dims[1], dims[2], 1))
+}
+
+func (f function) scaled(x compute.Value, factor float64) compute.Value {
+	return must(f.Mul(x, must(f.Constant([]float32{float32(factor)}))))
+}
+
+func (f function) wide(x compute.Value) compute.Value { return must(f.ConvertDType(x, dtypes.Float32)) }
+func (f function) half(x compute.Value) compute.Value {
+	return must(f.ConvertDType(x, dtypes.BFloat16))
+}
+
+// failure is what must throws, and catch returns.
+type failure struct{ error }
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(failure{err})
+	}
+	return x
+}
+
+func catch(err *error) {
+	switch thrown := recover().(type) {
+	case nil:
+	case failure:
+		*err = thrown.error
+	default:
+		panic(thrown)
+	}
+}

@@ -1,0 +1,109 @@
+// Package standin makes a backend on the host behave like a GPU, so that the code for devices can run without one.
+//
+// The stand-in shares no buffers with the host, and fails as a device does when its memory is full. It multiplies
+// bfloat16 factors with float32 sums, and computes what cuDNN's flash attention is documented to compute. It shows
+// nothing about a real device's speed or bits.
+package standin
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+)
+
+// device counts the bytes of its buffers, independently of package offload.
+type device struct {
+	compute.Backend
+	limit     int64
+	temporary func(compute.Executable) int64
+	used      atomic.Int64
+}
+
+// New returns host as a device with so many bytes of memory; 0 means no limit. temporary returns the bytes that a
+// program of host needs besides its inputs and outputs.
+func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64) compute.Backend {
+	return &device{Backend: host, limit: limit, temporary: temporary}
+}
+
+func (d *device) allocate(bytes int64) error {
+	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
+		d.used.Add(-bytes)
+		return fmt.Errorf("out of memory: the stand-in has %d bytes, %d are in use, and %d more were asked for", d.limit, used-bytes, bytes)
+	}
+	return nil
+}
+
+func (d *device) HasSharedBuffers() bool { return false }
+
+func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
+	size := int64(shape.ByteSize())
+	if err := d.allocate(size); err != nil {
+		return nil, err
+	}
+	b, err := d.Backend.BufferFromFlatData(number, flat, shape)
+	if err != nil {
+		d.used.Add(-size)
+		return nil, err
+	}
+	return &buffer{b, d, size}, nil
+}
+
+type buffer struct {
+	compute.Buffer
+	device *device
+	size   int64
+}
+
+func (b *buffer) Finalize() error {
+	b.device.used.Add(-b.size)
+	b.size = 0
+	return b.Buffer.Finalize()
+}
+
+func (d *device) Builder(name string) compute.Builder { return builder{d.Backend.Builder(name), d} }
+
+type builder struct {
+	compute.Builder
+	device *device
+}
+
+func (b builder) Main() compute.Function { return function{b.Builder.Main()} }
+
+func (b builder) Compile() (compute.Executable, error) {
+	x, err := b.Builder.Compile()
+	if err != nil {
+		return nil, err
+	}
+	return &program{x, b.device}, nil
+}
+
+type program struct {
+	compute.Executable
+	device *device
+}
+
+// Unwrap returns the host's executable.
+func (p *program) Unwrap() compute.Executable { return p.Executable }
+
+func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute.DeviceNum) ([]compute.Buffer, error) {
+	d, need := p.device, p.device.temporary(p.Executable)
+	for _, shape := range p.Outputs() {
+		need += int64(shape.ByteSize())
+	}
+	if err := d.allocate(need); err != nil {
+		return nil, err
+	}
+	onHost := make([]compute.Buffer, len(inputs))
+	for i, b := range inputs {
+		onHost[i] = b.(*buffer).Buffer
+	}
+	outputs, err := p.Executable.Execute(onHost, donate, number)
+	for i, b := range outputs {
+		size := int64(p.Outputs()[i].ByteSize())
+		outputs[i], need = &buffer{b, d, size}, need-size
+	}
+	d.used.Add(-need) // the outputs stay
+	return outputs, err
+}

@@ -1,0 +1,133 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/gomlx/compute"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/allreduce"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/model/rounding"
+	"carillon/nn"
+)
+
+// This file has what a session does only on a device with memory of its own.
+
+// prefetch says that a unit runs after the next program, with these saved activations.
+func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
+	s := r.session
+	if s.model.device == nil || r.once {
+		return
+	}
+	var next []compute.Buffer
+	for _, d := range s.frozenOf[u] {
+		next = append(next, s.model.frozen(d, s.task.bf16)...)
+	}
+	for _, i := range s.packsOf(u) {
+		next = append(next, s.weights[i])
+	}
+	s.model.device.Prefetch(append(next, saved...))
+}
+
+// park says that buffers are not needed until the backward pass has come further.
+func (r *pass) park(all ...compute.Buffer) {
+	if d := r.session.model.device; d != nil {
+		d.Park(all)
+	}
+}
+
+// unitAfter returns the unit that runs after u, which is not the last one.
+func (s *Session) unitAfter(u nn.Unit) nn.Unit {
+	if u.Layer+1 < s.stacks[u.Stack].Count {
+		return nn.Unit{Stack: u.Stack, Layer: u.Layer + 1}
+	}
+	return nn.Unit{Stack: u.Stack + 1, Layer: nn.Between}
+}
+
+// roundingLimit is the size of a gradient above which a device rounds it itself. Tests change it.
+var roundingLimit = 1 << 25
+
+// RoundsOnDevice reports whether a training must use Keep and SumLanes, instead of Next and the host's quantizer. That
+// follows from the model, the method and the kind of backend, so it is the same for all nodes.
+func (s *Session) RoundsOnDevice() bool {
+	return backend.IsDevice(s.model.backendKind) && s.size > roundingLimit
+}
+
+func (s *Session) rounder() rounding.Rounder {
+	return rounding.Rounder{Device: s.model.device, Programs: s.model.programs}
+}
+
+// Keep is Next, but the part's gradient stays on the device. With bf16 it is rounded to bfloat16, after the gradients of
+// tied parameters and of the loss terms were added. The caller closes it, or gives it to SumLanes.
+func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
+	s, p := b.session, b.session.parts[b.parts-1]
+	var pieces []compute.Buffer
+	var places []int // where in the part each piece begins
+	loss, err = b.nextOfAll(func(pack pack, piece packGradient) error {
+		pieces, places = append(pieces, piece[0]), append(places, pack.from-p.from)
+		return nil
+	})
+	if err == nil {
+		err = try(func() (err error) {
+			name := fmt.Sprint("the gradient with pieces at ", places, ", in bfloat16: ", s.task.bf16)
+			g, err = s.rounder().Keep(name, pieces, s.task.bf16, func(_ *Graph, in []*Node) *Node { return joinPieces(in, places) })
+			return err
+		})
+	}
+	return g, loss, errors.Join(err, backend.Free(pieces...))
+}
+
+// joinPieces returns the vector of pieces that begin at these places. Those at one place are added in their order.
+func joinPieces(pieces []*Node, places []int) *Node {
+	sums := map[int]*Node{}
+	for i, piece := range pieces {
+		if piece = Reshape(piece, -1); sums[places[i]] != nil {
+			piece = Add(sums[places[i]], piece)
+		}
+		sums[places[i]] = piece
+	}
+	var all []*Node
+	for _, at := range slices.Sorted(maps.Keys(sums)) {
+		all = append(all, sums[at])
+	}
+	return Concatenate(all, 0)
+}
+
+// SumLanes is q.SumLanes for gradients from Keep, each with the random key for rounding it. It closes them.
+func (s *Session) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*rounding.Lane, noise []job.RandomKey) error {
+	return try(func() error { return s.rounder().SumLanes(q, sum, exps, lanes, noise) })
+}
+
+// CheckRounding returns an error if SumLanes does not give the integers of q.
+func (s *Session) CheckRounding(q allreduce.Quantizer) error {
+	return try(func() error { return s.rounder().Check(q, s.task.bf16) })
+}
+
+// checkDevice returns an error if a task asks for what the backend or the model does not have.
+func (m *Model) checkDevice(t task, o outline) error {
+	switch obstacle := o.params.FlashObstacle(); {
+	case t.flash && obstacle != "":
+		return fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle)
+	case m.backendKind == "": // not chosen yet
+	case t.bf16 && !backend.IsDevice(m.backendKind):
+		return fmt.Errorf("bf16 is true, and the backend is %s; want %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
+	case t.flash && m.backendKind == backend.TPU:
+		return fmt.Errorf("flash_attention is true, and the backend is %s; want %s, or set it to false", m.backendKind, backend.CUDA)
+	}
+	return nil
+}
+
+// checkPadding refuses padding before a row's last token, which flash attention would attend to.
+func (t task) checkPadding(in Input) error {
+	for i := 1; t.flash && i < len(in.Mask); i++ {
+		if i%in.Len > 0 && in.Mask[i-1] == 0 && in.Mask[i] != 0 {
+			return fmt.Errorf("row %d has padding before token %d; flash_attention needs it on the right", i/in.Len, i%in.Len)
+		}
+	}
+	return nil
+}

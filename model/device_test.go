@@ -1,0 +1,225 @@
+package model
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gomlx/compute/dtypes/bfloat16"
+
+	"carillon/allreduce"
+	"carillon/data/tokenizer/tokenizertest"
+	"carillon/job"
+	"carillon/methods"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/backend/offload"
+	"carillon/model/rounding"
+	"carillon/nn"
+)
+
+// deepLlama has eight blocks, whose weights are most of what a step needs. Its embeddings are tied to its head.
+const deepLlama = `{"model_type": "llama", "vocab_size": 257, "hidden_size": 32, "intermediate_size": 96, "num_hidden_layers": 8,
+	"num_attention_heads": 4, "num_key_value_heads": 2, "max_position_embeddings": 16, "tie_word_embeddings": true}`
+
+// modelOf loads a configuration with random weights.
+func modelOf(t *testing.T, be *backend.Backend, config string) *Model {
+	t.Helper()
+	dir := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644))
+	check(t, tokenizertest.Write(dir, "", 257, "</s>"))
+	m, err := Load(be, dir, Options{ReinitWeights: true, Seed: 1})
+	check(t, err)
+	t.Cleanup(func() { check(t, m.Close()) })
+	return m
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// asIfLarge makes sessions compute gradients block by block, and round them on the device. The test cannot be parallel.
+func asIfLarge(t *testing.T) {
+	whole, part, rounding := wholeLimit, partSize, roundingLimit
+	t.Cleanup(func() { wholeLimit, partSize, roundingLimit = whole, part, rounding })
+	wholeLimit, partSize, roundingLimit = 0, 1, 0
+}
+
+// laneSums is a step's sum of three lanes, part by part. With onHost the host rounds the lanes.
+func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
+	t.Helper()
+	q, err := allreduce.NewQuantizer(allreduce.Q8, 3)
+	check(t, err)
+	noise, lanes := []job.RandomKey{{1, 2}, {3, 4}, {5, 6}}, []*Backward(nil)
+	for _, key := range noise {
+		b, err := s.Start(s.fingerprintInput(key, 2, 4, 4), key)
+		check(t, err)
+		defer func() { check(t, b.Close()) }()
+		lanes = append(lanes, b)
+	}
+	sumPart := sumOnDevice
+	if onHost {
+		sumPart = sumOnHost
+	}
+	for _, p := range slices.Backward(s.parts) {
+		sum := make([]int32, p.to-p.from)
+		sumPart(t, q, sum, lanes, noise)
+		all = append(all, sum...)
+	}
+	if slices.Max(all) < 64 {
+		t.Fatalf("the largest integer is %d; want a gradient", slices.Max(all))
+	}
+	return all
+}
+
+func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []job.RandomKey) {
+	exps, kept := make([]byte, allreduce.Blocks(len(sum))), []*rounding.Lane(nil)
+	for _, b := range lanes {
+		g, _, err := b.Keep()
+		check(t, err)
+		g.MaxExponents(exps)
+		kept = append(kept, g)
+	}
+	check(t, lanes[0].session.SumLanes(q, sum, exps, kept, noise))
+}
+
+func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []job.RandomKey) {
+	exps, all := make([]byte, allreduce.Blocks(len(sum))), []allreduce.Lane(nil)
+	for i, b := range lanes {
+		g := make([]float32, len(sum))
+		_, err := b.Next(addInto(g))
+		check(t, err)
+		for k := range g {
+			if b.session.task.bf16 {
+				g[k] = bfloat16.FromFloat32(g[k]).Float32()
+			}
+		}
+		allreduce.MaxExponents(exps, g)
+		all = append(all, allreduce.Lane{Gradient: g, Noise: noise[i]})
+	}
+	q.SumLanes(sum, exps, all...)
+}
+
+func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
+	asIfLarge(t)
+	for name, spec := range map[string]job.Spec{
+		"float32":               {Method: "full"},
+		"bf16 with a loss term": {Method: "full", BF16: true, KLWeight: 1, KLTexts: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, err := modelOf(t, backendtest.StandInOnGo(t, 0), strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
+			check(t, err)
+			check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+			if !slices.Equal(laneSums(t, s, false), laneSums(t, s, true)) {
+				t.Error("the device's integers differ from the host's")
+			}
+			check(t, s.Close())
+		})
+	}
+}
+
+// The stand-in fails if more than its memory is used.
+func TestOffloadingChangesNoBit(t *testing.T) {
+	asIfLarge(t)
+	for name, method := range map[string]nn.Method{"full": methods.Full{}, "lora": loraOf(job.LoRA{R: 2, LoraAlpha: 4, LoraDropout: 0.1, TargetModules: []string{methods.AllLinear}})} {
+		t.Run(name, func(t *testing.T) {
+			step := func(memory int64) ([]int32, [][]int32, offload.Stats) {
+				be := backendtest.StandInOnGo(t, memory)
+				s := startTask(t, modelOf(t, be, deepLlama), method, task{name: job.CausalLM, bf16: true})
+				check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+				sums := laneSums(t, s, false)
+				stats := be.Offload().Stats()
+				texts, err := s.Generate([][]int32{{1, 2, 3}}, GenerationConfig{MaxNewTokens: 3, StopToken: -1})
+				check(t, err)
+				return sums, texts, stats
+			}
+			want, wantTexts, all := step(0)
+			for _, memory := range []int64{all.Peak / 2, all.Peak / 5} {
+				got, texts, stats := step(memory)
+				if !slices.Equal(got, want) || !slices.Equal(texts[0], wantTexts[0]) {
+					t.Errorf("%d bytes instead of %d give other results", memory, all.Peak)
+				}
+				if stats.Down <= all.Down || stats.Up <= all.Up {
+					t.Errorf("with %d bytes nothing was offloaded: %+v after %+v", memory, stats, all)
+				}
+			}
+		})
+	}
+}
+
+// A pass leaves nothing on the device but the weights, and new weights replace the old.
+func TestADeviceKeepsOnlyWeights(t *testing.T) {
+	asIfLarge(t)
+	be := backendtest.StandInOnGo(t, 0)
+	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: job.CausalLM})
+	first := laneSums(t, s, false)
+	used := be.Offload().Stats().Used
+	check(t, s.Upload(disturbed(s, job.RandomKey{7})))
+	if slices.Equal(laneSums(t, s, false), first) {
+		t.Error("the device has computed with the old weights")
+	}
+	if now := be.Offload().Stats().Used; now != used || used > 4*int64(s.Size())+1000 {
+		t.Errorf("%d and then %d bytes are on the device; want the %d of the weights", used, now, 4*s.Size())
+	}
+}
+
+func TestReadBackFindsAChangedBF16(t *testing.T) {
+	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "gpt2"), methods.Full{}, task{name: job.CausalLM, bf16: true})
+	p := s.params[slices.IndexFunc(s.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
+	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
+	for _, wantEqual := range []bool{true, false} {
+		got, err := s.ReadBack(p.Name)
+		if check(t, err); slices.Equal(got, host) != wantEqual {
+			t.Errorf("the device's copy equals the host's: %t", !wantEqual)
+		}
+		host[3] *= 1.1
+	}
+}
+
+func TestFlashAttentionIsNearTheReference(t *testing.T) {
+	for _, dir := range []string{"gpt2", "llama"} { // the second has grouped keys
+		t.Run(dir, func(t *testing.T) {
+			m, grads := modelOf(t, backendtest.StandInOnGo(t, 0), map[string]string{
+				"gpt2":  `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": 2, "initializer_range": 0.2}`,
+				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
+			}[dir]), map[bool][]float32{}
+			for _, flash := range []bool{false, true} {
+				s := startTask(t, m, methods.Full{}, task{name: job.CausalLM, bf16: true, flash: flash})
+				grads[flash] = make([]float32, s.Size())
+				_, err := s.Gradient(s.fingerprintInput(job.RandomKey{1}, 3, 12, 0), job.RandomKey{}, grads[flash]) // its rows are padded
+				check(t, err)
+			}
+			if off := furthest(grads[true], grads[false]) / largest(grads[false]); off == 0 || off > 0.02 {
+				t.Errorf("the gradient is off by %.2g of its largest value; want only other rounding", off)
+			}
+		})
+	}
+}
+
+func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
+	be := backendtest.StandInOnGo(t, 0)
+	for want, tt := range map[string]struct {
+		model *Model
+		spec  job.Spec
+	}{
+		"only for decoder-only": {openModel(t, be, "bert-mlm"), job.Spec{Method: "full"}},
+		"sample_packing":        {modelOf(t, be, deepLlama), job.Spec{Method: "full", SamplePacking: true}},
+		"method prefix":         {modelOf(t, be, deepLlama), job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 2}}},
+		"heads are 4 wide":      {modelOf(t, be, strings.Replace(deepLlama, `heads": 4`, `heads": 8`, 1)), job.Spec{Method: "full"}},
+	} {
+		tt.spec.BF16, tt.spec.FlashAttention = true, true
+		if _, err := tt.model.NewSession(tt.spec); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error %v, want %q", err, want)
+		}
+	}
+	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: job.CausalLM, bf16: true, flash: true})
+	_, err := s.Loss(Input{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
+	if err == nil || !strings.Contains(err.Error(), "row 1 has padding before token 1") {
+		t.Errorf("error %v, want one about the padding on the left", err)
+	}
+}

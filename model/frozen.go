@@ -1,0 +1,108 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+
+	"carillon/model/precision"
+	"carillon/nn"
+)
+
+// bufferKey identifies a frozen parameter on the device.
+type bufferKey struct {
+	name   string
+	format precision.Format
+}
+
+// formatOf returns how a frozen parameter is stored on the device; half means bf16.
+func (m *Model) formatOf(d nn.Decl, half bool) precision.Format {
+	switch quantized := precision.Quantized(m.options.Bits); {
+	case quantized != nil && d.InBlock && d.Key == "":
+		return quantized
+	case half && d.Matrix:
+		return precision.BFloat16
+	}
+	return precision.Float32
+}
+
+// moveFrozen moves frozen parameters to the device, where all sessions share them. Only one of them is in memory as
+// float32 at a time.
+func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
+		return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}] != nil || d.Key != ""
+	})
+	if m.canShare(half) {
+		missing, m.shareErr = m.viewFrozen(missing)
+	}
+	return m.read(missing, func(r reader) error {
+		for _, d := range missing {
+			if err := m.move(r, d, m.formatOf(d, half)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// move moves one parameter. m.mu is held.
+func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
+	stored, err := r.encoded(d, f)
+	if err != nil {
+		return err
+	}
+	buffers := make([]compute.Buffer, len(stored))
+	for i, shape := range f.Shapes(d.Shape) {
+		if buffers[i], err = m.toDevice(stored[i], shape); err != nil {
+			return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{err})
+		}
+	}
+	m.buffers[bufferKey{d.Name, f}] = buffers
+	return nil
+}
+
+// encoded returns a base parameter in a format.
+func (r reader) encoded(d nn.Decl, f precision.Format) ([]any, error) {
+	if r.model.options.NoValues {
+		return make([]any, len(f.Shapes(d.Shape))), nil
+	}
+	x := make([]float32, d.Size())
+	if err := r.value(d, x); err != nil {
+		return nil, err
+	}
+	return f.Encode(x), nil
+}
+
+// toDevice returns a buffer for weights, and may keep flat.
+func (m *Model) toDevice(flat any, shape shapes.Shape) (compute.Buffer, error) {
+	if m.device != nil {
+		return m.device.Move(flat, shape), nil
+	}
+	return m.compute.BufferFromFlatData(0, flat, shape)
+}
+
+// frozen returns the buffers of a base parameter, if moveFrozen has moved it to the device.
+func (m *Model) frozen(d nn.Decl, half bool) []compute.Buffer {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.buffers[bufferKey{d.Name, m.formatOf(d, half)}]
+}
+
+// QuantizedIn returns the names of the parameters that Options.Bits changes in the model in dir.
+func QuantizedIn(dir string) (names []string, err error) {
+	m, err := openForGraphs(dir, Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer m.compute.Finalize()
+	for _, d := range m.params {
+		if d.InBlock {
+			names = append(names, d.Name)
+		}
+	}
+	return names, nil
+}

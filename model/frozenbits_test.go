@@ -1,0 +1,87 @@
+package model
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/methods"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/model/precision"
+)
+
+// expandedCopy writes the model in dir with the values that it has in so many bits, as float32.
+func expandedCopy(t *testing.T, dir string, bits int) string {
+	t.Helper()
+	out := t.TempDir()
+	quantized, err := QuantizedIn(dir)
+	check(t, err)
+	files, err := safetensors.OpenDir(dir)
+	check(t, err)
+	defer files.Close()
+	var tensors []safetensors.Tensor
+	for _, info := range files.Tensors() {
+		x := make([]float32, info.Size())
+		if check(t, files.Float32(info.Name, x)); slices.Contains(quantized, info.Name) {
+			precision.Quantized(bits).Round(x)
+		}
+		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})
+	}
+	file, err := os.Create(filepath.Join(out, "model.safetensors"))
+	check(t, err)
+	config, err := os.ReadFile(filepath.Join(dir, "config.json"))
+	check(t, errors.Join(err, safetensors.Write(file, safetensors.F32, tensors), file.Close(), os.WriteFile(filepath.Join(out, "config.json"), config, 0o644)))
+	return out
+}
+
+// gradientOn returns the gradient of DoRA, whose initial values come from the base model, and the bytes of the base.
+func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]float32, int64) {
+	t.Helper()
+	m, err := Load(be, dir, Options{Bits: bits})
+	check(t, err)
+	t.Cleanup(func() { check(t, m.Close()) })
+	s := startSession(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, UseDoRA: true, TargetModules: []string{methods.AllLinear}}))
+	key, grad := job.RandomKey{1, 2}, make([]float32, s.Size())
+	check(t, s.Upload(disturbed(s, key)))
+	_, err = s.Gradient(s.fingerprintInput(key, 2, 16, 16), key, grad)
+	check(t, err)
+	return grad, s.frozenBytes
+}
+
+func TestAQuantizedBaseGivesTheBitsOfItsExpandedCopy(t *testing.T) {
+	for _, tt := range []struct {
+		model string
+		bits  int
+		open  func(testing.TB) *backend.Backend
+	}{{"llama", 4, backendtest.CPU}, {"gpt2", 8, backendtest.Go}, {"t5", 4, backendtest.Go}, {"bert-mlm", 8, backendtest.Go}} {
+		t.Run(fmt.Sprint(tt.model, " in ", tt.bits), func(t *testing.T) {
+			dir := filepath.Join("testdata", tt.model)
+			wantExpandedBits(t, tt.open(t), dir, tt.bits)
+		})
+	}
+}
+
+func wantExpandedBits(t *testing.T, be *backend.Backend, dir string, bits int) {
+	got, small := gradientOn(t, be, dir, bits)
+	want, large := gradientOn(t, be, expandedCopy(t, dir, bits), 0)
+	if !slices.Equal(got, want) || small >= large {
+		t.Errorf("the gradient is off by %g, with %d bytes instead of %d; want the same bits from less", furthest(got, want), small, large)
+	}
+}
+
+var quantizedBase = flag.String("quantized.base", "", "a published model's `directory`, for TestAQuantizedPublishedModel")
+
+func TestAQuantizedPublishedModel(t *testing.T) {
+	if *quantizedBase == "" {
+		t.Skip("it needs -quantized.base")
+	}
+	wantExpandedBits(t, backendtest.CPU(t), *quantizedBase, 4)
+	wantExpandedBits(t, backendtest.CPU(t), *quantizedBase, 8)
+}

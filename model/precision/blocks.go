@@ -1,0 +1,98 @@
+package precision
+
+import (
+	"math"
+
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/parallel"
+)
+
+// block is how many consecutive numbers of a quantized tensor share a scale. The last block is filled with zeros.
+const block = 64
+
+func blocksOf(n int) int { return (n + block - 1) / block }
+
+// blockShapes returns the shapes of a tensor's codes [blocks, width], and of its scales [blocks, 1].
+func blockShapes(dims []int, code dtypes.DType, width int) []shapes.Shape {
+	n := blocksOf(shapes.Make(code, dims...).Size())
+	return []shapes.Shape{shapes.Make(code, n, width), shapes.Make(dtypes.Float32, n, 1)}
+}
+
+// minMagnitude is the largest magnitude of a block that counts as zeros. Above it no expanded number is denormal, and
+// so none depends on whether a backend has such numbers.
+const minMagnitude = 1e-30
+
+// eachBlock calls do for each block of x, on all cores, with its largest magnitude and its numbers divided by that.
+func eachBlock(x []float32, do func(b int, largest float32, unit *[block]float32)) {
+	parallel.Chunks(blocksOf(len(x)), chunk/block, func(from, to int) {
+		var unit [block]float32
+		for b := from; b < to; b++ {
+			clear(unit[copy(unit[:], x[b*block:]):])
+			do(b, normalize(&unit), &unit)
+		}
+	})
+}
+
+// normalize scales x to [-1, 1], and returns its largest magnitude.
+func normalize(x *[block]float32) float32 {
+	var top uint32
+	for _, v := range x {
+		top = max(top, math.Float32bits(v)&^(1<<31))
+	}
+	largest := math.Float32frombits(top)
+	if largest <= minMagnitude {
+		clear(x[:])
+		return 0
+	}
+	for i, inverse := 0, 1/largest; i < block; i++ {
+		x[i] *= inverse
+	}
+	return largest
+}
+
+// roundBlocks replaces each number of x by expand of its place in [-1, 1] and its block's largest magnitude.
+func roundBlocks(x []float32, expand func(unit, largest float32) float32) {
+	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
+		for i := range min(block, len(x)-b*block) {
+			x[b*block+i] = expand(unit[i], largest)
+		}
+	})
+}
+
+// fromBlocks returns the tensor in x [blocks, block].
+func fromBlocks(x *Node, dims []int) *Node {
+	if n := shapes.Make(dtypes.Float32, dims...).Size(); n%block != 0 {
+		x = Slice(Reshape(x, -1), AxisRange(0, n))
+	}
+	return StopGradient(Reshape(x, dims...))
+}
+
+// int8Format has the levels -127 to 127, times a block's largest magnitude / 127: block-wise absmax quantization
+// (Dettmers et al., 2023, https://arxiv.org/abs/2305.14314, equation 1). Activations are not quantized, unlike in LLM.int8().
+type int8Format struct{}
+
+func (int8Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, dtypes.Int8, block) }
+
+func (int8Format) Encode(x []float32) []any {
+	codes, scales := make([]int8, blocksOf(len(x))*block), make([]float32, blocksOf(len(x)))
+	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
+		scales[b] = largest / math.MaxInt8
+		for i, v := range unit {
+			codes[b*block+i] = int8Code(v)
+		}
+	})
+	return []any{codes, scales}
+}
+
+func int8Code(unit float32) int8 { return int8(math.RoundToEven(float64(unit) * math.MaxInt8)) }
+
+func (int8Format) Decode(stored []*Node, dims []int) *Node {
+	return fromBlocks(Mul(ConvertDType(stored[0], dtypes.Float32), stored[1]), dims)
+}
+
+func (int8Format) Round(x []float32) {
+	roundBlocks(x, func(unit, largest float32) float32 { return float32(int8Code(unit)) * (largest / math.MaxInt8) })
+}

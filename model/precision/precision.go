@@ -1,0 +1,83 @@
+// Package precision stores weights in fewer bits. The host encodes them once, and a block's program expands them to
+// float32 each time it runs, to exactly the numbers that Round gives on the host.
+package precision
+
+import (
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/dtypes/bfloat16"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/parallel"
+)
+
+// A Format is a way to store a float32 tensor, as one or more tensors. Formats can be compared.
+type Format interface {
+	// Shapes returns the shapes of the stored tensors.
+	Shapes(dims []int) []shapes.Shape
+	// Encode returns a slice for each of them. It may be x itself.
+	Encode(x []float32) []any
+	// Decode returns the float32 tensor with these dimensions.
+	Decode(stored []*Node, dims []int) *Node
+	// Round replaces the numbers of x by those that Decode would give.
+	Round(x []float32)
+}
+
+// The formats.
+var (
+	Float32  Format = float32Format{}
+	BFloat16 Format = bfloat16Format{}
+	Int8     Format = int8Format{} // 8.5 bits for a number
+	NF4      Format = nf4Format{}  // 4.5 bits
+)
+
+// Quantized returns the format with 8 or 4 bits, or else nil.
+func Quantized(bits int) Format { return map[int]Format{8: Int8, 4: NF4}[bits] }
+
+// Bytes returns the size of a stored tensor.
+func Bytes(f Format, dims []int) (n int64) {
+	for _, shape := range f.Shapes(dims) {
+		n += int64(shape.ByteSize())
+	}
+	return n
+}
+
+// chunk is how many numbers are worth a goroutine.
+const chunk = 1 << 16
+
+type float32Format struct{}
+
+func (float32Format) Shapes(dims []int) []shapes.Shape {
+	return []shapes.Shape{shapes.Make(dtypes.Float32, dims...)}
+}
+
+func (float32Format) Encode(x []float32) []any             { return []any{x} }
+func (float32Format) Decode(stored []*Node, _ []int) *Node { return stored[0] }
+func (float32Format) Round([]float32)                      {}
+
+// bfloat16Format rounds to nearest, ties to even.
+type bfloat16Format struct{}
+
+func (bfloat16Format) Shapes(dims []int) []shapes.Shape {
+	return []shapes.Shape{shapes.Make(dtypes.BFloat16, dims...)}
+}
+
+func (bfloat16Format) Encode(x []float32) []any {
+	half := make([]bfloat16.BFloat16, len(x))
+	parallel.Chunks(len(x), chunk, func(from, to int) {
+		for i := from; i < to; i++ {
+			half[i] = bfloat16.FromFloat32(x[i])
+		}
+	})
+	return []any{half}
+}
+
+func (bfloat16Format) Decode(stored []*Node, _ []int) *Node {
+	return ConvertDType(stored[0], dtypes.Float32)
+}
+
+func (bfloat16Format) Round(x []float32) {
+	for i := range x {
+		x[i] = bfloat16.FromFloat32(x[i]).Float32()
+	}
+}

@@ -1,0 +1,72 @@
+package rounding
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/allreduce"
+	"carillon/job"
+)
+
+// checkSize is the length of the lanes of Check: a block for each exponent of a float32, and part of one.
+const checkSize = 256*allreduce.Block + 100
+
+// Check returns an error unless the device gives the host's exponents and integers for two lanes with numbers of every
+// size. With half the lanes are bfloat16. Otherwise the bits of a job would depend on which lanes the device had room for.
+func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
+	noise := []job.RandomKey{job.NewRandomKey(1, job.ForFingerprint), job.NewRandomKey(2, job.ForFingerprint)}
+	exps, wantExps := make([]byte, allreduce.Blocks(checkSize)), make([]byte, allreduce.Blocks(checkSize))
+	var onDevice []*Lane
+	var onHost []allreduce.Lane
+	for _, key := range noise {
+		g, err := r.keepValues(everySize(key), half)
+		if err != nil {
+			return err
+		}
+		values, err := g.Values()
+		if err != nil {
+			return errors.Join(err, g.Close())
+		}
+		g.MaxExponents(exps)
+		allreduce.MaxExponents(wantExps, values[:checkSize])
+		onDevice, onHost = append(onDevice, g), append(onHost, allreduce.Lane{Gradient: values[:checkSize], Noise: key})
+	}
+	sum, want := make([]int32, checkSize), make([]int32, checkSize)
+	q.SumLanes(want, wantExps, onHost...)
+	if err := r.SumLanes(q, sum, exps, onDevice, noise); err != nil {
+		return err
+	}
+	if !slices.Equal(exps, wantExps) || !slices.Equal(sum, want) {
+		return fmt.Errorf("the device rounds gradients to other integers than the host (compression %s); report it with the output of carillon doctor", q.Codec())
+	}
+	return nil
+}
+
+// keepValues is Keep for a vector of the host.
+func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
+	b, err := r.Device.BufferFromFlatData(0, x, shapes.Make(dtypes.Float32, len(x)))
+	if err != nil {
+		return nil, err
+	}
+	g, err := r.Keep(fmt.Sprint("a copy, in bfloat16: ", half), []compute.Buffer{b}, half, func(_ *Graph, in []*Node) *Node { return in[0] })
+	return g, errors.Join(err, b.Finalize())
+}
+
+// everySize returns random numbers whose largest exponent field is another one in each block: zeros, denormal
+// numbers, infinities and NaN among them. Every second one has a short mantissa, so that some lie between two integers.
+func everySize(key job.RandomKey) []float32 {
+	x := make([]float32, checkSize)
+	for i := range x {
+		random := key.Uint32(uint64(i))
+		exponent := max(0, (i/allreduce.Block+127)%256-int(random>>23&31))
+		x[i] = math.Float32frombits(random&^(0xff<<23|uint32(i%2)*(1<<20-1)) | uint32(exponent)<<23)
+	}
+	return x
+}

@@ -1,0 +1,59 @@
+package nn
+
+import (
+	"fmt"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/nn/flash"
+)
+
+// flashState is what a graph knows about flash attention.
+type flashState struct {
+	on       bool
+	asked    bool   // the graph has a causal self-attention
+	obstacle string // why it cannot be flash attention; "": it can
+}
+
+// maxFlashWidth is the largest width of a head that cuDNN takes on all GPUs that have its flash attention.
+const maxFlashWidth = 128
+
+// UseFlashAttention makes CausalAttention use flash attention where it can. Rows must then be padded on the right.
+func (p Params) UseFlashAttention() Params {
+	p.b.flash.on = true
+	return p
+}
+
+// FlashObstacle says why the graph so far cannot use flash attention, or returns "".
+func (p Params) FlashObstacle() string {
+	if !p.b.flash.asked {
+		return "it is only for decoder-only models, such as GPT-2 and Llama"
+	}
+	return p.b.flash.obstacle
+}
+
+// CausalAttention is a decoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of
+// the same tokens. It adds the KV cache and the method's prefix. For window, see HideLater.
+//
+// Generation, and rows that are longer than the window, never use flash attention.
+func CausalAttention(p Params, s Sequence, q, k, v *Node, scale float64, window int) *Node {
+	k, v = SelfCache(p, k, v)
+	t, f := q.Shape().Dim(2), &p.b.flash
+	f.asked, f.obstacle = true, flashObstacle(p, s, q.Shape().Dim(3))
+	if f.on && f.obstacle == "" && p.b.cache == nil && (window == 0 || t <= window) {
+		return flash.Attention(q, k, v, scale) // no token attends to the padding after it
+	}
+	return Attention(q, k, v, CausalMask(p, s, t, k.Shape().Dim(2), window), scale)
+}
+
+func flashObstacle(p Params, s Sequence, width int) string {
+	switch {
+	case s.Packed:
+		return "it takes no mask, which sample_packing needs"
+	case p.b.added != nil:
+		return "it takes no further keys, which method prefix adds"
+	case width%8 != 0 || width > maxFlashWidth:
+		return fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, maxFlashWidth)
+	}
+	return ""
+}

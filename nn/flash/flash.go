@@ -1,0 +1,26 @@
+// Package flash calls cuDNN's flash attention. Models and the device test both use it.
+package flash
+
+import (
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	. "github.com/gomlx/gomlx/core/graph"
+)
+
+// Attention is nn.Attention with a causal mask, by cuDNN and in bfloat16. The scores [T, T] are never in memory (Dao
+// et al., 2022, https://arxiv.org/abs/2205.14135). q is [B, H, T, hd], k and v are [B, KV, T, hd].
+func Attention(q, k, v *Node, scale float64) *Node {
+	half := func(x *Node) *Node { return ConvertDType(RepeatHeads(x, q.Shape().Dim(1)), dtypes.BFloat16) }
+	y, _ := BackendFusedScaledDotProductAttention(half(q), half(k), half(v), compute.AttentionAxesLayoutBHSD,
+		&compute.ScaledDotProductAttentionConfig{Causal: true, Scale: scale})
+	return ConvertDType(y, dtypes.Float32)
+}
+
+// RepeatHeads turns x [B, KV, T, hd] into [B, heads, T, hd]. go-xla would do it too, but add up the gradients in bfloat16.
+func RepeatHeads(x *Node, heads int) *Node {
+	b, kv, t, hd := x.Shape().Dim(0), x.Shape().Dim(1), x.Shape().Dim(2), x.Shape().Dim(3)
+	if kv == heads {
+		return x
+	}
+	return Reshape(BroadcastToDims(ExpandDims(x, 2), b, kv, heads/kv, t, hd), b, heads, t, hd)
+}

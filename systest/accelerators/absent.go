@@ -1,0 +1,104 @@
+//go:build cgo && linux && amd64
+
+package main
+
+import (
+	"crypto/sha256"
+	"fmt"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
+
+	"carillon/model/backend"
+)
+
+// absent is a device whose buffers have only shapes. Its programs are compiled for real, and a run adds up their costs.
+type absent struct {
+	compute.Backend
+	target   *target
+	programs map[*program]bool // those that it was asked for
+	cost     cost              // of all runs
+}
+
+func newAbsent(t *target) *absent {
+	return &absent{Backend: backend.Absent(), target: t, programs: map[*program]bool{}}
+}
+
+func (a *absent) BufferFromFlatData(_ compute.DeviceNum, _ any, shape shapes.Shape) (compute.Buffer, error) {
+	return &buffer{shape: shape}, nil
+}
+
+func (a *absent) Builder(name string) compute.Builder { return builder{a.Backend.Builder(name), a} }
+
+type buffer struct {
+	compute.Buffer
+	shape shapes.Shape
+}
+
+func (b *buffer) Finalize() error      { return nil }
+func (b *buffer) ToFlatData(any) error { return nil }
+
+type builder struct {
+	compute.Builder
+	device *absent
+}
+
+func (b builder) Compile() (compute.Executable, error) {
+	text, outputs, err := backend.ProgramText(b.Builder)
+	if err != nil {
+		return nil, err
+	}
+	p, err := b.device.target.program(text)
+	if err != nil {
+		return nil, err
+	}
+	b.device.programs[p] = true
+	return &executable{program: p, device: b.device, outputs: outputs}, nil
+}
+
+// program is a distinct program, compiled for a target.
+type program struct {
+	id        uintptr
+	temporary int64
+	cost      cost
+}
+
+// ProgramID and TemporaryBytes implement backend.Compiled.
+func (p *program) ProgramID() uintptr    { return p.id }
+func (p *program) TemporaryBytes() int64 { return p.temporary }
+
+// program compiles StableHLO, once.
+func (t *target) program(text []byte) (*program, error) {
+	name := fmt.Sprintf("%.8x", sha256.Sum256(text))
+	if p, ok := t.programs[name]; ok {
+		return p, nil
+	}
+	c, err := t.compileOrLoad(name, text)
+	if err != nil {
+		return nil, fmt.Errorf("the compiler refuses %s: %w", t.path(name+".mlir"), err)
+	}
+	module, err := parseModule(c.Optimized)
+	if err != nil {
+		return nil, err
+	}
+	t.programs[name] = &program{uintptr(len(t.programs) + 1), c.Temporary, module.cost(t.kernelCost)}
+	return t.programs[name], nil
+}
+
+type executable struct {
+	compute.Executable
+	*program
+	device  *absent
+	outputs []shapes.Shape
+}
+
+func (x *executable) Finalize()               {}
+func (x *executable) Outputs() []shapes.Shape { return x.outputs }
+
+func (x *executable) Execute([]compute.Buffer, []bool, compute.DeviceNum) (outputs []compute.Buffer, _ error) {
+	x.device.cost.add(x.cost)
+	for _, shape := range x.outputs {
+		outputs = append(outputs, &buffer{shape: shape})
+	}
+	return outputs, nil
+}

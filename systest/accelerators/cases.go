@@ -1,0 +1,105 @@
+//go:build cgo && linux && amd64
+
+package main
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"carillon/job"
+)
+
+// configs are the config.json of the models.
+var configs = map[string]string{
+	"gpt2": `{"model_type":"gpt2","vocab_size":512,"n_positions":256,"n_embd":128,"n_layer":2,"n_head":2}`,
+	"bert": `{"model_type":"bert","architectures":["BertForMaskedLM"],"vocab_size":512,"hidden_size":128,"intermediate_size":256,
+		"num_hidden_layers":2,"num_attention_heads":2,"max_position_embeddings":256,"type_vocab_size":2}`,
+	"t5": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":512,"d_model":128,"d_kv":64,"d_ff":256,"num_layers":2,"num_heads":2,
+		"decoder_start_token_id":0,"pad_token_id":0}`,
+	"llama": llama(512, 128, 256, 2, 2, 1, true),
+	// Its gradient is large enough for the device to round it.
+	"llama35m":  llama(32768, 1024, 256, 1, 16, 4, true),
+	"llama1b":   llama(128256, 2048, 8192, 16, 32, 8, true),
+	"llama8b":   llama(128256, 4096, 14336, 32, 32, 8, false),
+	"gpt2-124m": `{"model_type":"gpt2","vocab_size":50257,"n_positions":1024,"n_embd":768,"n_layer":12,"n_head":12}`,
+	"bert-110m": `{"model_type":"bert","architectures":["BertForMaskedLM"],"vocab_size":30522,"hidden_size":768,"intermediate_size":3072,
+		"num_hidden_layers":12,"num_attention_heads":12,"max_position_embeddings":512,"type_vocab_size":2}`,
+	"t5-220m": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":32128,"d_model":768,"d_kv":64,"d_ff":3072,"num_layers":12,"num_heads":12,
+		"decoder_start_token_id":0,"pad_token_id":0}`,
+}
+
+func llama(vocab, width, hidden, layers, heads, kvHeads int, tied bool) string {
+	return fmt.Sprintf(`{"model_type":"llama","vocab_size":%d,"hidden_size":%d,"intermediate_size":%d,"num_hidden_layers":%d,"num_attention_heads":%d,
+		"num_key_value_heads":%d,"max_position_embeddings":8192,"tie_word_embeddings":%t}`, vocab, width, hidden, layers, heads, kvHeads, tied)
+}
+
+// sets are lists of cases. A case is a model, a method, rows x tokens, and further words: those of options, eval and
+// generate. A TPU leaves flash out.
+var sets = map[string][]string{
+	"short": {"llama lora 2x128 bf16 flash 4bit", "llama35m full 1x16 bf16"},
+	"tiny": {
+		"llama lora 2x128 bf16 flash 4bit eval generate",
+		"llama35m full 1x16 bf16",
+		"llama35m full 1x16 q32",
+		"llama prefix 2x128 generate",
+		"llama lora 2x128 bf16 packing kl checkpointing",
+		"gpt2 full 2x128 eval generate",
+		"gpt2 lora 2x128 bf16 flash 8bit dropout",
+		"gpt2 prefix 2x128 bf16",
+		"bert full 2x128 bf16 eval",
+		"bert lora 2x128 classes eval",
+		"bert prefix 2x128 bf16 classes",
+		"t5 full 2x128 bf16 eval generate",
+		"t5 lora 2x128 dropout",
+		"t5 prefix 2x128 bf16",
+	},
+	"real": {
+		"llama1b lora 1x2048 bf16 flash",
+		"llama8b lora 1x2048 bf16 flash",
+		"llama1b lora 1x2048 bf16",
+		"llama1b full 1x2048 bf16 flash 8lanes",
+		"llama8b lora 1x2048 bf16 flash 4bit",
+		"llama8b lora 1x2048 bf16 flash 4bit checkpointing",
+		"gpt2-124m lora 8x512",
+		"gpt2-124m full 8x512 bf16",
+		"bert-110m full 8x512 bf16",
+		"t5-220m lora 8x512 bf16",
+	},
+}
+
+// options are the words of a case that change its recipe.
+var options = map[string]func(*job.Spec){
+	"bf16":          func(s *job.Spec) { s.BF16 = true },
+	"flash":         func(s *job.Spec) { s.FlashAttention = true },
+	"4bit":          func(s *job.Spec) { s.LoadIn4Bit = true },
+	"8bit":          func(s *job.Spec) { s.LoadIn8Bit = true },
+	"checkpointing": func(s *job.Spec) { s.GradientCheckpointing = true },
+	"packing":       func(s *job.Spec) { s.SamplePacking = true },
+	"dropout":       func(s *job.Spec) { s.LoRA.LoraDropout, s.NeftuneNoiseAlpha = 0.1, 5 },
+	"kl":            func(s *job.Spec) { s.KLWeight, s.KLTexts = 1, 1 },
+	"classes":       func(s *job.Spec) { s.TaskType, s.Labels = job.SeqCls, []string{"no", "yes"} },
+	"q32":           func(s *job.Spec) { s.Compression = "q32" },
+	"8lanes":        func(s *job.Spec) { s.Lanes = 8 },
+	"eval":          func(*job.Spec) {},
+	"generate":      func(*job.Spec) {},
+}
+
+// specOf returns a case's recipe, without its base model.
+func specOf(words []string) (job.Spec, error) {
+	if len(words) < 3 || configs[words[0]] == "" {
+		return job.Spec{}, fmt.Errorf("case %q: want a model, a method and a size, as in %q", words, sets["short"][0])
+	}
+	s := job.Spec{Method: words[1], Lanes: 1, Compression: "q8", ReinitWeights: true, Nodes: 1}
+	s.LoRA, s.Prefix = &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: []string{"all-linear"}}, &job.Prefix{NumVirtualTokens: 20}
+	rows, length, _ := strings.Cut(words[2], "x")
+	s.MicroBatchSize, _ = strconv.Atoi(rows) // the model refuses a size of 0
+	s.SequenceLen, _ = strconv.Atoi(length)
+	for _, word := range words[3:] {
+		if options[word] == nil {
+			return s, fmt.Errorf("case %q: %s is unknown", words, word)
+		}
+		options[word](&s)
+	}
+	return s, nil
+}

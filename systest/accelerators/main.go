@@ -1,0 +1,136 @@
+//go:build cgo && linux && amd64
+
+// Command accelerators lets XLA's pinned plugins compile Carillon's programs for an H100 and a TPU v5e, which need not
+// be there. The real engine makes a step on a device whose buffers have only shapes. The command fails if a program is
+// refused, has a loop, or has a float32 product under bf16. It prints memory, bytes moved and the roofline time.
+//
+//	accelerators [-targets h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
+//
+// A case looks like "llama1b lora 1x2048 bf16 flash". Nothing runs on a device, so all times are estimates.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/internal/parallel"
+	"carillon/model/backend"
+)
+
+var (
+	names     = flag.String("targets", "h100,v5e", "the devices")
+	set       = flag.String("set", "tiny", "the cases, unless some are given: short, tiny or real")
+	out       = flag.String("out", "out/accelerators", "folder for the programs; those that are there are not compiled again")
+	yardstick = flag.String("yardstick", "", "measure the programs that yardstick.py has written to this folder, instead of any case")
+)
+
+func main() {
+	flag.Parse()
+	log.SetFlags(0)
+	var err error
+	if all := strings.Split(*names, ","); len(all) > 1 {
+		err = parallel.Each(len(all), len(all), func(i int) error { return runProcess(all[i]) })
+	} else {
+		err = runTarget(context.Background(), *names)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// runProcess runs a target in a process of its own, because each plugin needs its own environment.
+func runProcess(target string) error {
+	cmd := exec.Command(os.Args[0], append([]string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}, flag.Args()...)...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s: %w", target, err)
+	}
+	return nil
+}
+
+func runTarget(ctx context.Context, name string) error {
+	i := slices.IndexFunc(targets, func(t *target) bool { return t.name == name })
+	cases := flag.Args()
+	if len(cases) == 0 {
+		cases = sets[*set]
+	}
+	if i < 0 || len(cases) == 0 {
+		return fmt.Errorf("target %q, set %q: want h100 or v5e, and short, tiny or real", name, *set)
+	}
+	t := targets[i]
+	if err := t.open(ctx, *out); err != nil {
+		return err
+	}
+	if *yardstick != "" {
+		return t.measureYardsticks(*yardstick)
+	}
+	err := t.report("the device test", "accepted", backend.RunTestGraphs(newRun(t).backend))
+	for _, c := range cases {
+		words := slices.DeleteFunc(strings.Fields(c), func(word string) bool { return word == "flash" && t.kind == backend.TPU })
+		r, failure := runCase(t, words)
+		err = errors.Join(err, t.report(strings.Join(words, " "), r, failure))
+	}
+	return err
+}
+
+// report prints a line for a case.
+func (t *target) report(name string, result any, err error) error {
+	if err != nil {
+		result, err = "FAILED", fmt.Errorf("%s, %s: %w", t.name, name, err)
+	}
+	fmt.Printf("%-4s  %-50s %v\n", t.name, name, result)
+	return err
+}
+
+func (c cost) String() string {
+	return fmt.Sprintf("%8.2f ms, %7.2f GB moved", 1e3*c.seconds, c.bytes/1e9)
+}
+
+func (r result) String() string {
+	return fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; predicted %+5.1f %%, without weights %+5.1f %%",
+		r.cost, r.programs, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
+		100*float64(r.predicted-r.peak)/float64(r.peak), 100*float64(r.predicted-r.peak)/float64(r.peak-r.weights))
+}
+
+// measureYardsticks prints the cost of each folder's programs. A file's name begins with how often it runs.
+func (t *target) measureYardsticks(dir string) error {
+	files, err := filepath.Glob(filepath.Join(dir, "*", "*.mlir"))
+	if err != nil || len(files) == 0 {
+		return fmt.Errorf("%s has no programs; want the output of yardstick.py", dir)
+	}
+	sums := map[string]*cost{}
+	for _, file := range files {
+		name := filepath.Base(filepath.Dir(file))
+		sums[name] = cmp.Or(sums[name], &cost{})
+		if err := t.addRuns(sums[name], file); err != nil {
+			return err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(sums)) {
+		_ = t.report("JAX: "+name, sums[name], nil)
+	}
+	return nil
+}
+
+func (t *target) addRuns(sum *cost, file string) error {
+	var runs int
+	text, err := os.ReadFile(file)
+	if _, errName := fmt.Sscanf(filepath.Base(file), "%d-", &runs); err != nil || errName != nil {
+		return errors.Join(err, errName)
+	}
+	p, err := t.program(text)
+	for ; err == nil && runs > 0; runs-- {
+		sum.add(p.cost)
+	}
+	return err
+}

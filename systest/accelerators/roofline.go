@@ -1,0 +1,156 @@
+//go:build cgo && linux && amd64
+
+package main
+
+import (
+	"encoding/json"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// cost is what running programs takes, without copies and waits.
+type cost struct {
+	seconds, bytes, flops  float64
+	loops, float32Products int
+}
+
+func (c *cost) add(other cost) {
+	c.seconds, c.bytes, c.flops = c.seconds+other.seconds, c.bytes+other.bytes, c.flops+other.flops
+	c.loops, c.float32Products = c.loops+other.loops, c.float32Products+other.float32Products
+}
+
+// cost adds up the costs of a module's kernels, and counts its loops and float32 products.
+func (m module) cost(ofKernel func(*instruction) cost) (sum cost) {
+	for _, in := range m.computation(m.Entry).Instructions {
+		if !slices.Contains([]string{"parameter", "constant", "bitcast", "get-tuple-element", "tuple"}, in.Opcode) {
+			sum.add(ofKernel(in))
+		}
+	}
+	for _, c := range m.Computations {
+		for _, in := range c.Instructions {
+			if in.Opcode == "while" {
+				sum.loops++
+			}
+			if in.isProduct() && (in.operands[0].Shape.ElementType == "F32" || in.operands[1].Shape.ElementType == "F32") {
+				sum.float32Products++
+			}
+		}
+	}
+	return sum
+}
+
+// isProduct reports whether the instruction multiplies matrices. A TPU's compiler makes convolutions of them.
+func (in *instruction) isProduct() bool {
+	return in.Opcode == "dot" || in.Opcode == "convolution" || strings.HasPrefix(in.CustomCallTarget, "__cublas")
+}
+
+// An H100 SXM, by NVIDIA's data sheet. TF32 is off, so float32 has no tensor cores.
+const (
+	h100BFloat16, h100Float32 = 989e12, 67e12 // FLOP/s
+	h100Bandwidth             = 3.35e12       // bytes/s
+	h100Launch                = 2e-6          // seconds for starting a kernel
+)
+
+// h100Cost is a lower bound: a kernel takes as long as its products or its memory traffic need (Williams et al., 2009,
+// https://doi.org/10.1145/1498765.1498785).
+func h100Cost(in *instruction) cost {
+	c, peak := cost{bytes: in.bytesMoved()}, h100BFloat16
+	if call := in.libraryCall(); call != nil {
+		if c.flops = call.flops(); call.operands[0].Shape.ElementType == "F32" {
+			peak = h100Float32
+		}
+	}
+	c.seconds = max(c.flops/peak, c.bytes/h100Bandwidth) + h100Launch
+	return c
+}
+
+// libraryCall returns the kernel's custom call, or nil. XLA puts one into a fusion if it reads slices.
+func (in *instruction) libraryCall() *instruction {
+	for _, x := range append([]*instruction{in}, in.fused...) {
+		if x.Opcode == "custom-call" && len(x.operands) > 0 {
+			return x
+		}
+	}
+	return nil
+}
+
+// flops counts the operations of a call of cuBLAS or cuDNN, which here make all products.
+func (in *instruction) flops() float64 {
+	result := in.Shape.first()
+	if strings.Contains(in.CustomCallTarget, "fmha") { // causal, so half of the scores: two products, and five backward
+		if strings.Contains(in.CustomCallTarget, "Backward") {
+			return 5 * result.elements() * result.dim(2)
+		}
+		return 2 * result.elements() * result.dim(2)
+	}
+	if !in.isProduct() {
+		return 0
+	}
+	var config struct {
+		Gemm struct {
+			Dims struct {
+				Summed []json.Number `json:"lhs_contracting_dimensions"`
+			} `json:"dot_dimension_numbers"`
+		} `json:"gemm_backend_config"`
+	}
+	if err := json.Unmarshal(in.BackendConfig, &config); err != nil || len(config.Gemm.Dims.Summed) == 0 {
+		panic("the compiler describes a product in an unknown way: " + string(in.BackendConfig))
+	}
+	n := 2 * result.elements()
+	for _, axis := range config.Gemm.Dims.Summed {
+		i, _ := axis.Int64()
+		n *= in.operands[0].Shape.dim(int(i))
+	}
+	return n
+}
+
+// bytesMoved is the size of a kernel's results, and of what it reads of its operands.
+func (in *instruction) bytesMoved() float64 {
+	n := in.Shape.bytes()
+	if last := len(in.Shape.TupleShapes) - 1; in.libraryCall() != nil && last > 0 {
+		n -= in.Shape.TupleShapes[last].bytes() // a library's workspace
+	}
+	for i, operand := range in.operands {
+		n += min(operand.Shape.bytes(), in.bytesSliced(i))
+	}
+	return n
+}
+
+// bytesSliced returns how much a fusion reads of an operand that it only gathers or slices, and else infinity.
+func (in *instruction) bytesSliced(operand int) (n float64) {
+	aliases := map[*instruction]bool{}
+	for _, x := range in.fused {
+		switch reads := slices.ContainsFunc(x.operands, func(o *instruction) bool { return aliases[o] }); {
+		case x.Opcode == "parameter":
+			aliases[x] = x.ParameterNumber.String() == strconv.Itoa(operand)
+		case !reads:
+		case x.Opcode == "bitcast" || x.Opcode == "convert": // a fusion converts only the elements that it needs
+			aliases[x] = true
+		case x.Opcode == "gather" || x.Opcode == "slice" || x.Opcode == "dynamic-slice":
+			n += x.Shape.bytes()
+		default:
+			return math.Inf(1)
+		}
+	}
+	if in.fused == nil {
+		return math.Inf(1)
+	}
+	return n
+}
+
+const v5eClock = 1.5e9 // cycles/s
+
+var estimatedCycles = regexp.MustCompile(`"estimated_cycles":"(\d+)"`)
+
+// v5eCost is the compiler's own estimate.
+func v5eCost(in *instruction) cost {
+	c := cost{bytes: in.bytesMoved()}
+	if match := estimatedCycles.FindSubmatch(in.BackendConfig); match != nil {
+		cycles, _ := strconv.ParseFloat(string(match[1]), 64)
+		c.seconds = cycles / v5eClock
+	}
+	return c
+}

@@ -1,0 +1,83 @@
+//go:build cgo && linux && amd64
+
+package main
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"carillon/internal/xlaplugin"
+	"carillon/model/backend"
+)
+
+// target is a device that programs are compiled for.
+type target struct {
+	name, kind string
+	bundle     xlaplugin.Bundle
+	topology   string
+	options    map[string]string // of the topology
+	moreFlags  string            // XLA's, beside those of a real device
+	env        map[string]string
+	kernelCost func(*instruction) cost
+
+	dir      string // gets each program, and what the compiler has made of it
+	compiler *compiler
+	programs map[string]*program
+}
+
+//go:embed h100.txtpb
+var h100 string
+
+var targets = []*target{
+	{
+		name: "h100", kind: backend.CUDA, bundle: xlaplugin.CUDACompiler, kernelCost: h100Cost,
+		options: map[string]string{"target_config": h100, "topology": "1x1x1"},
+		// deterministic_ops turns Triton's products off anyway. But with them on, XLA asks the device for cuBLAS's algorithms.
+		moreFlags: " --xla_gpu_enable_triton_gemm=false",
+	},
+	{
+		name: "v5e", kind: backend.TPU, bundle: xlaplugin.TPU, kernelCost: v5eCost, topology: "v5e:2x2",
+		env: map[string]string{ // or libtpu asks Google's metadata server, writes logs to /tmp, and locks the machine's chips
+			"TPU_SKIP_MDS_QUERY": "1", "TPU_ACCELERATOR_TYPE": "v5litepod-4", "TPU_WORKER_HOSTNAMES": "localhost",
+			"TPU_LOG_DIR": "disabled", "ALLOW_MULTIPLE_LIBTPU_LOAD": "1",
+		},
+	},
+}
+
+// open installs the target's plugin if needed, and loads it with the settings that a real device gets.
+func (t *target) open(ctx context.Context, out string) error {
+	plugin, err := backend.InstallFor(ctx, t.kind, t.bundle, backend.Options{Progress: os.Stderr})
+	if err != nil {
+		return err
+	}
+	t.dir, t.programs = filepath.Join(out, t.bundle.Name()), map[string]*program{}
+	err = errors.Join(os.MkdirAll(t.dir, 0o755), os.Setenv("XLA_FLAGS", os.Getenv("XLA_FLAGS")+t.moreFlags))
+	for name, value := range t.env {
+		err = errors.Join(err, os.Setenv(name, value))
+	}
+	if err == nil {
+		t.compiler, err = openCompiler(plugin, t.topology, t.options)
+	}
+	return err
+}
+
+func (t *target) path(file string) string { return filepath.Join(t.dir, file) }
+
+// compileOrLoad compiles a program, unless an earlier run has.
+func (t *target) compileOrLoad(name string, text []byte) (c compiled, err error) {
+	if data, err := os.ReadFile(t.path(name + ".json")); err == nil && json.Unmarshal(data, &c) == nil {
+		return c, nil
+	}
+	if err := os.WriteFile(t.path(name+".mlir"), text, 0o644); err != nil {
+		return c, err
+	}
+	if c, err = t.compiler.compile(text); err != nil {
+		return c, err
+	}
+	data, err := json.Marshal(c)
+	return c, errors.Join(err, os.WriteFile(t.path(name+".json"), data, 0o644))
+}
