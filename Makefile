@@ -51,7 +51,7 @@ accelerators:
 	go run ./systest/accelerators -targets $(TARGETS) -set $(SET)
 
 standin:
-	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion' ./systest -standin
+	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion|MachinesTrain' ./systest -standin
 
 FUZZTIME = 20000x
 

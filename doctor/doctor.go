@@ -106,6 +106,9 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	if !d.check("device test", passed(result), err) {
 		return c, false
 	}
+	for _, why := range result.Failed {
+		d.check("device test", "", errors.New(why))
+	}
 	if o.FlashAttention = true; c.HasBF16() && c.Kind != backend.TPU {
 		_, err = o.Test(ctx, c.Name)
 		d.check("flash attention", "the same bits in each run, and near plain attention", err)
@@ -114,7 +117,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 }
 
 func passed(r backend.TestResult) string {
-	text := fmt.Sprintf("%s: the same bits in each run, and within %.0e of the Go backend", r.Device, r.Worst)
+	text := fmt.Sprintf("%d x %s: the same bits in each run, and within %.0e of the Go backend", len(r.Passed), r.Device, r.Worst)
 	if r.Memory > 0 {
 		text += "; " + humanize.Bytes(uint64(r.Memory)) + " can be used"
 	}

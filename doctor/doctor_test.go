@@ -30,8 +30,8 @@ func report(t *testing.T, name string) (string, error) {
 func TestTheStandInPasses(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
-	got, err := report(t, backend.StandIn)
-	if want := `device test +stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
+	got, err := report(t, backend.StandIn+":2")
+	if want := `device test +2 x stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("%v\n%s", err, got)
 	}
 }

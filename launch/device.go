@@ -25,6 +25,9 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	case c.Kind == backend.CUDA:
 		c.Memory /= int64(n)
 	}
+	if devices := len(c.Devices); j.Spec.Lanes < devices {
+		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; want lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
+	}
 	if advice := speedAdvice(c, j.Spec, j.Base); advice != "" {
 		env.Note(advice)
 	}

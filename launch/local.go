@@ -128,7 +128,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	if err != nil {
 		return Prediction{}, nil, err
 	}
-	j.Kind, j.DeviceMemory, flags = choice.Kind, choice.Memory, choice.Flags()
+	j.Kind, j.Devices, j.DeviceMemory, flags = choice.Kind, len(choice.Devices), choice.Memory, choice.Flags()
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}

@@ -61,7 +61,10 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	s, m, flat := j.Spec, j.Base.Memory, 4*int64(j.Base.TrainableSize)
 	lanes := (s.Lanes + nodes - 1) / nodes
 	const smaller = "method lora, or a smaller base_model"
-	onHost, onDevice := j.gradientBytes(int64(lanes))
+	devices := max(1, j.Devices)
+	each := (lanes + devices - 1) / devices // the column for the device is for one of them
+	onHost, _ := j.gradientBytes(int64(lanes))
+	_, onDevice := j.gradientBytes(int64(each))
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
@@ -70,10 +73,10 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		{Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice, Hint: "fewer lanes with a larger micro_batch_size, or method lora"},
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
-		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(lanes), Hint: j.activationsHint()},
+		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(each), Hint: j.activationsHint()},
 	}
 	if backend.IsDevice(j.Kind) {
-		n = append(n, MemoryItem{Name: "offloaded from the device", Host: j.offloaded(n.Device()), Hint: j.activationsHint() + ", or " + j.frozenHint()})
+		n = append(n, MemoryItem{Name: "offloaded from the device", Host: int64(devices) * j.offloaded(n.Device()), Hint: j.activationsHint() + ", or " + j.frozenHint()})
 	}
 	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host))})
 }
@@ -86,7 +89,7 @@ func (j MemoryPlan) frozenHint() string {
 }
 
 // gradientBytes is the memory of the gradients that wait for the agreed exponents. A device that rounds them itself has
-// them in its precision, and the host one lane at most. Tied gradients wait on the device from part to part.
+// them in its precision, and the host one lane of each device at most. Tied gradients wait on the device from part to part.
 func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	m := j.Base.Memory
 	if m.Parts > 1 && backend.IsDevice(j.Kind) {
@@ -96,9 +99,9 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	case !m.Rounds:
 		return lanes * m.Part, device
 	case j.Spec.BF16:
-		return m.Part, device + lanes*m.Part/2
+		return int64(max(1, j.Devices)) * m.Part, device + lanes*m.Part/2
 	}
-	return m.Part, device + lanes*m.Part
+	return int64(max(1, j.Devices)) * m.Part, device + lanes*m.Part
 }
 
 // offloaded is how much waits on the host, if a node would like so many bytes on its device. The device also needs
@@ -183,7 +186,8 @@ type MemoryPlan struct {
 	Coordinators int
 	Drills       []job.Drill
 	Kind         string // of backend
-	DeviceMemory int64  // the bytes of its device that each node may use; 0: not known
+	Devices      int    // of each node; 0 means 1
+	DeviceMemory int64  // the bytes of each device that a node may use; 0: not known
 	Threads      int    // of each node on the CPU: as many lanes run at the same time; 0 means 1
 }
 

@@ -10,7 +10,6 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
-	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/rounding"
 	"carillon/nn"
@@ -52,7 +51,7 @@ func (s *Session) unitAfter(u nn.Unit) nn.Unit {
 // roundingLimit is the size of a gradient above which a device rounds it itself. Tests change it.
 var roundingLimit = 1 << 25
 
-// RoundsOnDevice reports whether a training must use Keep and SumLanes, instead of Next and the host's quantizer. That
+// RoundsOnDevice reports whether a training must use Keep and rounding.SumLanes, instead of Next and the host's quantizer. That
 // follows from the model, the method and the kind of backend, so it is the same for all nodes.
 func (s *Session) RoundsOnDevice() bool {
 	return backend.IsDevice(s.model.backendKind) && s.size > roundingLimit
@@ -63,7 +62,7 @@ func (s *Session) rounder() rounding.Rounder {
 }
 
 // Keep is Next, but the part's gradient stays on the device. With bf16 it is rounded to bfloat16, after the gradients of
-// tied parameters and of the loss terms were added. The caller closes it, or gives it to SumLanes.
+// tied parameters and of the loss terms were added. The caller closes it, or gives it to rounding.SumLanes.
 func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
 	s, p := b.session, b.session.parts[b.parts-1]
 	var pieces []compute.Buffer
@@ -98,12 +97,7 @@ func joinPieces(pieces []*Node, places []int) *Node {
 	return Concatenate(all, 0)
 }
 
-// SumLanes is q.SumLanes for gradients from Keep, each with the random key for rounding it. It closes them.
-func (s *Session) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*rounding.Lane, noise []job.RandomKey) error {
-	return try(func() error { return s.rounder().SumLanes(q, sum, exps, lanes, noise) })
-}
-
-// CheckRounding returns an error if SumLanes does not give the integers of q.
+// CheckRounding returns an error if the device does not give the integers of q.
 func (s *Session) CheckRounding(q allreduce.Quantizer) error {
 	return try(func() error { return s.rounder().Check(q, s.task.bf16) })
 }

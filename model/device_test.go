@@ -85,7 +85,7 @@ func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Back
 		g.MaxExponents(exps)
 		kept = append(kept, g)
 	}
-	check(t, lanes[0].session.SumLanes(q, sum, exps, kept, noise))
+	check(t, rounding.SumLanes(q, sum, exps, kept, noise))
 }
 
 func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []job.RandomKey) {

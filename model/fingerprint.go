@@ -1,12 +1,14 @@
 package model
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
 	"math"
 	"slices"
+	"sync"
 
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
@@ -20,12 +22,30 @@ import (
 // with equal fingerprints can train together. The programs for all lengths are compiled on the way, up to workers
 // at the same time. Afterwards the trainable parameters have their Initial values again.
 func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, workers int) (sum [sha256.Size]byte, err error) {
-	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
-	if err = s.Reset(); err == nil { // no copy: they may fill half of the memory
-		disturb(s.flat, key)
-		err = s.Upload(s.flat)
+	sums, errs := Fingerprints([]*Session{s}, rows, lengths, target, seed, workers)
+	return sums[0], errs[0]
+}
+
+// Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
+func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
+	key, sums, errs := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows)), make([][sha256.Size]byte, len(all)), make([]error, len(all))
+	err := all[0].Reset()
+	disturb(all[0].flat, key) // no copy: they may fill half of the memory
+	var devices sync.WaitGroup
+	for i, s := range all {
+		devices.Go(func() { sums[i], errs[i] = s.hashGradients(key, rows, lengths, target, workers) })
 	}
-	if err != nil {
+	devices.Wait()
+	err = cmp.Or(err, all[0].Reset())
+	for i, s := range all {
+		errs[i] = cmp.Or(err, errs[i], s.Upload(s.flat))
+	}
+	return sums, errs
+}
+
+// hashGradients hashes the gradients of a batch of each length.
+func (s *Session) hashGradients(key job.RandomKey, rows int, lengths []int, target, workers int) (sum [sha256.Size]byte, err error) {
+	if err := s.Upload(s.flat); err != nil {
 		return sum, err
 	}
 	sums := make([][]byte, len(lengths))
@@ -37,7 +57,7 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 		texts, _ := s.terms.texts()                 // the gradients had them
 		sums = append(sums, fmt.Append(nil, texts)) // a single token that is sampled differently makes another job
 	}
-	return sha256.Sum256(slices.Concat(sums...)), errors.Join(err, s.Reset())
+	return sha256.Sum256(slices.Concat(sums...)), err
 }
 
 // hashGradient hashes the gradient of a batch and its loss. It runs each program once: blocks with an

@@ -156,7 +156,7 @@ func startSession(t testing.TB, m *Model, method nn.Method) *Session {
 
 func startTask(t testing.TB, m *Model, method nn.Method, task task) *Session {
 	t.Helper()
-	s, err := m.sessionFor(method, task, 42)
+	s, err := m.sessionFor(method, task, 42, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

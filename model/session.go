@@ -87,7 +87,11 @@ type Session struct {
 // NewSession puts the method of a spec into the model, for the spec's task, with the
 // initial trainable parameters. A spec without a task has the one that the base model was
 // made for.
-func (m *Model) NewSession(spec job.Spec) (*Session, error) {
+func (m *Model) NewSession(spec job.Spec) (*Session, error) { return m.NewSessionBeside(nil, spec) }
+
+// NewSessionBeside is NewSession for the same model on a further device. It shares the Memory of the first device's
+// session, unless that is nil.
+func (m *Model) NewSessionBeside(first *Session, spec job.Spec) (*Session, error) {
 	method, err := methods.New(spec)
 	if err != nil {
 		return nil, err
@@ -96,7 +100,7 @@ func (m *Model) NewSession(spec job.Spec) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := m.sessionFor(method, task, spec.Seed)
+	s, err := m.sessionFor(method, task, spec.Seed, first)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +109,7 @@ func (m *Model) NewSession(spec job.Spec) (*Session, error) {
 
 // sessionFor puts a method into the model for a task, with the initial trainable
 // parameters.
-func (m *Model) sessionFor(method nn.Method, t task, seed uint64) (*Session, error) {
+func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Session) (*Session, error) {
 	o, err := m.outline(method, t)
 	if err != nil {
 		return nil, err
@@ -117,6 +121,10 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64) (*Session, err
 	}
 	if err := m.moveFrozen(o.decls, t.bf16); err != nil {
 		return nil, err
+	}
+	if beside != nil {
+		s.flat = beside.flat
+		return s, s.renew()
 	}
 	if err := s.allocate(); err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part 
 	return out, counters, nil
 }
 
-// concurrently calls compute for 0 to n-1, as many at a time as the model wants. Its errors are fatal. No more
+// concurrently calls compute for 0 to n-1, as many at a time as the model wants. Its errors are the model's. No more
 // calls begin after one, or when ctx has ended.
 func (t *Trainer) concurrently(ctx context.Context, n int, compute func(i int) error) error {
 	return parallel.Each(n, t.cfg.Model.Concurrency(), func(i int) error {
@@ -54,7 +54,7 @@ func (t *Trainer) concurrently(ctx context.Context, n int, compute func(i int) e
 			return context.Cause(ctx)
 		}
 		defer t.work.Add(1)
-		return fatal(compute(i))
+		return modelError(compute(i))
 	})
 }
 
@@ -68,6 +68,8 @@ func (t *Trainer) gradient(l *laneGradient, step uint64, part int) error {
 		err = l.close()
 	}
 	if err != nil {
+		_ = l.close() // another device may compute it again
+		l.started = false
 		return fmt.Errorf("gradient of lane %d: %w", l.lane, err)
 	}
 	return nil
@@ -133,11 +135,15 @@ func (l *laneGradient) close() error {
 	return l.backward.Close()
 }
 
-func (l *laneGradient) maxExponents(dst []byte) {
-	if l.onDevice != nil {
-		l.onDevice.MaxExponents(dst)
-	} else {
-		l.grad.MaxExponents(dst)
+// maxExponents sets dst to the largest exponents of the lanes.
+func maxExponents(dst []byte, lanes []*laneGradient) {
+	clear(dst)
+	for _, l := range lanes {
+		if l.onDevice != nil {
+			l.onDevice.MaxExponents(dst)
+		} else {
+			l.grad.MaxExponents(dst)
+		}
 	}
 }
 
@@ -152,7 +158,7 @@ func (t *Trainer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, part
 		l.onDevice = nil
 	}
 	if r := t.cfg.Rounder; r != nil {
-		return fatal(r.SumLanes(t.updater.quantizer, sum, exps, onDevice, noise))
+		return modelError(r.SumLanes(t.updater.quantizer, sum, exps, onDevice, noise))
 	}
 	t.updater.quantizer.SumLanes(sum, exps, onHost...)
 	return nil

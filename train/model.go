@@ -1,6 +1,8 @@
 package train
 
 import (
+	"errors"
+
 	"carillon/allreduce"
 	"carillon/job"
 	"carillon/shard"
@@ -47,4 +49,16 @@ type DeviceGradient interface {
 	MaxExponents(dst []byte)
 	// Close frees it.
 	Close() error
+}
+
+// ErrDeviceLost is in the chain of an error of a Model or a Rounder if one of its devices has failed, and it goes on with the
+// others. The step is then repeated on a new roster. All their other errors end the node.
+var ErrDeviceLost = errors.New("a device has failed")
+
+// modelError marks an error of the Model as fatal, unless repeating the step can help.
+func modelError(err error) error {
+	if errors.Is(err, ErrDeviceLost) {
+		return err
+	}
+	return fatal(err)
 }

@@ -27,24 +27,23 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	defer t.lanes.endStep(t.reusesLanes())
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
-	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its
-	// gradient is in memory. The backward pass ends with the first part.
+	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its gradient is in memory.
+	// Point 4 of a part runs in the background, beside point 1 of the next (docs/design.md#the-sum-hides-behind-the-backward-pass).
+	ctx, summing := newBackground(ctx)
+	defer summing.stop()
 	for part := u.parts() - 1; part >= 0; part-- {
-		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32, a lane on each core.
+		// 1. Compute the gradient of each of this node's lanes, [size of the part]float32, a lane on each core or device.
 		lanes, counters, err := t.gradients(ctx, done, r.Members[mesh.Rank()].Lanes, part)
-		if err != nil {
+		sumStart := time.Now()
+		if err := summing.wait(err); err != nil {
 			return Directive{}, err
 		}
 		t.maybeKill(done + 1)
-		sumStart := time.Now()
 
 		// 2. Agree on one exponent for each block of 256 values: the largest in any lane of any node.
 		// The same messages add up the counters (tokens, losses) and carry rank 0's directive.
 		sum, exps := u.buffers(part)
-		clear(exps)
-		for _, l := range lanes {
-			l.maxExponents(exps)
-		}
+		maxExponents(exps, lanes)
 		mesh.Begin(done+1, uint32(u.parts()-1-part))
 		if counters, directive, err = t.agree(ctx, mesh, exps, counters); err != nil {
 			return Directive{}, err
@@ -55,12 +54,12 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 			return Directive{}, err
 		}
 
-		// 4. Add up the integers of all nodes.
-		if err := t.sumOfNodes(ctx, mesh, directive.Algorithm, sum, exps, part); err != nil {
-			return Directive{}, err
-		}
-		if err := u.addPart(total, part, sum, exps, counters); err != nil {
-			return Directive{}, err
+		// 4. Add up the integers of all nodes. The backward pass ends with the first part, so the step waits for that.
+		summing.start(func() error { return t.sumOfNodes(ctx, mesh, directive.Algorithm, total, part, counters) })
+		if part == 0 {
+			if err := summing.wait(nil); err != nil {
+				return Directive{}, err
+			}
 		}
 		sumSeconds += time.Since(sumStart).Seconds()
 	}
@@ -80,13 +79,20 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	return directive, err
 }
 
-// sumOfNodes adds up the integers of all nodes. Meanwhile nobody gets slices of this node's state.
-func (t *Trainer) sumOfNodes(ctx context.Context, mesh Mesh, alg allreduce.Algorithm, sum []int32, exps []byte, part int) error {
-	defer t.server.pause()()
+// sumOfNodes adds up a part's integers of all nodes, and adds the result to total.
+func (t *Trainer) sumOfNodes(ctx context.Context, mesh Mesh, alg allreduce.Algorithm, total *gradientSum, part int, counters allreduce.Counters) error {
+	u := t.updater
+	if u.parts() == 1 { // nobody gets slices of the state meanwhile; with parts, a sum is nearly always under way
+		defer t.server.pause()()
+	}
 	ctx, cancel := t.untilStalled(ctx, stallTimeout)
 	defer cancel()
+	sum, exps := u.buffers(part)
 	noise := job.NewRandomKey(t.cfg.Spec.Seed, job.ForRequantize, t.state.Step, uint64(part))
-	return allreduce.Sum(ctx, mesh, alg, t.updater.quantizer, sum, exps, noise)
+	if err := allreduce.Sum(ctx, mesh, alg, u.quantizer, sum, exps, noise); err != nil {
+		return err
+	}
+	return u.addPart(total, part, sum, exps, counters)
 }
 
 // agree replaces exps by the largest exponents of all nodes. It returns the sum of their

@@ -11,16 +11,16 @@ import (
 	"carillon/model/backend"
 )
 
-// Device is a device for one node.
+// Device is what one node computes on: cores, or all GPUs or TPU chips that the machine offers.
 type Device struct {
-	Name    string   // "cuda:0"
+	Name    string   // "cuda:0,1"
 	Backend string   // for --backend: auto, cuda, tpu, cpu or go
-	Env     []string // hides the other devices from the node
+	Env     []string // hides the other GPUs from the node
 }
 
 // ParseDevices parses the devices that a machine offers: all (every GPU, else the TPU,
-// else one node on the CPU), or one of cpu:N (N nodes), cuda:0,1 (these GPUs), cuda, tpu
-// and go.
+// else one node on the CPU), or one of cpu:N (N nodes), cuda:0,1 (these GPUs), cuda, tpu,
+// go and standin:N (one node with N devices).
 func ParseDevices(text string) ([]Device, error) { return parseDevices(text, "/dev") }
 
 func parseDevices(text, dev string) ([]Device, error) {
@@ -28,7 +28,9 @@ func parseDevices(text, dev string) ([]Device, error) {
 	switch {
 	case text == "all":
 		return allDevices(dev), nil
-	case kind == backend.CPU || kind == backend.Go || kind == backend.StandIn:
+	case kind == backend.StandIn:
+		return []Device{{Name: text, Backend: text}}, backend.CheckName(text)
+	case kind == backend.CPU || kind == backend.Go:
 		n := 1
 		if numbered {
 			var err error
@@ -79,17 +81,18 @@ func repeatDevice(kind string, n int) (all []Device) {
 	return all
 }
 
-func parseGPUs(numbers []string) (all []Device, err error) {
+// parseGPUs returns the one node that has these GPUs.
+func parseGPUs(numbers []string) ([]Device, error) {
 	for i, text := range numbers {
 		n, err := strconv.Atoi(text)
 		named := strings.HasPrefix(text, "GPU-") || strings.HasPrefix(text, "MIG-")
 		if !named && (err != nil || n < 0) || slices.Contains(numbers[:i], text) {
 			return nil, fmt.Errorf("devices: GPU %q: want each GPU's number once, as in cuda:0,1", text)
 		}
-		all = append(all, Device{Name: "cuda:" + text, Backend: backend.CUDA, Env: []string{visibleGPUs + "=" + text}})
 	}
-	if len(all) == 0 {
+	if len(numbers) == 0 {
 		return nil, fmt.Errorf("devices: this machine has no GPU (no /dev/nvidia0)")
 	}
-	return all, nil
+	list := strings.Join(numbers, ",")
+	return []Device{{Name: "cuda:" + list, Backend: backend.CUDA, Env: []string{visibleGPUs + "=" + list}}}, nil
 }

@@ -19,8 +19,9 @@ func TestDevices(t *testing.T) {
 		text, dev, visible string // visible "-": not set
 		want               []string
 	}{
-		{"all", dev, "-", []string{"cuda:0 0", "cuda:1 1"}},
-		{"all", dev, "3,GPU-ab", []string{"cuda:3 3", "cuda:GPU-ab GPU-ab"}},
+		{"all", dev, "-", []string{"cuda:0,1 0,1"}},
+		{"all", dev, "3,GPU-ab", []string{"cuda:3,GPU-ab 3,GPU-ab"}},
+		{"standin:4", dev, "-", []string{"standin:4 "}},
 		{"all", dev, "", []string{"cpu "}},
 		{"all", none, "-", []string{"cpu "}},
 		{"cuda:1", dev, "-", []string{"cuda:1 1"}},

@@ -110,7 +110,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	}
 	s.Job, s.Identity, s.Phase, s.Steps, s.Generation = j.ID, j.Info.Identity, phase(j), j.Info.Steps, j.Generation
 	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
-	s.Advice = roster.Advice(l.specs.get(j).Lanes, len(j.Roster.Members))
+	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 	v := l.view(now, state, j)
 	if state.isOf(j) {
 		s.Record, s.Evaluated, s.RecordedStep, s.Waiting = state.records.last, state.records.evaluated, state.records.written, state.waiting

@@ -45,6 +45,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false, "on the CPU: compute activations again for the gradient, which takes less memory and gives the same bits")
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto, "compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
+	flags.Var((*backend.DeviceList)(&cfg.Backend.Devices), "use-devices", "the numbers of the devices to use (default: all)")
 	flags.Int64Var(&cfg.Backend.Memory, "device-memory", 0, "bytes of the device's memory to use (default: all)")
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "folder for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")

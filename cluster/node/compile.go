@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 
+	"carillon/allreduce"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/model"
@@ -64,17 +65,16 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 	setState("loading")
-	base, session, err := c.load(be, spec)
+	base, all, err := c.load(be, spec)
 	if err != nil {
 		return nil, err
 	}
 	setState("compiling")
-	device, err := newSessionDevice(be, session, spec, c.log)
+	s, err := newSessions(be, all, spec)
 	if err != nil {
 		return nil, err
 	}
-	plan := shard.PlanOf(spec)
-	fingerprint, err := session.Fingerprint(plan.MicroBatch, plan.Buckets, plan.TargetLen, plan.Seed, device.Concurrency())
+	fingerprint, err := s.test()
 	if err != nil {
 		return nil, err
 	}
@@ -83,34 +83,64 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 	if found := backend.MachineDependent(); len(found) > 0 {
 		c.log.Warn("other kinds of processor may compute other bits, and would be refused", "operations", found)
 	}
-	m := &Model{Device: device, Params: paramsOf(session), Parts: session.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
-	if m.Rounder, err = device.rounder(); err != nil {
-		return nil, err
+	m := &Model{Device: s, Params: paramsOf(s.first), Parts: s.first.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
+	if s.first.RoundsOnDevice() {
+		m.Rounder = s
 	}
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(GCPercent(session.Size()))
+		debug.SetGCPercent(GCPercent(s.first.Size()))
 	}
 	m.BaseHash, err = base.Hash()
 	return m, err
 }
 
-// load loads the base model, and applies the job's method to it.
-func (c compiler) load(be *backend.Backend, spec job.Spec) (*model.Model, *model.Session, error) {
-	options := model.OptionsOf(spec)
-	options.ShareDir = c.Weights
-	m, err := model.Load(be, spec.BaseModel, options)
+// test runs the test batch on each device, and tests its rounding. It returns the fingerprint of those that go on.
+func (s *sessions) test() ([32]byte, error) {
+	q, err := allreduce.NewQuantizer(allreduce.Codec(s.spec.Compression), s.spec.Lanes)
 	if err != nil {
-		return nil, nil, err
+		return [32]byte{}, err
 	}
-	go func() { _, _ = m.Hash() }() // takes seconds for a large model; the caller waits for it
+	var all []*model.Session
+	for _, d := range s.working() {
+		all = append(all, d.Session)
+	}
+	plan := shard.PlanOf(s.spec)
+	sums, errs := model.Fingerprints(all, plan.MicroBatch, plan.Buckets, plan.TargetLen, plan.Seed, s.Concurrency()/len(all))
+	for i, session := range all {
+		if errs[i] == nil && session.RoundsOnDevice() {
+			errs[i] = session.CheckRounding(q)
+		}
+	}
+	return s.keepAlike(sums, errs)
+}
+
+// load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
+func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, _ *devices, _ error) {
+	options, all := model.OptionsOf(spec), &devices{log: c.log}
+	options.ShareDir = c.Weights
 	if c.Recompute && be.Kind() == backend.CPU {
 		spec.GradientCheckpointing = true
 	}
-	s, err := m.NewSession(spec)
-	if err := m.ShareError(); err != nil {
+	var shared *model.Session
+	for _, on := range be.Devices() {
+		m, err := model.Load(on, spec.BaseModel, options)
+		if err != nil {
+			return nil, nil, err
+		}
+		if first == nil {
+			first = m
+			go func() { _, _ = m.Hash() }() // takes seconds for a large model; the caller waits for it
+		}
+		s, err := m.NewSessionBeside(shared, spec)
+		if err != nil {
+			return nil, nil, err
+		}
+		shared, all.all = s, append(all.all, &device{Session: s, backend: on})
+	}
+	if err := first.ShareError(); err != nil {
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)
 	}
-	return m, s, err
+	return first, all, nil
 }
 
 func paramsOf(session *model.Session) (out []train.Param) {

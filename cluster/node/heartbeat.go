@@ -23,7 +23,7 @@ type report struct {
 	mu           sync.Mutex // guards the fields below
 	state        string     // for people
 	warm         bool       // the programs are compiled
-	fingerprint  string     // the backend's fingerprint, in hex
+	model        *Model     // nil until then
 	failure      string     // an error that ends the job
 	leaving      bool
 	askedToLeave bool           // else it leaves because it cannot go on
@@ -70,10 +70,10 @@ func (n *node) setState(state string) {
 	n.Changed()
 }
 
-// setCompiled reports that the programs are compiled, and the backend's fingerprint.
-func (n *node) setCompiled(fingerprint string) {
+// setCompiled reports that the programs are compiled, the backend's fingerprint, and from now on its devices.
+func (n *node) setCompiled(m *Model) {
 	n.report.mu.Lock()
-	n.report.warm, n.report.fingerprint = true, fingerprint
+	n.report.warm, n.report.model = true, m
 	n.report.mu.Unlock()
 	n.setState("compiled")
 }
@@ -144,9 +144,12 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	b := wire.Heartbeat{
 		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
 		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Error: n.report.failure,
-		Warm: n.report.warm, Fingerprint: n.report.fingerprint, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
+		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
 		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
+	}
+	if m := n.report.model; m != nil {
+		b.Fingerprint, b.DeviceCount = m.Fingerprint, uint8(m.Devices())
 	}
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()

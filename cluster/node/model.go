@@ -2,9 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"carillon/allreduce"
@@ -36,101 +37,147 @@ type Device interface {
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
 	// starts from an adapter, that is in the store.
 	Initial(context.Context, objstore.Store) ([]float32, error)
+	// Devices returns how many GPUs or TPU chips work now; 0 on the host's cores.
+	Devices() int
 	Close()
 }
 
-// sessionDevice implements Device with a session of package model.
-type sessionDevice struct {
+// sessions implements Device and train.Rounder with a session of package model on each device. They share the host's
+// copy of the trainable parameters.
+type sessions struct {
+	*devices
+	first       *model.Session // for what all have in common; its device may have failed
 	backend     *backend.Backend
-	session     *model.Session
 	spec        job.Spec
-	log         *slog.Logger
-	activations int64 // bytes that a running lane takes; 0 if only one runs at a time
+	activations int64 // on the host's cores: bytes that a running lane takes; 0 if only one runs at a time
 	uploaded    sync.Once
 }
 
-func newSessionDevice(be *backend.Backend, session *model.Session, spec job.Spec, log *slog.Logger) (*sessionDevice, error) {
-	d := &sessionDevice{backend: be, session: session, spec: spec, log: log}
+func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, error) {
+	s := &sessions{devices: all, first: all.working()[0].Session, backend: be, spec: spec}
 	if be.Threads() < 2 {
-		return d, nil
+		return s, nil
 	}
-	m, err := session.GradientMemory(spec)
-	d.activations = m.Activations
-	return d, err
+	m, err := s.first.GradientMemory(spec)
+	s.activations = m.Activations
+	return s, err
 }
 
-func (d *sessionDevice) Upload(flat []float32) ([]float32, error) {
-	d.uploaded.Do(debug.FreeOSMemory) // what loading took
-	return d.session.Memory(), d.session.Upload(flat)
+func (s *sessions) Upload(flat []float32) (_ []float32, err error) {
+	s.uploaded.Do(debug.FreeOSMemory) // what loading took
+	for _, d := range s.working() {
+		err, flat = errors.Join(err, d.Upload(flat)), d.Memory()
+	}
+	return flat, err
 }
 
-func (d *sessionDevice) Weights() []float32 { return d.session.Memory() }
+func (s *sessions) Weights() []float32 { return s.first.Memory() }
 
-func (d *sessionDevice) Initial(ctx context.Context, store objstore.Store) ([]float32, error) {
-	w := d.session.Memory()
-	if err := d.session.Reset(); err != nil { // a damaged checkpoint may have overwritten it
+func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32, error) {
+	w := s.first.Memory()
+	if err := s.first.Reset(); err != nil { // a damaged checkpoint may have overwritten it
 		return nil, err
 	}
-	if d.spec.InitFrom == "" {
+	if s.spec.InitFrom == "" {
 		return w, nil
 	}
-	if err := loadInitialWeights(ctx, store, d.spec, d.session.Params(), w); err != nil {
+	if err := loadInitialWeights(ctx, store, s.spec, s.first.Params(), w); err != nil {
 		return nil, fmt.Errorf("load the adapter of init_from: %w", err)
 	}
 	return w, nil
 }
 
-// Concurrency implements train.Model: a lane for each core, as far as half of the available memory holds them.
-// The other cores then share the lanes' products.
-func (d *sessionDevice) Concurrency() int {
-	if d.activations == 0 {
-		return 1
+func (s *sessions) Devices() int {
+	if s.backend.Offload() == nil {
+		return 0
 	}
-	return int(max(1, min(int64(d.backend.Threads()), hostmemory.Available()/2/d.activations)))
+	return len(s.working())
 }
 
-func (d *sessionDevice) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
-	return d.session.Start(model.InputOf(b), dropout)
-}
-
-func (d *sessionDevice) Loss(b *shard.Batch) (float32, error) {
-	return d.session.Loss(model.InputOf(b))
-}
-
-func (d *sessionDevice) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
-
-func (d *sessionDevice) Close() {
-	if cache := d.backend.Offload(); cache != nil {
-		s := cache.Stats()
-		d.log.Info("bytes of the device", "peak", s.Peak, "up", s.Up, "down", s.Down)
+// Concurrency implements train.Model: a lane for each device. Or a lane for each core, as far as half of the available
+// memory holds them; the other cores then share the lanes' products.
+func (s *sessions) Concurrency() int {
+	if s.activations == 0 {
+		return len(s.working())
 	}
-	d.backend.Close()
+	return int(max(1, min(int64(s.backend.Threads()), hostmemory.Available()/2/s.activations)))
 }
 
-// rounder returns the device as a train.Rounder, after it has passed a test, or nil if the host rounds the job's gradients.
-func (d *sessionDevice) rounder() (train.Rounder, error) {
-	if !d.session.RoundsOnDevice() {
-		return nil, nil
-	}
-	q, err := allreduce.NewQuantizer(allreduce.Codec(d.spec.Compression), d.spec.Lanes)
+func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
+	d := s.take()
+	backward, err := d.Start(model.InputOf(b), dropout)
 	if err != nil {
-		return nil, err
+		s.give(d)
+		return nil, s.failed(d, err)
 	}
-	return d, d.session.CheckRounding(q)
+	return &lane{backward, d, s.devices}, nil
 }
 
-func (d *sessionDevice) Keep(b train.Backward) (train.DeviceGradient, float32, error) {
-	g, loss, err := b.(*model.Backward).Keep()
+func (s *sessions) Loss(b *shard.Batch) (float32, error) {
+	d := s.take()
+	defer s.give(d)
+	loss, err := d.Loss(model.InputOf(b))
+	return loss, s.failed(d, err)
+}
+
+// ReadBack implements train.Model. If the devices differ, it returns a copy that is not the host's.
+func (s *sessions) ReadBack(name string) (values []float32, err error) {
+	params := s.first.Params()
+	host := s.first.Memory()[params[slices.IndexFunc(params, func(p model.Param) bool { return p.Name == name })].Offset:]
+	for _, d := range s.working() {
+		if values, err = d.ReadBack(name); err != nil || !slices.Equal(values, host[:len(values)]) {
+			break
+		}
+	}
+	return values, err
+}
+
+func (s *sessions) Close() {
+	for _, d := range s.backend.Devices() {
+		if cache := d.Offload(); cache != nil {
+			bytes := cache.Stats()
+			s.log.Info("bytes of a device", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down)
+		}
+	}
+	s.backend.Close()
+}
+
+func (s *sessions) Keep(b train.Backward) (train.DeviceGradient, float32, error) {
+	l := b.(*lane)
+	g, loss, err := l.Keep()
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, s.failed(l.device, err)
 	}
 	return g, loss, nil
 }
 
-func (d *sessionDevice) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []train.DeviceGradient, noise []job.RandomKey) error {
+func (s *sessions) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []train.DeviceGradient, noise []job.RandomKey) error {
 	own := make([]*rounding.Lane, len(lanes))
 	for i, l := range lanes {
 		own[i] = l.(*rounding.Lane)
 	}
-	return d.session.SumLanes(q, sum, exps, own, noise)
+	err := rounding.SumLanes(q, sum, exps, own, noise)
+	for _, d := range s.working() {
+		if e, ok := errors.AsType[*rounding.DeviceError](err); ok && e.Device == d.backend.Offload() {
+			return s.failed(d, err)
+		}
+	}
+	return err
+}
+
+// lane is a backward pass on one of the devices.
+type lane struct {
+	*model.Backward
+	device *device
+	of     *devices
+}
+
+func (l *lane) Next(add func(at int, piece []float32)) (float32, error) {
+	loss, err := l.Backward.Next(add)
+	return loss, l.of.failed(l.device, err)
+}
+
+func (l *lane) Close() error {
+	defer l.of.give(l.device)
+	return l.of.failed(l.device, l.Backward.Close())
 }

@@ -148,7 +148,7 @@ func (n *node) work(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	n.setCompiled(m.Fingerprint)
+	n.setCompiled(m)
 	if info, err = n.awaitJobInfo(ctx, func(j wire.JobInfo) bool { return j.DataHash != "" }); err != nil {
 		return err
 	}

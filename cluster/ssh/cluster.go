@@ -220,8 +220,8 @@ func (c *Cluster) startAll() error {
 	return nil
 }
 
-// devicesOf returns the --devices of a host. If the host file sets slots, it starts that many
-// processes.
+// devicesOf returns the --devices of a host. If the host file sets slots, it uses that many
+// GPUs, or processes on the CPU.
 func (c Config) devicesOf(h Host) (string, error) {
 	if h.Slots == 0 {
 		return c.Devices, nil

@@ -13,7 +13,7 @@ import (
 // Host is one line of a host file.
 type Host struct {
 	Name  string // as for ssh: host, user@host, or an alias from ssh's configuration
-	Slots int    // number of node processes; 0: as --devices says
+	Slots int    // number of GPUs, or of node processes on the CPU; 0: as --devices says
 }
 
 // Addr is the host's name without a user.

@@ -12,7 +12,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 3
+const Version = 4
 
 // WholeState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the whole state, of Size bytes, and can store any chunk of it.
@@ -68,6 +68,7 @@ type Heartbeat struct {
 	SkippedCheckpoint uint64           `json:"skipped_checkpoint,omitempty"` // last step whose checkpoint was skipped, because earlier ones were still being stored
 	StoreError        string           `json:"store_error,omitempty"`        // why it cannot store its checkpoint
 	FailedStarts      int              `json:"failed_starts,omitempty"`      // machines only: how often each device's node has failed since the job's last new step
+	DeviceCount       uint8            `json:"device_count,omitempty"`       // nodes only: the GPUs or TPU chips that work
 	Devices           []string         `json:"devices,omitempty"`            // machines only
 	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
 	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …

@@ -75,9 +75,10 @@ func ShareOfCores(processes int) int {
 // Options say which backend to open and where its files are. The zero value opens the
 // best backend that needs no trial, and prints and logs nothing.
 type Options struct {
-	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library; "" means Auto
+	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library, or "standin:N" with N devices; "" means Auto
 	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
+	Devices  []int        // the numbers of the devices to use; nil: all that pass the device test
 	Memory   int64        // the most bytes of a device's memory that are used; 0 means the value of MemoryEnv, else all
 	CacheDir string       // where plugins are stored; "" means carillon's folder in the user's cache
 	Offline  bool         // use what is installed, never the network
@@ -94,20 +95,24 @@ type Options struct {
 	// FlashAttention makes the device test try cuDNN's flash attention, too.
 	FlashAttention bool
 
-	plugin string // the FILE of Name
-	root   string // the system's files: "/", except in tests
+	plugin   string // the FILE of Name
+	standIns int    // its N; else 1
+	root     string // the system's files: "/", except in tests
 }
 
 // Backend is an open engine. It may be used by several goroutines.
 type Backend struct {
 	compute compute.Backend
 	choice  Choice
+	number  int        // of the device
+	devices []*Backend // see Devices
 }
 
 // A Choice is a backend that can be opened here.
 type Choice struct {
 	Kind     string // CUDA, TPU, CPU, Go or StandIn
 	Device   string // the model of a GPU or TPU, if it was tested or opened
+	Devices  []int  // the numbers of the devices that are used; nil on the host
 	Memory   int64  // the bytes of a device that may be used; 0: not known
 	Name     string // the Options.Name that opens exactly this one in another process
 	Why      string // in one line what it is and why it was taken; if Fallback, also how to get a better one
@@ -129,6 +134,9 @@ func (c Choice) Flags() []string {
 	}
 	if c.Memory > 0 {
 		flags = append(flags, "--device-memory", strconv.FormatInt(c.Memory, 10))
+	}
+	if len(c.Devices) > 0 {
+		flags = append(flags, "--use-devices", (*DeviceList)(&c.Devices).String())
 	}
 	return flags
 }
@@ -228,7 +236,7 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	be, err := openCPU(ctx, o)
 	switch {
 	case err == nil && o.Name == StandIn:
-		return be.standIn(o), nil
+		return be.standIn(o)
 	case err == nil:
 		be.choice.Why = strings.Join(append([]string{be.choice.Why}, reasons...), "; ")
 		be.choice.Fallback = len(reasons) > 0
@@ -278,8 +286,14 @@ func CheckName(name string) error {
 // parseName splits the plugin's file off the name, and checks both.
 func (o Options) parseName() (Options, error) {
 	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")
-	switch kind {
-	case Auto, CPU, Go, StandIn:
+	switch o.standIns = 1; kind {
+	case StandIn:
+		var err error
+		if o.standIns, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.standIns < 1 || o.standIns > maxStandIns {
+			return o, fmt.Errorf("backend %q: want %s:N with 1 to %d devices", o.Name, StandIn, maxStandIns)
+		}
+		given = false
+	case Auto, CPU, Go:
 		if given {
 			return o, fmt.Errorf("backend %q: only cuda and tpu take a file", o.Name)
 		}

@@ -110,8 +110,9 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 	if err != nil {
 		return Choice{}, fmt.Errorf("%w (plugin %s)", err, path)
 	}
-	c.Device, c.Memory = v.Device, lesserLimit(v.Memory, o.Memory)
-	c.Why = fmt.Sprintf("%s: %s, XLA's plugin %s, tried: within %.0e of the Go backend", d.kind, v.Device, path, v.Worst)
+	c.Device, c.Devices, c.Memory = v.Device, v.Passed, lesserLimit(v.Memory, o.Memory)
+	c.Why = fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend", d.kind, len(v.Passed), v.Device, path, v.Worst)
+	c.Why = strings.Join(append([]string{c.Why}, v.Failed...), "; ")
 	return c, nil
 }
 

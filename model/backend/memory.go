@@ -3,16 +3,11 @@ package backend
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
 	"math"
 	"os"
 	"strings"
 
 	"github.com/dustin/go-humanize"
-	"github.com/gomlx/compute"
-
-	"carillon/model/backend/offload"
-	"carillon/model/backend/standin"
 )
 
 // MemoryEnv is the environment variable that limits how much of a device's memory is used, as in 20GB. It is also the
@@ -34,29 +29,6 @@ func memoryFromEnv() (int64, error) {
 
 // lesserLimit returns the smaller of two limits, of which 0 is none.
 func lesserLimit(a, b int64) int64 { return cmp.Or(min(a, b), a, b) }
-
-// OnDevice returns the Backend that computes on a device, whose memory is a cache of c.Memory bytes. Open calls it;
-// other callers bring a device of their own. log may not be nil.
-func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
-	return &Backend{compute: offload.New(device, c.Memory, temporaryBytes, log), choice: c}
-}
-
-// Offload returns the cache of a device's memory, or nil if the backend computes with the host's.
-func (b *Backend) Offload() *offload.Device {
-	d, _ := b.compute.(*offload.Device)
-	return d
-}
-
-// standIn returns a backend on the host as a stand-in for a device, with o.Memory bytes.
-func (b *Backend) standIn(o Options) *Backend {
-	size := "no limit on its memory"
-	if o.Memory > 0 {
-		size = humanize.Bytes(uint64(o.Memory))
-	}
-	c := Choice{Kind: StandIn, Name: StandIn, Threads: b.choice.Threads, Memory: o.Memory, Device: "stand-in"}
-	c.Why = fmt.Sprintf("%s: the CPU in place of a device, with %s (%s)", StandIn, size, b.choice.Why)
-	return OnDevice(standin.New(b.compute, o.Memory, temporaryBytes), c, o.Log)
-}
 
 // tunablesVar holds the C library's settings, which it reads when a process starts.
 const tunablesVar = "GLIBC_TUNABLES"

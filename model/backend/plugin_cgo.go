@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -46,10 +47,19 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	}
 	multiplyAsOnCUDA(be)
 	own := *field[*pjrt.Client](be, "client")
-	model, memory := client.describe(own.AddressableDevices()[0])
-	c.Device, c.Memory = cmp.Or(model, be.DeviceDescription(0)), lesserLimit(memory, o.Memory)
+	if c.Devices != nil { // those that have passed the test
+		o.Devices = c.Devices
+	}
+	if c.Devices, err = o.usable(be.NumDevices()); err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	c.Device, c.Memory = be.DeviceDescription(0), o.Memory
+	for _, number := range slices.Backward(c.Devices) { // the first names them all
+		model, memory := client.describe(own.AddressableDevices()[number])
+		c.Device, c.Memory = cmp.Or(model, c.Device), lesserLimit(memory, c.Memory)
+	}
 	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, own.PlatformVersion(), Driver(c.Kind), processor())
-	return OnDevice(be, c, o.Log), nil
+	return onDevices(c, o.Log, func(int) compute.Backend { return be }), nil
 }
 
 // deviceOptions follow the plugin's path when go-xla opens it: float32 products in full

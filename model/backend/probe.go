@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"log/slog"
 
@@ -29,6 +30,7 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	o := Options{Tried: true, Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags.StringVar(&o.Name, "backend", "", "the device to try: cuda:FILE or tpu:FILE, or another backend")
 	flags.IntVar(&o.Threads, "threads", 0, "size of XLA's thread pool on the host")
+	flags.Var((*DeviceList)(&o.Devices), "use-devices", "the numbers of the devices (default: all)")
 	flags.BoolVar(&o.FlashAttention, "flash-attention", false, "compare flash attention with plain attention instead")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -54,7 +56,10 @@ func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, 
 	}
 	result := TestResult{Device: cmp.Or(be.choice.Device, be.Kind()), Memory: be.choice.Memory}
 	if o.FlashAttention {
-		return result, tryFlashAttention(be.Compute())
+		for _, device := range be.Devices() {
+			err = cmp.Or(err, tryFlashAttention(device.Compute()))
+		}
+		return result, err
 	}
 	o.Name = Go
 	reference, err := Open(ctx, o)
@@ -65,10 +70,26 @@ func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, 
 	if err != nil {
 		return result, err
 	}
-	runs, err := runTrialGraph(be.Compute(), trialRuns)
-	if err != nil {
-		return result, err
+	for _, device := range be.Devices() {
+		err = cmp.Or(result.add(device, want[0]), err)
 	}
-	result.Worst, err = compareOutputs(runs, want[0])
+	if len(result.Passed) > 0 {
+		return result, nil
+	}
 	return result, err
+}
+
+// add tests a device.
+func (r *TestResult) add(device *Backend, want []trialOutput) error {
+	runs, err := runTrialGraph(device.Compute(), trialRuns)
+	worst := 0.0
+	if err == nil {
+		worst, err = compareOutputs(runs, want)
+	}
+	if err != nil {
+		r.Failed = append(r.Failed, fmt.Sprintf("device %d is not used: %s", device.number, oneLine(err)))
+		return err
+	}
+	r.Passed, r.Worst = append(r.Passed, device.number), max(r.Worst, worst)
+	return nil
 }

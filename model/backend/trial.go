@@ -21,10 +21,12 @@ const trialTimeout = 3 * time.Minute
 
 // A TestResult is what the device test's process reports, as one line of JSON.
 type TestResult struct {
-	Error  string  `json:"error,omitempty"` // why the device must not be used, or ""
-	Device string  `json:"device"`          // as the plugin describes it
-	Memory int64   `json:"memory"`          // the bytes that XLA may allocate on it; 0: not known
-	Worst  float64 `json:"worst"`           // the largest difference from the Go backend, relative to the largest value of its tensor
+	Error  string   `json:"error,omitempty"`  // why the device must not be used, or ""
+	Device string   `json:"device"`           // as the plugin describes it
+	Memory int64    `json:"memory"`           // the bytes that XLA may allocate on it; 0: not known
+	Passed []int    `json:"passed"`           // the numbers of the devices that may be used
+	Failed []string `json:"failed,omitempty"` // what is wrong with each of the others
+	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to the largest value of its tensor
 }
 
 // Test tries the backend with a Choice.Name in a separate process, which may crash or hang. It
@@ -37,12 +39,12 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 		fmt.Fprintf(o.Progress, "trying %s in a process of its own\n", name)
 	}
 	t := trial{append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)), o.ProberEnv, trialTimeout}
-	result, err := t.result(ctx)
+	result, err := t.on(o.Devices).result(ctx)
 	if err != nil || !o.FlashAttention || strings.HasPrefix(name, TPU) { // the model says that a TPU has none
 		return result, err
 	}
 	t.command = append(t.command, "--flash-attention")
-	if _, err := t.result(ctx); err != nil {
+	if _, err := t.on(result.Passed).result(ctx); err != nil {
 		return result, fmt.Errorf("%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor", ErrFlashAttention, err)
 	}
 	return result, nil
@@ -50,6 +52,14 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 
 // ErrFlashAttention is in the chain of the error of a device that works, but not with flash attention.
 var ErrFlashAttention = errors.New("flash attention fails its test on this device")
+
+// on returns the trial for some devices; nil means all.
+func (t trial) on(devices DeviceList) trial {
+	if len(devices) > 0 {
+		t.command = append(slices.Clip(t.command), "--use-devices", devices.String())
+	}
+	return t
+}
 
 // result is run, with the error that the process has reported.
 func (t trial) result(ctx context.Context) (TestResult, error) {

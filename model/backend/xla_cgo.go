@@ -60,7 +60,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 		return nil, err
 	}
 	c := client{cache: o.programCache(path, environment, processor()), onCPU: true}
-	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(1)}) // the pool has a thread for each device
+	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.standIns)}) // the pool has a thread for each device
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	}
 	sum, want := make([]int32, checkSize), make([]int32, checkSize)
 	q.SumLanes(want, wantExps, onHost...)
-	if err := r.SumLanes(q, sum, exps, onDevice, noise); err != nil {
+	if err := SumLanes(q, sum, exps, onDevice, noise); err != nil {
 		return err
 	}
 	if !slices.Equal(exps, wantExps) || !slices.Equal(sum, want) {

@@ -6,15 +6,16 @@
 package rounding
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
-	"math"
+	"slices"
+	"sync"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/dtypes/bfloat16"
-	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/gomlx/gomlx/support/exceptions"
 
 	"carillon/allreduce"
 	"carillon/internal/parallel"
@@ -33,6 +34,7 @@ type Rounder struct {
 type Lane struct {
 	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], with zeros at the end
 	exps   []byte
+	on     Rounder
 }
 
 // Keep returns the gradient that build makes of the inputs: a float32 vector, which with half is rounded to bfloat16.
@@ -48,7 +50,7 @@ func (r Rounder) Keep(name string, inputs []compute.Buffer, half bool, build fun
 	if err != nil {
 		return nil, err
 	}
-	g := &Lane{values: outputs[0]}
+	g := &Lane{values: outputs[0], on: r}
 	if g.exps, err = r.exponents(g.values); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
@@ -92,96 +94,40 @@ func (g *Lane) Values() ([]float32, error) {
 	return values, err
 }
 
-// SumLanes is q.SumLanes for these lanes, each with the random key for rounding it. It closes them.
-func (r Rounder) SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []job.RandomKey) (err error) {
+// SumLanes is q.SumLanes for these lanes, each with the random key for rounding it. It closes them. Each device adds up
+// its own, all at the same time, and the host adds their sums. An error is a *DeviceError.
+func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []job.RandomKey) error {
 	clear(sum)
-	t := total{Rounder: r, quantizer: q, exps: exps, narrow: int64(len(lanes))<<(q.Bits()-1) <= math.MaxInt16}
-	for i := len(lanes) - 1; i >= 0; i-- { // the last lanes are the likeliest to be on the device, and make room
-		if err == nil && r.Device.Holds(lanes[i].values) {
-			err = t.add(lanes[i], noise[i])
-		} else if err == nil {
-			err = addOnHost(q, sum, exps, lanes[i], noise[i])
+	var mu sync.Mutex
+	var totals []*total
+	for i, lane := range slices.Backward(lanes) { // the last lanes are the likeliest to be on the device, and make room
+		k := slices.IndexFunc(totals, func(t *total) bool { return t.Rounder == lane.on })
+		if k < 0 {
+			k, totals = len(totals), append(totals, &total{Rounder: lane.on, quantizer: q, exps: exps, host: sum, mu: &mu})
 		}
-		err = errors.Join(err, lanes[i].Close())
+		totals[k].lanes, totals[k].noise = append(totals[k].lanes, lane), append(totals[k].noise, noise[i])
 	}
-	if err == nil {
-		err = t.addTo(sum)
+	errs := make([]error, len(totals))
+	var devices sync.WaitGroup
+	for k, t := range totals {
+		devices.Go(func() {
+			if thrown := exceptions.TryCatch[error](func() { errs[k] = t.addAll() }); thrown != nil || errs[k] != nil {
+				errs[k] = &DeviceError{t.Device, cmp.Or(thrown, errs[k])}
+			}
+		})
 	}
-	return errors.Join(err, backend.Free(t.sum, t.agreed))
+	devices.Wait()
+	return cmp.Or(errs...)
 }
 
-func addOnHost(q allreduce.Quantizer, sum []int32, exps []byte, lane *Lane, noise job.RandomKey) error {
-	values, err := lane.Values()
-	if err == nil {
-		q.AddLanes(sum, exps, allreduce.Lane{Gradient: values[:len(sum)], Noise: noise})
-	}
-	return err
+// DeviceError says on which device SumLanes has failed.
+type DeviceError struct {
+	Device *offload.Device
+	Err    error
 }
 
-// total is the sum of the lanes that the device has rounded so far.
-type total struct {
-	Rounder
-	quantizer   allreduce.Quantizer
-	exps        []byte
-	narrow      bool           // int16 holds the sum of all lanes; else it is int32
-	agreed, sum compute.Buffer // nil before the first lane
-}
-
-func (t *total) add(lane *Lane, noise job.RandomKey) (err error) {
-	if t.agreed == nil {
-		if t.agreed, err = t.Device.BufferFromFlatData(0, t.exps, shapes.Make(dtypes.Uint8, len(t.exps), 1)); err != nil {
-			return err
-		}
-	}
-	key, err := t.Device.BufferFromFlatData(0, noise[:], shapes.Make(dtypes.Uint32, 2))
-	if err != nil {
-		return err
-	}
-	outputs, err := t.run(lane.values, key)
-	if err == nil {
-		err, t.sum = backend.Free(t.sum), outputs[0]
-	}
-	return errors.Join(err, key.Finalize())
-}
-
-// run returns the sum with one more lane.
-func (t *total) run(values, key compute.Buffer) ([]compute.Buffer, error) {
-	inputs, dtype := []compute.Buffer{values, t.agreed, key}, dtypes.Int32
-	if t.sum != nil {
-		inputs = append(inputs, t.sum)
-	}
-	if t.narrow {
-		dtype = dtypes.Int16
-	}
-	return t.Programs.Run(fmt.Sprint("rounding ", t.quantizer, dtype), inputs, func(_ *Graph, in []*Node) []*Node {
-		sum := integers(t.quantizer, in[0], in[1], in[2])
-		if len(in) > 3 {
-			sum = Add(sum, ConvertDType(in[3], dtypes.Int32))
-		}
-		return []*Node{ConvertDType(sum, dtype)}
-	})
-}
-
-// addTo adds the device's sum to the host's.
-func (t *total) addTo(sum []int32) error {
-	switch {
-	case t.sum == nil:
-		return nil
-	case t.narrow:
-		return addBuffer[int16](sum, t.sum)
-	}
-	return addBuffer[int32](sum, t.sum)
-}
-
-func addBuffer[T int16 | int32](sum []int32, b compute.Buffer) error {
-	x, err := download[T](b)
-	parallel.Chunks(len(sum), chunk, func(from, to int) {
-		for i := from; i < to; i++ {
-			sum[i] += int32(x[i])
-		}
-	})
-	return err
-}
+func (e *DeviceError) Error() string { return "round the lanes: " + e.Err.Error() }
+func (e *DeviceError) Unwrap() error { return e.Err }
 
 // chunk is how many numbers are worth a goroutine.
 const chunk = 1 << 17

@@ -57,7 +57,7 @@ func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 	}
 	got, want := make([]int32, size), make([]int32, size)
 	q.SumLanes(want, exps, onHost...)
-	if err := r.SumLanes(q, got, exps, onDevice, noise); err != nil || !slices.Equal(got, want) || r.Device.Stats().Used != 0 {
+	if err := SumLanes(q, got, exps, onDevice, noise); err != nil || !slices.Equal(got, want) || r.Device.Stats().Used != 0 {
 		t.Errorf("%d lanes: %v, sum %v, want %v; %d bytes are left", lanes, err, got[:3], want[:3], r.Device.Stats().Used)
 	}
 	return r.Device.Stats().Down - before

@@ -139,7 +139,7 @@ func (r *run) part(lanes []*model.Backward, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	return r.session.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]job.RandomKey, len(lanes)))
+	return rounding.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]job.RandomKey, len(lanes)))
 }
 
 // input returns a batch in which every token has a loss.

@@ -16,6 +16,7 @@ type Heartbeat struct {
 	ID          job.NodeID
 	Name        string
 	Addr        string
+	Devices     int              // see Member
 	Roster      job.RosterNumber // the node's current roster
 	Step        uint64           // steps done
 	Failed      bool             // a sum of Roster failed on the node
@@ -258,10 +259,10 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 		Reason: fmt.Sprintf("%d -> %d nodes: %s", len(v.members), len(members), why),
 		Step:   v.step, Failures: v.failures,
 	}
-	lanes := AssignLanes(v.policy.Lanes, len(members))
-	for i, b := range members {
-		r.Members = append(r.Members, Member{ID: b.ID, Name: b.Name, Addr: b.Addr, Lanes: lanes[i]})
+	for _, b := range members {
+		r.Members = append(r.Members, Member{ID: b.ID, Name: b.Name, Addr: b.Addr, Devices: b.Devices})
 	}
+	shareLanes(v.policy.Lanes, r.Members)
 	return r
 }
 
@@ -280,14 +281,18 @@ func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 	return true
 }
 
-// Advice returns a hint if fewer than n nodes would be just as fast for v lanes, else "".
-func Advice(v, n int) string {
+// Advice returns a hint if fewer nodes or devices than the members have would be just as fast for v lanes, else "".
+func Advice(v int, members []Member) string {
+	n, what := devicesOf(members), "devices"
+	if n == len(members) {
+		what = "nodes"
+	}
 	if n < 1 || v < 1 {
 		return ""
 	}
 	maxLanes := (v + n - 1) / n // lanes of one node
 	if enough := (v + maxLanes - 1) / maxLanes; enough < n {
-		return fmt.Sprintf("%d lanes on %d nodes: no faster than %d", v, n, enough)
+		return fmt.Sprintf("%d lanes on %d %s: no faster than %d", v, n, what, enough)
 	}
 	return ""
 }

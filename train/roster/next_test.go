@@ -332,10 +332,10 @@ func TestReleasedOnceEveryMemberHasSentAHeartbeat(t *testing.T) {
 }
 
 func TestAdviceNamesTheNumberOfNodesThatIsEnough(t *testing.T) {
-	if got, want := Advice(8, 5), "8 lanes on 5 nodes: no faster than 4"; got != want {
+	if got, want := Advice(8, make([]Member, 5)), "8 lanes on 5 nodes: no faster than 4"; got != want {
 		t.Errorf("Advice(8, 5) = %q, want %q", got, want)
 	}
-	if got := Advice(8, 4); got != "" {
+	if got := Advice(8, make([]Member, 4)); got != "" {
 		t.Errorf("Advice(8, 4) = %q, want nothing", got)
 	}
 }
@@ -365,5 +365,28 @@ func TestChooseLanes(t *testing.T) {
 		if got := Efficiency(tt.v, tt.n); got != tt.want {
 			t.Errorf("%d lanes on %d nodes: %g, want %g", tt.v, tt.n, got, tt.want)
 		}
+	}
+}
+
+func TestLanesFollowTheDevices(t *testing.T) {
+	for _, tt := range []struct {
+		lanes         int
+		devices, want []int
+	}{{8, []int{3, 1}, []int{6, 2}}, {8, []int{0, 2, 1}, []int{2, 4, 2}}, {3, []int{8, 8, 1}, []int{1, 1, 1}}, {5, []int{8, 1}, []int{4, 1}}} {
+		var members []Member
+		for _, n := range tt.devices {
+			members = append(members, Member{Devices: n})
+		}
+		shareLanes(tt.lanes, members)
+		var all, counts []int
+		for _, m := range members {
+			all, counts = append(all, m.Lanes...), append(counts, len(m.Lanes))
+		}
+		if slices.Sort(all); !slices.Equal(counts, tt.want) || len(slices.Compact(all)) != tt.lanes {
+			t.Errorf("%d lanes on the devices %v: %+v, want each once, and %v of them", tt.lanes, tt.devices, members, tt.want)
+		}
+	}
+	if got, want := Advice(8, []Member{{Devices: 8}, {Devices: 8}}), "8 lanes on 16 devices: no faster than 8"; got != want {
+		t.Errorf("the advice is %q, want %q", got, want)
 	}
 }

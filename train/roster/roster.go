@@ -53,10 +53,11 @@ type Roster struct {
 
 // Member is a node with its lanes.
 type Member struct {
-	ID    job.NodeID `json:"id"`
-	Name  string     `json:"name"`
-	Addr  string     `json:"addr"` // host:port of its own server
-	Lanes []int      `json:"lanes"`
+	ID      job.NodeID `json:"id"`
+	Name    string     `json:"name"`
+	Addr    string     `json:"addr"` // host:port of its own server
+	Lanes   []int      `json:"lanes"`
+	Devices int        `json:"devices,omitempty"` // how many GPUs or TPU chips it has; 0 counts as 1
 }
 
 // Rank returns the rank of a node, or -1 if it is no member.
@@ -95,6 +96,31 @@ func AssignLanes(lanes, members int) [][]int {
 		out[i] = append(out[i], lane)
 	}
 	return out
+}
+
+// shareLanes gives lanes to members by their devices: AssignLanes deals them to each member's first device, then to each
+// second one, and so on. So every member gets a lane before any gets two.
+func shareLanes(lanes int, members []Member) {
+	var owners []int
+	for round, total := 0, devicesOf(members); len(owners) < total; round++ {
+		for i, m := range members {
+			if round < max(1, m.Devices) {
+				owners = append(owners, i)
+			}
+		}
+	}
+	for device, own := range AssignLanes(lanes, len(owners)) {
+		m := &members[owners[device]]
+		m.Lanes = append(m.Lanes, own...)
+		slices.Sort(m.Lanes)
+	}
+}
+
+func devicesOf(members []Member) (n int) {
+	for _, m := range members {
+		n += max(1, m.Devices)
+	}
+	return n
 }
 
 // Efficiency is the share of their time in which n nodes compute v lanes. In the rest,

@@ -92,7 +92,7 @@ func (d *Device) load(b *buffer, upTo role) error {
 	if err := d.makeRoom(b.size(), upTo); err != nil {
 		return err
 	}
-	onDevice, err := d.Backend.BufferFromFlatData(0, b.host(), b.shape)
+	onDevice, err := d.Backend.BufferFromFlatData(d.number, b.host(), b.shape)
 	if err == nil {
 		d.stats.Up += b.size()
 		d.admit(b, onDevice)

@@ -35,10 +35,11 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// Device is the first device of a backend, with a limit on its memory. It is safe for concurrent use, and runs one
+// Device is one device of a backend, with a limit on its memory. It is safe for concurrent use, and runs one
 // program at a time.
 type Device struct {
 	compute.Backend
+	number    compute.DeviceNum // in Backend; callers call it 0
 	temporary func(compute.Executable) int64
 	log       *slog.Logger
 
@@ -63,10 +64,10 @@ type Stats struct {
 // headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
 const headroom = 32
 
-// New returns be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
+// New returns a device of be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
 // program of be needs besides its inputs and outputs. log gets a warning if less memory is usable.
-func New(be compute.Backend, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
-	return &Device{Backend: be, temporary: temporary, log: log, budget: limit - limit/headroom, resident: map[*buffer]bool{}}
+func New(be compute.Backend, number int, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
+	return &Device{Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: limit - limit/headroom, resident: map[*buffer]bool{}}
 }
 
 // Stats returns the counters.

@@ -98,7 +98,7 @@ func (p *program) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 	var prefetching sync.WaitGroup
 	prefetching.Go(d.prefetch)
 	defer prefetching.Wait()
-	return p.Executable.Execute(inputs, nil, 0)
+	return p.Executable.Execute(inputs, nil, d.number)
 }
 
 // prefetch loads the next buffers, as far as parked results and weights can make room. It stops at an error, which

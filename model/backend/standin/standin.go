@@ -16,9 +16,10 @@ import (
 // device counts the bytes of its buffers, independently of package offload.
 type device struct {
 	compute.Backend
-	limit     int64
-	temporary func(compute.Executable) int64
-	used      atomic.Int64
+	limit          int64
+	temporary      func(compute.Executable) int64
+	used           atomic.Int64
+	runs, lifetime atomic.Int64 // see FailAfter
 }
 
 // New returns host as a device with so many bytes of memory; 0 means no limit. temporary returns the bytes that a
@@ -26,6 +27,9 @@ type device struct {
 func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64) compute.Backend {
 	return &device{Backend: host, limit: limit, temporary: temporary}
 }
+
+// FailAfter makes a device of New break for good when it has run so many programs.
+func FailAfter(be compute.Backend, programs int64) { be.(*device).lifetime.Store(programs) }
 
 func (d *device) allocate(bytes int64) error {
 	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
@@ -89,6 +93,9 @@ func (p *program) Unwrap() compute.Executable { return p.Executable }
 
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute.DeviceNum) ([]compute.Buffer, error) {
 	d, need := p.device, p.device.temporary(p.Executable)
+	if lifetime := d.lifetime.Load(); d.runs.Add(1) > lifetime && lifetime > 0 {
+		return nil, fmt.Errorf("the stand-in has broken after %d programs, as it was asked to", lifetime)
+	}
 	for _, shape := range p.Outputs() {
 		need += int64(shape.ByteSize())
 	}

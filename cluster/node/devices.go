@@ -1,0 +1,87 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/train"
+)
+
+// device is a GPU, a TPU chip or the host's cores, with the job's model on it.
+type device struct {
+	*model.Session
+	backend *backend.Backend
+	lanes   int // whose passes are open; guarded by devices.mu
+}
+
+// devices are those of a node that work. A node goes on without one that has failed
+// (docs/design.md#a-machine-is-one-node).
+type devices struct {
+	log *slog.Logger
+
+	mu  sync.Mutex
+	all []*device // never empty
+}
+
+func (s *devices) working() []*device {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.all)
+}
+
+// take returns the device with the fewest lanes, for one more.
+func (s *devices) take() *device {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := slices.MinFunc(s.all, func(a, b *device) int { return cmp.Compare(a.lanes, b.lanes) })
+	d.lanes++
+	return d
+}
+
+// give ends a lane of take.
+func (s *devices) give(d *device) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d.lanes--
+}
+
+// failed returns a device's error, which may be nil. Unless it is the last device, it is not used again, and the error
+// wraps train.ErrDeviceLost. So an error that is not the device's fault ends the node after all have had it.
+func (s *devices) failed(d *device, err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil || len(s.all) == 1 && s.all[0] == d {
+		return err
+	}
+	if i := slices.Index(s.all, d); i >= 0 {
+		s.all = slices.Delete(s.all, i, i+1)
+		s.log.Error("a device has failed; this node goes on without it", "device", d.backend.Number(), "left", len(s.all), "error", err)
+	}
+	return fmt.Errorf("%w: number %d: %w", train.ErrDeviceLost, d.backend.Number(), err)
+}
+
+// keepAlike takes each working device's fingerprint or error, and keeps those with the most common fingerprint, which it
+// returns. Of equally common ones it takes the first; the leader then compares it with the job's.
+func (s *devices) keepAlike(sums [][32]byte, errs []error) (common [32]byte, _ error) {
+	count := map[[32]byte]int{}
+	for i, sum := range sums {
+		if errs[i] == nil {
+			count[sum]++
+		}
+	}
+	if len(count) == 0 {
+		return common, errs[0]
+	}
+	common = slices.MaxFunc(sums, func(a, b [32]byte) int { return cmp.Compare(count[a], count[b]) })
+	for i, d := range s.working() {
+		if errs[i] != nil || sums[i] != common {
+			_ = s.failed(d, cmp.Or(errs[i], fmt.Errorf("its test batch gives the fingerprint %.8x, and that of others %.8x", sums[i], common)))
+		}
+	}
+	return common, nil
+}

@@ -1,0 +1,119 @@
+package backend
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+	"github.com/gomlx/compute"
+
+	"carillon/model/backend/offload"
+	"carillon/model/backend/standin"
+)
+
+// OnDevice returns the Backend that computes on the first device of a caller's own backend, whose memory is a cache of
+// c.Memory bytes. log may not be nil.
+func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
+	c.Devices = []int{0}
+	return onDevices(c, log, func(int) compute.Backend { return device })
+}
+
+// onDevices returns the Backend for c.Devices, each with a cache of c.Memory bytes.
+func onDevices(c Choice, log *slog.Logger, backendOf func(number int) compute.Backend) *Backend {
+	var all []*Backend
+	for _, number := range c.Devices {
+		all = append(all, &Backend{compute: offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number)), choice: c, number: number})
+	}
+	return &Backend{compute: all[0].compute, choice: c, number: all[0].number, devices: all}
+}
+
+// Devices returns a Backend for each GPU or TPU chip that may be used; for the host's cores, b itself. b computes on the
+// first. They share their compiled programs, and are closed with b.
+func (b *Backend) Devices() []*Backend {
+	if b.devices == nil {
+		return []*Backend{b}
+	}
+	return b.devices
+}
+
+// Number returns the number of the device that b computes on, among those that its plugin sees.
+func (b *Backend) Number() int { return b.number }
+
+// Offload returns the cache of a device's memory, or nil if the backend computes with the host's.
+func (b *Backend) Offload() *offload.Device {
+	d, _ := b.compute.(*offload.Device)
+	return d
+}
+
+// usable returns o.Devices, or else all of so many.
+func (o Options) usable(count int) ([]int, error) {
+	for _, number := range o.Devices {
+		if number < 0 || number >= count {
+			return nil, fmt.Errorf("it has no device %d, but %s", number, english.Plural(count, "device", ""))
+		}
+	}
+	if len(o.Devices) > 0 {
+		return o.Devices, nil
+	}
+	all := make([]int, count)
+	for i := range all {
+		all[i] = i
+	}
+	return all, nil
+}
+
+// DeviceList is a flag.Value for Options.Devices, as in 0,2,3.
+type DeviceList []int
+
+func (l *DeviceList) String() string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint([]int(*l)), "[]"), " ", ",")
+}
+
+// Set implements flag.Value.
+func (l *DeviceList) Set(text string) error {
+	for item := range strings.SplitSeq(text, ",") {
+		number, err := strconv.Atoi(item)
+		if err != nil {
+			return err
+		}
+		*l = append(*l, number)
+	}
+	return nil
+}
+
+// maxStandIns is the most devices that the stand-in has.
+const maxStandIns = 16
+
+// FailureEnv is the environment variable that rehearses a broken device: with 2@100, device 2 of the stand-in breaks
+// after 100 programs.
+const FailureEnv = "CARILLON_STANDIN_FAILS"
+
+// standIn returns a backend on the host as a stand-in for devices with o.Memory bytes each.
+func (b *Backend) standIn(o Options) (_ *Backend, err error) {
+	broken, lifetime := -1, int64(0)
+	if text := os.Getenv(FailureEnv); text != "" {
+		if _, err := fmt.Sscanf(text, "%d@%d", &broken, &lifetime); err != nil {
+			return nil, fmt.Errorf("%s is %q; want a device and a number of programs, as in 2@100", FailureEnv, text)
+		}
+	}
+	size := "no limit on the memory"
+	if o.Memory > 0 {
+		size = humanize.Bytes(uint64(o.Memory))
+	}
+	c := Choice{Kind: StandIn, Name: fmt.Sprint(StandIn, ":", o.standIns), Threads: b.choice.Threads, Memory: o.Memory, Device: "stand-in"}
+	c.Why = fmt.Sprintf("%s: the CPU in place of %s with %s (%s)", StandIn, english.Plural(o.standIns, "device", ""), size, b.choice.Why)
+	if c.Devices, err = o.usable(o.standIns); err != nil {
+		return nil, err
+	}
+	return onDevices(c, o.Log, func(number int) compute.Backend {
+		device := standin.New(b.compute, o.Memory, temporaryBytes)
+		if number == broken {
+			standin.FailAfter(device, lifetime)
+		}
+		return device
+	}), nil
+}
