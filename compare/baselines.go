@@ -92,6 +92,9 @@ func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
 func (c *comparison) addBase(ctx context.Context) error {
 	spec := c.series.Plan.Spec
 	row := Row{Method: "untuned base", Baseline: true, Saved: spec.BaseModel, Use: "the starting point"}
+	if bits := spec.BaseBits(); bits > 0 {
+		row.Use += fmt.Sprintf(", in %d bits", bits)
+	}
 	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
 		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
 	})

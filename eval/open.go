@@ -60,7 +60,7 @@ func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) 
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
 	}
-	l := &loader{env: env, base: base, bases: map[baseKey]*infer.Base{}, noted: map[string]bool{}}
+	l := &loader{env: env, base: base, bases: map[baseKey]*infer.Base{}, noted: map[string]bool{}, several: len(adapters) > 1}
 	if len(adapters) == 0 {
 		l.base, adapters = "", []Adapter{{Path: base}}
 	}
@@ -81,6 +81,7 @@ type loader struct {
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // what was said already
+	several bool // adapters were named
 	closers []func() error
 	closed  bool
 }
@@ -173,19 +174,42 @@ func (l *loader) close() (err error) {
 }
 
 func (l *loader) openWhole(ctx context.Context, m *Model) error {
-	b, err := l.openBase(ctx, m.Dir, 0)
+	b, err := l.openBase(ctx, m.Dir, l.quantized(m, l.env.BaseBits))
 	if err != nil {
 		return err
 	}
 	alone, err := b.Alone("", nil)
-	if err == nil {
-		m.use(alone)
+	if err != nil {
+		return job.BadInput(err)
 	}
-	if err == nil && m.BaseName == "" {
-		m.BaseName, err = export.ReadBaseName(m.Dir)
+	m.use(alone)
+	name, bits, err := export.ReadBase(m.Dir)
+	if m.Whole, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits; bits > 0 {
+		l.note(m, fmt.Sprintf("this model has the values that its base had in %d bits, and is compared with that", bits))
 	}
-	m.Whole = true
 	return job.BadInput(err)
+}
+
+// quantized returns the bits of the base model for m, whose training has so many, and says so.
+func (l *loader) quantized(m *Model, bits int) int {
+	if bits > 0 {
+		l.note(m, job.BaseNote(bits, l.env.Unquantized))
+	}
+	if l.env.Unquantized {
+		return 0
+	}
+	return bits
+}
+
+// note says something once, with the model's name if the user has named several.
+func (l *loader) note(m *Model, text string) {
+	if l.several {
+		text = m.Name + ": " + text
+	}
+	if !l.noted[text] {
+		l.noted[text] = true
+		l.env.Note(text)
+	}
 }
 
 func (l *loader) openAdapter(ctx context.Context, m *Model) error {
@@ -210,13 +234,7 @@ var ErrNoBase = errors.New("its base model cannot be opened")
 
 // baseOf opens the base model of an adapter or a classifier, which names one itself, and was trained on it in so many bits.
 func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (*infer.Base, error) {
-	if note := job.BaseNote(bits, l.env.Unquantized); note != "" && !l.noted[note] {
-		l.noted[note] = true
-		l.env.Note(note)
-	}
-	if !l.env.Unquantized {
-		m.BaseBits = bits
-	}
+	m.BaseBits = l.quantized(m, bits)
 	given := l.base != ""
 	l.base = cmp.Or(l.base, m.BaseName, named)
 	m.BaseName = l.base

@@ -49,8 +49,16 @@ const (
 	coordinatorBytes = 60 << 20
 )
 
-// workspaceBytes is what cuBLAS needs on the device, with a margin for a batch and other small inputs.
-const workspaceBytes = 36 << 20
+// workspace is what cuBLAS needs on a GPU, with a margin for a batch and other small inputs.
+func (j MemoryPlan) workspace() int64 {
+	if j.Kind == backend.CUDA {
+		return 36 << 20
+	}
+	return 0
+}
+
+// least is what a device must hold if all else is offloaded.
+func (j MemoryPlan) least() int64 { return j.Base.Memory.Least + j.workspace() }
 
 // fragmentation is the ratio of the memory that XLA allocates to the most that is in use
 // at once. The rest is gaps, and copies in another layout.
@@ -110,7 +118,7 @@ func (j MemoryPlan) offloaded(wanted int64) int64 {
 	if j.DeviceMemory == 0 || wanted <= j.DeviceMemory {
 		return 0
 	}
-	return min(wanted, wanted-j.DeviceMemory+j.Base.Memory.Least)
+	return min(wanted, wanted-j.DeviceMemory+j.least())
 }
 
 // programBytes is the memory of a node without its model.
@@ -144,7 +152,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	case j.Kind == backend.Go:
 		return m.Unfused + others
 	case backend.IsDevice(j.Kind): // as its compiler counts; gaps only make more wait on the host
-		return m.Activations + others + workspaceBytes
+		return m.Activations + others + j.workspace()
 	}
 	return int64(fragmentation * float64(running*m.Activations+others))
 }
@@ -222,7 +230,7 @@ func (j MemoryPlan) Predict() Prediction {
 	left := max(1, nodes-2, min(j.Spec.MinNodes, nodes))
 	return Prediction{
 		Nodes: j.processes(), Coordinators: j.Coordinators, NodesLeft: left,
-		SeparateDevice: backend.IsDevice(j.Kind), DeviceMemory: j.DeviceMemory, DeviceLeast: j.Base.Memory.Least,
+		SeparateDevice: backend.IsDevice(j.Kind), DeviceMemory: j.DeviceMemory, DeviceLeast: j.least(),
 		Node: j.nodeMemory(nodes), Lost: j.nodeMemory(left),
 	}
 }

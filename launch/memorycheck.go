@@ -28,7 +28,7 @@ func (e *TooLargeError) Error() string {
 // or if a device cannot hold one program. 0 is unknown, and not checked. After a loss the job needs less: the other
 // nodes take over only the lanes.
 func (j MemoryPlan) Check(host int64) error {
-	if least := j.Base.Memory.Least; backend.IsDevice(j.Kind) && j.DeviceMemory > 0 && least > j.DeviceMemory {
+	if least := j.least(); backend.IsDevice(j.Kind) && j.DeviceMemory > 0 && least > j.DeviceMemory {
 		return &TooLargeError{"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least,
 			"use a smaller micro_batch_size or sequence_len, or fewer nodes on this device"}
 	}

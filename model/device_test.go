@@ -223,3 +223,25 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		t.Errorf("error %v, want one about the padding on the left", err)
 	}
 }
+
+// A device with the predicted least memory can train. The encoder's largest unit, its embeddings, has no gradient.
+func TestTheLeastMemoryIsEnough(t *testing.T) {
+	const encoder = `{"model_type": "bert", "architectures": ["BertModel"], "vocab_size": 8000, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1,
+		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
+	testtool.Long(t)
+	for config, spec := range map[string]job.Spec{
+		encoder: {TaskType: job.SeqCls, Labels: []string{"no", "yes"}},
+		strings.Replace(deepLlama, "257", "8000", 1): {BF16: true, LoadIn4Bit: true},
+	} {
+		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
+		spec.BaseModel, spec.ReinitWeights, spec.MicroBatchSize, spec.SequenceLen = modelOf(t, backendtest.Go(t), config).dir, true, 2, 8
+		memory, err := MemoryOn(backend.StandIn, spec)
+		check(t, err)
+		m, err := Load(backendtest.StandIn(t, memory.Least), spec.BaseModel, OptionsOf(spec))
+		check(t, err)
+		s, err := m.NewSession(spec)
+		check(t, err)
+		_, err = s.Fingerprint(2, []int{8}, 0, 1, 1)
+		check(t, errors.Join(err, s.Close(), m.Close()))
+	}
+}

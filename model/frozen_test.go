@@ -69,7 +69,7 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			visit(in)
 		}
 	}
-	s.eachGradient(s.key(gradients, Input{Rows: 3, Len: 11, TargetLen: 7}), func(_ *Graph, outputs []*Node) {
+	s.eachProgram(s.key(gradients, Input{Rows: 3, Len: 11, TargetLen: 7}), func(_ *Graph, outputs []*Node) {
 		for _, out := range outputs {
 			visit(out)
 		}

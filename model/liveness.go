@@ -1,6 +1,9 @@
 package model
 
-import . "github.com/gomlx/gomlx/core/graph"
+import (
+	"github.com/gomlx/compute/dtypes"
+	. "github.com/gomlx/gomlx/core/graph"
+)
 
 // liveness tracks which of a graph's results are in memory at the same time.
 //
@@ -118,6 +121,22 @@ func (l *liveness) peak() (maxBytes int64) {
 		now -= freed[i]
 	}
 	return maxBytes
+}
+
+// widened returns the size of the float32 copies that the stand-in makes of bfloat16 factors, if all exist at once.
+func (l *liveness) widened() (bytes int64) {
+	seen := map[*Node]bool{}
+	for _, n := range l.nodes {
+		if n.Type() != NodeTypeDotGeneral || n.Inputs()[0].DType() != dtypes.BFloat16 {
+			continue
+		}
+		for _, factor := range n.Inputs() {
+			if x := source(factor.Inputs()[0]); !seen[x] {
+				seen[x], bytes = true, bytes+2*resultBytes(factor)
+			}
+		}
+	}
+	return bytes
 }
 
 // resultBytes returns the size of a node's results. Those of flash attention are as large as the queries.

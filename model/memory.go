@@ -46,20 +46,16 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	return m, try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
-		m.addRounding()
+		m.addRounding(s)
 		return nil
 	})
 }
 
-// measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's
-// backward pass.
+// measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
-	m.Kept = s.eachGradient(key, func(g *Graph, outputs []*Node) {
-		fused, results := newLiveness(g.Nodes(), outputs, asOnCPU).peak(), bytesOf(outputs)
-		if backend.IsDevice(s.model.backendKind) { // on the host, the table has a line for the gradients
-			fused = newLiveness(g.Nodes(), outputs, asOnGPU).peak() + results
-		}
+	m.Kept = s.eachProgram(key, func(g *Graph, outputs []*Node) {
+		fused := s.workspace(g, outputs)
 		inputs := bytesOf(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
 		maxFused, maxUnfused = max(maxFused, fused), max(maxUnfused, newLiveness(g.Nodes(), outputs, unfused).peak())
 		m.Operations, m.Least = max(m.Operations, len(g.Nodes())), max(m.Least, inputs+fused)
@@ -67,10 +63,26 @@ func (m *Memory) measure(s *Session, key programKey) {
 	m.Activations, m.Unfused = m.Kept+maxFused, m.Kept+maxUnfused
 }
 
+// workspace returns the memory that a program needs besides its inputs. On the host, its outputs are counted elsewhere.
+func (s *Session) workspace(g *Graph, outputs []*Node) int64 {
+	switch s.model.backendKind {
+	case backend.CUDA, backend.TPU:
+		return newLiveness(g.Nodes(), outputs, asOnGPU).peak() + bytesOf(outputs)
+	case backend.StandIn:
+		l := newLiveness(g.Nodes(), outputs, asOnCPU)
+		return l.peak() + l.widened() + bytesOf(outputs)
+	}
+	return newLiveness(g.Nodes(), outputs, asOnCPU).peak()
+}
+
 // addRounding adds what Backward.Keep needs: a part's pieces in float32, and the vector that it makes of them.
-func (m *Memory) addRounding() {
+func (m *Memory) addRounding(s *Session) {
+	pieces := m.Part + m.Tied
+	if s.model.backendKind == backend.StandIn { // XLA on the CPU joins them before it converts them
+		pieces += m.Part
+	}
 	if m.Rounds {
-		m.Activations, m.Least = max(m.Activations, m.Kept+m.Part+m.Tied), max(m.Least, 2*m.Part+m.Tied)
+		m.Activations, m.Least = max(m.Activations, m.Kept+pieces), max(m.Least, pieces+m.Part)
 	}
 }
 
@@ -81,9 +93,9 @@ func bytesOf(all []*Node) (n int64) {
 	return n
 }
 
-// eachGradient builds the programs of a run without compiling them, and shows those for gradients.
-// It returns the size of all that is kept for them, in bytes.
-func (s *Session) eachGradient(key programKey, look func(*Graph, []*Node)) (kept int64) {
+// eachProgram builds the programs of a run without compiling them, and shows each unit's largest: that of its gradient,
+// if it has one. It returns the size of all that is kept for the gradients, in bytes.
+func (s *Session) eachProgram(key programKey, look func(*Graph, []*Node)) (kept int64) {
 	var in []shapeOf
 	enter := func(u nn.Unit) {
 		v := values[shapeOf]{in: in}
@@ -96,6 +108,8 @@ func (s *Session) eachGradient(key programKey, look func(*Graph, []*Node)) (kept
 		}
 		if !before(u, s.lowest) {
 			s.dryRun(back, v, look)
+		} else {
+			s.dryRun(unitKey{programKey: key, Unit: u}, values[shapeOf]{in: in}, look)
 		}
 		for _, shape := range append(outputs, keeps...) {
 			kept += int64(shape.ByteSize())

@@ -143,6 +143,9 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	if p.Spec.InitSHA256 = p.Init.SHA256; p.Init.Note != "" {
 		env.Note("init_from: " + p.Init.Note)
 	}
+	if bits := p.Init.BaseBits; bits > 0 && bits != p.Spec.BaseBits() {
+		env.Emit(run.Warning{Text: fmt.Sprintf("init_from was trained on the base model in %d bits, and this job is not; to go on with that, set load_in_%[1]dbit: true", bits)})
+	}
 	return err
 }
 

@@ -21,6 +21,8 @@ type Env struct {
 	WeightsOptional bool
 	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
 	Unquantized bool
+	// BaseBits quantizes a whole model that is opened, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
+	BaseBits int
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
 	OnEvent func(Event)
 }

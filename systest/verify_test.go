@@ -23,7 +23,7 @@ import (
 func TestVerifyWithLlamaCpp(t *testing.T) {
 	server, dir := filepath.Join(filepath.Dir(program(t, llamaEnv)), "llama-server"), t.TempDir()
 	merged, baseFile := tuneAndMerge(t, dir), filepath.Join(dir, "base.gguf")
-	base, err := export.ReadBaseName(merged)
+	base, _, err := export.ReadBase(merged)
 	if err == nil {
 		err = run.Env{}.Locate(t.Context(), &base)
 	}

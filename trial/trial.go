@@ -184,7 +184,11 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if err != nil {
 		return nil, err
 	}
-	m, err := s.env.Open(ctx, model)
+	env := s.env
+	if model == p.Spec.BaseModel { // as the training has it
+		env.BaseBits = p.Spec.BaseBits()
+	}
+	m, err := env.Open(ctx, model)
 	if err != nil {
 		return nil, err
 	}

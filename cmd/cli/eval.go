@@ -144,6 +144,9 @@ func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
 	if spec := recipe.Spec(); f.isEmpty() && spec.InitFrom != "" {
 		f.adapters = []string{spec.InitFrom}
 	}
+	if f.isEmpty() {
+		f.baseBits = recipe.Spec().BaseBits()
+	}
 	f.base = cmp.Or(f.base, recipe.Spec().BaseModel)
 	return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadHeldOut(cmd.Context(), recipe, "") }, err
 }

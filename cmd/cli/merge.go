@@ -109,7 +109,7 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 }
 
 func (f *mergeFlags) locateBaseOfModel(cmd *cobra.Command) error {
-	name, err := export.ReadBaseName(f.adapter)
+	name, _, err := export.ReadBase(f.adapter)
 	if f.base = cmp.Or(f.base, name); err != nil || f.base == "" {
 		return cmp.Or(err, usage(cmd, "--base is missing: %s does not say which model it was trained from", f.adapter))
 	}

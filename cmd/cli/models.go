@@ -16,6 +16,7 @@ type modelFlags struct {
 	base        string
 	adapters    []string
 	unquantized bool
+	baseBits int // of a recipe whose base model is opened alone
 }
 
 // baseName is the name of the base model among adapters.
@@ -40,7 +41,7 @@ func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Mode
 	if err != nil {
 		return nil, err
 	}
-	env.Unquantized = f.unquantized
+	env.Unquantized, env.BaseBits = f.unquantized, f.baseBits
 	return env.OpenAll(cmd.Context(), f.base, adapters...)
 }
 

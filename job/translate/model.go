@@ -138,8 +138,22 @@ func quantized(bits int) rule {
 		case bits == 8:
 			return k.keep("load_in_8bit", true, "the weights have a scale for each 64, and the activations are not quantized")
 		}
-		return k.keep("load_in_4bit", true, "there are only 4 and 8 bits")
+		return refused("only 4 and 8 bits are supported; want one of them")
 	}
+}
+
+func quantizationBit(k key) Note {
+	bits, _ := strconv.Atoi(k.text()) // it may be in quotes
+	return quantized(bits)(k)
+}
+
+// adapter translates Axolotl's method. qlora has 4 bits, unless another key says 8.
+func adapter(k key) Note {
+	n := oneOf("method", map[string]string{"lora": "lora", "qlora": "lora"}, "the method is not supported")(k)
+	if k.value == "qlora" && isOff(k.from["load_in_4bit"]) && isOff(k.from["load_in_8bit"]) {
+		k.to["load_in_4bit"], n.Why = true, "with load_in_4bit"
+	}
+	return n
 }
 
 // quantizer translates the library or the type of a quantization.

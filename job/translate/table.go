@@ -55,7 +55,7 @@ func init() {
 		{both, "special_tokens.* tokens add_tokens add_special_tokens", refuse("the tokens are those of the base model; remove the key if they are the same, or else change the base model's tokenizer")},
 		{axolotl, "load_in_4bit", ifOn(quantized(4))},
 		{axolotl, "load_in_8bit", ifOn(quantized(8))},
-		{llamaFactory, "quantization_bit", ifOn(func(k key) Note { return quantized(int(number(k.value)))(k) })},
+		{llamaFactory, "quantization_bit", ifOn(quantizationBit)},
 		{llamaFactory, "quantization_method quantization_type", quantizer},
 		{axolotl, "bnb_config_kwargs", open},
 		{axolotl, "bnb_config_kwargs.bnb_4bit_quant_type", quantizer},
@@ -64,7 +64,7 @@ func init() {
 		{both, "resume_from_checkpoint", resumed},
 
 		// The method
-		{axolotl, "adapter", ifOn(oneOf("method", map[string]string{"lora": "lora", "qlora": "lora"}, "the method is not supported"))},
+		{axolotl, "adapter", ifOn(adapter)},
 		{llamaFactory, "finetuning_type", oneOf("method", map[string]string{"lora": "lora", "full": "full"}, "the method is not supported (to freeze layers, add unfrozen_parameters to full)")},
 		{axolotl, "lora_model_dir", ifOn(as("init_from"))},
 		{llamaFactory, "adapter_name_or_path", ifOn(earlierAdapter)},
@@ -178,7 +178,7 @@ func init() {
 		{both, "liger_* lora_*_kernel flash_attn_* *_attention use_*kernels use_scattermoe use_sonicmoe experts_implementation fused_attn_kernel cut_cross_entropy " +
 			"chunked_cross_entropy tiled_mlp torch_compile_* flex_attn_* *_fusion use_kt kt_*", noEffect("XLA chooses how to compute")},
 		{both, "activation_offloading disable_gradient_checkpointing use_reentrant_gc use_unsloth_gc low_cpu_mem_usage device_map max_memory gpu_memory_limit " +
-			"experimental_skip_move_to_device", noEffect("it only saves memory")},
+			"experimental_skip_move_to_device qlora_sharded_model_loading", noEffect("it only saves memory")},
 		{both, "fsdp_* ddp ddp_* dp_*_size *_parallel_size sequence_parallel accelerator_config use_ray ray_* use_distributed_optimizer overlap_*", noEffect("every node has the whole model")},
 		{both, "wandb_* use_wandb swanlab_* use_swanlab mlflow_* use_mlflow comet_* use_comet otel_* use_otel_metrics use_tensorboard run_name logging_dir " +
 			"include_*tokens* eval_max_new_tokens eval_causal_lm_metrics do_causal_lm_eval predict_with_generate compute_accuracy", noEffect("it is only about logs and reports")},

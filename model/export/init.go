@@ -20,6 +20,7 @@ import (
 type InitWeights struct {
 	File   string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
 	SHA256 string // File's hash, in hex: init_sha256
+	BaseBits int // of the adapter's own training, see job.Spec.BaseBits
 	Note   string // for people: what starts with new values; "" if nothing does
 }
 
@@ -67,6 +68,7 @@ func LoadInitWeights(spec job.Spec, base [sha256.Size]byte, trainables []checkpo
 	if err != nil {
 		return InitWeights{}, fmt.Errorf("init_from: %s: %w", spec.InitFrom, err)
 	}
+	b.BaseBits = info.Spec.BaseBits()
 	return b, nil
 }
 

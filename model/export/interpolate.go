@@ -30,6 +30,7 @@ type scaler struct {
 	scale    float64
 	sameHead bool // the base's head predicts the same classes, or in the same unit
 	whole    []string
+	quantize func(name string, x []float32) // makes the base's values those of the training; may be nil
 }
 
 func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (*scaler, error) {
@@ -56,6 +57,9 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 	from := make([]float32, len(dst))
 	if err := base.Float32(inBase, from); err != nil {
 		return err
+	}
+	if s.quantize != nil {
+		s.quantize(name, from)
 	}
 	for i, x := range from {
 		dst[i] = float32(float64(x) + float64(s.scale*(float64(dst[i])-float64(x))))

@@ -91,7 +91,9 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 	if err != nil {
 		return "", err
 	}
-	m.scaler, spec.SaveDtype = s, dtypeName(infos)
+	if m.scaler, spec.SaveDtype = s, dtypeName(infos); s != nil {
+		s.quantize = m.quantize
+	}
 	config, err := fullConfig(baseDir, spec, m.untied != "")
 	if err != nil {
 		return "", err
@@ -234,8 +236,8 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 		model.NeutralPooler(t.Shape, dst)
 	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
 		return err
-	} else if slices.Contains(m.quantized, t.Name) {
-		m.format.Round(dst)
+	} else {
+		m.quantize(t.Name, dst)
 	}
 	if m.method == nil {
 		return nil
@@ -254,6 +256,13 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 		}
 	}
 	return err
+}
+
+// quantize gives a parameter of the base model the values that the training has seen.
+func (m *merger) quantize(name string, x []float32) {
+	if slices.Contains(m.quantized, name) {
+		m.format.Round(x)
+	}
 }
 
 // replacement returns the trained tensor that replaces a parameter, if there is one.

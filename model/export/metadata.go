@@ -25,7 +25,7 @@ type metadata struct {
 	Version    int      `json:"version"`
 	Base       string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
 	BaseName   string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
-	BaseBits   int      `json:"base_bits,omitempty"`   // an adapter was trained on its base in so many bits
+	BaseBits   int      `json:"base_bits,omitempty"`   // the training had the base model in so many bits
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
 	job.InputFormat
@@ -34,8 +34,8 @@ type metadata struct {
 
 // writeModelMetadata writes the metadata of a whole model, if there is anything to say.
 func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
-	m := metadata{Version: metadataVersion, InputFormat: spec.Input, Mixed: spec.Mixed}
-	if spec.Input == (job.InputFormat{}) && !spec.Mixed {
+	m := metadata{Version: metadataVersion, BaseBits: spec.BaseBits(), InputFormat: spec.Input, Mixed: spec.Mixed}
+	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 {
 		return nil
 	}
 	if !spec.ReinitWeights {
@@ -51,10 +51,11 @@ func ReadInputFormat(dir string) (job.InputFormat, error) {
 	return m.InputFormat, err
 }
 
-// ReadBaseName returns the model that the whole model in dir was trained from, or "" if that is unknown.
-func ReadBaseName(dir string) (string, error) {
+// ReadBase returns the model that the whole model in dir was trained from, or "" if that is unknown, and the bits to which
+// the training had quantized it.
+func ReadBase(dir string) (name string, bits int, err error) {
 	m, err := metadataIn(dir)
-	return m.BaseName, err
+	return m.BaseName, m.BaseBits, err
 }
 
 func metadataIn(dir string) (m metadata, err error) {
@@ -123,7 +124,7 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
 		return n, fmt.Errorf("template is %q; want %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
 	}
-	return n, nil
+	return n, job.CheckBaseBits(n.BaseBits)
 }
 
 // parseMetadata reads the metadata of an adapter.
@@ -135,7 +136,7 @@ func parseMetadata(data []byte) (metadata, error) {
 	if sum, err := hex.DecodeString(n.Base); err != nil || len(sum) != sha256.Size {
 		return n, fmt.Errorf("base_sha256 is %q; want a SHA-256 in hex", n.Base)
 	}
-	return n, job.CheckBaseBits(n.BaseBits)
+	return n, nil
 }
 
 // CheckBase returns an error if the base model in dir, with this base hash, is not the

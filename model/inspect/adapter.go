@@ -35,7 +35,7 @@ func describeAdapter(_ context.Context, r *Report) error {
 		return nil
 	}
 	r.Method, r.Task, r.Labels = info.Spec.Method, info.Spec.TaskType, info.Spec.Labels
-	r.BaseSHA256 = info.BaseSHA256
+	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.Spec.BaseBits()
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err
 	}
@@ -54,10 +54,11 @@ func describeClassifier(_ context.Context, r *Report) error {
 	var keys struct {
 		Base     string   `json:"base_model"`
 		BaseHash string   `json:"base_sha256"`
+		BaseBits int `json:"base_bits"`
 		Labels   []string `json:"labels"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
-	r.Base, r.BaseSHA256, r.Labels = keys.Base, keys.BaseHash, keys.Labels
+	r.Base, r.BaseSHA256, r.BaseBits, r.Labels = keys.Base, keys.BaseHash, keys.BaseBits, keys.Labels
 	if json.Valid(data) {
 		r.Section = data
 	}

@@ -22,6 +22,9 @@ func (r Report) Print(out io.Writer) error {
 	known("format", r.Format)
 	known("method", r.Method)
 	known("base", r.Base)
+	if r.BaseBits > 0 {
+		line("base bits", "%d", r.BaseBits)
+	}
 	known("task", r.Task)
 	known("labels", strings.Join(r.Labels, ", "))
 	known("section", compact(r.Section))

@@ -62,6 +62,7 @@ var sets = map[string][]string{
 		"llama8b lora 1x2048 bf16 flash 4bit",
 		"llama8b lora 1x2048 bf16 flash 4bit checkpointing",
 		"gpt2-124m lora 8x512",
+		"gpt2-124m lora 8x512 bf16",
 		"gpt2-124m full 8x512 bf16",
 		"bert-110m full 8x512 bf16",
 		"t5-220m lora 8x512 bf16",
