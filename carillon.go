@@ -17,6 +17,7 @@ import (
 	"carillon/job"
 	"carillon/job/translate"
 	"carillon/launch"
+	"carillon/launch/estimate"
 	"carillon/plan"
 	"carillon/run"
 )
@@ -61,6 +62,10 @@ func (e Env) Train(ctx context.Context, p *Plan, o TrainOptions) (*Run, error) {
 func (e Env) PredictMemory(ctx context.Context, p *Plan, where Local) (Memory, error) {
 	return where.PredictMemory(ctx, run.Env(e), p)
 }
+
+// EstimateOn returns the memory, time and cost of a plan on other machines, and a *TooLargeError if it does not fit there.
+// The plan needs no weights (Env.WeightsOptional).
+func EstimateOn(p *Plan, m Machines) (Estimate, error) { return estimate.Of(p, m) }
 
 // WriteReference writes what the model in dir is verified against (package verify): the hashes of its files, and its
 // outputs for probes. Train does that for its result. base is an adapter's base model; "" is the one that it names.

@@ -6,6 +6,7 @@ import (
 	"carillon/eval"
 	"carillon/job"
 	"carillon/launch"
+	"carillon/launch/estimate"
 	"carillon/model/infer"
 	"carillon/plan"
 	"carillon/run"
@@ -35,6 +36,10 @@ type (
 	Hosts = launch.Hosts
 	// Memory is the predicted memory of a job, item by item.
 	Memory = launch.Prediction
+	// Machines are machines that a job could be trained on.
+	Machines = estimate.Machines
+	// Estimate is the memory, time and cost of a job on Machines.
+	Estimate = estimate.Estimate
 	// Run is a run's directory and its record: state, hashes, scores and warnings.
 	Run = run.Run
 	// Event is news for Env.OnEvent. Package run has its types.

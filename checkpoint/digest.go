@@ -64,27 +64,26 @@ func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// maxWrite is how many bytes are hashed at a time. SHA-256 is assembly, which Go cannot interrupt: if a
-// garbage collection began meanwhile, all goroutines would wait for the end, also those that send
-// heartbeats.
-const maxWrite = 1 << 20
+// sumPiece is how many bytes of a sum are hashed together. Pieces are hashed on all cores. They are small, because SHA-256
+// is assembly, which Go cannot interrupt: if a garbage collection began meanwhile, all goroutines would wait for the end,
+// also those that send heartbeats.
+const sumPiece = 1 << 20
 
 // NextDigest returns a function that computes the digest after a step from the hash of the
 // new state. The digest also covers the one before and the step's sum in canonical form.
 // That sum is hashed in the background, so it must not change until the function has
 // returned.
 func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
-	h, hashed := sha256.New(), make(chan struct{})
+	pieces, hashed := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*sha256.Size), make(chan struct{})
 	go func() {
 		defer close(hashed)
-		h.Write(before[:])
-		for piece := range slices.Chunk(canonical, maxWrite) {
-			h.Write(piece)
-		}
+		parallel.Chunks(len(canonical), sumPiece, func(from, to int) {
+			hash := sha256.Sum256(canonical[from:to])
+			copy(pieces[from/sumPiece*sha256.Size:], hash[:])
+		})
 	}()
 	return func(stateHash [32]byte) [32]byte {
 		<-hashed
-		h.Write(stateHash[:])
-		return [32]byte(h.Sum(nil))
+		return sha256.Sum256(slices.Concat(before[:], pieces, stateHash[:]))
 	}
 }

@@ -18,7 +18,12 @@ func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 		vectors, plain := numbers(n)
 		whole, before := bytes.Join(plain[:], nil), [32]byte{1, 2}
 		state := plainHash(plain)
-		digest := sha256.Sum256(slices.Concat(before[:], whole, state[:]))
+		var pieces []byte
+		for piece := range slices.Chunk(whole, 1<<20) {
+			hash := sha256.Sum256(piece)
+			pieces = append(pieces, hash[:]...)
+		}
+		digest := sha256.Sum256(slices.Concat(before[:], pieces, state[:]))
 		for _, cores := range []int{1, 4} {
 			was := runtime.GOMAXPROCS(cores)
 			if got := StateHash(vectors[0], vectors[1], vectors[2]); got != state {

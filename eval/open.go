@@ -81,7 +81,7 @@ type loader struct {
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // what was said already
-	several bool // adapters were named
+	several bool            // adapters were named
 	closers []func() error
 	closed  bool
 }

@@ -14,8 +14,10 @@ type bound struct {
 	maxExclusive bool // max itself is not allowed
 }
 
+// MaxLanes is the most lanes of a job: a sum of 2^12 lanes of q16 fits an int32.
+const MaxLanes = 4096
+
 const (
-	maxLanes  = 4096 // a sum of 2^12 lanes of q16 fits an int32
 	maxTokens = 1 << 20
 	unbounded = math.MaxInt32
 )
@@ -38,7 +40,7 @@ func (s Spec) bounds() []bound {
 		{"neftune_noise_alpha", s.NeftuneNoiseAlpha, 0, 1e6, false, false},
 		{"kl_weight", s.KLWeight, 0, 1e6, false, false},
 		{"kl_texts", float64(s.KLTexts), 0, 1 << 16, false, false},
-		{"lanes", float64(s.Lanes), 1, maxLanes, false, false},
+		{"lanes", float64(s.Lanes), 1, MaxLanes, false, false},
 		{"micro_batch_size", float64(s.MicroBatchSize), 1, 1 << 16, false, false},
 		{"max_steps", float64(s.MaxSteps), 0, unbounded, false, false},
 		{"num_epochs", s.NumEpochs, 0, 1 << 20, false, false},

@@ -28,21 +28,19 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
 		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; want lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
 	}
-	if advice := speedAdvice(c, j.Spec, j.Base); advice != "" {
+	if advice := SpeedAdvice(c.Kind, j.Spec, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)
 	}
 	return c, nil
 }
 
-// speedAdvice says which key would make a job faster on a device, or returns "". The factors are those of
+// SpeedAdvice says which key would make a job faster on a kind of device that has bfloat16, or returns "". The factors are those of
 // docs/backends.md#figures.
-func speedAdvice(c backend.Choice, spec job.Spec, base model.Facts) string {
+func SpeedAdvice(kind string, spec job.Spec, base model.Facts) string {
 	switch {
-	case !c.HasBF16():
-		return ""
 	case !spec.BF16:
 		return "this job multiplies in float32. With bf16: true the device's kernels would take about a third of the time, by estimate, and the weights half of the memory; the result has other bits"
-	case !spec.FlashAttention && base.CouldFlash && c.Kind != backend.TPU:
+	case !spec.FlashAttention && base.CouldFlash && kind != backend.TPU:
 		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. It has never run on a real GPU, so the device test would try it first"
 	}
 	return ""

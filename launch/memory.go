@@ -84,7 +84,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(each), Hint: j.activationsHint()},
 	}
 	if backend.IsDevice(j.Kind) {
-		n = append(n, MemoryItem{Name: "offloaded from the device", Host: int64(devices) * j.offloaded(n.Device()), Hint: j.activationsHint() + ", or " + j.frozenHint()})
+		n = append(n, MemoryItem{Name: "offloaded from the device", Host: int64(devices) * offloaded(n.Device(), j.DeviceMemory, j.least()), Hint: "fewer lanes, " + j.activationsHint() + ", or " + j.frozenHint()})
 	}
 	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host))})
 }
@@ -114,11 +114,11 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 
 // offloaded is how much waits on the host, if a node would like so many bytes on its device. The device also needs
 // room to stream it.
-func (j MemoryPlan) offloaded(wanted int64) int64 {
-	if j.DeviceMemory == 0 || wanted <= j.DeviceMemory {
+func offloaded(wanted, have, least int64) int64 {
+	if have == 0 || wanted <= have {
 		return 0
 	}
-	return min(wanted, wanted-j.DeviceMemory+j.least())
+	return min(wanted, wanted-have+least)
 }
 
 // programBytes is the memory of a node without its model.
@@ -160,19 +160,24 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 // sumBytes is the memory of gradient sums: one part of this step's, converted from integers to
 // floats in place; those of the last steps, packed, for nodes that missed them; and messages.
 func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
-	partial := int64(32) // bits of a value in an unfinished sum
-	if q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes); err == nil {
-		partial = min(32, int64(q.Bits()+bits.Len(uint(j.Spec.Lanes-1))))
-	}
-	finished := partial
-	if j.Spec.Compression == string(allreduce.Q8) {
-		finished = 10 // bits; some blocks need more than eight
-	}
+	partial, finished := j.SumBits()
 	sum := part + int64(train.KeptSums(j.Base.TrainableSize)+1)*flat*finished/32
 	if nodes > 1 {
 		sum += 2 * part * partial / 32 // one message sent, one received
 	}
 	return sum
+}
+
+// SumBits returns the bits of a value in an unfinished sum of gradients, and in a finished one.
+func (j MemoryPlan) SumBits() (partial, finished int64) {
+	partial = 32
+	if q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes); err == nil {
+		partial = min(32, int64(q.Bits()+bits.Len(uint(j.Spec.Lanes-1))))
+	}
+	if j.Spec.Compression == string(allreduce.Q8) {
+		return partial, 10 // some blocks need more than eight
+	}
+	return partial, partial
 }
 
 func (j MemoryPlan) activationsHint() string {
@@ -191,7 +196,7 @@ const garbageFactor = 1.5
 type MemoryPlan struct {
 	Spec         job.Spec // resolved
 	Base         model.Facts
-	Coordinators int
+	Coordinators int // on this machine; with 0, each node has a machine of its own
 	Drills       []job.Drill
 	Kind         string // of backend
 	Devices      int    // of each node; 0 means 1
@@ -240,6 +245,11 @@ func (j MemoryPlan) Predict() Prediction {
 func (p Prediction) Host() (all, lost int64) {
 	others := int64(p.Coordinators+1) * coordinatorBytes // the one more is this process
 	return int64(p.Nodes)*p.nodeHostBytes(p.Node) + others, int64(p.NodesLeft)*p.nodeHostBytes(p.Lost) + others
+}
+
+// Offloaded is how many bytes do not fit on each of a node's devices.
+func (p Prediction) Offloaded() int64 {
+	return offloaded(p.Node.Device(), p.DeviceMemory, p.DeviceLeast)
 }
 
 // nodeHostBytes is the machine's memory that one node needs.

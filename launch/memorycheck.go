@@ -29,16 +29,15 @@ func (e *TooLargeError) Error() string {
 // nodes take over only the lanes.
 func (j MemoryPlan) Check(host int64) error {
 	if least := j.least(); backend.IsDevice(j.Kind) && j.DeviceMemory > 0 && least > j.DeviceMemory {
-		return &TooLargeError{"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least,
-			"use a smaller micro_batch_size or sequence_len, or fewer nodes on this device"}
+		hint := "use a smaller micro_batch_size or sequence_len"
+		if j.Coordinators > 0 && j.processes() > 1 {
+			hint += ", or fewer nodes on this device"
+		}
+		return &TooLargeError{"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least, hint}
 	}
 	e := j.Predict().exceeds(host)
 	if e == nil {
 		return nil
-	}
-	e.Hint = "use " + e.Largest.Hint
-	if e.Largest.Hint == "" {
-		e.Hint = "use a larger machine"
 	}
 	for fewer := j.Spec.Nodes - 1; fewer > 0; fewer-- {
 		j.Spec.Nodes = fewer
@@ -46,6 +45,20 @@ func (j MemoryPlan) Check(host int64) error {
 			e.Hint = fmt.Sprintf("use fewer nodes (nodes: %d)", fewer)
 			break
 		}
+	}
+	return e
+}
+
+// CheckMachine is Check for a job whose nodes have a machine each. That must have room for the lanes of two lost ones.
+func (j MemoryPlan) CheckMachine(host int64) error {
+	if err := j.Check(0); err != nil {
+		return err
+	}
+	p := j.Predict()
+	p.Nodes, p.Node = 1, p.Lost
+	e := p.exceeds(host)
+	if e == nil {
+		return nil
 	}
 	return e
 }
@@ -73,7 +86,7 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 	return again, nil
 }
 
-// exceeds is Check for the host, without a hint.
+// exceeds is Check for the host.
 func (p Prediction) exceeds(have int64) *TooLargeError {
 	want, _ := p.Host()
 	if have == 0 || want <= have {
@@ -81,5 +94,5 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 	}
 	size := func(i MemoryItem) int64 { return p.nodeHostBytes(NodeMemory{i}) }
 	largest := slices.MaxFunc(p.Node, func(a, b MemoryItem) int { return cmp.Compare(size(a), size(b)) })
-	return &TooLargeError{What: "machine's", Want: want, Have: have, Largest: largest, Bytes: size(largest)}
+	return &TooLargeError{What: "machine's", Want: want, Have: have, Largest: largest, Bytes: size(largest), Hint: "use " + cmp.Or(largest.Hint, "a larger machine")}
 }

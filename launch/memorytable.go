@@ -64,10 +64,16 @@ func (p Prediction) Table() string {
 	for i, item := range p.Node {
 		lines = append(lines, p.row(item.Name, func(c column) string { return formatBytes(c.bytes(c.items[i])) }))
 	}
-	processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
-	lines = append(lines, p.row("a node", column.sum), p.row(processes, func(c column) string { return c.together }))
+	lines = append(lines, p.row("a node", column.sum))
+	if p.Coordinators > 0 {
+		processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
+		lines = append(lines, p.row(processes, func(c column) string { return c.together }))
+	}
 	if p.SeparateDevice {
 		lines = append(lines, "with all else offloaded, a node needs "+formatBytes(p.DeviceLeast)+" on its device")
+	}
+	if p.Offloaded() > 0 {
+		lines = append(lines, "the device has "+formatBytes(p.DeviceMemory)+"; the rest of its column is offloaded")
 	}
 	return strings.Join(lines, "\n")
 }

@@ -134,6 +134,7 @@ func (w *watcher) update(s leader.Status) {
 		w.run.FirstStep = time.Since(w.began).Seconds()
 	}
 	w.updateRosters(s)
+	w.warnOfDevices(s.Nodes)
 	for _, e := range s.Errors {
 		if slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead
 			w.tellOnce(e)
@@ -153,6 +154,16 @@ func (w *watcher) tellOnce(text string) {
 	if text != "" && !w.told[text] {
 		w.told[text] = true
 		w.env.Note(text)
+	}
+}
+
+func (w *watcher) warnOfDevices(nodes []leader.NodeStatus) {
+	for _, n := range nodes {
+		text := fmt.Sprintf("%s goes on with %d of its %d devices; its log says why the rest failed", n.Name, n.Devices, n.Devices+n.FailedDevices)
+		if n.FailedDevices > 0 && !w.told[text] {
+			w.told[text] = true
+			w.keepWarning(text)
+		}
 	}
 }
 

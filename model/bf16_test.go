@@ -100,7 +100,8 @@ func TestBF16IsForGPUs(t *testing.T) {
 func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "llama"), methods.Full{}, task{name: job.CausalLM, bf16: true})
 	products := map[dtypes.DType]int{}
-	s.eachProgram(programKey{kind: gradients, rows: 1, len: 8}, func(g *graph.Graph, outputs []*graph.Node) {
+	s.eachProgram(programKey{kind: gradients, rows: 1, len: 8}, func(p builtProgram) {
+		g, outputs := p.graph, p.outputs
 		for _, n := range newLiveness(g.Nodes(), outputs, asOnCPU).nodes {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"

@@ -69,9 +69,11 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			visit(in)
 		}
 	}
-	s.eachProgram(s.key(gradients, Input{Rows: 3, Len: 11, TargetLen: 7}), func(_ *Graph, outputs []*Node) {
-		for _, out := range outputs {
-			visit(out)
+	s.eachProgram(s.key(gradients, Input{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
+		for _, out := range p.outputs {
+			if p.gradient {
+				visit(out)
+			}
 		}
 	})
 	return n

@@ -128,6 +128,18 @@ func MemoryOn(kind string, spec job.Spec) (Memory, error) {
 
 // inspect is Inspect without the hash, for a kind of backend or, with "", any.
 func inspect(spec job.Spec, kind string) (f Facts, err error) {
+	var memory Memory
+	f, err = inspectWith(spec, kind, func(s *Session) (err error) {
+		memory, err = s.GradientMemory(spec)
+		return err
+	})
+	f.Memory = memory
+	return f, err
+}
+
+// inspectWith finds all facts but the hash and the memory. If the spec has a method, look gets its session, which builds
+// graphs and runs none.
+func inspectWith(spec job.Spec, kind string, look func(*Session) error) (f Facts, err error) {
 	m, err := openForGraphs(spec.BaseModel, OptionsOf(spec))
 	if err != nil {
 		return f, err
@@ -135,7 +147,7 @@ func inspect(spec job.Spec, kind string) (f Facts, err error) {
 	defer m.compute.Finalize()
 	f.Config, m.backendKind = m.config, kind
 	if spec.Method != "" {
-		err = f.declare(m, spec)
+		err = f.declare(m, spec, look)
 	}
 	return f, err
 }
@@ -153,9 +165,8 @@ func openForGraphs(dir string, opts Options) (*Model, error) {
 	return m, err
 }
 
-// declare finds the parameters that a spec's method trains, and the memory that this
-// takes.
-func (f *Facts) declare(m *Model, spec job.Spec) error {
+// declare finds the parameters that a spec's method trains.
+func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) error {
 	method, err := methods.New(spec)
 	if err != nil {
 		return err
@@ -179,8 +190,7 @@ func (f *Facts) declare(m *Model, spec job.Spec) error {
 	for _, d := range o.decls {
 		f.Total, f.TotalBytes = f.Total+d.Size(), f.TotalBytes+precision.Bytes(m.formatOf(d, false), d.Shape)
 	}
-	f.Memory, err = s.GradientMemory(spec)
-	return err
+	return look(s)
 }
 
 // OpenTokenizerFor is OpenTokenizer, and checks that a model knows all its tokens.

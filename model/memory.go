@@ -39,7 +39,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	for _, p := range s.parts {
 		m.Part = max(m.Part, 4*int64(p.to-p.from))
 	}
-	key := s.key(gradients, Input{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen)})
+	key := s.longestBatch(spec)
 	if s.size == 0 || s.checkShape(key) != nil {
 		return m, nil
 	}
@@ -51,10 +51,18 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 	})
 }
 
+func (s *Session) longestBatch(spec job.Spec) programKey {
+	return s.key(gradients, Input{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen)})
+}
+
 // measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
-	m.Kept = s.eachProgram(key, func(g *Graph, outputs []*Node) {
+	m.Kept = s.eachProgram(key, func(p builtProgram) {
+		if !p.largest {
+			return
+		}
+		g, outputs := p.graph, p.outputs
 		fused := s.workspace(g, outputs)
 		inputs := bytesOf(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
 		maxFused, maxUnfused = max(maxFused, fused), max(maxUnfused, newLiveness(g.Nodes(), outputs, unfused).peak())
@@ -93,23 +101,37 @@ func bytesOf(all []*Node) (n int64) {
 	return n
 }
 
-// eachProgram builds the programs of a run without compiling them, and shows each unit's largest: that of its gradient,
-// if it has one. It returns the size of all that is kept for the gradients, in bytes.
-func (s *Session) eachProgram(key programKey, look func(*Graph, []*Node)) (kept int64) {
+// builtProgram is the graph of one unit's forward pass or gradient.
+type builtProgram struct {
+	graph    *Graph
+	outputs  []*Node
+	gradient bool
+	largest  bool // of its unit
+	runs     int  // for one lane
+}
+
+// eachProgram builds the programs of a run without compiling them, and shows each. It returns the size of all that is kept
+// for the gradients, in bytes.
+func (s *Session) eachProgram(key programKey, look func(builtProgram)) (kept int64) {
 	var in []shapeOf
 	enter := func(u nn.Unit) {
-		v := values[shapeOf]{in: in}
-		outputs, keeps := s.dryRun(unitKey{programKey: key, Unit: u}, v, nil)
-		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.wanted(u, len(in))}
-		if u != s.lastUnit(key.kind) {
-			v.kept, v.dy = keeps, append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
-		} else { // it runs forward and backward in one program
-			v.dy, outputs, keeps = s.sumShapes(back, in), nil, nil
+		v, last, hasGradient := values[shapeOf]{in: in}, u == s.lastUnit(key.kind), !before(u, s.lowest)
+		forwardRuns, runs := 1, 1
+		if last { // it runs forward and backward in one program
+			forwardRuns = 0
 		}
-		if !before(u, s.lowest) {
-			s.dryRun(back, v, look)
+		if len(in) > 0 {
+			runs, _ = s.lossParts(key, u, in[0])
+		}
+		outputs, keeps := s.dryRun(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) { look(builtProgram{g, all, false, !hasGradient, forwardRuns}) })
+		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.wanted(u, len(in))}
+		if last {
+			v.dy, outputs, keeps = s.sumShapes(back, in), nil, nil
 		} else {
-			s.dryRun(unitKey{programKey: key, Unit: u}, values[shapeOf]{in: in}, look)
+			v.kept, v.dy = keeps, append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
+		}
+		if hasGradient {
+			s.dryRun(back, v, func(g *Graph, all []*Node) { look(builtProgram{g, all, true, true, runs}) })
 		}
 		for _, shape := range append(outputs, keeps...) {
 			kept += int64(shape.ByteSize())
@@ -132,9 +154,7 @@ func (s *Session) dryRun(key unitKey, v values[shapeOf], look func(*Graph, []*No
 	g, p := NewGraph(s.model.compute, "memory"), &program{}
 	defer g.Finalize()
 	all := s.build(g, key, v, p)
-	if look != nil {
-		look(g, all)
-	}
+	look(g, all)
 	var shapes []shapeOf
 	for _, x := range all {
 		shapes = append(shapes, x.Shape())

@@ -38,8 +38,9 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 		res, got := r.runToEnd(t)
 		t.Logf("%s, %+v: sha256 %.16s, %.2f of one device's memory", s.Method, l, got.adapter, float64(res.PeakBytes)/float64(alone.PeakBytes))
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
-		if got != want || err != nil || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
-			t.Errorf("%+v: %v, %v; want %v, and a lost device only if one fails. Its log:\n%s", l, got, err, want, log)
+		warned := slices.ContainsFunc(res.Warnings, func(text string) bool { return strings.HasPrefix(text, "n1 goes on with 3 of its 4 devices") })
+		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
+			t.Errorf("%+v: %v, %q, %v; want %v, and a lost device only if one fails. Its log:\n%s", l, got, res.Warnings, err, want, log)
 		}
 	}
 	return want

@@ -11,9 +11,9 @@ import (
 )
 
 // BenchmarkHost measures everything in a step but the gradient, on one node with one lane.
-// The larger size is GPT-2 small, trained whole.
+// 124 million is GPT-2 small, trained whole. Package launch/estimate has its rates from here.
 func BenchmarkHost(b *testing.B) {
-	for _, size := range []int{4 << 20, 124_439_808} {
+	for _, size := range []int{4 << 20, 60e6, 124_439_808, 300e6} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) { benchmarkHost(b, size) })
 	}
 }

@@ -69,6 +69,9 @@ type NodeStatus struct {
 	Error  string           `json:"error,omitempty"`
 
 	KeptOut string `json:"kept_out,omitempty"` // which members do not answer it, or it them
+
+	Devices       int `json:"devices,omitempty"` // GPUs or TPU chips that work
+	FailedDevices int `json:"failed_devices,omitempty"`
 }
 
 // Info describes the coordinator that answered.
@@ -227,6 +230,7 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	s := NodeStatus{
 		ID: hb.ID, Name: hb.Name, Host: hb.Host, PID: hb.PID, State: hb.State, Rank: r.Rank(hb.ID), Roster: hb.Roster, Step: hb.Step,
 		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: wire.Shorten(hb.Error, maxErrorSize), KeptOut: wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
+		Devices: int(hb.DeviceCount), FailedDevices: int(hb.FailedDevices),
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes

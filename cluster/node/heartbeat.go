@@ -149,7 +149,8 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
 	}
 	if m := n.report.model; m != nil {
-		b.Fingerprint, b.DeviceCount = m.Fingerprint, uint8(m.Devices())
+		working, failed := m.Devices()
+		b.Fingerprint, b.DeviceCount, b.FailedDevices = m.Fingerprint, uint8(working), uint8(failed)
 	}
 	if n.report.trainer != nil {
 		s := n.report.trainer.Status()

@@ -37,8 +37,8 @@ type Device interface {
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
 	// starts from an adapter, that is in the store.
 	Initial(context.Context, objstore.Store) ([]float32, error)
-	// Devices returns how many GPUs or TPU chips work now; 0 on the host's cores.
-	Devices() int
+	// Devices returns how many GPUs or TPU chips work now, and how many have failed; none on the host's cores.
+	Devices() (working, failed int)
 	Close()
 }
 
@@ -87,11 +87,12 @@ func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32
 	return w, nil
 }
 
-func (s *sessions) Devices() int {
-	if s.backend.Offload() == nil {
-		return 0
+func (s *sessions) Devices() (working, failed int) {
+	if !backend.IsDevice(s.backend.Kind()) {
+		return 0, 0
 	}
-	return len(s.working())
+	working = len(s.devices.working())
+	return working, len(s.backend.Devices()) - working
 }
 
 // Concurrency implements train.Model: a lane for each device. Or a lane for each core, as far as half of the available

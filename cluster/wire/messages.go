@@ -69,6 +69,7 @@ type Heartbeat struct {
 	StoreError        string           `json:"store_error,omitempty"`        // why it cannot store its checkpoint
 	FailedStarts      int              `json:"failed_starts,omitempty"`      // machines only: how often each device's node has failed since the job's last new step
 	DeviceCount       uint8            `json:"device_count,omitempty"`       // nodes only: the GPUs or TPU chips that work
+	FailedDevices     uint8            `json:"failed_devices,omitempty"`     // and those that it goes on without
 	Devices           []string         `json:"devices,omitempty"`            // machines only
 	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
 	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …

@@ -16,7 +16,7 @@ type modelFlags struct {
 	base        string
 	adapters    []string
 	unquantized bool
-	baseBits int // of a recipe whose base model is opened alone
+	baseBits    int // of a recipe whose base model is opened alone
 }
 
 // baseName is the name of the base model among adapters.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 type trainFlags struct {
 	runFlags
 	study          studyFlags
+	estimate       estimateFlags
 	local          carillon.Local
 	drill, spot    string
 	nodes          int
@@ -56,6 +58,11 @@ fail. --drill rehearses such failures:
 This kills node n2 during step 7 and the leading coordinator during step 9, and lets a
 new node n4 join after step 12.
 
+Before you rent machines, this estimates the memory, time and cost of the job on them. The
+base model may be a folder with only its config.json and its tokenizer:
+
+  carillon train recipe.yaml --dry-run --machines 2 --devices 8xH100 --link 100Gbit --price 20
+
 With little data, --folds 5 also trains five times more, so that each record is predicted by a
 model that has not seen it: that gives a better score, and the likely wrong labels. --shares
 0.25,0.5,1 draws a learning curve, which shows whether more data would help. Neither changes
@@ -69,6 +76,7 @@ output layer on them.`,
 	}
 	f.add(cmd, false)
 	f.study.add(cmd)
+	f.estimate.add(cmd)
 	flags := cmd.Flags()
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes (default: the recipe's nodes, or 1)")
 	flags.IntVar(&f.local.Coordinators, "coordinators", 0, "number of coordinator processes: 1 or 3 (default: 1, or 3 with --drill)")
@@ -88,6 +96,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	}
 	env, v := f.env(cmd)
 	defer v.end()
+	env.WeightsOptional = f.estimate.devices != ""
 	stop, err := f.watchSpotNotices(cmd, env)
 	if err != nil {
 		return err
@@ -100,6 +109,8 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	switch {
 	case err != nil:
 		return err
+	case f.estimate.devices != "":
+		return f.estimate.print(cmd, env, v, p)
 	case f.dryRun:
 		return f.printMemory(cmd, env, v, p)
 	case f.study.wanted():
@@ -119,6 +130,10 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 		return usage(cmd, "--drill: %v", err)
 	case f.findLR && (f.resume || f.dryRun):
 		return usage(cmd, "--find-lr trains: leave out --resume and --dry-run")
+	case f.dryRun && f.json:
+		return usage(cmd, "--dry-run leaves no record: leave out --json")
+	case f.estimate.devices != "" && (changed("folds") || changed("shares")):
+		return usage(cmd, "--devices estimates one job, and --folds and --shares train several: leave them out")
 	case changed("coordinators") && f.local.Coordinators != 1 && f.local.Coordinators != 3:
 		return usage(cmd, "--coordinators %d: want 1 or 3", f.local.Coordinators)
 	case changed("nodes") && f.nodes < 1:
@@ -126,7 +141,7 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	case changed("nodes"):
 		f.set = append(f.set, "nodes="+strconv.Itoa(f.nodes))
 	}
-	err = f.study.parse(cmd)
+	err = cmp.Or(f.estimate.parse(cmd, f.dryRun), f.study.parse(cmd))
 	f.keepsLast = f.study.wanted() // a fold that chooses its state would flatter its score
 	return err
 }

@@ -18,10 +18,10 @@ import (
 // InitWeights are what a job with init_from starts from: an adapter's trainables in one
 // file, which is the same whichever library wrote the adapter.
 type InitWeights struct {
-	File   string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
-	SHA256 string // File's hash, in hex: init_sha256
-	BaseBits int // of the adapter's own training, see job.Spec.BaseBits
-	Note   string // for people: what starts with new values; "" if nothing does
+	File     string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
+	SHA256   string // File's hash, in hex: init_sha256
+	BaseBits int    // of the adapter's own training, see job.Spec.BaseBits
+	Note     string // for people: what starts with new values; "" if nothing does
 }
 
 // InheritSection returns spec with the section that configures its method. If the recipe

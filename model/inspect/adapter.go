@@ -54,7 +54,7 @@ func describeClassifier(_ context.Context, r *Report) error {
 	var keys struct {
 		Base     string   `json:"base_model"`
 		BaseHash string   `json:"base_sha256"`
-		BaseBits int `json:"base_bits"`
+		BaseBits int      `json:"base_bits"`
 		Labels   []string `json:"labels"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))

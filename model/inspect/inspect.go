@@ -65,7 +65,7 @@ type Report struct {
 	Vocab         int      `json:"vocab_size,omitempty"`
 	Tokens        int      `json:"tokenizer_tokens,omitempty"`
 	ChatTemplate  bool     `json:"chat_template,omitempty"`
-	BaseBits int `json:"base_bits,omitempty"` // the training had it in so many bits
+	BaseBits      int      `json:"base_bits,omitempty"`   // the training had it in so many bits
 	BaseSHA256    string   `json:"base_sha256,omitempty"` // identifies the base model in jobs
 
 	// Of all that have weights.

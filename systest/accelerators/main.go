@@ -97,9 +97,13 @@ func (c cost) String() string {
 }
 
 func (r result) String() string {
-	return fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; predicted %+5.1f %%, without weights %+5.1f %%",
+	text := fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; predicted %+5.1f %%, without weights %+5.1f %%",
 		r.cost, r.programs, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
 		100*float64(r.predicted-r.peak)/float64(r.peak), 100*float64(r.predicted-r.peak)/float64(r.peak-r.weights))
+	if r.estimated > 0 {
+		text += fmt.Sprintf("; time from the graphs %+3.0f %%", 100*(r.estimated/r.seconds-1))
+	}
+	return text
 }
 
 // measureYardsticks prints the cost of each folder's programs. A file's name begins with how often it runs.

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"carillon/launch/estimate"
+	"carillon/model"
 )
 
 // cost is what running programs takes, without copies and waits.
@@ -47,24 +50,13 @@ func (in *instruction) isProduct() bool {
 	return in.Opcode == "dot" || in.Opcode == "convolution" || strings.HasPrefix(in.CustomCallTarget, "__cublas")
 }
 
-// An H100 SXM, by NVIDIA's data sheet. TF32 is off, so float32 has no tensor cores.
-const (
-	h100BFloat16, h100Float32 = 989e12, 67e12 // FLOP/s
-	h100Bandwidth             = 3.35e12       // bytes/s
-	h100Launch                = 2e-6          // seconds for starting a kernel
-)
-
-// h100Cost is a lower bound: a kernel takes as long as its products or its memory traffic need (Williams et al., 2009,
-// https://doi.org/10.1145/1498765.1498785).
+// h100Cost is the roofline of a compiled kernel.
 func h100Cost(in *instruction) cost {
-	c, peak := cost{bytes: in.bytesMoved()}, h100BFloat16
+	k := model.Kernel{Bytes: in.bytesMoved()}
 	if call := in.libraryCall(); call != nil {
-		if c.flops = call.flops(); call.operands[0].Shape.ElementType == "F32" {
-			peak = h100Float32
-		}
+		k.FLOPs, k.BF16 = call.flops(), call.operands[0].Shape.ElementType != "F32"
 	}
-	c.seconds = max(c.flops/peak, c.bytes/h100Bandwidth) + h100Launch
-	return c
+	return cost{seconds: estimate.H100.Roofline(k), bytes: k.Bytes, flops: k.FLOPs}
 }
 
 // libraryCall returns the kernel's custom call, or nil. XLA puts one into a fusion if it reads slices.

@@ -14,6 +14,7 @@ import (
 	"carillon/data/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/launch"
+	"carillon/launch/estimate"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/rounding"
@@ -25,6 +26,7 @@ type result struct {
 	programs        int     // distinct ones, with those for evaluation and generation
 	weights, peak   int64   // bytes on the device: between steps, and at most
 	predicted       int64   // of peak, by the memory table
+	estimated       float64 // seconds on an H100, from the graphs alone, as train --dry-run has them
 	copiedParameter float64 // bytes up and down for a trained parameter
 }
 
@@ -100,7 +102,13 @@ func (r *run) measureStep() (res result, err error) {
 		return res, err
 	}
 	plan, err := launch.MemoryPlan{Spec: r.spec, Base: facts, Kind: r.backend.Kind()}.OnBackend()
-	res.predicted = plan.Predict().Node.Device()
+	if res.predicted = plan.Predict().Node.Device(); err != nil || r.backend.Kind() != backend.CUDA {
+		return res, err
+	}
+	kernels, err := model.Kernels(backend.CUDA, r.spec)
+	for _, k := range kernels {
+		res.estimated += float64(r.spec.Lanes) * estimate.H100.Roofline(k)
+	}
 	return res, err
 }
 

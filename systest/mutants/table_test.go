@@ -133,5 +133,5 @@ var mutants = []mutant{
 		[]string{"train TestTheSumHidesBehindTheBackwardPass"}},
 	{"the-sum-hides-behind-the-backward-pass", "the lanes do not wait for the sum before", "train/step.go",
 		"if err := summing.wait(err); err != nil {", "if err != nil {",
-		[]string{"train TestTheSumHidesBehindTheBackwardPass"}},
+		[]string{"train TestLanesAreAtMostOnePartAheadOfTheSum"}},
 }

@@ -43,8 +43,10 @@ func partsOf(spec job.Spec) []int {
 func (m *toy) Weights() []float32                 { return make([]float32, size) }
 func (m *toy) ReadBack(string) ([]float32, error) { return slices.Clone(m.w), nil }
 func (m *toy) Concurrency() int                   { return 1 }
-func (m *toy) Devices() int                       { return int(m.node.machine.name[len(m.node.machine.name)-1] % 3) } // so machines get unequal shares
-func (m *toy) Close()                             {}
+func (m *toy) Devices() (int, int) {
+	return int(m.node.machine.name[len(m.node.machine.name)-1] % 3), 0
+}                     // so machines get unequal shares
+func (m *toy) Close() {}
 
 func (m *toy) Initial(context.Context, objstore.Store) ([]float32, error) {
 	w, key := m.Weights(), job.NewRandomKey(m.spec.Seed, job.ForInit)

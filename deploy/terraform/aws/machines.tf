@@ -69,7 +69,7 @@ resource "aws_launch_template" "node" {
     device_name = "/dev/xvda"
     ebs {
       volume_type = "gp3"
-      volume_size = 100
+      volume_size = var.node_disk_gb
       encrypted   = true
     }
   }

@@ -76,6 +76,12 @@ variable "node_types" {
   }
 }
 
+variable "node_disk_gb" {
+  description = "Disk of each node, in GB. It holds the image, the GPU's plugin, the base model and the tokenized data."
+  type        = number
+  default     = 100
+}
+
 variable "node_count" {
   description = "Initial number of nodes; change it later with aws autoscaling set-desired-capacity."
   type        = number

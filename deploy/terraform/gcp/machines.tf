@@ -54,7 +54,7 @@ resource "google_compute_region_instance_template" "node" {
   tags         = ["${var.name}-node"]
   disk {
     source_image = var.node_image
-    disk_size_gb = 100
+    disk_size_gb = var.node_disk_gb
     boot         = true
   }
   network_interface {

@@ -1,0 +1,121 @@
+// Package estimate computes what a job would need on machines that are not rented yet: memory, time and money.
+//
+// # How
+//
+// Memory is that of package launch. A device's time comes from the model's graphs and the device's data sheet; the host's
+// and the network's from measured rates. docs/large.md lists what is measured and what is assumed.
+//
+// # Failure
+//
+// A job that does not fit has an estimate and a *launch.TooLargeError. Nothing is written, and no device is opened.
+package estimate
+
+import (
+	"cmp"
+	"fmt"
+
+	"carillon/checkpoint"
+	"carillon/job"
+	"carillon/launch"
+	"carillon/model"
+	"carillon/plan"
+)
+
+// Estimate is what a job needs on some machines.
+type Estimate struct {
+	Machines   Machines
+	Memory     launch.Prediction // of one machine
+	Step       Step
+	Steps      uint64
+	Tokens     int     // of a step, with padding
+	Busy       float64 // the share of a step in which a device computes, 0 to 1
+	BusyLanes  int     // the fewest lanes that keep the devices busy for busyEnough of a step, and fit; 0: no number does
+	BusyMemory int64   // the bytes of a host with those lanes, after two machines are lost
+	Checkpoint int64   // bytes
+	Warnings   []string
+}
+
+const (
+	busyEnough = 0.8
+	usable     = 0.95 // of a device's memory
+)
+
+// Of estimates a plan's training. The base model's weights may be missing.
+func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
+	j, err := newSetup(p, m)
+	if err != nil {
+		return e, job.BadInput(err)
+	}
+	spec := p.Spec
+	e = Estimate{
+		Machines: j.Machines, Memory: j.plan.Predict(), Step: j.step(), Steps: p.Steps(), Busy: j.busy(),
+		Tokens: int(fill(p)*float64(spec.SequenceLen)) * spec.MicroBatchSize * spec.Lanes, Checkpoint: checkpoint.StateSize(p.Base.TrainableSize),
+	}
+	e.BusyLanes, e.BusyMemory = j.busyLanes()
+	if advice := launch.SpeedAdvice(m.Device.Kind, spec, p.Base); advice != "" {
+		e.Warnings = append(e.Warnings, advice)
+	}
+	if e.Busy < 0.5 {
+		e.Warnings = append(e.Warnings, fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-e.Busy), j.remedy(e.BusyLanes)))
+	}
+	return e, j.plan.CheckMachine(m.Memory)
+}
+
+// Hours is the time of all steps, without the start, evaluations and lost machines.
+func (e Estimate) Hours() float64 { return float64(e.Steps) * e.Step.Seconds() / 3600 }
+
+// Cost is the price of all machines for Hours.
+func (e Estimate) Cost() float64 { return e.Hours() * float64(e.Machines.Count) * e.Machines.Price }
+
+func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
+	switch {
+	case job.MethodNamed(p.Spec.Method).Fitted:
+		return j, fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
+	case !p.HasData():
+		return j, fmt.Errorf("a job that continues a checkpoint is not estimated; want the plan of a new job")
+	}
+	if err := m.check(); err != nil {
+		return j, err
+	}
+	spec := p.Spec
+	m.Cores, spec.Nodes, spec.ReinitWeights = cmp.Or(m.Cores, 12*m.Devices), m.Count, true // config.json alone gives the shapes
+	j = setup{Machines: m, plan: launch.MemoryPlan{Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices, DeviceMemory: int64(usable * m.Device.Memory)}}
+	if j.plan, err = j.plan.OnBackend(); err != nil {
+		return j, err
+	}
+	kernels, err := model.Kernels(m.Device.Kind, spec)
+	j.addKernels(kernels, fill(p))
+	return j, err
+}
+
+// fill returns the mean length of a batch's rows, with padding, over the longest.
+func fill(p *plan.Plan) float64 {
+	r := p.Report()
+	length := float64(r.Tokens) / float64(r.Train) * float64(r.Padding.Computed) / float64(r.Padding.Text)
+	return min(1, length/float64(p.Spec.SequenceLen))
+}
+
+// busyLanes returns Estimate's BusyLanes and BusyMemory. It tries multiples of the number of devices.
+func (j setup) busyLanes() (lanes int, memory int64) {
+	all := j.Count * j.Devices
+	for lanes := all; lanes <= job.MaxLanes; lanes += all {
+		if j.plan.Spec.Lanes = lanes; j.busy() >= busyEnough && j.plan.CheckMachine(j.Memory) == nil {
+			return lanes, j.plan.Predict().Lost.Host()
+		}
+	}
+	return 0, 0
+}
+
+// remedy names the setting that gives idle devices more to do.
+func (j setup) remedy(busyLanes int) string {
+	rent := cmp.Or(map[string]string{link: "rent a faster link, or fewer machines", summing: "rent more cores", updating: "rent more cores, or fewer devices"}[j.step().Limit()], "rent fewer devices")
+	switch lanes, all := j.plan.Spec.Lanes, j.Count*j.Devices; {
+	case busyLanes == 0 && lanes < all:
+		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)
+	case j.plan.Predict().Offloaded() > 0 && !j.plan.Spec.GradientCheckpointing:
+		return "set gradient_checkpointing: true, so that less waits on the host"
+	case busyLanes > 0:
+		return fmt.Sprintf("set lanes: %d, if the job can learn from so large a batch, or %s", busyLanes, rent)
+	}
+	return "raise micro_batch_size, or " + rent
+}

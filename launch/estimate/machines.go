@@ -1,0 +1,111 @@
+package estimate
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/model"
+	"carillon/model/backend"
+)
+
+// Machines are equal machines that a job could be trained on.
+type Machines struct {
+	Count   int
+	Devices int // of each
+	Device  Device
+	Cores   int     // of each; 0: twelve for each device
+	Memory  int64   // bytes of each host; 0: as many as the job needs
+	Link    float64 // bits a second of each machine's network; only several machines need it
+	Price   float64 // of one machine for an hour, in any currency; 0: not known
+}
+
+// Device is a GPU or a TPU chip, by its maker's data sheet. Rates are for dense matrices.
+type Device struct {
+	Name          string
+	Kind          string  // of backend
+	Memory        float64 // bytes
+	BF16, Float32 float64 // FLOP/s. TF32 is off, so float32 has no tensor cores
+	Bandwidth     float64 // bytes a second of its memory
+}
+
+// H100 is NVIDIA's H100 SXM.
+var H100 = Device{"H100", backend.CUDA, 80e9, 989e12, 67e12, 3350e9}
+
+// devices are those that ParseDevices knows.
+var devices = []Device{
+	{"A10", backend.CUDA, 24e9, 125e12, 31e12, 600e9},
+	{"A10G", backend.CUDA, 24e9, 70e12, 31e12, 600e9},
+	{"A100-40GB", backend.CUDA, 40e9, 312e12, 19.5e12, 1555e9},
+	{"A100-80GB", backend.CUDA, 80e9, 312e12, 19.5e12, 2039e9},
+	H100,
+	{"H200", backend.CUDA, 141e9, 989e12, 67e12, 4800e9},
+	{"L4", backend.CUDA, 24e9, 121e12, 30e12, 300e9},
+	{"L40S", backend.CUDA, 48e9, 362e12, 91e12, 864e9},
+	{"RTX4090", backend.CUDA, 24e9, 165e12, 82e12, 1008e9},
+	{"v5e", backend.TPU, 16e9, 197e12, 197e12 / 6, 819e9}, // a product of float32 takes six passes
+}
+
+// launchSeconds is the time for starting a kernel.
+const launchSeconds = 2e-6
+
+// Roofline returns a lower bound of a kernel's seconds: as long as its products or its memory traffic need (Williams et
+// al., 2009, https://doi.org/10.1145/1498765.1498785).
+func (d Device) Roofline(k model.Kernel) float64 {
+	peak := d.Float32
+	if k.BF16 {
+		peak = d.BF16
+	}
+	return max(k.FLOPs/peak, k.Bytes/d.Bandwidth) + launchSeconds
+}
+
+// ParseDevices reads the devices of a machine, such as "8xH100" or "L4".
+func ParseDevices(text string) (count int, d Device, err error) {
+	count, name := 1, text
+	if before, after, _ := strings.Cut(text, "x"); after != "" {
+		if n, err := strconv.Atoi(before); err == nil {
+			count, name = n, after
+		}
+	}
+	i := slices.IndexFunc(devices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
+	if i < 0 || count < 1 {
+		return 0, d, fmt.Errorf("want a number from 1 and a device, such as 8xH100; the devices are %s", DeviceNames())
+	}
+	return count, devices[i], nil
+}
+
+// DeviceNames lists the names that ParseDevices knows, for people.
+func DeviceNames() string {
+	var names []string
+	for _, d := range devices {
+		names = append(names, d.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// ParseLink reads the speed of a network, such as "25Gbit", and returns bits a second.
+func ParseLink(text string) (float64, error) {
+	rate, unit, err := humanize.ParseSI(text)
+	if err != nil || rate < 1e6 || !slices.Contains([]string{"bit", "bit/s", "bps"}, unit) {
+		return 0, fmt.Errorf("want bits a second from 1Mbit, such as 25Gbit")
+	}
+	return rate, nil
+}
+
+func (m Machines) check() error {
+	switch {
+	case m.Count < 1 || m.Devices < 1 || m.Device.Kind == "":
+		return fmt.Errorf("%d machines with %d devices %q; want at least one of each", m.Count, m.Devices, m.Device.Name)
+	case m.Count > 1 && m.Link <= 0:
+		return fmt.Errorf("%d machines need the speed of their link, such as 25Gbit", m.Count)
+	case m.Cores < 0:
+		return fmt.Errorf("%d cores; want a number from 1", m.Cores)
+	case !(m.Price >= 0) || math.IsInf(m.Price, 0):
+		return fmt.Errorf("a price of %g; want a number from 0", m.Price)
+	}
+	return nil
+}

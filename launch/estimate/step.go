@@ -1,0 +1,144 @@
+package estimate
+
+import (
+	"cmp"
+	"slices"
+
+	"carillon/launch"
+	"carillon/model"
+)
+
+// What is assumed of machines that we have not measured (docs/large.md).
+const (
+	rooflineShare = 0.7  // of a device's roofline that its kernels reach
+	copyRate      = 10e9 // bytes a second between the host and each device, from unpinned memory
+	linkShare     = 0.9  // of a link's bits that carry sums
+	memoryRate    = 2e9  // bytes a second of the host's memory for each core; at least that of 25 cores
+)
+
+// What a host's work takes, measured (docs/large.md). Times are core-seconds.
+const (
+	roundSeconds  = 1.1e-9 // for a parameter of a lane that the host rounds, or of a device's sum that it adds
+	updateSeconds = 5.5e-9 // for a parameter: packing the sum, its norm, AdamW and the digest
+	updateBytes   = 27     // that the update reads and writes for a parameter
+	sendSeconds   = 5.0e-9 // for a byte that is sent, with TLS
+	maxSendRate   = 1.4e9  // bytes a second that one goroutine sends
+)
+
+// A Resource is something that a step may wait for, and the seconds for which it is busy.
+type Resource struct {
+	Name    string
+	Seconds float64
+}
+
+// Step is the estimated time of a step. Its phases follow each other, and each takes as long as its busiest resource.
+type Step struct {
+	Forward, Backward, Update []Resource
+}
+
+// The names of resources that are used more than once.
+const (
+	computing = "the devices"
+	copies    = "copies to and from the devices"
+	link      = "the link"
+	summing   = "sums on the host's cores"
+	updating  = "the update on the host"
+)
+
+// Seconds is the time of the whole step.
+func (s Step) Seconds() float64 {
+	return busiest(s.Forward).Seconds + busiest(s.Backward).Seconds + busiest(s.Update).Seconds
+}
+
+// Limit names the resource for which the step waits longest.
+func (s Step) Limit() string {
+	waits := []Resource{busiest(s.Forward), busiest(s.Backward), busiest(s.Update)}
+	if waits[0].Name == waits[1].Name {
+		waits[1].Seconds += waits[0].Seconds
+	}
+	return busiest(waits).Name
+}
+
+func busiest(all []Resource) Resource {
+	return slices.MaxFunc(all, func(a, b Resource) int { return cmp.Compare(a.Seconds, b.Seconds) })
+}
+
+// setup is a job on its machines.
+type setup struct {
+	Machines
+	plan              launch.MemoryPlan
+	forward, backward float64 // seconds of a lane on a device
+}
+
+// addKernels adds the time of a lane's kernels. fill is the mean length of a batch over the longest.
+func (j *setup) addKernels(all []model.Kernel, fill float64) {
+	for _, k := range all {
+		k.FLOPs, k.Bytes = fill*k.FLOPs, fill*k.Bytes
+		if seconds := j.Device.Roofline(k) / rooflineShare; k.Backward {
+			j.backward += seconds
+		} else {
+			j.forward += seconds
+		}
+	}
+}
+
+// busy returns the share of a step in which an average device computes.
+func (j setup) busy() float64 {
+	return float64(j.plan.Spec.Lanes) * (j.forward + j.backward) / float64(j.Count*j.Devices) / j.step().Seconds()
+}
+
+// step estimates a step of the machine, and of the device, with the most lanes.
+func (j setup) step() Step {
+	lanes := float64(ceilDiv(j.plan.Spec.Lanes, j.Count*j.Devices))
+	m, waiting := j.plan.Base.Memory, float64(j.plan.Predict().Offloaded())
+	s := Step{
+		Forward:  []Resource{{computing, lanes * j.forward}, {copies, (float64(m.Trained) + waiting) / copyRate}},
+		Backward: []Resource{{computing, lanes * j.backward}, {copies, (j.gradientBytes(lanes) + waiting) / copyRate}},
+		Update:   []Resource{{updating, j.update()}},
+	}
+	if sum := j.sum(); m.Parts > 1 {
+		s.Backward = append(s.Backward, sum...)
+	} else { // nothing overlaps the sum of a single part
+		last := busiest(append(sum, s.Update...))
+		s.Update[0] = Resource{last.Name, s.Update[0].Seconds + busiest(sum).Seconds}
+	}
+	return s
+}
+
+// gradientBytes is what comes down from a device with so many lanes.
+func (j setup) gradientBytes(lanes float64) float64 {
+	if j.plan.Base.Memory.Rounds {
+		return j.parameters() * 2 * min(2, j.valueBytes())
+	}
+	return j.parameters() * 4 * lanes
+}
+
+// sum returns what adding up the gradient takes. A ring sends each value twice, less a machine's own share.
+func (j setup) sum() []Resource {
+	addends := ceilDiv(j.plan.Spec.Lanes, j.Count)
+	if j.plan.Base.Memory.Rounds {
+		addends = min(addends, j.Devices)
+	}
+	sent := 2 * float64(j.Count-1) / float64(j.Count) * j.parameters() * j.valueBytes()
+	all := []Resource{{summing, (float64(addends)*j.parameters()*roundSeconds + sent*sendSeconds) / float64(j.Cores)}}
+	if sent > 0 {
+		all = append(all, Resource{link, sent / (linkShare * j.Link / 8)}, Resource{"sending from one core", sent / maxSendRate})
+	}
+	return all
+}
+
+// update returns the seconds of the update, which the cores or the memory limit.
+func (j setup) update() float64 {
+	n, cores := j.parameters(), float64(j.Cores)
+	return n * max(updateSeconds/cores, updateBytes/(memoryRate*max(25, cores)))
+}
+
+func (j setup) parameters() float64 { return float64(j.plan.Base.TrainableSize) }
+
+// valueBytes is the size of a value of a finished sum.
+func (j setup) valueBytes() float64 {
+	_, finished := j.plan.SumBits()
+	return float64(finished) / 8
+}
+
+func ceilDiv(a, b int) int { return (a + b - 1) / b }

@@ -1,0 +1,133 @@
+package model
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/gomlx/compute/dtypes"
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+)
+
+// Kernel is the work of one operation of a program, with the elementwise operations that are fused into it.
+type Kernel struct {
+	FLOPs    float64 // of its matrix products
+	BF16     bool    // their factors are bfloat16
+	Bytes    float64 // read and written
+	Backward bool    // it belongs to the backward pass
+}
+
+// Kernels lists what a device of a kind computes for the gradient of one lane with the spec's longest batch. The list is
+// read off the graphs; nothing is compiled, and the weights may be missing.
+func Kernels(kind string, spec job.Spec) (all []Kernel, err error) {
+	_, err = inspectWith(spec, kind, func(s *Session) error {
+		return try(func() error {
+			all = s.kernels(s.longestBatch(spec))
+			if s.terms != nil {
+				for _, key := range s.termKeys(s.generalShape(s.generalLen())) {
+					all = append(all, s.kernels(key)...)
+				}
+			}
+			return nil
+		})
+	})
+	return all, err
+}
+
+func (s *Session) kernels(key programKey) (all []Kernel) {
+	s.eachProgram(key, func(p builtProgram) {
+		l := kernelList{backward: p.gradient, stored: map[storedResult]bool{}, read: map[*Node]bool{}}
+		for _, out := range p.outputs {
+			l.store(out)
+		}
+		for range p.runs {
+			all = append(all, l.kernels...)
+		}
+	})
+	return all
+}
+
+// kernelList divides a graph into kernels, roughly as XLA does for a GPU. Products, reductions and outputs are stored in
+// memory, and so are the factors of products. Elementwise operations are fused into their readers.
+type kernelList struct {
+	kernels  []Kernel
+	backward bool
+	stored   map[storedResult]bool
+	read     map[*Node]bool // by elementwise operations. Those with the same operand share a kernel, so it counts once
+}
+
+// storedResult names a result. All conversions of a node to one type are the same result.
+type storedResult struct {
+	node  *Node
+	dtype dtypes.DType
+}
+
+// store adds the kernel that computes n, and those that it depends on.
+func (l *kernelList) store(n *Node) {
+	n = source(n)
+	result := storedResult{n, n.DType()}
+	if n.Type() == NodeTypeConvertDType {
+		result.node = source(n.Inputs()[0])
+	}
+	if l.stored[result] || ofParameter(n) {
+		return
+	}
+	l.stored[result] = true
+	k := Kernel{FLOPs: flopsOf(n), BF16: n.Inputs()[0].DType() == dtypes.BFloat16, Bytes: float64(resultBytes(n)), Backward: l.backward}
+	for _, in := range usedInputs(n) {
+		k.Bytes += float64(l.reads(n, in))
+	}
+	l.kernels = append(l.kernels, k)
+}
+
+// reads returns the bytes that a kernel reads for one of its inputs.
+func (l *kernelList) reads(kernel, in *Node) (bytes int64) {
+	switch in = source(in); {
+	case kernel.Type() == NodeTypeGather:
+		return min(resultBytes(kernel), resultBytes(in))
+	case fateOf(kernel) == stored:
+		l.store(in)
+		return resultBytes(in)
+	case l.read[in]:
+		return 0
+	}
+	if l.read[in] = true; fateOf(in) != fused {
+		l.store(in)
+		return resultBytes(in)
+	}
+	for _, x := range usedInputs(in) {
+		bytes += l.reads(kernel, x)
+	}
+	return bytes
+}
+
+// usedInputs leaves out what nn.Keep has replaced by a saved value.
+func usedInputs(n *Node) []*Node {
+	if in := n.Inputs(); n.Type() == NodeTypeWhere && in[0].Type() == NodeTypeConstant {
+		return in[1:2]
+	}
+	return n.Inputs()
+}
+
+// summedAxes finds the contracting axes of a product's first factor, which GoMLX tells only in a node's description.
+var summedAxes = regexp.MustCompile(`lhsContractingAxes=\[(.*?)\]`)
+
+func flopsOf(n *Node) float64 {
+	first := n.Inputs()[0].Shape()
+	switch n.Type() {
+	case NodeTypeFusedScaledDotProductAttention: // two products with half of the scores; the queries are [B, heads, T, d]
+		return 2 * float64(first.Size()) * float64(first.Dim(2))
+	case NodeTypeFusedScaledDotProductAttentionVJP:
+		return 5 * float64(first.Size()) * float64(first.Dim(2))
+	case NodeTypeDotGeneral:
+		flops := 2 * float64(n.Shape().Size())
+		for axis := range strings.FieldsSeq(summedAxes.FindStringSubmatch(n.String())[1]) {
+			i, _ := strconv.Atoi(axis)
+			flops *= float64(first.Dim(i))
+		}
+		return flops
+	}
+	return 0
+}
