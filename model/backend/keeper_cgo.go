@@ -5,6 +5,7 @@ package backend
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -137,4 +138,9 @@ func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
 	delete(k.users, loaded)
 	maps.DeleteFunc(k.shared, func(_ programID, p unsafe.Pointer) bool { return p == loaded })
 	return users[0].free(args)
+}
+
+// programCache returns the user's cache, for programs that depend on these things.
+func (o Options) programCache(maker ...any) programCache {
+	return programCache{filepath.Join(o.CacheDir, "programs"), fmt.Sprintln(maker...)}
 }

@@ -34,11 +34,6 @@ type programCache struct {
 	maker string // what else a compiled program depends on: plugin, settings, processor
 }
 
-// programCache returns the user's cache, for programs that depend on these things.
-func (o Options) programCache(maker ...any) programCache {
-	return programCache{filepath.Join(o.CacheDir, "programs"), fmt.Sprintln(maker...)}
-}
-
 // cachedProgram is the place of a program in the cache. The file begins with the SHA-256 of
 // the rest.
 type cachedProgram struct{ path string }
