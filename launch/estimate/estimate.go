@@ -18,6 +18,7 @@ import (
 	"carillon/job"
 	"carillon/launch"
 	"carillon/model"
+	"carillon/model/backend"
 	"carillon/plan"
 )
 
@@ -35,10 +36,7 @@ type Estimate struct {
 	Warnings   []string
 }
 
-const (
-	busyEnough = 0.8
-	usable     = 0.95 // of a device's memory
-)
+const busyEnough = 0.8
 
 // Of estimates a plan's training. The base model's weights may be missing.
 func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
@@ -79,7 +77,7 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	}
 	spec := p.Spec
 	m.Cores, spec.Nodes, spec.ReinitWeights = cmp.Or(m.Cores, 12*m.Devices), m.Count, true // config.json alone gives the shapes
-	j = setup{Machines: m, plan: launch.MemoryPlan{Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices, DeviceMemory: int64(usable * m.Device.Memory)}}
+	j = setup{Machines: m, plan: launch.MemoryPlan{Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices, DeviceMemory: int64(backend.MemoryFraction * m.Device.Memory)}}
 	if j.plan, err = j.plan.OnBackend(); err != nil {
 		return j, err
 	}
@@ -106,9 +104,16 @@ func (j setup) busyLanes() (lanes int, memory int64) {
 	return 0, 0
 }
 
+// whatToRent has the advice for a step that a resource limits.
+var whatToRent = map[string]string{
+	link:     "rent a faster link, or fewer machines",
+	summing:  "rent more cores",
+	updating: "rent more cores, or fewer devices",
+}
+
 // remedy names the setting that gives idle devices more to do.
 func (j setup) remedy(busyLanes int) string {
-	rent := cmp.Or(map[string]string{link: "rent a faster link, or fewer machines", summing: "rent more cores", updating: "rent more cores, or fewer devices"}[j.step().Limit()], "rent fewer devices")
+	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
 	switch lanes, all := j.plan.Spec.Lanes, j.Count*j.Devices; {
 	case busyLanes == 0 && lanes < all:
 		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)

@@ -39,7 +39,7 @@ var cuda = device{
 		{"CUBLAS_WORKSPACE_CONFIG", ":4096:8"}, // one workspace per stream: cuBLAS needs it for reproducible bits
 		{"GOPJRT_CUDA_CHECKS", "0"},            // no search for libraries by go-xla, which would add to XLA_FLAGS
 	},
-	options: ",preallocate=false,memory_fraction=0.95", // several nodes may share a GPU; by default XLA uses only 75 % of it
+	options: fmt.Sprint(",preallocate=false,memory_fraction=", MemoryFraction), // several nodes may share a GPU
 	bundle:  xlaplugin.CUDA,
 }
 
@@ -262,6 +262,9 @@ func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options)
 
 // beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
 var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
+
+// MemoryFraction is the share of a GPU's memory that XLA may use. Its default is 0.75.
+const MemoryFraction = 0.95
 
 // HasBF16 reports whether the device has hardware for bfloat16, or stands in for one that has.
 func (c Choice) HasBF16() bool { return IsDevice(c.Kind) && !beforeAmpere.MatchString(c.Device) }
