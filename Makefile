@@ -4,6 +4,7 @@
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
 # make bench-jobs        writes the first section of docs/bench.md: default jobs beside Trainer; needs the same as bench, and SMS=FILE for one row
+# make bench-sum         adds up 25 M values on three nodes beside Gloo, on loopback and at 1 Gbit/s a node (as root); needs the same as bench
 # make chaos             a cluster trains for MINUTES under the random faults of SEED (as root)
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
@@ -79,6 +80,15 @@ bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
 	go test ./objstore/s3 -run='^$$' -bench=BesidePlain -benchtime=7x
 
+SUMS = out/wire.test -test.run="^$$" -test.bench=Sum/nodes=3/values=26214400/auto -test.benchtime=15x && \
+	GLOO_SOCKET_IFNAME=lo $(or $(CARILLON_PYTHON),python3) systest/bench/gloo.py 3 26214400 15
+
+# The three nodes share 3 Gbit/s.
+bench-sum:
+	go test -c -o out/wire.test ./cluster/wire
+	$(SUMS)
+	unshare --net sh -c 'ip link set lo up && tc qdisc add dev lo root tbf rate 3gbit burst 256k latency 20ms && $(SUMS)'
+
 MINUTES = 10
 SEED = 1
 
@@ -129,4 +139,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs chaos lives mutants resilience interop processors published newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-sum chaos lives mutants resilience interop processors published newcomer uses cluster-test

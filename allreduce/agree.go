@@ -48,7 +48,7 @@ func SumCounters(ctx context.Context, m Mesh, counters Counters) (Counters, erro
 		return counters, nil
 	}
 	total := counters
-	err := exchange(ctx, m, Hop{PhaseEval, 0}, toAll(m, counters.append(nil)), others(m), countersSize, func(_ int, msg []byte) error {
+	err := exchange(ctx, m, Hop{Phase: PhaseEval}, toAll(m, counters.append(nil)), others(m), countersSize, func(_ int, msg []byte) error {
 		if len(msg) != countersSize {
 			return fmt.Errorf("%d bytes, want %d for the counters", len(msg), countersSize)
 		}
@@ -94,7 +94,7 @@ func (a *agreement) addMessage(rank int, msg []byte, from, to int) error {
 // fanOut sends everything to all ranks.
 func (a *agreement) fanOut(ctx context.Context, m Mesh) error {
 	out := toAll(m, a.message(0, len(a.exps)))
-	return exchange(ctx, m, Hop{PhaseExponents, 0}, out, others(m), maxMessage(len(a.exps)), func(r int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseExponents}, out, others(m), maxMessage(len(a.exps)), func(r int, msg []byte) error {
 		return a.addMessage(r, msg, 0, len(a.exps))
 	})
 }
@@ -110,7 +110,7 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	for _, r := range others(m) {
 		out[r] = a.message(piece(r))
 	}
-	err := exchange(ctx, m, Hop{PhaseExponents, 0}, out, others(m), maxMessage(to-from), func(r int, msg []byte) error {
+	err := exchange(ctx, m, Hop{Phase: PhaseExponents}, out, others(m), maxMessage(to-from), func(r int, msg []byte) error {
 		return a.addMessage(r, msg, from, to)
 	})
 	if err != nil {
@@ -121,7 +121,7 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 		out = toAll(m, slices.Clone(a.exps[from:to]))
 	}
 	owners := slices.DeleteFunc(others(m), func(r int) bool { from, to := piece(r); return from == to })
-	return exchange(ctx, m, Hop{PhaseExponents, 1}, out, owners, len(a.exps)/m.Size()+1, func(r int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseExponents, N: 1}, out, owners, len(a.exps)/m.Size()+1, func(r int, msg []byte) error {
 		from, to := piece(r)
 		return a.setMaxima(msg, from, to)
 	})

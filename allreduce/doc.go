@@ -18,9 +18,10 @@
 //   - Ring passes partial sums to the next rank N-1 times, then finished pieces N-1 times. It
 //     has the fewest bytes in flight.
 //   - TwoShot sends each piece directly to its owner, which sends the finished piece to all.
-//   - FanOut sends everything to all in one hop, for tiny vectors and for two nodes.
+//   - FanOut sends everything to all in one hop, for tiny vectors.
 //
-// The algorithm never changes the bits.
+// A large vector is first cut into segments, of which Channels are added up at the same time.
+// Neither that nor the algorithm changes the bits.
 //
 // # Failure
 //

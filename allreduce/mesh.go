@@ -37,12 +37,21 @@ func (p Phase) String() string {
 
 // Hop names one exchange within a step.
 type Hop struct {
-	Phase Phase
-	N     uint16 // counts from 0 within the phase
+	Phase   Phase
+	N       uint16 // counts from 0 within the phase
+	Segment uint32 // of a large vector, from 0
 }
 
+// Channel returns the channel of the hop's messages, in [0, Channels).
+func (h Hop) Channel() int { return int(h.Segment % Channels) }
+
 // String returns the hop's name in logs and errors.
-func (h Hop) String() string { return fmt.Sprintf("%v hop %d", h.Phase, h.N) }
+func (h Hop) String() string {
+	if h.Segment > 0 {
+		return fmt.Sprintf("%v hop %d of segment %d", h.Phase, h.N, h.Segment)
+	}
+	return fmt.Sprintf("%v hop %d", h.Phase, h.N)
+}
 
 // ErrStalled says that no rank has made progress for too long.
 var ErrStalled = errors.New("no progress")
@@ -61,9 +70,11 @@ type Mesh interface {
 	// each rank in from; the other elements of in are nil. len(out) and len(in) are Size,
 	// and no message is empty. None that it receives has more than limit bytes: a rank that
 	// sends a longer one is suspected. Everything happens at once, so ranks that all call
-	// Exchange cannot deadlock. Afterwards the caller may change out and in. The error wraps
+	// Exchange cannot deadlock. Afterwards the caller may change out; in is valid until the next
+	// exchange of the hop's channel begins. The error wraps
 	// a PeerError for each suspected rank, and ctx's error if ctx ends first. If ctx's deadline
 	// has passed, or its cause is ErrStalled, those ranks are suspected for which it waited.
+	// Exchanges of different channels may run at the same time.
 	Exchange(ctx context.Context, hop Hop, out [][]byte, from []int, limit int) (in [][]byte, err error)
 }
 
@@ -72,7 +83,7 @@ type Algorithm uint8
 
 // The algorithms. The numbers are sent with rank 0's directive, so never change them.
 const (
-	Auto    Algorithm = 0 // TwoShot
+	Auto    Algorithm = 0 // by the size of the vector and the number of ranks
 	Ring    Algorithm = 1 // 2(N-1) hops to the next rank; least traffic at any moment
 	TwoShot Algorithm = 2 // directly to the owner and back: two hops
 	FanOut  Algorithm = 3 // everything to all: one hop

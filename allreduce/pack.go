@@ -16,7 +16,8 @@ var errShort = errors.New("ends in the middle of a block")
 
 // packPartial encodes piece r of this rank's partial sum.
 func (p Pieces) packPartial(sum []int32, r int) []byte {
-	return p.pack(nil, sum, p.agreed, r)
+	p.messages[r] = p.pack(p.messages[r][:0], sum, p.agreed, r)
+	return p.messages[r]
 }
 
 // pack appends the blocks of piece r whose exponent in exps is not 0. Each core packs some
@@ -76,14 +77,15 @@ func (p Pieces) addPartial(sum []int32, r int, msg []byte) error {
 // packFinal encodes piece r of the finished sum: the exponents of its present blocks, then
 // the blocks that are not all zero.
 func (p Pieces) packFinal(sum []int32, exps []byte, r int) []byte {
-	dst := make([]byte, 0, p.presentBlocks[r]+p.sizeHint(r))
+	dst := slices.Grow(p.messages[r][:0], p.presentBlocks[r]+p.sizeHint(r))
 	from, to := p.Range(r)
 	for b := from; b < to; b++ {
 		if p.agreed[b] != absent {
 			dst = append(dst, exps[b])
 		}
 	}
-	return p.pack(dst, sum, exps, r)
+	p.messages[r] = p.pack(dst, sum, exps, r)
+	return p.messages[r]
 }
 
 // setFinal sets piece r of sum and exps from a message of packFinal.

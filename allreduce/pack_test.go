@@ -84,7 +84,8 @@ func smallVector() (p Pieces, sum []int32, exps []byte) {
 
 func TestInvalidMessagesAreErrors(t *testing.T) {
 	p, sum, exps := smallVector()
-	partial, final := p.packPartial(sum, 0), p.packFinal(sum, exps, 0)
+	partial := slices.Clone(p.packPartial(sum, 0))
+	final := p.packFinal(sum, exps, 0)
 	for _, tt := range []struct {
 		name  string
 		parse func([]byte) error

@@ -1,14 +1,18 @@
 package allreduce
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // Pieces says how a vector is divided among the ranks. Each rank owns consecutive blocks,
 // and all own the same number of present blocks, or one more. Partition computes it from
 // the agreed exponents, so all ranks get the same result without a message.
 type Pieces struct {
-	agreed        []byte // the exponents from Agree, before Requantize changes them
-	bounds        []int  // piece r is blocks [bounds[r], bounds[r+1])
-	presentBlocks []int  // number of present blocks of piece r; 0: the piece is never sent
+	agreed        []byte   // the exponents from Agree, before Requantize changes them
+	bounds        []int    // piece r is blocks [bounds[r], bounds[r+1])
+	presentBlocks []int    // number of present blocks of piece r; 0: the piece is never sent
+	messages      [][]byte // the last message of piece r, whose memory the next one takes
 }
 
 // Partition divides a vector with the agreed exponents exps among the ranks. It copies
@@ -20,7 +24,7 @@ func Partition(exps []byte, ranks int) Pieces {
 			present = append(present, b)
 		}
 	}
-	p := Pieces{agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks)}
+	p := Pieces{agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks), messages: make([][]byte, ranks)}
 	p.bounds[ranks] = len(exps)
 	for r := range ranks {
 		first, next := r*len(present)/ranks, (r+1)*len(present)/ranks
@@ -33,6 +37,9 @@ func Partition(exps []byte, ranks int) Pieces {
 	}
 	return p
 }
+
+// presentBlocks returns how many blocks are not absent.
+func presentBlocks(exps []byte) int { return len(exps) - bytes.Count(exps, []byte{absent}) }
 
 // Range returns the blocks [from, to) that the rank owns.
 func (p Pieces) Range(rank int) (from, to int) { return p.bounds[rank], p.bounds[rank+1] }

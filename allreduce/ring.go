@@ -12,7 +12,7 @@ func ringReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
 		if p.presentBlocks[send] > 0 {
 			msg = p.packPartial(sum, send)
 		}
-		err := ringHop(ctx, m, Hop{PhaseReduce, uint16(h)}, msg, p.maxPartial(receive), func(_ int, msg []byte) error {
+		err := ringHop(ctx, m, Hop{Phase: PhaseReduce, N: uint16(h)}, msg, p.maxPartial(receive), func(_ int, msg []byte) error {
 			return p.addPartial(sum, receive, msg)
 		})
 		if err != nil {
@@ -32,8 +32,9 @@ func ringGather(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []byte)
 	for h := range m.Size() - 1 {
 		receive := ringRank(m, -1-h)
 		var next []byte
-		err := ringHop(ctx, m, Hop{PhaseGather, uint16(h)}, msg, p.maxFinal(receive), func(_ int, in []byte) error {
-			next = in
+		err := ringHop(ctx, m, Hop{Phase: PhaseGather, N: uint16(h)}, msg, p.maxFinal(receive), func(_ int, in []byte) error {
+			next = append(p.messages[receive][:0], in...)
+			p.messages[receive] = next
 			return p.setFinal(sum, exps, receive, in)
 		})
 		if err != nil {

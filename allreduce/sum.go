@@ -20,57 +20,50 @@ func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, e
 		q.Requantize(sum, exps, noise, 0)
 		return nil
 	}
-	p := Partition(exps, m.Size())
-	if alg == FanOut {
-		if err := fanOutReduce(ctx, m, p, sum); err != nil {
-			return err
-		}
-		q.Requantize(sum, exps, noise, 0)
-		return nil
+	if alg == Auto {
+		alg = choose(m.Size(), presentBlocks(exps)*Block)
 	}
-	if err := ReduceScatter(ctx, m, alg, p, sum); err != nil {
-		return err
-	}
-	from, to := p.Range(m.Rank())
-	q.Requantize(blocks(sum, from, to), exps[from:to], noise, from)
-	return AllGather(ctx, m, alg, p, sum, exps)
+	return eachSegment(ctx, m, exps, func(ctx context.Context, s segment) error {
+		return s.sum(ctx, alg, q, blocks(sum, s.from, s.to), exps[s.from:s.to], noise)
+	})
 }
 
-// ReduceScatter adds up the piece that each rank owns, in place. Afterwards this rank's own
-// piece of sum is complete, and the others must not be used. p is the Partition of the
-// agreed exponents for m.Size() ranks. FanOut has no such phase, so TwoShot is used
-// instead.
-func ReduceScatter(ctx context.Context, m Mesh, alg Algorithm, p Pieces, sum []int32) error {
-	if err := p.check(m, sum, p.agreed); err != nil {
+// sum is Sum for the values and exponents of a segment.
+func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise job.RandomKey) error {
+	owners, me := s.Size(), s.Rank()
+	if alg == FanOut { // each rank owns everything
+		owners, me = 1, 0
+	}
+	p := Partition(exps, owners)
+	p.messages = s.messages
+	if err := algorithms[alg].reduce(ctx, s, p, sum); err != nil {
 		return err
 	}
-	if alg == Ring {
-		return ringReduce(ctx, m, p, sum)
-	}
-	return twoShotReduce(ctx, m, p, sum)
+	from, to := p.Range(me)
+	q.Requantize(blocks(sum, from, to), exps[from:to], noise, s.from+from)
+	return algorithms[alg].gather(ctx, s, p, sum, exps)
 }
 
-// AllGather copies each rank's own piece of sum and exps to all ranks. exps may differ from
-// Agree's: rounding can raise an exponent, and sets it to 0 for a block of zeros. p is the
-// same as for ReduceScatter. FanOut has no such phase, so TwoShot is used instead.
-func AllGather(ctx context.Context, m Mesh, alg Algorithm, p Pieces, sum []int32, exps []byte) error {
-	if err := p.check(m, sum, exps); err != nil {
-		return err
-	}
-	if alg == Ring {
-		return ringGather(ctx, m, p, sum, exps)
-	}
-	return twoShotGather(ctx, m, p, sum, exps)
+// algorithms has the two phases of each algorithm.
+var algorithms = [...]struct {
+	// reduce adds up the piece that each rank owns, in place. The other pieces must not be used afterwards.
+	reduce func(ctx context.Context, m Mesh, p Pieces, sum []int32) error
+	// gather copies each rank's own piece of sum and exps to all ranks. exps may differ from Agree's: rounding
+	// can raise an exponent, and sets it to 0 for a block of zeros.
+	gather func(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []byte) error
+}{
+	Ring:    {ringReduce, ringGather},
+	TwoShot: {twoShotReduce, twoShotGather},
+	FanOut:  {fanOutReduce, func(context.Context, Mesh, Pieces, []int32, []byte) error { return nil }},
 }
 
-func (p Pieces) check(m Mesh, sum []int32, exps []byte) error {
-	if p.ranks() != m.Size() {
-		return fmt.Errorf("the vector is divided among %d ranks, but there are %d", p.ranks(), m.Size())
+// choose returns the fastest algorithm for a vector with so many present values. FanOut saves a hop, but sends and adds up
+// more. Ring was never clearly faster than TwoShot, and has more hops (BenchmarkSum of package wire; docs/large.md#the-sum).
+func choose(ranks, values int) Algorithm {
+	if values*(ranks-1) <= 1<<15 {
+		return FanOut
 	}
-	if Blocks(len(sum)) != len(p.agreed) || len(exps) != len(p.agreed) {
-		return lengthError("sum", len(sum), len(exps))
-	}
-	return nil
+	return TwoShot
 }
 
 // exchange makes one hop: it sends the messages in out, and calls handle with each message

@@ -166,56 +166,6 @@ func withExponents(n int, tops []byte, key job.RandomKey) []float32 {
 	return g
 }
 
-func TestReduceScatterAndAllGather(t *testing.T) {
-	const ranks, n = 4, 7*allreduce.Block + 3
-	exps := []byte{127, 0, 127, 127, 127, 0, 127, 127}
-	for _, alg := range algorithms {
-		errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
-			p := allreduce.Partition(exps, ranks)
-			sum, final := make([]int32, n), slices.Clone(exps)
-			for i := range sum {
-				if exps[i/allreduce.Block] != 0 {
-					sum[i] = int32(i * (m.Rank() + 1))
-				}
-			}
-			if err := allreduce.ReduceScatter(t.Context(), m, alg, p, sum); err != nil {
-				return err
-			}
-			from, to := p.Range(m.Rank())
-			for i, s := range sum[from*allreduce.Block : min(to*allreduce.Block, n)] {
-				at := from*allreduce.Block + i
-				if want := int32(at * 10); exps[at/allreduce.Block] != 0 && s != want {
-					return fmt.Errorf("value %d is %d after ReduceScatter, want %d", at, s, want)
-				}
-			}
-			for b := from; b < to; b++ { // all ranks must get the owner's changes
-				if b == 2 {
-					final[b] = 0
-				} else if exps[b] != 0 {
-					final[b]++
-				}
-			}
-			if err := allreduce.AllGather(t.Context(), m, alg, p, sum, final); err != nil {
-				return err
-			}
-			if want := []byte{128, 0, 0, 128, 128, 0, 128, 128}; !bytes.Equal(final, want) {
-				return fmt.Errorf("exponents %v, want %v", final, want)
-			}
-			for i, s := range sum {
-				if want := int32(i * 10); final[i/allreduce.Block] != 0 && s != want || m.Rank() != 1 && i/allreduce.Block == 2 && from > 2 && s != 0 {
-					return fmt.Errorf("value %d is %d after AllGather, want %d", i, s, want)
-				}
-			}
-			return nil
-		})
-		for r, err := range errs {
-			if err != nil {
-				t.Errorf("%v, rank %d: %v", alg, r, err)
-			}
-		}
-	}
-}
-
 func TestAgree(t *testing.T) {
 	for ranks := 1; ranks <= 12; ranks++ {
 		for _, nblocks := range []int{0, 1, 5, 40} {
@@ -424,17 +374,9 @@ func TestSumWithACorruptMessage(t *testing.T) {
 	}
 }
 
-func TestVectorsThatDoNotFitAreErrors(t *testing.T) {
-	m, q := ringtest.New(2).Mesh(0), quantizer(t, allreduce.Q8, 8)
-	for name, err := range map[string]error{
-		"sum":    allreduce.Sum(t.Context(), m, allreduce.Ring, q, make([]int32, 300), []byte{1}, requantizing),
-		"reduce": allreduce.ReduceScatter(t.Context(), m, allreduce.Ring, allreduce.Partition([]byte{1}, 2), make([]int32, 300)),
-		"ranks":  allreduce.ReduceScatter(t.Context(), m, allreduce.Ring, allreduce.Partition([]byte{1}, 3), make([]int32, 30)),
-		"gather": allreduce.AllGather(t.Context(), m, allreduce.Ring, allreduce.Partition([]byte{1}, 2), make([]int32, 30), []byte{1, 1}),
-	} {
-		if err == nil {
-			t.Errorf("%s: no error", name)
-		}
+func TestAVectorThatDoesNotFitIsAnError(t *testing.T) {
+	if allreduce.Sum(t.Context(), ringtest.New(2).Mesh(0), allreduce.Ring, quantizer(t, allreduce.Q8, 8), make([]int32, 300), []byte{1}, requantizing) == nil {
+		t.Error("300 values with one exponent are no error")
 	}
 }
 
@@ -486,4 +428,20 @@ func TestNames(t *testing.T) {
 			t.Errorf("got %v, want %s", got, want)
 		}
 	}
+}
+
+// A rank that is lost in one segment ends the sum on all channels.
+func TestAFailedSegmentEndsTheOthers(t *testing.T) {
+	g := ringtest.Gradients(2, ringtest.Segments(2, 3))
+	testtool.Bubble(t, func(t *testing.T) {
+		group := ringtest.New(2).LoseAt(0, allreduce.Hop{Phase: allreduce.PhaseReduce}).BreakAt(0, allreduce.Hop{Phase: allreduce.PhaseGather, Segment: 2})
+		for r, err := range ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
+			_, _, err := ringtest.Step(t.Context(), m, allreduce.TwoShot, quantizer(t, allreduce.Q8, 2), g, 3)
+			return err
+		}) {
+			if !errors.Is(err, ringtest.ErrBroken) {
+				t.Errorf("rank %d: %v; want a broken link", r, err)
+			}
+		}
+	})
 }

@@ -20,7 +20,7 @@ func twoShotReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
 	if !sending && len(from) == 0 {
 		return nil
 	}
-	return exchange(ctx, m, Hop{PhaseReduce, 0}, out, from, p.maxPartial(me), func(_ int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseReduce}, out, from, p.maxPartial(me), func(_ int, msg []byte) error {
 		return p.addPartial(sum, me, msg)
 	})
 }
@@ -40,22 +40,21 @@ func twoShotGather(ctx context.Context, m Mesh, p Pieces, sum []int32, exps []by
 			limit = max(limit, p.maxFinal(r))
 		}
 	}
-	if p.presentBlocks[me] == 0 && len(from) == 0 || m.Size() == 1 {
+	if p.presentBlocks[me] == 0 && len(from) == 0 {
 		return nil
 	}
-	return exchange(ctx, m, Hop{PhaseGather, 0}, out, from, limit, func(r int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseGather}, out, from, limit, func(r int, msg []byte) error {
 		return p.setFinal(sum, exps, r, msg)
 	})
 }
 
-// fanOutReduce sends all pieces to all ranks, and each adds up everything.
-func fanOutReduce(ctx context.Context, m Mesh, p Pieces, sum []int32) error {
-	whole := Partition(p.agreed, 1)
-	if m.Size() == 1 || whole.presentBlocks[0] == 0 {
+// fanOutReduce sends a vector of one piece to all ranks, and each adds up everything.
+func fanOutReduce(ctx context.Context, m Mesh, whole Pieces, sum []int32) error {
+	if whole.presentBlocks[0] == 0 {
 		return nil
 	}
 	out := toAll(m, whole.packPartial(sum, 0))
-	return exchange(ctx, m, Hop{PhaseReduce, 0}, out, others(m), whole.maxPartial(0), func(_ int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseReduce}, out, others(m), whole.maxPartial(0), func(_ int, msg []byte) error {
 		return whole.addPartial(sum, 0, msg)
 	})
 }

@@ -28,8 +28,9 @@ func Run(t *testing.T, join func(t *testing.T, ranks int) []allreduce.Mesh) {
 	t.Run("a message that is too long is refused", func(t *testing.T) { tooLong(t, join(t, 2)) })
 	t.Run("the context ends a wait", func(t *testing.T) { deadline(t, join(t, 2)) })
 	for _, ranks := range []int{1, 2, 3, 5} {
-		t.Run(fmt.Sprintf("sums of %d ranks", ranks), func(t *testing.T) { sums(t, join(t, ranks)) })
+		t.Run(fmt.Sprintf("sums of %d ranks", ranks), func(t *testing.T) { sums(t, join(t, ranks), 10*allreduce.Block+7) })
 	}
+	t.Run("sums of many segments", func(t *testing.T) { sums(t, join(t, 2), Segments(2, allreduce.Channels+1)) })
 }
 
 // messages sends messages of several lengths to the next rank.
@@ -114,13 +115,13 @@ func deadline(t *testing.T, meshes []allreduce.Mesh) {
 }
 
 // sums makes a step with each algorithm, and compares the bits with a single rank's result.
-func sums(t *testing.T, meshes []allreduce.Mesh) {
-	const lanes = 8
+func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
+	const lanes = 5
 	q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := Gradients(lanes, 10*allreduce.Block+7)
+	g := Gradients(lanes, values)
 	want, _, err := Step(t.Context(), New(1).Mesh(0), allreduce.TwoShot, q, g, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -152,6 +153,9 @@ func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m
 
 // Directive is what rank 0 announces in Step.
 const Directive = "after this step, roster 1.2"
+
+// Segments returns the length at which ranks cut a vector of Gradients into n segments.
+func Segments(ranks, n int) int { return ranks*n*allreduce.PieceBlocks*4/3*allreduce.Block + 1000 }
 
 // Gradients returns a gradient of n values for each lane. Every fourth block is zero in all
 // lanes, and the others are of many magnitudes.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"carillon/allreduce"
 	"carillon/job"
@@ -50,9 +51,9 @@ var _ allreduce.Mesh = (*rank)(nil)
 type rank struct {
 	group  *Group
 	number int
-	faults []fault
+	faults []fault       // group.mu guards it
 	broken chan struct{} // closed once its links are broken
-	sent   int           // bytes; only its own goroutine writes it
+	sent   atomic.Int64  // bytes
 }
 
 // New returns a group with the given number of ranks.
@@ -95,8 +96,8 @@ func (g *Group) Fired() int {
 	return g.fired
 }
 
-// Sent returns how many bytes the rank has sent. Call it when the rank is not running.
-func (g *Group) Sent(rank int) int { return g.ranks[rank].sent }
+// Sent returns how many bytes the rank has sent.
+func (g *Group) Sent(rank int) int { return int(g.ranks[rank].sent.Load()) }
 
 // Mesh returns the rank's Mesh.
 func (g *Group) Mesh(rank int) allreduce.Mesh { return g.ranks[rank] }
@@ -160,13 +161,15 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 
 // fire returns and removes the rank's fault at the hop, if there is one.
 func (r *rank) fire(hop allreduce.Hop) fault {
+	r.group.mu.Lock()
+	defer r.group.mu.Unlock()
 	i := slices.IndexFunc(r.faults, func(f fault) bool { return f.hop == hop })
 	if i < 0 {
 		return fault{}
 	}
 	f := r.faults[i]
 	r.faults = slices.Delete(r.faults, i, i+1)
-	r.group.count()
+	r.group.fired++
 	return f
 }
 
@@ -179,7 +182,7 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 		if corrupt != nil {
 			msg = corrupt(msg)
 		}
-		r.sent += len(msg)
+		r.sent.Add(int64(len(msg)))
 		select {
 		case r.group.mailbox(mailbox{hop, r.number, to}) <- msg:
 		case <-ctx.Done():
@@ -218,10 +221,4 @@ func (g *Group) mailbox(b mailbox) chan []byte {
 		g.mailboxes[b] = c
 	}
 	return c
-}
-
-func (g *Group) count() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.fired++
 }

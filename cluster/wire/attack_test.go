@@ -50,7 +50,7 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	for _, n := range []uint32{2, 1 << 31} {
 		frame := trailer{job: links[0].jobHash, roster: number(n), op: op{1, 0}, hop: hop0, pieces: 1}.appendTo(make([]byte, frameData))
 		for range each {
-			if err := attacker.Publish(frameSubject(testJob, "n1-a", "n3-e"), frame); err != nil {
+			if err := attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -128,11 +128,11 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	spoiled := append([]byte{}, forged...)
 	spoiled[0] ^= 1
 	for _, frame := range [][]byte{forged, forged, spoiled} {
-		attacker.Publish(frameSubject(testJob, "n1-a", "n3-e"), frame) // in its own name: n3 is not a member
-		attacker.Publish(frameSubject(testJob, "n1-a", "n2-b"), frame) // as n2: the server refuses it
+		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame) // in its own name: n3 is not a member
+		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame) // as n2: the server refuses it
 	}
 	attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n2-b"), []byte("x"))
-	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "*"), func(*nats.Msg) { t.Error("an attacker receives frames") }); err != nil {
+	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "0", "*"), func(*nats.Msg) { t.Error("an attacker receives frames") }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := attacker.Subscribe("_INBOX.>", func(*nats.Msg) { t.Error("an attacker receives answers") }); err != nil {

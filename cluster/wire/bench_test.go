@@ -1,12 +1,14 @@
 package wire
 
 import (
+	"bytes"
 	"fmt"
 	"syscall"
 	"testing"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/cluster/pki/pkitest"
 	"carillon/job"
 )
 
@@ -48,39 +50,51 @@ func BenchmarkExchange(b *testing.B) {
 	}
 }
 
-// One step's sum: agreement and two-shot sum, without quantization and update.
+// BenchmarkSum adds up the integers of eight lanes in q8, over TLS: the agreement and the sum, without quantization and update.
 func BenchmarkSum(b *testing.B) {
-	const params, lanes = 32_768, 8
-	for _, n := range []int{1, 2, 3} {
-		b.Run(fmt.Sprintf("nodes=%d/params=%d", n, params), func(b *testing.B) {
-			links, peers := group(b, n)
-			meshes := form(b, links, peers, 1, nil)
-			start := cpu()
-			b.ResetTimer()
-			noErrors(b, everyRank(n, func(r int) error {
-				q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
-				if err != nil {
-					return err
-				}
-				sum, exps := make([]int32, params), make([]byte, allreduce.Blocks(params))
-				for i := range b.N {
-					for k := range sum {
-						sum[k] = int32(k*7+i)%200 - 100
-					}
-					for k := range exps {
-						exps[k] = 120
-					}
-					meshes[r].Begin(uint64(i+1), 0)
-					if _, _, err := allreduce.Agree(b.Context(), meshes[r], exps, allreduce.Counters{}, nil); err != nil {
-						return err
-					}
-					if err := allreduce.Sum(b.Context(), meshes[r], allreduce.TwoShot, q, sum, exps, job.NewRandomKey(1, job.ForRequantize, uint64(i))); err != nil {
-						return err
-					}
-				}
-				return nil
-			}))
-			reportCPU(b, n, start)
-		})
+	for _, nodes := range []int{2, 3, 8} {
+		for _, values := range []int{1 << 12, 1 << 15, 1 << 18, 1 << 21, 25 << 20} {
+			for _, alg := range []allreduce.Algorithm{allreduce.Auto, allreduce.FanOut, allreduce.TwoShot, allreduce.Ring} {
+				b.Run(fmt.Sprintf("nodes=%d/values=%d/%v", nodes, values, alg), func(b *testing.B) { benchmarkSum(b, meshesOverTLS(b, nodes), values, alg) })
+			}
+		}
 	}
+}
+
+func meshesOverTLS(b testing.TB, nodes int) []*Mesh {
+	authority, links, peers := pkitest.New(b), make([]*Links, nodes), make([]Peer, nodes)
+	for r := range nodes {
+		links[r], peers[r] = openTLS(b, authority, job.NodeID(fmt.Sprintf("n%d-a", r)))
+	}
+	return form(b, links, peers, 1, nil)
+}
+
+func benchmarkSum(b *testing.B, meshes []*Mesh, values int, alg allreduce.Algorithm) {
+	q, err := allreduce.NewQuantizer(allreduce.Q8, 8)
+	if err != nil {
+		b.Fatal(err)
+	}
+	n, noise := len(meshes), job.NewRandomKey(1, job.ForRequantize)
+	own, top := make([]int32, values), uint32(127*8/n/2) // half of what a node's lanes can reach
+	for i := range own {
+		own[i] = int32(noise.Uint32(uint64(i))%(2*top+1) - top)
+	}
+	sums, exps := make([][]int32, n), make([][]byte, n)
+	var wall, used time.Duration
+	for step := uint64(1); b.Loop(); step++ {
+		for r := range n {
+			sums[r], exps[r] = append(sums[r][:0], own...), bytes.Repeat([]byte{120}, allreduce.Blocks(values))
+		}
+		began, before := time.Now(), cpu()
+		noErrors(b, everyRank(n, func(r int) error {
+			meshes[r].Begin(step, 0)
+			if _, _, err := allreduce.Agree(b.Context(), meshes[r], exps[r], allreduce.Counters{}, nil); err != nil {
+				return err
+			}
+			return allreduce.Sum(b.Context(), meshes[r], alg, q, sums[r], exps[r], noise)
+		}))
+		wall, used = wall+time.Since(began), used+cpu()-before
+	}
+	b.ReportMetric(float64(wall)/float64(b.N), "ns/op")
+	b.ReportMetric(float64(used)/float64(n)/float64(meshes[0].BytesSent()), "cpu-ns/B")
 }

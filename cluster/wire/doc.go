@@ -6,7 +6,8 @@
 // to that node's server. To find your way:
 //
 //   - messages.go is what nodes and coordinators tell each other;
-//   - links.go connects a node to other nodes, and mesh.go the members of one roster;
+//   - links.go connects a node to other nodes, and mesh.go the members of one roster, with a channel.go for each
+//     exchange that may run at the same time;
 //   - hub.go is a coordinator's server, and control.go connects a process to all of them;
 //   - auth.go decides who may connect, and what each client may send.
 //

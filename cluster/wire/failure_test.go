@@ -71,7 +71,7 @@ func TestAStoppedProcessBlocksNobody(t *testing.T) {
 
 	untilDeadline(t, "exchange", func(ctx context.Context) error {
 		m.Begin(1, 0)
-		m.out[1].window = 1 << 40 // so that the socket fills up; a normal window is too small
+		m.channels[0].out[1].window = 1 << 40 // so that the socket fills up; a normal window is too small
 		_, err := m.Exchange(ctx, hop0, [][]byte{nil, make([]byte, 64<<20)}, []int{1}, anySize)
 		if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
 			t.Errorf("err = %v; want one that names the child", err)
@@ -152,7 +152,7 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 	c.stop(t)
 	defer c.cmd.Process.Signal(syscall.SIGCONT)
 	m.Begin(1, 0)
-	m.out[1].window = 1 << 40
+	m.channels[0].out[1].window = 1 << 40
 	result := make(chan error, 1)
 	go func() {
 		_, err := m.Exchange(context.Background(), hop0, [][]byte{nil, make([]byte, 64<<20)}, nil, anySize)
@@ -228,7 +228,7 @@ func TestAPeerThatBreaksWhileFormingIsReported(t *testing.T) {
 	if _, err := links[0].Form(within(t, 30*time.Second), number(1), peers, nil); err != nil {
 		t.Fatal(err)
 	}
-	k := links[0].frameLinks[peers[1]]
+	k := links[0].frameLinks[route{peers[1], 0}]
 	links[1].Close()
 	testtool.Until(t, "the link has ended", func() bool { return !k.alive() })
 	told := make(chan error, 1)

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -37,7 +38,7 @@ func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer,
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
 	}
 	l.Expect(rosterOf(number, peers))
-	links, err := l.connectAll(ctx, rank, peers)
+	links, err := l.connectAll(ctx, rank, peers, 0)
 	if err != nil {
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
 	}
@@ -45,11 +46,7 @@ func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer,
 	if err := l.setMesh(m); err != nil {
 		return nil, fmt.Errorf("form roster %v: %w", number, err)
 	}
-	for r, conn := range links {
-		if conn != nil {
-			conn.setOnBroken(func(err error) { m.connectionLost(r, err) })
-		}
-	}
+	m.channels[0].use(links)
 	return m, nil
 }
 
@@ -90,7 +87,7 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for p, conn := range l.frameLinks {
-		if !staying[p] || !conn.alive() {
+		if !staying[p.Peer] || !conn.alive() {
 			delete(l.frameLinks, p)
 			l.flushAndClose(conn)
 		}
@@ -123,14 +120,20 @@ func (l *Links) flushAndClose(conn *link) {
 	})
 }
 
-// connectAll returns a link to each other peer, by rank. It connects to all at once.
-func (l *Links) connectAll(ctx context.Context, self int, peers []Peer) ([]*link, error) {
+// route names a connection for frames.
+type route struct {
+	Peer
+	channel int
+}
+
+// connectAll returns a channel's link to each other peer, by rank. It connects to all at once.
+func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel int) ([]*link, error) {
 	links, errs := make([]*link, len(peers)), make([]error, len(peers))
 	var wg sync.WaitGroup
 	for r, p := range peers {
 		if r != self {
 			wg.Go(func() {
-				if links[r], errs[r] = l.connectPeer(ctx, p); errs[r] != nil {
+				if links[r], errs[r] = l.connectPeer(ctx, route{p, channel}); errs[r] != nil {
 					errs[r] = &allreduce.PeerError{Rank: r, ID: p.ID, Err: errs[r]}
 				}
 			})
@@ -152,10 +155,10 @@ func (l *Links) answers(ctx context.Context, conn *link) bool {
 }
 
 // closeSilent closes a connection whose peer does not answer, and that for requests to it.
-func (l *Links) closeSilent(conn *link) {
+func (l *Links) closeSilent(to route, conn *link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.frameLinks, conn.peer)
+	delete(l.frameLinks, to)
 	l.flushAndClose(conn)
 	if requests := l.requestLinks[conn.peer]; requests != nil {
 		delete(l.requestLinks, conn.peer)
@@ -163,7 +166,7 @@ func (l *Links) closeSilent(conn *link) {
 	}
 }
 
-func (l *Links) connectPeer(ctx context.Context, p Peer) (*link, error) {
+func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 	l.mu.Lock()
 	conn := l.frameLinks[p]
 	l.mu.Unlock()
@@ -171,12 +174,13 @@ func (l *Links) connectPeer(ctx context.Context, p Peer) (*link, error) {
 		if l.answers(ctx, conn) {
 			return conn, nil
 		}
-		l.closeSilent(conn)
+		l.closeSilent(p, conn)
 	}
-	conn, err := dialLink(ctx, l.cfg, p)
+	conn, err := dialLink(ctx, l.cfg, p.Peer)
 	if err != nil {
 		return nil, err
 	}
+	conn.frames = frameSubject(l.cfg.Job, p.ID, strconv.Itoa(p.channel), l.cfg.Self)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {

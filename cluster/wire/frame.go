@@ -10,9 +10,7 @@ import (
 	"carillon/job"
 )
 
-// # Frame format, versions 2 and 3
-//
-// In version 1 only the trailer named the sender; now the subject does, too.
+// # Frame format
 //
 // A frame is up to 61,440 bytes of data, then a trailer of 64 bytes. All
 // integers are little-endian. The trailer is last so that data begins where the
@@ -28,10 +26,12 @@ import (
 //	36 uint16  source: the sender's rank
 //	38 uint16  hop within the phase
 //	40 uint64  sequence: counts the frames from source to this rank on this
-//	           roster, from 0; 0 in an acknowledgement
+//	           roster and channel, from 0; 0 in an acknowledgement
 //	48 uint8   phase (allreduce.Phase); 255 is an acknowledgement, whose data is
-//	           a uint64: the bytes taken from its receiver in this step and round
-//	49 5 bytes zero
+//	           a uint64: the bytes taken from its receiver in this step and round,
+//	           on this channel
+//	49 uint8   zero
+//	50 uint32  segment of the vector, which sets the channel
 //	54 uint16  version
 //	56 uint32  "CRLN"
 //	60 uint32  CRC-32C of everything before it
@@ -96,6 +96,7 @@ func (t trailer) appendTo(buf []byte) []byte {
 	le.PutUint16(b[38:], t.hop.N)
 	le.PutUint64(b[40:], t.sequence)
 	b[48] = byte(t.hop.Phase)
+	le.PutUint32(b[50:], t.hop.Segment)
 	le.PutUint16(b[versionOffset:], Version)
 	le.PutUint32(b[magicOffset:], frameMagic)
 	le.PutUint32(b[crcOffset:], crc32.Checksum(buf[:n+crcOffset], castagnoli))
@@ -126,7 +127,7 @@ func parseFrame(msg []byte) (frame, error) {
 		piece:    le.Uint32(b[28:]),
 		pieces:   le.Uint32(b[32:]),
 		source:   le.Uint16(b[36:]),
-		hop:      allreduce.Hop{Phase: allreduce.Phase(b[48]), N: le.Uint16(b[38:])},
+		hop:      allreduce.Hop{Phase: allreduce.Phase(b[48]), N: le.Uint16(b[38:]), Segment: le.Uint32(b[50:])},
 		sequence: le.Uint64(b[40:]),
 	}}
 	switch {

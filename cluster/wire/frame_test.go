@@ -75,8 +75,8 @@ func FuzzMessage(f *testing.F) {
 				return
 			}
 		}
-		if msg.pieces > 0 && !msg.missing && len(msg.join()) != (msg.pieces-1)*frameData+3 {
-			t.Errorf("a message of %d pieces has %d bytes", msg.pieces, len(msg.join()))
+		if msg.pieces > 0 && !msg.missing && len(msg.data) != (msg.pieces-1)*frameData+3 {
+			t.Errorf("a message of %d pieces has %d bytes", msg.pieces, len(msg.data))
 		}
 	})
 }

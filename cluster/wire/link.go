@@ -42,6 +42,7 @@ type link struct {
 	nc     *nats.Conn
 	dialer *abortableDialer
 	rtt    time.Duration // the handshake's round-trip time
+	frames string        // the subject of its frames, if it is for frames
 
 	mu       sync.Mutex // guards the fields below
 	err      error      // why it ended; nil: it is open

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"carillon/allreduce"
 	"carillon/cluster/pki"
 	"carillon/job"
 )
@@ -43,6 +44,7 @@ type Links struct {
 	auth    *authenticator
 	srv     *server.Server // nil with Hubs
 	nc      *nats.Conn     // to srv, in-process, or to the coordinator's server
+	readers []*nats.Conn   // for frames: nc, and with srv one more for each further channel
 	addr    string         // with Hubs: the address at that coordinator
 	hub     serverName     // with Hubs: that coordinator
 
@@ -56,10 +58,10 @@ type Links struct {
 	closed       bool
 	verbs        map[string]bool
 	requestLinks map[Peer]*link
-	frameLinks   map[Peer]*link // to the members of mesh
-	closing      map[*link]bool // links that flushAndClose has not closed yet
-	mesh         *Mesh          // the newest; nil before the first Form
-	upcoming     []*upcoming    // newer rosters than mesh's
+	frameLinks   map[route]*link // to the members of mesh
+	closing      map[*link]bool  // links that flushAndClose has not closed yet
+	mesh         *Mesh           // the newest; nil before the first Form
+	upcoming     []*upcoming     // newer rosters than mesh's
 }
 
 // Open starts the node's server, or connects to a coordinator's, and receives messages
@@ -71,7 +73,7 @@ func Open(cfg Config) (*Links, error) {
 	auth := &authenticator{refusals: newRefusals(cfg.Log), identity: cfg.Identity, roles: []pki.Role{pki.Node}, permissionsFor: cfg.permissionsFor}
 	l := &Links{
 		cfg: cfg, jobHash: job.HashName(string(cfg.Job)), auth: auth, handlers: handlers{log: cfg.Log, refusals: auth.refusals},
-		verbs: map[string]bool{}, requestLinks: map[Peer]*link{}, frameLinks: map[Peer]*link{}, closing: map[*link]bool{},
+		verbs: map[string]bool{}, requestLinks: map[Peer]*link{}, frameLinks: map[route]*link{}, closing: map[*link]bool{},
 	}
 	if err := l.listen(); err != nil {
 		return nil, err
@@ -80,10 +82,17 @@ func Open(cfg Config) (*Links, error) {
 	l.handlers.answer(l.nc, handshakeSubject(cfg.Job, cfg.Self, "*"), machineOf, func(m *nats.Msg) {
 		auth.respond(m, m.Subject[handshakePrefix:]+".", binary.LittleEndian.AppendUint16(nil, Version))
 	})
-	framePrefix := len(frameSubject(cfg.Job, cfg.Self, ""))
-	frames := l.handlers.subscribe(l.nc, frameSubject(cfg.Job, cfg.Self, "*"), func(m *nats.Msg) { l.receive(job.NodeID(m.Subject[framePrefix:]), m.Data) })
-	_ = frames.SetPendingLimits(-1, -1) // nats.go would drop frames; receive is quick, and members' windows limit them
+	for channel := range allreduce.Channels {
+		l.receiveFrames(l.readers[channel%len(l.readers)], strconv.Itoa(channel))
+	}
 	return l, nil
+}
+
+// receiveFrames receives the frames of a channel on a connection.
+func (l *Links) receiveFrames(nc *nats.Conn, channel string) {
+	prefix := len(frameSubject(l.cfg.Job, l.cfg.Self, channel, ""))
+	frames := l.handlers.subscribe(nc, frameSubject(l.cfg.Job, l.cfg.Self, channel, "*"), func(m *nats.Msg) { l.receive(job.NodeID(m.Subject[prefix:]), m.Data) })
+	_ = frames.SetPendingLimits(-1, -1) // nats.go would drop frames; receive is quick, and members' windows limit them
 }
 
 // listen starts the server, or connects to a coordinator, where others reach this node.
@@ -94,11 +103,15 @@ func (l *Links) listen() (err error) {
 	if l.srv, err = startServer(l.cfg.Listen, l.auth, l.cfg.Log, nil); err != nil {
 		return err
 	}
-	l.nc, err = nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors, nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
-	if err != nil {
-		stopServer(l.srv)
-		return fmt.Errorf("connect to this process's server: %w", err)
+	for range allreduce.Channels {
+		nc, err := nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors, nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
+		if err != nil {
+			stopServer(l.srv) // which ends the other connections
+			return fmt.Errorf("connect to this process's server: %w", err)
+		}
+		l.readers = append(l.readers, nc)
 	}
+	l.nc = l.readers[0]
 	return nil
 }
 
@@ -109,7 +122,7 @@ func (c Config) permissionsFor(client pki.Name, self string) *server.Permissions
 	if !canActAs(client, id) {
 		return nil
 	}
-	return permissions(self, []string{handshakeSubject("*", "*", id), frameSubject(c.Job, c.Self, id), requestSubject(c.Job, c.Self, "*", id)}, nil)
+	return permissions(self, []string{handshakeSubject("*", "*", id), frameSubject(c.Job, c.Self, "*", id), requestSubject(c.Job, c.Self, "*", id)}, nil)
 }
 
 // dialOptions returns how to connect to another node: to its own server, whose
@@ -200,7 +213,9 @@ func (l *Links) Close() {
 	for _, conn := range all {
 		conn.close()
 	}
-	l.nc.Close()
+	for _, nc := range l.readers {
+		nc.Close()
+	}
 	l.handlers.stop()
 	l.closers.Wait()
 	if l.srv != nil {

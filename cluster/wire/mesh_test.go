@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/allreduce/ringtest"
 	"carillon/internal/testtool"
 	"carillon/job"
 )
@@ -176,8 +177,8 @@ func TestOldFramesAreDropped(t *testing.T) {
 			if got := links[1].dropped.Load() == before; got != tt.kept {
 				t.Errorf("kept: %t, want %t", got, tt.kept)
 			}
-			if m.reason() != nil {
-				t.Errorf("the mesh ended: %v", m.reason())
+			if m.channels[0].reason() != nil {
+				t.Errorf("the mesh ended: %v", m.channels[0].reason())
 			}
 		})
 	}
@@ -207,7 +208,11 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 				_, err := m.Exchange(within(t, 200*time.Millisecond), hop0, make([][]byte, 2), []int{0}, anySize)
 				result <- err
 			}()
-			testtool.Until(t, "the exchange waits", func() bool { m.mu.Lock(); defer m.mu.Unlock(); return m.pending != nil })
+			testtool.Until(t, "the exchange waits", func() bool {
+				m.channels[0].mu.Lock()
+				defer m.channels[0].mu.Unlock()
+				return m.channels[0].pending != nil
+			})
 			links[1].receive("n0", tt.make())
 			err := <-result
 			if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n0"}) || !bytes.Contains([]byte(err.Error()), []byte(tt.want)) {
@@ -286,20 +291,24 @@ func TestCloseIsSticky(t *testing.T) {
 			_, err := meshes[1].Exchange(t.Context(), hop0, make([][]byte, 2), []int{0}, anySize)
 			result <- err
 		}()
-		testtool.Until(t, "the exchange waits", func() bool { meshes[1].mu.Lock(); defer meshes[1].mu.Unlock(); return meshes[1].pending != nil })
+		testtool.Until(t, "the exchange waits", func() bool {
+			meshes[1].channels[0].mu.Lock()
+			defer meshes[1].channels[0].mu.Unlock()
+			return meshes[1].channels[0].pending != nil
+		})
 		meshes[1].Close()
 		if err := <-result; !errors.Is(err, ErrClosed) {
 			t.Errorf("err = %v, want closed", err)
 		}
 	})
 	t.Run("the next roster is fresh, on the same connections", func(t *testing.T) {
-		before := links[0].frameLinks[peers[1]]
+		before := links[0].frameLinks[route{peers[1], 0}]
 		next := form(t, links, peers, 2, nil)
 		noErrors(t, everyRank(2, func(r int) error {
 			_, err := next[r].Exchange(within(t, 30*time.Second), hop0, toOthers(2, r, []byte{}), nil, anySize)
 			return err
 		}))
-		if links[0].frameLinks[peers[1]] != before {
+		if links[0].frameLinks[route{peers[1], 0}] != before {
 			t.Error("there is a new connection")
 		}
 	})
@@ -335,5 +344,26 @@ func TestFormRefuses(t *testing.T) {
 	}
 	if _, err := links[0].Form(within(t, 2*time.Second), number(4), peers, nil); err != nil {
 		t.Errorf("the number is refused after failures: %v", err)
+	}
+}
+
+// A large sum opens a connection for each channel, and a small one only the first.
+func TestALargeSumTakesAllChannels(t *testing.T) {
+	t.Parallel()
+	meshes := meshesOverTLS(t, 2)
+	for step, tt := range []struct{ params, connections int }{{40_000, 1}, {ringtest.Segments(2, allreduce.Channels), allreduce.Channels}} {
+		sums := make([][]int32, 2)
+		noErrors(t, everyRank(2, func(r int) (err error) {
+			meshes[r].Begin(uint64(step+1), 0)
+			sums[r], _, err = sumLanes(within(t, time.Minute), meshes[r], allreduce.Auto, tt.params, 2)
+			return err
+		}))
+		if got := len(meshes[0].links.frameLinks); got != tt.connections || !slices.Equal(sums[0], sums[1]) {
+			t.Errorf("%d parameters: %d connections, want %d; equal sums: %t", tt.params, got, tt.connections, slices.Equal(sums[0], sums[1]))
+		}
+	}
+	meshes[0].links.frameLinks[route{meshes[0].peers[1], allreduce.Channels - 1}].dialer.disconnect()
+	if _, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1}, anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
+		t.Errorf("after the last channel broke: %v; want an error that names n1-a", err)
 	}
 }

@@ -36,7 +36,7 @@ func (l *Links) handleDamaged(f frame, err error) {
 	l.dropped.Add(1)
 	l.auth.refusals.add("damaged frames", f.from)
 	if m := l.mesh; m != nil && m.number == f.roster && m.sourceMatches(f) {
-		m.failRank(int(f.source), err)
+		m.end(&allreduce.PeerError{Rank: int(f.source), ID: f.from, Err: err})
 	}
 }
 
@@ -50,7 +50,7 @@ func (l *Links) deliver(f frame) {
 		l.keepEarly(f)
 	case !l.mesh.sourceMatches(f):
 		l.refuse(f)
-	case !l.mesh.accept(f):
+	case !l.mesh.channels[f.hop.Channel()].accept(f):
 		l.dropped.Add(1)
 	}
 }
@@ -63,52 +63,39 @@ type pendingExchange struct {
 	missing int       // number of incomplete messages
 }
 
-// message collects the pieces of one message.
+// message collects the pieces of one message. They come in order.
 type message struct {
-	missing bool     // expected, but not complete
-	data    [][]byte // by piece; nil: missing
-	pieces  int      // number of pieces; 0: not known yet
+	missing bool   // expected, but not complete
+	data    []byte // the pieces so far
+	pieces  int    // number of pieces; 0: not known yet
 	got     int
-	size    int // received bytes
 }
 
-// add adds a piece of a message of at most limit bytes. A repeated piece changes nothing.
+// add adds a piece of a message of at most limit bytes.
 func (msg *message) add(f frame, limit int) error {
-	if int(f.pieces) > pieceCount(limit) || msg.size+len(f.data) > limit {
-		return fmt.Errorf("it sends a message of %d pieces, but at most %d bytes are due", f.pieces, limit)
-	}
 	if msg.pieces == 0 {
 		msg.pieces = int(f.pieces)
 	}
-	if int(f.pieces) != msg.pieces {
+	switch {
+	case int(f.pieces) > pieceCount(limit) || len(msg.data)+len(f.data) > limit:
+		return fmt.Errorf("it sends a message of %d pieces, but at most %d bytes are due", f.pieces, limit)
+	case int(f.pieces) != msg.pieces:
 		return fmt.Errorf("a message of %d pieces has a piece that says %d", msg.pieces, f.pieces)
-	}
-	if f.piece+1 < f.pieces && len(f.data) != frameData {
+	case int(f.piece) != msg.got:
+		return fmt.Errorf("got piece %d of %d, want piece %d", f.piece, f.pieces, msg.got)
+	case f.piece+1 < f.pieces && len(f.data) != frameData:
 		return fmt.Errorf("piece %d of %d has %d bytes, want %d", f.piece, f.pieces, len(f.data), frameData)
 	}
-	for int(f.piece) >= len(msg.data) {
-		msg.data = append(msg.data, nil)
-	}
-	if msg.data[f.piece] == nil {
-		msg.data[f.piece] = f.data
-		msg.got++
-		msg.size += len(f.data)
-	}
+	msg.data = append(msg.data, f.data...)
+	msg.got++
 	msg.missing = msg.got < msg.pieces
 	return nil
-}
-
-// join returns the complete message. It does not copy a single piece.
-func (msg *message) join() []byte {
-	if len(msg.data) == 1 {
-		return msg.data[0]
-	}
-	return slices.Concat(msg.data...)
 }
 
 // receiveState tracks the frames received from one rank.
 type receiveState struct {
 	sequence uint64  // the next frame's sequence number
+	last     []byte  // the last message, whose memory the next one takes
 	queue    []frame // frames of later exchanges, in order
 	queued   int     // memory for queue, in bytes
 	consumed uint64  // bytes that exchanges of this op have taken
@@ -148,84 +135,84 @@ func (s *receiveState) nextAck() []byte {
 }
 
 // expectFrom makes the exchange wait for a message from rank r, and adds the frames that
-// have come already. m.mu is held.
-func (m *Mesh) expectFrom(r int) {
-	msg := &m.pending.ranks[r]
+// have come already. c.mu is held.
+func (c *channel) expectFrom(r int) {
+	msg := &c.pending.ranks[r]
 	if msg.missing {
 		return
 	}
-	msg.missing = true
-	m.pending.missing++
-	if len(m.in[r].queue) > 0 {
-		m.in[r].remove(m.isExpected, func(f frame) { m.addFrame(f) })
+	msg.missing, msg.data = true, c.in[r].last[:0]
+	c.pending.missing++
+	if len(c.in[r].queue) > 0 {
+		c.in[r].remove(c.isExpected, func(f frame) { c.addFrame(f) })
 	}
 }
 
-// isExpected says whether the current exchange waits for f. m.mu is held.
-func (m *Mesh) isExpected(f frame) bool {
-	return m.pending != nil && f.op == m.op && f.hop == m.pending.hop && m.pending.ranks[f.source].missing
+// isExpected says whether the current exchange waits for f. c.mu is held.
+func (c *channel) isExpected(f frame) bool {
+	return c.pending != nil && f.op == c.op && f.hop == c.pending.hop && c.pending.ranks[f.source].missing
 }
 
 // accept handles a frame of this roster, and returns false if it is of no use. It keeps
 // f.data.
-func (m *Mesh) accept(f frame) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (c *channel) accept(f frame) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	r := int(f.source)
-	if m.failed != nil || r >= len(m.peers) || r == m.rank {
+	if c.failed != nil || r >= len(c.peers) || r == c.rank {
 		return false
 	}
 	if f.hop.Phase == phaseAck {
-		return m.handleAck(r, f)
+		return c.handleAck(r, f)
 	}
-	s := &m.in[r]
+	s := &c.in[r]
 	if f.sequence != s.sequence {
-		m.failRankLocked(r, fmt.Errorf("got frame %d, want %d: frames were lost", f.sequence, s.sequence))
+		c.failRank(r, fmt.Errorf("got frame %d, want %d: frames were lost", f.sequence, s.sequence))
 		return false
 	}
 	s.sequence++
 	switch {
-	case f.op.less(m.op):
+	case f.op.less(c.op):
 		return false
-	case m.isExpected(f):
-		m.addFrame(f)
+	case c.isExpected(f):
+		c.addFrame(f)
 	default:
 		s.queue = append(s.queue, f)
 		if s.queued += f.memory(); s.queued > maxQueued {
-			m.failRankLocked(r, fmt.Errorf("it has sent %d bytes ahead of time, more than its window allows", s.queued))
+			c.failRank(r, fmt.Errorf("it has sent %d bytes ahead of time, more than its window allows", s.queued))
 		}
 	}
 	return true
 }
 
 // addFrame adds a frame to the current exchange, and wakes it if there is something to
-// do. m.mu is held.
-func (m *Mesh) addFrame(f frame) {
+// do. c.mu is held.
+func (c *channel) addFrame(f frame) {
 	r := int(f.source)
-	msg, s := &m.pending.ranks[r], &m.in[r]
-	if err := msg.add(f, m.pending.limit); err != nil {
-		m.failRankLocked(r, err)
+	msg, s := &c.pending.ranks[r], &c.in[r]
+	if err := msg.add(f, c.pending.limit); err != nil {
+		c.failRank(r, err)
 		return
 	}
 	s.consumed += uint64(len(f.data))
 	if !msg.missing {
-		m.pending.missing--
+		c.pending.missing--
 	}
-	if m.pending.missing == 0 || s.consumed-s.acked >= ackEvery {
-		m.wakeExchange()
+	if c.pending.missing == 0 || s.consumed-s.acked >= ackEvery {
+		c.wakeExchange()
 	}
 }
 
-// handleAck handles an acknowledgement from rank r. m.mu is held.
-func (m *Mesh) handleAck(r int, f frame) bool {
-	if f.op != m.op {
+// handleAck handles an acknowledgement from rank r. c.mu is held.
+func (c *channel) handleAck(r int, f frame) bool {
+	if f.op != c.op {
 		return false
 	}
-	err := m.out[r].handleAck(binary.LittleEndian.Uint64(f.data), m.peers[r].link.rtt)
+	err := c.out[r].handleAck(binary.LittleEndian.Uint64(f.data))
 	if err != nil {
-		m.failRankLocked(r, err)
+		c.failRank(r, err)
 		return false
 	}
-	m.wakeExchange()
+	c.wakeExchange()
 	return true
 }

@@ -44,7 +44,7 @@ func (l *Links) connectToHub(hubs []string) error {
 			nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
 			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))...)
 		if err == nil {
-			l.nc, l.addr = nc, relayScheme+strings.TrimPrefix(url, "nats://")
+			l.nc, l.readers, l.addr = nc, []*nats.Conn{nc}, relayScheme+strings.TrimPrefix(url, "nats://")
 			return nil
 		}
 		errs[i] = fmt.Errorf("connect to the coordinator at %s: %w", url, dialError(err))
@@ -74,8 +74,8 @@ func (l *Links) hubLost(from string, cause error) {
 // names both nodes, so that no node can answer for another.
 func relayPermissions(id job.NodeID) *server.Permissions {
 	return permissions(string(id),
-		[]string{handshakeSubject("*", "*", id), frameSubject("*", "*", id), requestSubject("*", "*", "*", id), peerInboxPrefix("*", id) + ".>"},
-		[]string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*"), requestSubject("*", id, "*", "*")})
+		[]string{handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id), peerInboxPrefix("*", id) + ".>"},
+		[]string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*", "*"), requestSubject("*", id, "*", "*")})
 }
 
 // peerInboxPrefix begins the subjects on which node id receives from's answers.

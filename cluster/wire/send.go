@@ -32,11 +32,12 @@ func window(bytesPerSecond float64, rtt time.Duration) uint64 {
 
 // sendState tracks what this node has sent to one rank.
 type sendState struct {
-	sequence uint64    // the next frame's sequence number
-	window   uint64    // bytes
-	sent     uint64    // bytes of data sent in this op
-	acked    uint64    // sent bytes that the receiver has acknowledged
-	since    time.Time // when this op's first byte was sent
+	sequence uint64        // the next frame's sequence number
+	rtt      time.Duration // of the first handshake
+	window   uint64        // bytes
+	sent     uint64        // bytes of data sent in this op
+	acked    uint64        // sent bytes that the receiver has acknowledged
+	since    time.Time     // when this op's first byte was sent
 }
 
 // reset starts to count from 0. The receiver does the same at the same step, and
@@ -58,36 +59,36 @@ func (s *sendState) reserve(n int) bool {
 // handleAck records that the receiver has taken total bytes of this op, and adapts the
 // window to its speed. A receiver that is limited by the window takes one window per
 // round trip, so a window that is too small grows fourfold.
-func (s *sendState) handleAck(total uint64, rtt time.Duration) error {
+func (s *sendState) handleAck(total uint64) error {
 	if total > s.sent {
 		return errors.New("it has acknowledged bytes that were never sent")
 	}
 	s.acked = max(s.acked, total)
 	if elapsed := time.Since(s.since).Seconds(); elapsed > 0 {
-		s.window = window(float64(s.acked)/elapsed, rtt)
+		s.window = window(float64(s.acked)/elapsed, s.rtt)
 	}
 	return nil
 }
 
 // push sends what the windows allow, one piece to each rank in turn, and returns whether
 // all is sent.
-func (m *Mesh) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (all bool, err error) {
+func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (all bool, err error) {
 	for progress := true; progress; {
 		progress, all = false, true
 		for i := 1; i < len(out); i++ {
-			r := (m.rank + i) % len(out) // ranks start with different receivers
-			if out[r] == nil || m.cursor[r] == pieceCount(len(out[r])) {
+			r := (c.rank + i) % len(out) // ranks start with different receivers
+			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {
 				continue
 			}
-			t, ok := m.reserve(r, hop, out[r])
+			t, ok := c.reserve(r, hop, out[r])
 			if !ok {
 				all = false
 				continue
 			}
-			if err := m.send(ctx, r, t, pieceAt(out[r], m.cursor[r])); err != nil {
+			if err := c.send(ctx, r, t, pieceAt(out[r], c.cursor[r])); err != nil {
 				return false, err
 			}
-			m.cursor[r]++
+			c.cursor[r]++
 			progress = true
 		}
 	}
@@ -96,64 +97,63 @@ func (m *Mesh) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (all b
 
 // reserve takes room in rank r's window for the next piece of message, and returns its
 // trailer.
-func (m *Mesh) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := &m.out[r]
-	if !s.reserve(len(pieceAt(message, m.cursor[r]))) {
+func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := &c.out[r]
+	if !s.reserve(len(pieceAt(message, c.cursor[r]))) {
 		return trailer{}, false
 	}
-	t := m.trailer(hop)
-	t.piece, t.pieces, t.sequence = uint32(m.cursor[r]), uint32(pieceCount(len(message))), s.sequence
+	t := c.trailer(hop)
+	t.piece, t.pieces, t.sequence = uint32(c.cursor[r]), uint32(pieceCount(len(message))), s.sequence
 	s.sequence++
 	return t, true
 }
 
-// trailer returns the trailer of a message of one piece. m.mu is held.
-func (m *Mesh) trailer(hop allreduce.Hop) trailer {
-	return trailer{job: m.links.jobHash, roster: m.number, op: m.op, hop: hop, pieces: 1, source: uint16(m.rank)}
+// trailer returns the trailer of a message of one piece. c.mu is held.
+func (c *channel) trailer(hop allreduce.Hop) trailer {
+	return trailer{job: c.links.jobHash, roster: c.number, op: c.op, hop: hop, pieces: 1, source: uint16(c.rank)}
 }
 
 // send writes a frame to rank r's connection. If the write blocks, it ends with ctx or
 // with the mesh (see unblock).
-func (m *Mesh) send(ctx context.Context, r int, t trailer, data []byte) error {
-	p := &m.peers[r]
-	m.buf = t.appendTo(append(m.buf[:0], data...))
-	m.sending.Store(p.link)
-	defer m.sending.Store(nil)
-	if m.ended.Load() {
-		return m.reason()
+func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error {
+	c.buf = t.appendTo(append(c.buf[:0], data...))
+	c.sending.Store(c.conns[r])
+	defer c.sending.Store(nil)
+	if c.ended.Load() {
+		return c.reason()
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if err := p.link.nc.Publish(p.subject, m.buf); err != nil {
-		return &allreduce.PeerError{Rank: r, ID: p.id, Err: withCause(ctx, fmt.Errorf("send: %w", err))}
+	if err := c.conns[r].nc.Publish(c.conns[r].frames, c.buf); err != nil {
+		return &allreduce.PeerError{Rank: r, ID: c.ID(r), Err: withCause(ctx, fmt.Errorf("send: %w", err))}
 	}
-	m.bytes.Add(uint64(len(m.buf)))
+	c.bytes.Add(uint64(len(c.buf)))
 	return nil
 }
 
 // unblock aborts the connection that send is writing to. The connection is lost, because
 // a part of the frame may have been written. If the peer was only slow, the next roster
 // connects again.
-func (m *Mesh) unblock() {
-	if conn := m.sending.Load(); conn != nil {
+func (c *channel) unblock() {
+	if conn := c.sending.Load(); conn != nil {
 		conn.abort(errors.New("aborted during a write"))
 	}
 }
 
 // sendAcks sends the acknowledgements that are due.
-func (m *Mesh) sendAcks(ctx context.Context) error {
-	for r := range m.peers {
-		m.mu.Lock()
-		data := m.in[r].nextAck()
-		t := m.trailer(allreduce.Hop{Phase: phaseAck})
-		m.mu.Unlock()
+func (c *channel) sendAcks(ctx context.Context) error {
+	for r := range c.peers {
+		c.mu.Lock()
+		data := c.in[r].nextAck()
+		t := c.trailer(allreduce.Hop{Phase: phaseAck, Segment: uint32(c.index)})
+		c.mu.Unlock()
 		if data == nil {
 			continue
 		}
-		if err := m.send(ctx, r, t, data); err != nil {
+		if err := c.send(ctx, r, t, data); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // send only in its own name.
 //
 //	carillon.<job>.<node>.greet.<from>      version handshake
-//	carillon.<job>.<node>.frame.<from>      frames of a peer
+//	carillon.<job>.<node>.frame.<channel>.<from> frames of a peer
 //	carillon.<job>.<node>.ask.<verb>.<from> requests between nodes
 //	carillon.control.beat.<node>            heartbeats, to a coordinator
 //	carillon.control.ask.<verb>             requests of users, to a coordinator
@@ -32,8 +32,8 @@ func handshakeSubject(j job.ID, n, from job.NodeID) string {
 	return nodeSubject(j, n, "greet."+string(from))
 }
 
-func frameSubject(j job.ID, n, from job.NodeID) string {
-	return nodeSubject(j, n, "frame."+string(from))
+func frameSubject(j job.ID, n job.NodeID, channel string, from job.NodeID) string {
+	return nodeSubject(j, n, "frame."+channel+"."+string(from))
 }
 
 func requestSubject(j job.ID, n job.NodeID, verb string, from job.NodeID) string {

@@ -1,0 +1,250 @@
+package wire
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"carillon/allreduce"
+)
+
+// channel makes one exchange of a Mesh at a time, on a connection of its own to each member.
+type channel struct {
+	*Mesh
+	index int
+
+	exchanging sync.Mutex // held during exchange
+	conns      []*link    // by rank, nil for this node; nil before connect
+	buf        []byte     // the frame that exchange is sending
+	cursor     []int      // pieces that exchange has sent to each rank
+	wake       chan struct{}
+
+	sending atomic.Pointer[link] // the link that send is writing to
+	ended   atomic.Bool          // set with failed
+
+	mu      sync.Mutex // guards the fields below
+	op      op
+	failed  error // why the channel ended
+	out     []sendState
+	in      []receiveState
+	pending *pendingExchange // nil between exchanges
+}
+
+func newChannel(m *Mesh, index int, first []*link) *channel {
+	n := m.Size()
+	c := &channel{Mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1)}
+	for r, conn := range first {
+		if conn != nil {
+			c.out[r] = sendState{window: minWindow, rtt: conn.rtt}
+		}
+	}
+	return c
+}
+
+// connect opens the channel's connections before its first exchange. So a job with small sums has only those of channel 0.
+func (c *channel) connect(ctx context.Context) error {
+	if c.conns != nil || c.ended.Load() {
+		return nil
+	}
+	conns, err := c.links.connectAll(ctx, c.rank, c.peers, c.index)
+	if err == nil {
+		c.use(conns)
+	} else if ctx.Err() != nil { // no member is to blame
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// use sets the channel's connections.
+func (c *channel) use(conns []*link) {
+	c.conns = conns
+	for r, conn := range conns {
+		if conn != nil {
+			conn.setOnBroken(func(err error) { c.connectionLost(r, err) })
+		}
+	}
+}
+
+// begin is Mesh.Begin for this channel.
+func (c *channel) begin(next op) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if next == c.op {
+		return
+	}
+	if next.less(c.op) {
+		c.fail(fmt.Errorf("begin step %d round %d after step %d round %d: steps must rise within a roster", next.step, next.round, c.op.step, c.op.round))
+		return
+	}
+	c.op = next
+	for r := range c.peers {
+		c.out[r].reset()
+		c.links.dropped.Add(c.in[r].reset(next))
+	}
+}
+
+// free waits for a running exchange of a channel that has ended, and frees the queued frames.
+func (c *channel) free() {
+	c.exchanging.Lock()
+	defer c.exchanging.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.in = make([]receiveState, len(c.peers))
+}
+
+// exchange is Mesh.Exchange for a hop of this channel.
+func (c *channel) exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, from []int, limit int) ([][]byte, error) {
+	c.exchanging.Lock()
+	defer c.exchanging.Unlock()
+	if err := c.connect(ctx); err != nil {
+		return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+	}
+	if err := c.start(hop, out, from, limit); err != nil {
+		return nil, fmt.Errorf("%v: %w", hop, err)
+	}
+	defer context.AfterFunc(ctx, c.unblock)()
+	for {
+		sent, err := c.push(ctx, hop, out)
+		if err == nil {
+			err = c.sendAcks(ctx)
+		}
+		got := false
+		if err == nil {
+			got, err = c.arrived()
+		}
+		if err == nil && sent && got {
+			return c.finish(out, from), nil
+		}
+		if err == nil {
+			err = c.wait(ctx)
+		}
+		if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+			err = c.timeoutError(ctx, out)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+		}
+	}
+}
+
+// wait waits until there may be something to do, or ctx ends.
+func (c *channel) wait(ctx context.Context) error {
+	select {
+	case <-c.wake:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// start makes hop the current exchange, and adds the frames that came early.
+func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failed != nil {
+		return c.failed
+	}
+	if len(out) != len(c.peers) {
+		return fmt.Errorf("there are messages for %d ranks, want %d", len(out), len(c.peers))
+	}
+	if i := slices.IndexFunc(from, func(r int) bool { return r < 0 || r >= len(c.peers) }); i >= 0 {
+		return fmt.Errorf("cannot receive from rank %d of %d", from[i], len(c.peers))
+	}
+	clear(c.cursor)
+	c.pending = &pendingExchange{hop: hop, limit: limit, ranks: make([]message, len(c.peers))}
+	for _, r := range from {
+		if r != c.rank {
+			c.expectFrom(r)
+		}
+	}
+	return c.failed
+}
+
+// timeoutError names the ranks for which the exchange was still waiting.
+func (c *channel) timeoutError(ctx context.Context, out [][]byte) error {
+	cause := context.Cause(ctx)
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(cause, allreduce.ErrStalled) {
+		return cause
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var errs []error
+	for r, p := range c.peers {
+		switch {
+		case c.pending.ranks[r].missing:
+			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("its message did not arrive: %w", cause)})
+		case r != c.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r])):
+			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("it did not read our message: %w", cause)})
+		}
+	}
+	if len(errs) == 0 {
+		return cause
+	}
+	return joinErrors(errs)
+}
+
+// failExchange ends the channel after a failed exchange, and returns the reason, which may
+// be an earlier error.
+func (c *channel) failExchange(err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending = nil
+	c.fail(err)
+	return c.failed
+}
+
+// arrived says whether all messages of the exchange are complete; the error says that
+// they never will be.
+func (c *channel) arrived() (bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.pending.missing == 0, c.failed
+}
+
+// finish ends the exchange and returns its messages.
+func (c *channel) finish(out [][]byte, from []int) [][]byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	in := make([][]byte, len(c.peers))
+	for _, r := range from {
+		if in[r] = c.pending.ranks[r].data; r == c.rank {
+			in[r] = append([]byte{}, out[r]...)
+		}
+		c.in[r].last = in[r]
+	}
+	c.pending = nil
+	return in
+}
+
+// failRank ends the channel with an error that names rank r. c.mu is held.
+func (c *channel) failRank(r int, err error) {
+	c.fail(&allreduce.PeerError{Rank: r, ID: c.peers[r].ID, Err: err})
+}
+
+// fail ends the channel, if it has not ended. c.mu is held.
+func (c *channel) fail(err error) {
+	if c.failed != nil {
+		return
+	}
+	c.failed = err
+	c.ended.Store(true)
+	c.unblock()
+	c.wakeExchange()
+}
+
+func (c *channel) reason() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
+}
+
+// wakeExchange makes exchange look for something to do.
+func (c *channel) wakeExchange() {
+	select {
+	case c.wake <- struct{}{}:
+	default: // it was woken already
+	}
+}
