@@ -47,7 +47,10 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 			return nil, report, set.wrap(err)
 		}
 		report.Sources = append(report.Sources, source)
-		all = append(all, examples...)
+		if all != nil { // one data set needs no copy
+			examples = append(all, examples...)
+		}
+		all = examples
 	}
 	return all, report, nil
 }

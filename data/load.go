@@ -87,7 +87,10 @@ func (c *Corpus) describeSplit(by string, byDate bool) {
 	if by != "" {
 		c.report.HeldOutHow = fmt.Sprintf("whole groups by %q", by)
 	}
-	if heldOut := slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !x.HeldOut }); byDate && len(heldOut) > 0 {
+	if !byDate {
+		return
+	}
+	if heldOut := slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !x.HeldOut }); len(heldOut) > 0 {
 		first := slices.MinFunc(heldOut, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
 		c.report.HeldOutHow = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
 	}

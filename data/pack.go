@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"carillon/internal/spill"
 	"carillon/shard"
 )
 
@@ -13,26 +14,45 @@ import (
 // fill the packs better, take longer, and mix up the order of the data.
 const packWindow = 1024
 
-// pack joins whole examples into rows of at most maxLen tokens. Training and held-out
+// packer joins whole examples into rows of at most maxLen tokens. Training and held-out
 // examples stay separate, and so do the training examples of data sets with a weight.
-func pack(rows []shardRow, maxLen int) []shardRow {
-	splits := map[int][]shardRow{}
-	for _, row := range rows {
-		key := row.set
-		if row.HeldOut {
-			key = math.MaxInt
-		}
-		splits[key] = append(splits[key], row)
+type packer struct {
+	maxLen         int
+	tokens         *spill.Keeper
+	windows, packs map[int][]shardRow // by data set; the held-out ones come last
+}
+
+func newPacker(maxLen int, tokens *spill.Keeper) *packer {
+	return &packer{maxLen, tokens, map[int][]shardRow{}, map[int][]shardRow{}}
+}
+
+// add adds the row of an example.
+func (p *packer) add(row shardRow) {
+	key := row.set
+	if row.HeldOut {
+		key = math.MaxInt
 	}
-	var out []shardRow
-	for _, key := range slices.Sorted(maps.Keys(splits)) {
-		for window := range slices.Chunk(splits[key], packWindow) {
-			for _, members := range bestFit(window, maxLen) {
-				out = append(out, joinRows(window, members))
-			}
-		}
+	if p.windows[key] = append(p.windows[key], row); len(p.windows[key]) == packWindow {
+		p.packWindow(key)
 	}
-	return out
+}
+
+func (p *packer) packWindow(key int) {
+	for _, members := range bestFit(p.windows[key], p.maxLen) {
+		row := joinRows(p.windows[key], members)
+		row.Example = spillRow(p.tokens, row.Example)
+		p.packs[key] = append(p.packs[key], row)
+	}
+	p.windows[key] = nil
+}
+
+// finish returns all packs.
+func (p *packer) finish() (all []shardRow) {
+	for _, key := range slices.Sorted(maps.Keys(p.windows)) {
+		p.packWindow(key)
+		all = append(all, p.packs[key]...)
+	}
+	return all
 }
 
 // bestFit distributes the rows: the longest first, each to the fullest pack that has

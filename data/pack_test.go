@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"carillon/internal/spill"
 	"carillon/shard"
 )
 
@@ -79,4 +80,12 @@ func TestPacksAreFullAndInOrder(t *testing.T) {
 	if fill := float64(tokens) / float64(slots); fill < 0.97 {
 		t.Errorf("the packs are filled to %.3f, want 0.97 or more", fill)
 	}
+}
+
+func pack(rows []shardRow, maxLen int) []shardRow {
+	p := newPacker(maxLen, &spill.Keeper{})
+	for _, row := range rows {
+		p.add(row)
+	}
+	return p.finish()
 }

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/spill"
 	"carillon/job"
 )
 
@@ -27,6 +29,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 	}
 	from, to := d.Range(len(all))
 	c.source.NotSelected = len(all) - (to - from)
+	c.examples = slices.Grow(c.examples, to-from)
 	for i := from; i < to && err == nil; i++ {
 		r := all[i]
 		r.Continued = r.Continued && i < to-1
@@ -35,7 +38,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 		}
 		err = c.handleRowError(r.Record, r.err)
 	}
-	if err == nil {
+	if err = cmp.Or(err, c.texts.Err()); err == nil {
 		err = c.finish()
 	}
 	return c.examples, c.source, err
@@ -47,6 +50,7 @@ type collector struct {
 	schema      schema.Schema
 	splitBy     *guess.Column // nil: the recipe names none
 	examples    []schema.Example
+	texts       spill.Keeper
 	source      Source
 	tally
 }
@@ -65,6 +69,9 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 			return nil, err
 		}
 		c.seeFile(r)
+		if spillValue(&c.texts, r.Fields); c.texts.Err() != nil {
+			return nil, c.texts.Err()
+		}
 		if all = append(all, recordOrError{r, err}); len(all)%4096 == 0 {
 			env.Progress("reading "+d.Path, len(all), 0)
 		}
@@ -74,7 +81,7 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 
 // findSchema decides what the columns mean. labels are the recipe's.
 func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []string, o guess.Options) error {
-	var good []records.Record
+	good := make([]records.Record, 0, len(all))
 	for _, r := range all {
 		if r.err == nil {
 			good = append(good, r.Record)
@@ -113,7 +120,7 @@ func (c *collector) addExample(r records.Record) error {
 		return err
 	}
 	c.seeNumber(x, c.source.FieldLabel)
-	c.examples = append(c.examples, x)
+	c.examples = append(c.examples, spillExample(&c.texts, x))
 	return nil
 }
 

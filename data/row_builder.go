@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
+	"carillon/internal/spill"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -24,10 +25,18 @@ type rowBuilder struct {
 	spec    job.Spec
 	report  Report
 	rows    []shardRow
-	streams [2][]int32 // concatenated training texts, and held-out texts
-	lengths []int      // the training examples' lengths
-	set     int        // Set and Stratum of the current example
+	streams [2]stream // concatenated training texts, and held-out texts
+	packer  *packer   // nil: a row has one example
+	tokens  spill.Keeper
+	lengths []int // the training examples' lengths
+	set     int   // Set and Stratum of the current example
 	group   string
+}
+
+// stream is texts that follow each other, cut into rows.
+type stream struct {
+	full [][]int32 // rows of sequence_len
+	rest []int32
 }
 
 func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
@@ -42,7 +51,11 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	for _, name := range spec.Labels {
 		report.Labels = append(report.Labels, LabelCount{Name: name})
 	}
-	return &rowBuilder{spec: spec, report: report}
+	b := &rowBuilder{spec: spec, report: report}
+	if spec.SamplePacking && spec.PackingStrategy != job.Wrapped {
+		b.packer = newPacker(spec.SequenceLen, &b.tokens)
+	}
+	return b
 }
 
 // add adds a tokenized example, or counts why it is not used.
@@ -139,7 +152,10 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	if b.spec.PackingStrategy != job.Wrapped {
 		b.flush(1-split, x.From)
 	}
-	b.streams[split] = append(b.streams[split], tokens...)
+	s, n := &b.streams[split], b.spec.SequenceLen
+	for s.rest = append(s.rest, tokens...); len(s.rest) >= n; s.rest = s.rest[n:] {
+		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
+	}
 	if b.spec.PackingStrategy != job.Wrapped && !x.Continued {
 		b.flush(split, x.From)
 	}
@@ -155,14 +171,14 @@ func (b *rowBuilder) addChunks(x schema.Example, chunks []shard.Example) {
 	}
 }
 
-// flush cuts a stream into rows of sequence_len. It drops a last row of one token, which
-// has no loss.
+// flush adds the rows of a stream. It drops a last row of one token, which has no loss.
 func (b *rowBuilder) flush(split int, from string) {
-	stream := b.streams[split]
-	b.streams[split] = nil
-	for at := 0; at+1 < len(stream); at += b.spec.SequenceLen {
-		b.addRow(shard.Example{Tokens: stream[at:min(at+b.spec.SequenceLen, len(stream))], HeldOut: split == 1}, from)
+	for _, row := range append(b.streams[split].full, b.streams[split].rest) {
+		if len(row) > 1 {
+			b.addRow(shard.Example{Tokens: row, HeldOut: split == 1}, from)
+		}
 	}
+	b.streams[split] = stream{}
 }
 
 func (b *rowBuilder) flushAll() {
@@ -173,7 +189,11 @@ func (b *rowBuilder) flushAll() {
 
 // addRow adds an example and counts it.
 func (b *rowBuilder) addRow(x shard.Example, from string) {
-	b.rows = append(b.rows, shardRow{x, []string{from}, b.set, b.group})
+	if b.packer != nil {
+		b.packer.add(shardRow{x, []string{from}, b.set, b.group})
+	} else {
+		b.rows = append(b.rows, shardRow{spillRow(&b.tokens, x), []string{from}, b.set, b.group})
+	}
 	r := &b.report
 	if r.Task == job.Seq2SeqLM {
 		r.LongestTarget = max(r.LongestTarget, len(x.Labels))
@@ -195,8 +215,8 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 // finish returns all rows and the completed report.
 func (b *rowBuilder) finish() ([]shardRow, Report) {
 	b.flushAll()
-	if b.spec.SamplePacking && b.spec.PackingStrategy != job.Wrapped {
-		b.rows = pack(b.rows, b.spec.SequenceLen)
+	if b.packer != nil {
+		b.rows = b.packer.finish()
 	}
 	r := &b.report
 	for _, row := range b.rows {

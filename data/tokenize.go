@@ -8,11 +8,10 @@ import (
 	"runtime"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/data/tokenizer"
+	"carillon/internal/parallel"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -27,23 +26,24 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 	if err != nil {
 		return nil, c.report, err
 	}
-	all, err := m.tokenizeAll(ctx, c.examples, env)
+	b, unknown := newRowBuilder(spec, c.report), m.newUnknownTokens()
+	err = m.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
+		if c.written {
+			tokenized = openEnded(x, tokenized)
+		}
+		b.add(x, tokenized)
+		unknown.add(x, tokenized)
+		return b.tokens.Err()
+	})
 	if err != nil {
 		return nil, c.report, err
 	}
-	b := newRowBuilder(spec, c.report)
-	for i, x := range c.examples {
-		if c.written {
-			all[i] = openEnded(x, all[i])
-		}
-		b.add(x, all[i])
-	}
 	rows, report := b.finish()
-	report.ContextLength, report.ModelWarnings = limit, slices.Concat(report.ModelWarnings, m.unknownWarnings(c.examples, all), m.layoutWarnings(c.examples))
+	report.ContextLength, report.ModelWarnings = limit, slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}
-	return rows, report, nil
+	return rows, report, b.tokens.Err()
 }
 
 // exampleTokenizer turns examples into tokens and labels. It is safe for concurrent use.
@@ -132,41 +132,35 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	return nil
 }
 
-// tokenizeAll tokenizes the examples in parallel. If several fail, it returns the error
-// of the first in the order of the data.
-func (t *exampleTokenizer) tokenizeAll(ctx context.Context, examples []schema.Example, env Env) ([]tokenizedExample, error) {
-	const chunk = 512
-	out, errs := make([]tokenizedExample, len(examples)), make([]error, len(examples))
-	for from := 0; from < len(examples); from += chunk {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
+// tokenizeAll tokenizes the examples in parallel, some at a time, and passes them to use in order. If several fail, it returns
+// the error of the first in the order of the data.
+func (t *exampleTokenizer) tokenizeAll(ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error) error {
+	for from := 0; from < len(examples); {
 		orQuiet(env).Progress("tokenizing", from, len(examples))
-		to := min(from+chunk, len(examples))
-		var g errgroup.Group
-		g.SetLimit(runtime.GOMAXPROCS(0))
-		for i := from; i < to; i++ {
-			g.Go(func() error {
-				continues := i > 0 && examples[i-1].Continued
-				out[i], errs[i] = t.tokenize(examples[i], continues)
-				return nil
-			})
+		out := make([]tokenizedExample, batchSize(examples[from:]))
+		err := parallel.Each(len(out), runtime.GOMAXPROCS(0), func(i int) (err error) {
+			out[i], err = t.tokenize(examples[from+i], from+i > 0 && examples[from+i-1].Continued)
+			return err
+		})
+		err = cmp.Or(ctx.Err(), t.tok.Err(), err)
+		for i := 0; i < len(out) && err == nil; i++ {
+			err = use(examples[from+i], out[i])
 		}
-		g.Wait() // the errors are in errs
-		if err := cmp.Or(t.tok.Err(), firstError(errs[from:to])); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}
-
-func firstError(errs []error) error {
-	for _, err := range errs {
 		if err != nil {
 			return err
 		}
+		from += len(out)
 	}
 	return nil
+}
+
+// batchSize returns how many of the first examples are tokenized at a time.
+func batchSize(examples []schema.Example) (n int) {
+	const maxExamples, maxBytes = 512, 64 << 20
+	for size := 0; n < min(len(examples), maxExamples) && size < maxBytes; n++ {
+		size += len(examples[n].Text)
+	}
+	return n
 }
 
 // tokenize tokenizes one example. continues means that it is a text that continues the

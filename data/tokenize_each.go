@@ -38,14 +38,15 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	if err != nil {
 		return nil, err
 	}
-	tokenized, err := t.tokenizeAll(ctx, examples, nil)
-	all := make([]Tokens, len(tokenized))
-	for i, x := range tokenized {
-		all[i] = x.forEvaluation(rowLength, spec.SequenceLen)
-		for k := 0; spec.TaskType == job.MaskedLM && k < len(all[i].Rows); k++ {
-			all[i].Rows[k] = masked(all[i].Rows[k], spec.MLMProbability, tok, shard.HeldOutMaskKey(all[i].Rows[k].Tokens))
+	all := make([]Tokens, 0, len(examples))
+	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
+		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
+		for k := 0; spec.TaskType == job.MaskedLM && k < len(x.Rows); k++ {
+			x.Rows[k] = masked(x.Rows[k], spec.MLMProbability, tok, shard.HeldOutMaskKey(x.Rows[k].Tokens))
 		}
-	}
+		all = append(all, x)
+		return nil
+	})
 	return all, err
 }
 

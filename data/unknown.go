@@ -13,8 +13,10 @@ import (
 
 // unknownTokens counts the tokens that stand for text which the tokenizer cannot write.
 type unknownTokens struct {
-	tok *tokenizer.Tokenizer
-	id  int32
+	tok    *tokenizer.Tokenizer
+	id     int32
+	task   string
+	counts bool
 
 	examples, tokens int // all; tokens of the inputs
 	inInputs         int // unknown tokens
@@ -31,31 +33,26 @@ const (
 	shownCharacters = 8
 )
 
-// unknownWarnings warns of any unknown token in a target, and of many in the inputs. all has an entry for each example.
-func (t *exampleTokenizer) unknownWarnings(examples []schema.Example, all []tokenizedExample) []string {
+// newUnknownTokens returns a counter, which counts nothing if the tokenizer has no such token.
+func (t *exampleTokenizer) newUnknownTokens() *unknownTokens {
 	id, ok := t.tok.UNK()
-	if !ok || id == t.eos { // GPT-2 names its end of text, and can write any text
-		return nil
-	}
-	u := &unknownTokens{tok: t.tok, id: id, tried: map[rune]bool{}}
-	for i, x := range all {
-		if x.outcome == kept || x.outcome == truncated {
-			u.add(t.spec.TaskType, examples[i], append([]shard.Example{x.Example}, x.chunks...))
-		}
-	}
-	return u.warnings()
+	counts := ok && id != t.eos // GPT-2 names its end of text, and can write any text
+	return &unknownTokens{tok: t.tok, id: id, task: t.spec.TaskType, counts: counts, tried: map[rune]bool{}}
 }
 
 // add counts the rows of an example.
-func (u *unknownTokens) add(task string, x schema.Example, rows []shard.Example) {
+func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
+	if !u.counts || tokenized.outcome != kept && tokenized.outcome != truncated {
+		return
+	}
 	var tokens, inInput, inTarget int
-	for _, row := range rows {
+	for _, row := range append([]shard.Example{tokenized.Example}, tokenized.chunks...) {
 		n, unknown := u.count(row.Tokens)
 		tokens, inInput = tokens+n, inInput+unknown
-		if task == job.CausalLM && row.Labels == nil { // a plain text is its own target
+		if u.task == job.CausalLM && row.Labels == nil { // a plain text is its own target
 			row.Labels = row.Tokens
 		}
-		if task == job.CausalLM || task == job.Seq2SeqLM {
+		if u.task == job.CausalLM || u.task == job.Seq2SeqLM {
 			_, unknown = u.count(row.Labels)
 			inTarget += unknown
 		}
@@ -97,7 +94,11 @@ func (u *unknownTokens) search(x schema.Example) bool {
 	return !strings.Contains(text, u.tok.Token(u.id))
 }
 
+// warnings warns of any unknown token in a target, and of many in the inputs.
 func (u *unknownTokens) warnings() (all []string) {
+	if !u.counts {
+		return nil
+	}
 	advice := "take a base model whose tokenizer has this text"
 	if len(u.characters) > 0 {
 		advice = fmt.Sprintf("the tokenizer lacks characters such as %q: replace them, or take another base model", string(u.characters))

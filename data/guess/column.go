@@ -25,6 +25,7 @@ type Column struct {
 	strings int            // values that are strings
 	lists   int            // values that are lists, also in a string
 	counts  map[string]int // of each value that is a string, a number or a boolean
+	size    int            // of the keys of counts, in bytes
 	words   int            // in all these values
 
 	numbers int             // values that are numbers
@@ -92,7 +93,7 @@ func (c *Column) add(value any, r records.Record, row int) {
 	if cell == "" {
 		return
 	}
-	c.counts[cell]++
+	c.count(cell)
 	c.words += countWords(cell)
 	if x, ok := r.Number(c.Name); ok {
 		c.numbers++
@@ -101,6 +102,18 @@ func (c *Column) add(value any, r records.Record, row int) {
 		if x == -1 {
 			c.minusOnes = append(c.minusOnes, row)
 		}
+	}
+}
+
+// count counts a value. Of a column that may be larger than memory only the beginnings of texts are kept: a map reads its keys at
+// random, and these are then on disk.
+func (c *Column) count(cell string) {
+	const large, beginning = 32 << 20, 64
+	if c.size > large && len(cell) > beginning {
+		cell = strings.Clone(cell[:beginning])
+	}
+	if c.counts[cell]++; c.counts[cell] == 1 {
+		c.size += len(cell)
 	}
 }
 

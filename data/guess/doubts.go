@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/zeebo/xxh3"
+
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -45,7 +47,7 @@ func (t *table) countConflicts(inputs, outputs columns) (n int) {
 	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
 		return 0
 	}
-	counts, most := map[[2]string]int{}, map[string]int{}
+	counts, most := map[[2]uint64]int{}, map[uint64]int{} // by hash
 	for _, r := range t.records {
 		var cells [2]strings.Builder
 		for i, side := range []columns{inputs, outputs} {
@@ -53,7 +55,7 @@ func (t *table) countConflicts(inputs, outputs columns) (n int) {
 				cells[i].WriteString(c.cell(r) + "\x00")
 			}
 		}
-		pair := [2]string{cells[0].String(), cells[1].String()}
+		pair := [2]uint64{xxh3.HashString(cells[0].String()), xxh3.HashString(cells[1].String())}
 		counts[pair]++
 		most[pair[0]] = max(most[pair[0]], counts[pair])
 	}

@@ -8,6 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"carillon/internal/spill"
+
 	"golang.org/x/text/encoding/htmlindex"
 )
 
@@ -15,7 +17,8 @@ const byteOrderMark = "\xEF\xBB\xBF"
 
 // toUTF8 returns the text of a file in UTF-8, without a byte order mark. encoding is the recipe's. Without it the file
 // is UTF-16 if it starts like that. If legacy is set, it may also be Windows-1252, which only all of it can tell.
-func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool) (*bufio.Reader, error) {
+// It adds what must be closed after the text was read to open.
+func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool, open *closers) (*bufio.Reader, error) {
 	if encoding == "" {
 		var err error
 		if encoding, err = encodingOfStart(f, r); err != nil {
@@ -23,8 +26,9 @@ func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool) (*bufio.Read
 		}
 	}
 	if encoding != "" || legacy {
-		data, err := io.ReadAll(r)
+		data, free, err := spill.ReadAll(r)
 		if err == nil {
+			*open = append(*open, free)
 			data, err = decode(f, data, encoding)
 		}
 		if err != nil {

@@ -1,7 +1,7 @@
 // Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet, CoNLL and text, also compressed, on
 // this machine or on the Hugging Face Hub. It does not know what their fields mean.
 //
-// Tables and texts are read whole. What the recipe does not say of them follows from their contents: the encoding, the
+// Tables are read whole. What the recipe does not say of them and of texts follows from their contents: the encoding, the
 // delimiter, what quotes mean, whether there is a header. Each such decision is a note of the File.
 //
 // A bad record is an *Error with its file and line, and the reading can go on. Any other error ends it.
@@ -145,16 +145,28 @@ func opensText(newReader textOpener, legacy bool) opener {
 		if err != nil {
 			return nil, nil, err
 		}
-		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, legacy)
+		open := closers{decompressed.Close}
+		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, legacy, &open)
 		if err != nil {
-			return nil, nil, errors.Join(err, decompressed.Close())
+			return nil, nil, errors.Join(err, open.Close())
 		}
 		reader, err := newReader(f, r, d)
 		if err != nil {
-			return nil, nil, errors.Join(err, decompressed.Close())
+			return nil, nil, errors.Join(err, open.Close())
 		}
-		return reader, decompressed, nil
+		return reader, open, nil
 	}
+}
+
+// closers closes several things.
+type closers []func() error
+
+// Close implements io.Closer.
+func (all closers) Close() (err error) {
+	for _, c := range all {
+		err = errors.Join(err, c())
+	}
+	return err
 }
 
 // Names returns the names of the fields: in the order of the file, or else sorted.

@@ -1,0 +1,46 @@
+package data
+
+import (
+	"carillon/data/jinja"
+	"carillon/data/schema"
+	"carillon/internal/spill"
+	"carillon/shard"
+)
+
+// Data may be larger than memory: all texts and token ids that are kept pass through a spill.Keeper. The heap then holds only
+// what describes each record and row (docs/data.md#data-larger-than-memory).
+
+// spillValue spills the strings of a record's fields, or of one of their values, in place.
+func spillValue(k *spill.Keeper, value any) any {
+	switch v := value.(type) {
+	case string:
+		return k.String(v)
+	case map[string]any:
+		for name := range v {
+			v[name] = spillValue(k, v[name])
+		}
+	case []any:
+		for i := range v {
+			v[i] = spillValue(k, v[i])
+		}
+	case jinja.Dict:
+		for i := range v {
+			v[i].Value = spillValue(k, v[i].Value)
+		}
+	}
+	return value
+}
+
+// spillExample spills the texts that a template has made of a record's fields.
+func spillExample(k *spill.Keeper, x schema.Example) schema.Example {
+	x.Text, x.Prompt = k.String(x.Text), k.String(x.Prompt)
+	for i, m := range x.Messages {
+		x.Messages[i].Content = k.String(m.Content)
+	}
+	return x
+}
+
+func spillRow(k *spill.Keeper, x shard.Example) shard.Example {
+	x.Tokens, x.Labels = k.Ints(x.Tokens), k.Ints(x.Labels)
+	return x
+}

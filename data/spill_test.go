@@ -1,0 +1,67 @@
+package data
+
+import (
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"carillon/internal/spill"
+	"carillon/job"
+	"carillon/shard"
+)
+
+func heapSize() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// Data that is too large for the heap gives the same shard, and the heap does not hold it.
+func TestSpilledDataGivesTheSameShard(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	defer func(usual int) { spill.OnHeap = usual }(spill.OnHeap)
+	tok := byteTokenizer(t, end)
+	for _, tt := range []struct {
+		name, record string
+		spec         job.Spec
+	}{
+		{"x.txt", "%s\n\n", job.Spec{}},
+		{"x.jsonl", `{"text": "%s"}` + "\n", job.Spec{SamplePacking: true}},
+		{"x.jsonl", `{"instruction": "%s", "output": "yes"}` + "\n", job.Spec{}},
+		{"x.jsonl", `{"messages": [{"role": "user", "content": "%s"}, {"role": "assistant", "content": "yes"}]}` + "\n", job.Spec{ChatTemplate: "chatml"}},
+	} {
+		var text strings.Builder
+		for i := range 40 {
+			fmt.Fprintf(&text, tt.record, strings.Repeat(fmt.Sprintf("word %d. ", i), 3000))
+		}
+		spec := tt.spec
+		spec.Datasets, spec.SequenceLen, spec.ValSetSize = []job.Dataset{{Path: file(t, tt.name, text.String())}}, 1<<15, 0.1
+		var hashes [2]shard.Hash
+		var held [2]int
+		for i, onHeap := range []int{1 << 30, 0} {
+			spill.OnHeap = onHeap
+			before := heapSize()
+			c, err := Load(t.Context(), spec, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resolved, err := c.Resolve(spec, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			rows, _, err := rowsOf(t, c, resolved, tok, 0)
+			if held[i] = heapSize() - before; err == nil {
+				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Vocab: 1000, Blank: -1}, rows)
+			}
+			if runtime.KeepAlive(c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if hashes[0] != hashes[1] || held[1] > text.Len()/4 {
+			t.Errorf("%s: hashes %v; the heap holds %d bytes of %d", tt.record, hashes, held, text.Len())
+		}
+	}
+}

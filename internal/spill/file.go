@@ -1,0 +1,122 @@
+package spill
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"github.com/edsrzf/mmap-go"
+	"github.com/zeebo/xxh3"
+)
+
+// regionSize is how many bytes of the file are mapped at a time. It is a multiple of any page size.
+const regionSize = 256 << 20
+
+// file is the file of all Keepers.
+type file struct {
+	mu      sync.Mutex // guards the fields below
+	f       *os.File   // nil before the first value
+	size    int64      // of the file: the end of the last region
+	regions [][]byte
+	free    []byte            // the rest of the last region
+	values  map[uint64][]byte // by hash
+}
+
+var shared = file{values: map[uint64][]byte{}}
+
+// put returns the file's copy of b, which begins at a multiple of 4.
+func (f *file) put(b []byte) ([]byte, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.contains(b) {
+		return b, nil
+	}
+	hash := xxh3.Hash(b)
+	if old := f.values[hash]; bytes.Equal(old, b) {
+		return old, nil
+	}
+	room := (len(b) + 3) &^ 3
+	if err := f.reserve(room); err != nil {
+		return nil, err
+	}
+	// A write reports a full disk. A copy into the region would end the process.
+	if _, err := f.f.WriteAt(b, f.size-int64(len(f.free))); err != nil {
+		return nil, err
+	}
+	f.values[hash], f.free = f.free[:len(b):len(b)], f.free[room:]
+	return f.values[hash], nil
+}
+
+// contains reports whether b is a part of a value in the file.
+func (f *file) contains(b []byte) bool {
+	address := func(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
+	return slices.ContainsFunc(f.regions, func(r []byte) bool { return address(b)-address(r) < uintptr(len(r)) })
+}
+
+// reserve maps another region unless the last one has room for n bytes.
+func (f *file) reserve(n int) (err error) {
+	if n <= len(f.free) {
+		return nil
+	}
+	if f.f == nil {
+		if f.f, err = createNameless(); err != nil {
+			return err
+		}
+	}
+	n = (n + regionSize - 1) / regionSize * regionSize
+	if err := f.f.Truncate(f.size + int64(n)); err != nil {
+		return err
+	}
+	region, err := mmap.MapRegion(f.f, n, mmap.RDONLY, 0, f.size)
+	if err == nil {
+		f.regions, f.free, f.size = append(f.regions, region), region, f.size+int64(n)
+	}
+	return err
+}
+
+// folder is not the folder for temporary files, which is often in memory.
+func folder() string {
+	if cache, err := os.UserCacheDir(); err == nil {
+		return filepath.Join(cache, "carillon")
+	}
+	return os.TempDir()
+}
+
+func createNameless() (*os.File, error) {
+	if err := os.MkdirAll(folder(), 0o755); err != nil {
+		return nil, err
+	}
+	f, err := os.CreateTemp(folder(), "spill-")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// ReadAll is io.ReadAll, but more than OnHeap bytes are read into a file of their own. data must not be changed, nor used after free.
+func ReadAll(r io.Reader) (data []byte, free func() error, err error) {
+	if data, err = io.ReadAll(io.LimitReader(r, int64(OnHeap)+1)); err != nil || len(data) <= OnHeap {
+		return data, func() error { return nil }, err
+	}
+	f, err := createNameless()
+	if err != nil {
+		return nil, nil, explain(err)
+	}
+	defer f.Close()
+	if _, err = io.Copy(f, io.MultiReader(bytes.NewReader(data), r)); err != nil {
+		if failed, ok := errors.AsType[*os.PathError](err); ok && failed.Path == f.Name() {
+			err = explain(err)
+		}
+		return nil, nil, err
+	}
+	mapped, err := mmap.Map(f, mmap.RDONLY, 0)
+	return mapped, mapped.Unmap, err
+}
