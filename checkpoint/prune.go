@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/internal/parallel"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -102,8 +103,9 @@ func (k KeepPolicy) removable(stored []*storedCheckpoint, head Head) []*storedCh
 // remove removes a checkpoint, the manifest first, so that no manifest names a missing
 // chunk.
 func (c *storedCheckpoint) remove(ctx context.Context, store objstore.Store) error {
-	for _, key := range slices.Concat(c.manifests, c.chunks) {
-		if err := store.Remove(ctx, key); err != nil {
+	for _, keys := range [][]string{c.manifests, c.chunks} {
+		err := parallel.Each(len(keys), Concurrency(int64(len(keys))*ChunkSize), func(i int) error { return store.Remove(ctx, keys[i]) })
+		if err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,17 @@ import (
 	"carillon/objstore"
 )
 
-// maxConcurrentReads is how many objects are read at the same time.
-const maxConcurrentReads = 4
+// LargeState is the size in bytes above which a state is not copied for checkpoints, and more of its chunks travel at a time.
+const LargeState = 4 << 30
+
+// Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes ChunkSize bytes
+// of memory. AWS advises a request for each 85 MB/s ("Performance design patterns for Amazon S3"), so 32 fill about 20 Gbit/s.
+func Concurrency(size int64) int {
+	if size > LargeState {
+		return 32
+	}
+	return 4
+}
 
 // MissingError says which chunks of a manifest are not in the store.
 type MissingError struct {
@@ -115,13 +124,16 @@ func readManifest(ctx context.Context, store objstore.Store, key string) (Manife
 }
 
 // ReadVectors fills w, m and v with the state of a checkpoint, and returns the number of updates. It
-// verifies every byte, and needs no memory for the encoded state. m and v may be nil.
+// verifies every byte that it reads, and needs no memory for the encoded state. If m and v are nil, it reads only the chunks of w.
 func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v []float32) (updates uint64, err error) {
 	if err := of.Validate(); err != nil {
 		return 0, err
 	}
 	memory := sync.Pool{New: func() any { b := make([]byte, min(ChunkSize, of.Size)); return &b }}
 	err = eachChunk(ctx, of, func(ctx context.Context, i int, r Range) error {
+		if m == nil && r.From >= stateHeader+4*int64(len(w)) {
+			return nil
+		}
 		whole := memory.Get().(*[]byte)
 		defer memory.Put(whole)
 		b := (*whole)[:r.To-r.From]
@@ -144,7 +156,7 @@ func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v
 func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i int, r Range) error) error {
 	var missing missing
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentReads)
+	g.SetLimit(Concurrency(m.Size))
 	for i, r := range Ranges(m.Size) {
 		g.Go(func() error { return missing.collect(i, read(ctx, i, r)) })
 	}
@@ -179,7 +191,7 @@ func readChunk(ctx context.Context, store objstore.Store, m Manifest, i int, dst
 func checkStored(ctx context.Context, store objstore.Store, m Manifest) error {
 	var missing missing
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentReads)
+	g.SetLimit(Concurrency(m.Size))
 	for i, c := range m.Chunks {
 		g.Go(func() error {
 			r, info, err := store.Get(ctx, chunkKey(m.Job, m.Generation, m.Step, c.SHA256), 0, 0)

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,7 +187,10 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 		e.Members = append(e.Members, m.Name)
 	}
 	for _, n := range s.Nodes {
-		e.Nodes = append(e.Nodes, n.Name+" "+n.State)
+		e.Nodes = append(e.Nodes, n.Name+" "+cmp.Or(n.Task, n.State))
+		if n.Task != "" {
+			e.Tasks = append(e.Tasks, n.Name+" "+n.Task)
+		}
 	}
 	if s.Record != nil {
 		e.Step, e.Unit = new(train.NewMetrics(*s.Record)), s.Record.Unit()

@@ -91,7 +91,7 @@ func (m *member) config(spec job.Spec, data *shard.Set, start train.State) train
 	return train.Config{
 		Job: "j", Self: m.id, Spec: spec, Steps: uint64(spec.MaxSteps), Identity: "same", Params: paramsOf(m.session), Start: copyOf(start),
 		Model: m, Data: data, Plan: shard.PlanOf(spec), Links: m, Reporter: m, Saver: m, Log: slog.New(slog.DiscardHandler),
-		Restore: func(context.Context, func()) (train.State, error) {
+		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, errors.New("nothing is restored here")
 		},
 	}

@@ -34,6 +34,7 @@ type Status struct {
 	Unit        string         // what Step counts as tokens: "tokens", or "examples" if each has one label
 	Members     []string       // the nodes that train
 	Nodes       []string       // all nodes, each with its state
+	Tasks       []string       // the nodes that evaluate, save, or fetch the state, each with its progress
 }
 
 // Saved says that a checkpoint is complete.

@@ -19,11 +19,7 @@ func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) e
 	err := t.replayMissedSums(ctx, from, to)
 	if errors.Is(err, errNotKept) {
 		t.locked(func() { t.rosters.following.Roster = job.RosterNumber{} }) // heartbeats say that it is behind: this takes long
-		var s State
-		var hash [32]byte
-		if s, hash, err = t.fetcher.fetchState(ctx, from); err == nil {
-			err = t.setState(s, hash)
-		}
+		err = t.replaceState(func(into State) (State, [32]byte, error) { return t.fetcher.fetchState(ctx, from, into) })
 	}
 	if err != nil {
 		return fmt.Errorf("catch up from step %d to %d: %w", before, to.Step, err)
@@ -41,8 +37,15 @@ func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) e
 // replayMissedSums fetches and applies one finished sum after another. Each proves itself:
 // it must lead to the digest that the others have.
 func (t *Trainer) replayMissedSums(ctx context.Context, from []roster.Member, to Hello) error {
+	if t.state.isEmpty() {
+		return errNotKept
+	}
 	for t.state.Step < to.Step {
-		at, sum, err := t.fetcher.fetchSum(ctx, from, t.state.Step+1)
+		at, canonical, err := t.fetcher.fetchSum(ctx, from, t.state.Step+1)
+		if err != nil {
+			return err
+		}
+		sum, err := t.updater.parseSum(at.step, canonical)
 		if err != nil {
 			return err
 		}
@@ -78,20 +81,38 @@ func (t *Trainer) recordMissedStep(rec Record) {
 	t.orders.record = &rec
 }
 
-// restore replaces this node's state by the newest checkpoint.
-func (t *Trainer) restore(ctx context.Context) error {
-	s, err := t.cfg.Restore(ctx, func() { t.work.Add(1) })
+// restore replaces this node's state by the newest checkpoint, which is of step saved or a later one.
+func (t *Trainer) restore(ctx context.Context, saved uint64) error {
+	t.fetcher.partial = nil // it is in the same memory
+	err := t.replaceState(func(into State) (s State, hash [32]byte, err error) {
+		if s, err = t.cfg.Restore(ctx, into, func() { t.work.Add(1) }); err != nil {
+			return s, hash, err
+		}
+		if s.Step < saved {
+			return s, hash, fmt.Errorf("it is of step %d, want %d", s.Step, saved)
+		}
+		return s, checkpoint.StateHash(s.W, s.M, s.V), nil
+	})
 	if err != nil {
-		return fmt.Errorf("restore the newest checkpoint, because all members are behind it: %w", err)
+		return fmt.Errorf("restore the newest checkpoint: %w", err)
 	}
-	if s.Step <= t.state.Step {
-		return fmt.Errorf("the newest checkpoint should be ahead of all members, but it is of step %d, and this node is at step %d", s.Step, t.state.Step)
+	t.cfg.Log.Info("restored", "step", t.state.Step)
+	return t.upload()
+}
+
+// replaceState lets fill make another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
+// node's state is empty (docs/design.md#a-node-holds-one-state).
+func (t *Trainer) replaceState(fill func(into State) (State, [32]byte, error)) error {
+	if !t.state.isEmpty() {
+		if err := t.setState(t.state.Empty(), [32]byte{}); err != nil {
+			return err
+		}
 	}
-	if err := t.setState(s, checkpoint.StateHash(s.W, s.M, s.V)); err != nil {
+	s, hash, err := fill(t.state)
+	if err != nil {
 		return err
 	}
-	t.cfg.Log.Info("restored", "step", s.Step)
-	return t.upload()
+	return t.setState(s, hash)
 }
 
 // setState makes s this node's state.
@@ -109,6 +130,7 @@ func (t *Trainer) setState(s State, hash [32]byte) error {
 // useState is the part of setState that a new Trainer needs, too. t.mu is held.
 func (t *Trainer) useState(s State, hash [32]byte) {
 	t.state, t.stateHash, t.fetcher.partial, t.orders.evaluated = s, hash, nil, s.Step
+	t.onDevice, t.orders.savedLocally = [32]byte{}, min(t.orders.savedLocally, s.Step)
 	t.server.publish(s, hash, nil)
 	if s.EvalDue {
 		t.orders.evaluated = 0

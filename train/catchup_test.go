@@ -191,7 +191,7 @@ func TestDamagedAnswersAreErrors(t *testing.T) {
 				m := s.startAll(2)
 				m[1].Handle(verbState, func(job.NodeID, []byte) ([]byte, error) { return tt.answer, nil })
 				r := s.roster(roster.Forced, m...)
-				_, _, err := m[0].trainer.fetcher.fetchState(t.Context(), r.Members[1:])
+				_, _, err := m[0].trainer.fetcher.fetchState(t.Context(), r.Members[1:], s.newest().Empty())
 				if err == nil || !strings.Contains(err.Error(), tt.err) {
 					t.Errorf("got %v, want an error with %q", err, tt.err)
 				}

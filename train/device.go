@@ -11,7 +11,7 @@ const readBackEvery = 50
 // upload copies the parameters to the device, unless it has them. Every readBackEvery steps it
 // reads one of them back, to find a device with bad memory.
 func (t *Trainer) upload() error {
-	if t.onDevice == t.state.Digest {
+	if t.onDevice == t.state.Digest { // also if the state is empty
 		return nil
 	}
 	w, err := t.cfg.Model.Upload(t.state.W)

@@ -61,7 +61,7 @@ func FuzzSlice(f *testing.F) {
 	f.Add(uint64(4), from.encodeSlice(0, 3))
 	f.Add(uint64(0), []byte{1, 2})
 	f.Fuzz(func(t *testing.T, step uint64, b []byte) {
-		p := newPartialState(3, 3)
+		p := newPartialState(State{W: make([]float32, 3), M: make([]float32, 3), V: make([]float32, 3)}, 3)
 		if err := p.add(0, proof{step: step}, b); err != nil {
 			return
 		}

@@ -42,6 +42,7 @@ func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allr
 			batches = append(batches, i)
 		}
 	}
+	defer t.task.Begin("evaluating", 0, int64(len(batches)))()
 	var mu sync.Mutex // guards counters
 	err = t.concurrently(ctx, len(batches), func(i int) error {
 		var b shard.Batch
@@ -50,6 +51,7 @@ func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allr
 		if err != nil {
 			return fmt.Errorf("evaluation batch %d: %w", batches[i], err)
 		}
+		t.task.Add(1)
 		mu.Lock()
 		defer mu.Unlock()
 		(&laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}).addTo(&counters)

@@ -16,15 +16,16 @@ import (
 	"carillon/train/roster"
 )
 
-// fetcher gets finished sums, or the whole state, from the stateServers of other nodes. It never
-// touches this node's state. Only the trainer's goroutine uses it, except for answeredSince.
+// fetcher gets finished sums, or the whole state, from the stateServers of other nodes.
+// Only the trainer's goroutine uses it, except for answeredSince.
 type fetcher struct {
 	links     Links
 	updater   *updater
 	work      *atomic.Uint64 // raised for each answer with data
-	sliceSize int            // parameters per slice
-	partial   *partialState  // the state that is being fetched, or nil
-	answered  sync.Map       // job.NodeID to the time.Time of its last answer
+	task      *Task
+	sliceSize int           // parameters per slice
+	partial   *partialState // the state that is being fetched, or nil
+	answered  sync.Map      // job.NodeID to the time.Time of its last answer
 }
 
 // answeredSince reports whether a node has answered a request after the given time.
@@ -100,15 +101,14 @@ type sumRequest struct {
 // errNotKept says that a peer no longer has the requested sum.
 var errNotKept = errors.New("the peer no longer has it")
 
-// fetchSum gets the finished sum of a step from one of the members, and the proof of the
+// fetchSum gets the canonical sum of a step from one of the members, and the proof of the
 // state after it. The error is errNotKept only if no member has the sum any more.
-func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, sum *gradientSum, err error) {
+func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, canonical []byte, err error) {
 	err = errNotKept
 	for _, peer := range from {
-		at, canonical, failed := f.fetchCanonical(ctx, peer, step)
+		at, canonical, failed := f.fetchCanonical(ctx, peer, from, step)
 		if failed == nil {
-			sum, err = f.updater.parseSum(step, canonical)
-			return at, sum, err
+			return at, canonical, nil
 		}
 		if errors.Is(err, errNotKept) {
 			err = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, failed)
@@ -117,9 +117,9 @@ func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint6
 	return at, nil, err
 }
 
-// fetchCanonical gets a sum in its canonical form: the first chunk says how long it is, and
-// the others are requested at once.
-func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, step uint64) (proof, []byte, error) {
+// fetchCanonical gets a sum in its canonical form. Its first chunk, from peer, says how long it is. The others are
+// requested at once from all members, so that no member's step is delayed by all of it.
+func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []roster.Member, step uint64) (proof, []byte, error) {
 	maxSize := int64(f.updater.size())*5 + 1<<20 // no sum is larger
 	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{step, 0})
 	switch {
@@ -138,13 +138,22 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, step u
 	g.SetLimit(concurrentRequests)
 	for off := chunkSize; off < len(canonical); off += chunkSize {
 		g.Go(func() error {
-			_, data, _, err := f.request(ctx, peer, verbSum, sumRequest{step, int64(off)})
-			if err == nil && len(data) != len(canonical[off:min(off+chunkSize, len(canonical))]) {
-				err = errNotKept
+			chunk, request := canonical[off:min(off+chunkSize, len(canonical))], sumRequest{step, int64(off)}
+			if other := all[off/chunkSize%len(all)]; other.ID != peer.ID && f.fetchChunk(ctx, other, request, chunk) == nil {
+				return nil
 			}
-			copy(canonical[off:], data)
-			return err
+			return f.fetchChunk(ctx, peer, request, chunk)
 		})
 	}
 	return at, canonical, g.Wait()
+}
+
+// fetchChunk fills chunk with a part of a sum.
+func (f *fetcher) fetchChunk(ctx context.Context, peer roster.Member, request sumRequest, chunk []byte) error {
+	_, data, _, err := f.request(ctx, peer, verbSum, request)
+	if err == nil && len(data) != len(chunk) {
+		return errNotKept
+	}
+	copy(chunk, data)
+	return err
 }

@@ -3,6 +3,7 @@ package train
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,7 +102,7 @@ func TestRestoringMayTakeLong(t *testing.T) {
 		s.spec.SaveSteps = 4
 		old := s.startAll(1)[0]
 		slowly := func(c *Config) {
-			c.Restore = func(ctx context.Context, received func()) (State, error) {
+			c.Restore = func(ctx context.Context, _ State, received func()) (State, error) {
 				for range 1000 {
 					select {
 					case <-time.After(time.Second):
@@ -120,5 +121,36 @@ func TestRestoringMayTakeLong(t *testing.T) {
 		s.offer(s.roster(roster.Forced, fresh...))
 		s.every(time.Second, "f1 ends", fresh[0].ended)
 		s.checkOutcome(want)
+	})
+}
+
+// A node fetches the state into the memory of its own. If the others die meanwhile, it neither trains with half a state nor gives
+// that to others.
+func TestHalfAStateIsNotUsed(t *testing.T) {
+	want := oneNodeOutcome(t, func(s *system) { s.steps, s.spec.MaxSteps = 40, 40 })
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		s.slice, s.kept, s.steps, s.spec.MaxSteps = 4, 1, 40, 40
+		var memory *float32
+		late := s.start("late", over(5000), func(c *Config) { memory = &c.Start.M[0] })
+		old, fresh := s.start("old"), s.start("fresh")
+		old.pace = 100 * time.Millisecond
+		s.offer(s.roster(roster.Forced, old))
+		s.until("step 9", old.at(9))
+		late.trainer.SetOrders(Orders{Follow: true})
+		s.until("half the state", func() bool { return old.slicesAsked() > 100 })
+		if task := late.trainer.Status().Task; !strings.HasPrefix(task, "fetching the state: ") {
+			t.Errorf("its task is %q", task)
+		}
+		if _, _, _, err := fresh.trainer.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState, sliceRequest{To: 4}); err == nil {
+			t.Error("it gives a slice of half a state")
+		}
+		old.kill()
+		s.offer(s.roster(roster.Forced, fresh, late))
+		s.every(20*time.Millisecond, "late ends", late.ended)
+		s.checkOutcome(want)
+		if &late.trainer.state.M[0] != memory {
+			t.Error("its state is in other memory than before")
+		}
 	})
 }

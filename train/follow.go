@@ -110,10 +110,10 @@ func (t *Trainer) hasStarted(r roster.Roster, mine Hello, others []Hello) (start
 // reach all members, it cannot join, and needs no state.
 func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, others []Hello, silent silences) (err error) {
 	f := Following{Unreachable: silent.unreachable()}
-	if newest, from := newestMembers(r, others); newest.Step > mine.Step && len(f.Unreachable) == 0 {
+	if newest, from := newestMembers(r, others); (newest.Step > mine.Step || newest.hasState() && !mine.hasState()) && len(f.Unreachable) == 0 {
 		err = t.catchUp(ctx, from, newest)
 	}
-	if err == nil && silent.none() {
+	if err == nil && silent.none() && !t.state.isEmpty() {
 		f.Roster = r.Number
 	}
 	f.TooSlow = errors.Is(err, errTooSlow)
@@ -131,7 +131,7 @@ func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, o
 func newestMembers(r roster.Roster, others []Hello) (newest Hello, at []roster.Member) {
 	for i, h := range others {
 		switch {
-		case h.Node == "" || len(at) > 0 && h.Step < newest.Step:
+		case !h.hasState() || len(at) > 0 && h.Step < newest.Step:
 			continue
 		case h.Step > newest.Step:
 			at = nil

@@ -2,7 +2,6 @@ package train
 
 import (
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"sync"
@@ -18,7 +17,7 @@ const Protocol = 5
 
 // Hello is what a node tells the other members of a roster about itself. A node says hello
 // on a roster only after all sums of older rosters have ended on it. From then on its step
-// rises only by catching up.
+// rises only by catching up, for which it may first fall to 0.
 type Hello struct {
 	Protocol    int              `json:"protocol"`
 	Node        job.NodeID       `json:"node"`
@@ -26,12 +25,15 @@ type Hello struct {
 	Identity    string           `json:"identity"`
 	Fingerprint string           `json:"fingerprint,omitempty"`
 	Step        uint64           `json:"step"`
-	Digest      string           `json:"digest"`
+	Digest      string           `json:"digest"`    // "": its state is empty
 	Evaluated   uint64           `json:"evaluated"` // last step with a finished evaluation
 	Final       uint64           `json:"final"`     // the job's last step, as far as this node knows
 	Saved       uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
 	Work        uint64           `json:"work"`      // rises while it fetches a state, or computes
 }
+
+// hasState reports whether a node has answered, and its state is not empty.
+func (h Hello) hasState() bool { return h.Digest != "" }
 
 // checkCompatible returns an error if two members cannot train together.
 func checkCompatible(a, b Hello) error {
@@ -40,7 +42,7 @@ func checkCompatible(a, b Hello) error {
 		return fmt.Errorf("%v speaks protocol %d, %v protocol %d; run one version of carillon on all nodes", a.Node, a.Protocol, b.Node, b.Protocol)
 	case a.Identity != b.Identity:
 		return fmt.Errorf("%v and %v have different recipes, base models or data (identities %.16s and %.16s); start them with the same ones", a.Node, b.Node, a.Identity, b.Identity)
-	case a.Step == b.Step && a.Digest != b.Digest:
+	case a.Step == b.Step && a.Digest != b.Digest && a.hasState() && b.hasState():
 		return &DivergenceError{Step: a.Step, A: a.Node, B: b.Node, DigestA: a.Digest, DigestB: b.Digest}
 	}
 	return nil
@@ -69,7 +71,7 @@ func (t *Trainer) hello(n job.RosterNumber) Hello {
 		Identity:    t.cfg.Identity,
 		Fingerprint: t.cfg.Fingerprint,
 		Step:        t.state.Step,
-		Digest:      hex.EncodeToString(t.state.Digest[:]),
+		Digest:      t.state.hexDigest(),
 		Evaluated:   t.orders.evaluated,
 		Final:       t.orders.final,
 		Saved:       t.orders.saved,

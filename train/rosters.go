@@ -43,6 +43,7 @@ type Status struct {
 	Holding  uint64          // drills: rank 0 waits after this step for a joiner
 	Eval     checkpoint.Eval // the last finished evaluation
 
+	Task      string    // the text of its Task
 	Following Following // if this node is no member
 }
 
@@ -60,6 +61,7 @@ func (t *Trainer) Status() Status {
 		Stopped:   t.orders.stopped,
 		Holding:   t.orders.holding,
 		Eval:      t.orders.lastEval,
+		Task:      t.task.String(),
 		Following: t.rosters.following,
 	}
 }

@@ -60,14 +60,13 @@ type partialState struct {
 	mu        sync.Mutex
 	steps     []int64 // each slice's step; missing: -1
 	here      int     // slices that are not missing
+	stepping  bool    // the sum of the step after Step is being applied
 }
 
 const missing = -1
 
-func newPartialState(size, sliceSize int) *partialState {
-	p := &partialState{sliceSize: sliceSize, State: State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}}
-	p.steps = slices.Repeat([]int64{missing}, (size+sliceSize-1)/sliceSize)
-	return p
+func newPartialState(into State, sliceSize int) *partialState {
+	return &partialState{State: into, sliceSize: sliceSize, steps: slices.Repeat([]int64{missing}, (len(into.W)+sliceSize-1)/sliceSize)}
 }
 
 // bounds returns the elements of slice i.
@@ -77,6 +76,8 @@ func (p *partialState) bounds(i int) (from, to int) {
 
 // missingSlices returns the numbers of the slices that are not here yet.
 func (p *partialState) missingSlices() (out []int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for i, step := range p.steps {
 		if step == missing {
 			out = append(out, i)
@@ -103,7 +104,7 @@ func (p *partialState) add(i int, at proof, data []byte) error {
 	switch {
 	case p.here == 0:
 		p.Step, p.Updates = at.step, binary.LittleEndian.Uint64(data)
-	case at.step < p.Step:
+	case at.step < p.Step || at.step == p.Step && p.stepping:
 		return nil
 	}
 	for k, vector := range [][]float32{p.W, p.M, p.V} {
@@ -122,37 +123,47 @@ func (p *partialState) see(at proof) {
 	}
 }
 
-// change updates the slices in a range that lack the sum of the step after p.Step.
-func (p *partialState) change(from, to int, update func(from, to int)) {
-	first, end := from/p.sliceSize, (to+p.sliceSize-1)/p.sliceSize
-	parallel.Chunks(end-first, 1, func(i, _ int) {
-		if i += first; p.steps[i] == int64(p.Step) {
-			sliceFrom, sliceTo := p.bounds(i)
-			update(max(from, sliceFrom), min(to, sliceTo))
-		}
-	})
+// beginStep begins the step after p.Step. It returns a function that updates the slices in a range that lack its sum. Slices
+// may be added meanwhile.
+func (p *partialState) beginStep() (change func(from, to int, update func(from, to int))) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stepping = true
+	steps := slices.Clone(p.steps)
+	return func(from, to int, update func(from, to int)) {
+		first, end := from/p.sliceSize, (to+p.sliceSize-1)/p.sliceSize
+		parallel.Chunks(end-first, 1, func(i, _ int) {
+			if i += first; steps[i] == int64(p.Step) {
+				sliceFrom, sliceTo := p.bounds(i)
+				update(max(from, sliceFrom), min(to, sliceTo))
+			}
+		})
+	}
 }
 
-// endStep ends the step after p.Step, of which all slices have the sum now.
-func (p *partialState) endStep(updated bool) {
+// endStep ends that step, of which all slices have the sum now. at names the state after it.
+func (p *partialState) endStep(at proof, updated bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for i, step := range p.steps {
 		if step == int64(p.Step) {
 			p.steps[i]++
 		}
 	}
-	p.Step++
-	if updated {
+	if p.Step, p.stepping = p.Step+1, false; updated {
 		p.Updates++
 	}
+	p.see(at)
 }
 
-// fetchState returns the state of the given members, who may go on training, and its hash.
-// After an error the next call continues.
-func (f *fetcher) fetchState(ctx context.Context, from []roster.Member) (_ State, hash [32]byte, _ error) {
+// fetchState returns the state of the given members, who may go on training, and its hash. It
+// takes the memory of an empty state. After an error the next call continues.
+func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into State) (_ State, hash [32]byte, _ error) {
 	if f.partial == nil {
-		f.partial = newPartialState(f.updater.size(), f.sliceSize)
+		f.partial = newPartialState(into, f.sliceSize)
 	}
 	p := f.partial
+	defer f.task.Begin("fetching the state", int64(p.here), int64(len(p.steps)))()
 	for !p.isComplete() {
 		if err := f.fetchSlices(ctx, from, p); err != nil {
 			return State{}, hash, err
@@ -221,6 +232,7 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 	if err := p.add(i, at, data); err != nil {
 		return false, fmt.Errorf("fetch the state of %v: %w", peer.ID, err)
 	}
+	f.task.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return at.step <= p.Step+1, nil
@@ -231,19 +243,33 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 // them.
 func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *partialState) error {
 	for p.here > 0 && p.Step < p.proof.step {
-		at, sum, err := f.fetchSum(ctx, from, p.Step+1)
+		at, canonical, err := f.fetchSum(ctx, from, p.Step+1)
 		if errors.Is(err, errNotKept) {
 			f.partial = nil
 			return fmt.Errorf("%w: the sum of step %d is gone already", errTooSlow, p.Step+1)
 		}
+		if err == nil {
+			err = f.applySum(ctx, from, p, at, canonical)
+		}
 		if err != nil {
 			return err
 		}
-		if err := f.updater.apply(&p.State, sum, p.change); err != nil {
-			return err
-		}
-		p.endStep(sum.counters[allreduce.Tokens] > 0)
-		p.see(at)
 	}
 	return nil
+}
+
+// applySum applies the sum of the next step. That takes as long as an update, so more slices are fetched meanwhile.
+func (f *fetcher) applySum(ctx context.Context, from []roster.Member, p *partialState, at proof, canonical []byte) error {
+	change := p.beginStep()
+	var fetching sync.WaitGroup
+	defer fetching.Wait()
+	fetching.Go(func() { _ = f.fetchSlices(ctx, from, p) }) // fetchState asks again for what is missing
+	sum, err := f.updater.parseSum(at.step, canonical)
+	if err == nil {
+		err = f.updater.apply(&p.State, sum, change)
+	}
+	if err == nil {
+		p.endStep(at, sum.counters[allreduce.Tokens] > 0)
+	}
+	return err
 }

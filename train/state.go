@@ -1,6 +1,8 @@
 package train
 
 import (
+	"encoding/hex"
+
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/job"
@@ -17,6 +19,20 @@ type State struct {
 	// These are set only for a checkpoint, and by one.
 	Eval    *checkpoint.Eval // this state's evaluation; nil: it has none
 	EvalDue bool             // its evaluation has not finished
+}
+
+// Empty returns a state that has only the memory of s. It is of step 0, has no digest, and must be fetched or restored before it
+// is used (docs/design.md#a-node-holds-one-state).
+func (s State) Empty() State { return State{W: s.W, M: s.M, V: s.V} }
+
+func (s State) isEmpty() bool { return s.Digest == [32]byte{} }
+
+// hexDigest returns the digest in hex, or "" for an empty state.
+func (s State) hexDigest() string {
+	if s.isEmpty() {
+		return ""
+	}
+	return hex.EncodeToString(s.Digest[:])
 }
 
 // Record is a node's report about a finished step.

@@ -84,7 +84,7 @@ func (t *Trainer) getState(ctx context.Context, r roster.Roster, next syncAction
 		t.fetcher.dropSlicesAfter(newest.Step)
 		return t.catchUp(ctx, from, newest)
 	case syncRestore:
-		return t.restore(ctx)
+		return t.restore(ctx, newestSaved(t.hello(r.Number), others))
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func blameStall(mine Hello, r roster.Roster, others []Hello) error {
 	errs := []error{fmt.Errorf("hello on roster %v: %w for %v", r.Number, allreduce.ErrStalled, stallTimeout)}
 	newest, _ := newestMembers(r, sayingHelloOn(r.Number, others))
 	for rank, h := range others {
-		if id := r.Members[rank].ID; id != mine.Node && (h.Roster != r.Number || h.Step < max(mine.Step, newest.Step)) {
+		if id := r.Members[rank].ID; id != mine.Node && (h.Roster != r.Number || !h.hasState() || h.Step < max(mine.Step, newest.Step)) {
 			errs = append(errs, &allreduce.PeerError{Rank: rank, ID: id, Err: allreduce.ErrStalled})
 		}
 	}
@@ -144,7 +144,7 @@ const (
 	syncWait    syncAction = iota // for more hellos
 	syncPrepare                   // compute lanes of the next step, until others have caught up
 	syncCatchUp                   // fetch sums, or the state, from the members with the highest step
-	syncRestore                   // load the newest checkpoint, because all members are behind it
+	syncRestore                   // load the newest checkpoint, because all members are behind it, or this node has no state
 	syncProceed                   // train: all members have the same state
 )
 
@@ -156,12 +156,11 @@ const (
 // The highest step wins, and a node that is behind catches up and says hello again
 // (docs/design.md#v3-say-hello-again).
 func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
-	lowest, highest, saved, missing := mine.Step, mine.Step, mine.Saved, false
+	lowest, highest, saved, missing, empty := mine.Step, mine.Step, newestSaved(mine, others), false, false
 	for i, h := range others {
 		if i == self {
 			continue
 		}
-		saved = max(saved, h.Saved)
 		if h.Node == "" || h.Roster != mine.Roster {
 			missing = true
 			continue
@@ -169,19 +168,27 @@ func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 		if err := checkCompatible(mine, h); err != nil {
 			return 0, err
 		}
-		lowest, highest = min(lowest, h.Step), max(highest, h.Step)
+		lowest, highest, empty = min(lowest, h.Step), max(highest, h.Step), empty || !h.hasState()
 	}
 	switch {
 	case highest > mine.Step && highest >= saved:
 		return syncCatchUp, nil
 	case missing:
 		return syncWait, nil
-	case saved > mine.Step:
+	case saved > mine.Step || !mine.hasState():
 		return syncRestore, nil
-	case lowest < mine.Step:
+	case lowest < mine.Step || empty:
 		return syncPrepare, nil
 	}
 	return syncProceed, nil
+}
+
+// newestSaved returns the step of the newest checkpoint that any member knows of.
+func newestSaved(mine Hello, others []Hello) uint64 {
+	for _, h := range others {
+		mine.Saved = max(mine.Saved, h.Saved)
+	}
+	return mine.Saved
 }
 
 // finishSync copies from the others' hellos what this node may have missed while it was

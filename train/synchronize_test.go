@@ -28,6 +28,7 @@ func TestNextSyncAction(t *testing.T) {
 		return h
 	}
 	saved := func(n uint64) func(*Hello) { return func(h *Hello) { h.Saved = n } }
+	empty := func(h *Hello) { h.Digest = "" }
 	old := func(h *Hello) { h.Roster.Count-- }
 	for _, tt := range []struct {
 		name string
@@ -50,6 +51,9 @@ func TestNextSyncAction(t *testing.T) {
 		{name: "ahead of the others, behind the checkpoint", mine: at("a", 4, saved(6)), b: at("b", 3), c: at("c", 3), do: syncRestore},
 		{name: "the checkpoint counts only when all have said hello", mine: at("a", 3, saved(6)), b: at("b", 3), do: syncWait},
 		{name: "an old checkpoint does not matter", mine: at("a", 3, saved(2)), b: at("b", 3), c: at("c", 3), do: syncProceed},
+		{name: "an empty state is fetched", mine: at("a", 0, empty), b: at("b", 3), c: at("c", 0, empty), do: syncCatchUp},
+		{name: "or made from the store, if nobody is ahead", mine: at("a", 0, empty), b: at("b", 0), c: at("c", 0, empty), do: syncRestore},
+		{name: "nobody trains with an empty state", mine: at("a", 0), b: at("b", 0), c: at("c", 0, empty), do: syncPrepare},
 		{name: "another digest", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Digest = "x" }), c: at("c", 3), err: "computes wrongly or has bad memory"},
 		{name: "another job", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Identity = "x" }), c: at("c", 3), err: "different recipes"},
 		{name: "another version", mine: at("a", 3), b: at("b", 3), c: at("c", 3, func(h *Hello) { h.Protocol = 9 }), err: "protocol 9"},

@@ -141,7 +141,7 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	cfg := Config{
 		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(), Limits: Limits{s.slice, s.kept},
 		Model: &m.fakeModel, Data: s.data, Plan: shard.PlanOf(s.spec), Links: m, Reporter: m, Saver: m,
-		Restore:   func(context.Context, func()) (State, error) { return s.newest(), nil },
+		Restore:   m.restore,
 		HoldAfter: s.holds,
 		Kill:      m.kill,
 		Log:       slog.New(slog.NewTextHandler(s.t.Output(), nil)),
@@ -168,6 +168,13 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 		m.err = m.trainer.Run(ctx) // its connections stay, so that the others' last sums end undisturbed
 	}()
 	return m
+}
+
+// restore is Config.Restore.
+func (m *member) restore(_ context.Context, into State, _ func()) (State, error) {
+	newest := m.s.newest()
+	into.copyFrom(&newest)
+	return into, nil
 }
 
 // nodeID returns a new id for a node.

@@ -117,7 +117,7 @@ type Config struct {
 	Rounder     Rounder // the Model's device, if that rounds the lanes' gradients; nil: the host does
 	Parts       []int   // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
 	Limits      Limits  // optional
-	Start       State   // initial or from a checkpoint; the Trainer changes it in place
+	Start       State   // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
 
 	Model    Model
 	Data     *shard.Set
@@ -126,9 +126,9 @@ type Config struct {
 	Reporter Reporter
 	Saver    Saver
 
-	// Restore loads the newest checkpoint. It is called if that is newer than the state of
-	// every member. It calls received whenever more bytes have come.
-	Restore func(ctx context.Context, received func()) (State, error)
+	// Restore loads the newest checkpoint into the memory of an empty state, or the initial state if nothing is saved. It is
+	// called if no member has a later state. It calls received whenever more bytes have come.
+	Restore func(ctx context.Context, into State, received func()) (State, error)
 	// For drills. Step KillAt calls Kill after the gradients; 0 means never. After each step
 	// in HoldAfter, rank 0 waits for a new node.
 	KillAt    uint64
@@ -156,6 +156,7 @@ type Trainer struct {
 	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
+	task      Task
 	news      atomic.Uint64 // counts the progress of this node and of others
 
 	mu        sync.Mutex           // guards the fields below
@@ -186,10 +187,14 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 	}
-	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
+	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, task: &t.task, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
 	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, KeptSums(u.size()))}
 	t.orders.final = cfg.Spec.LastStep(cfg.Steps)
-	t.useState(cfg.Start, checkpoint.StateHash(cfg.Start.W, cfg.Start.M, cfg.Start.V))
+	var hash [32]byte
+	if s := cfg.Start; !s.isEmpty() {
+		hash = checkpoint.StateHash(s.W, s.M, s.V)
+	}
+	t.useState(cfg.Start, hash)
 	cfg.Links.Handle(verbHello, t.answerHello)
 	cfg.Links.Handle(verbSum, t.server.answerSum)
 	cfg.Links.Handle(verbState, t.server.answerState)

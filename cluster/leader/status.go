@@ -60,8 +60,9 @@ type NodeStatus struct {
 	Name   string           `json:"name"`
 	Host   string           `json:"host"`
 	PID    int              `json:"pid"`
-	State  string           `json:"state"` // one word
-	Rank   int              `json:"rank"`  // -1: not in the roster
+	State  string           `json:"state"`          // one word
+	Task   string           `json:"task,omitempty"` // such as "saving step 100: 40 %"
+	Rank   int              `json:"rank"`           // -1: not in the roster
 	Lanes  []int            `json:"lanes"`
 	Roster job.RosterNumber `json:"roster"` // the one the node is on
 	Step   uint64           `json:"step"`
@@ -240,6 +241,8 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 		s.State = StateLeft
 	case !v.alive(n):
 		s.State = StateLost
+	default:
+		s.Task = wire.Shorten(hb.Task, maxErrorSize)
 	}
 	return s
 }

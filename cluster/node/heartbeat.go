@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -20,6 +21,8 @@ const heartbeatInterval = 100 * time.Millisecond
 
 // report is the content of the next heartbeat.
 type report struct {
+	task train.Task // what it reads from the store
+
 	mu           sync.Mutex // guards the fields below
 	state        string     // for people
 	warm         bool       // the programs are compiled
@@ -34,6 +37,7 @@ type report struct {
 	damagedStep  uint64         // step of the newest checkpoint, if this node cannot read it
 	records      []train.Record // step records that the leader has not written yet
 	jobInfo      wire.JobInfo
+	othersTrain  bool      // the leader's last reply had a roster
 	savedStep    uint64    // as the leader has said last
 	lastReply    time.Time // when a leader last replied
 	keptOut      string    // the leader's last HeartbeatReply.KeptOut
@@ -143,7 +147,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
 		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
-		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Error: n.report.failure,
+		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Task: n.report.task.String(), Error: n.report.failure,
 		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
 		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
@@ -157,6 +161,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
 		b.Failed, b.Suspects, b.Finished, b.Stopped, b.Holding = s.Failed, s.Suspects, s.Finished, s.Stopped, s.Holding
 		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
+		b.Task = cmp.Or(b.Task, s.Task)
 		if s.Following.TooSlow {
 			b.State = "too slow to join"
 		}
@@ -217,7 +222,15 @@ func (n *node) noteReply(reply wire.HeartbeatReply) (*train.Trainer, *saver) {
 		n.log.Warn("this node is kept out of the roster", "why", reply.KeptOut)
 	}
 	r.keptOut, r.savedStep, r.lastReply = reply.KeptOut, max(r.savedStep, reply.SavedStep), time.Now()
+	r.othersTrain = reply.Roster != nil
 	return r.trainer, r.saver
+}
+
+// othersTrain reports whether the job has a roster, before this node is ready.
+func (n *node) othersTrain() bool {
+	n.report.mu.Lock()
+	defer n.report.mu.Unlock()
+	return n.report.othersTrain
 }
 
 func hostname() string {

@@ -21,16 +21,59 @@ import (
 	"carillon/train"
 )
 
-// initialState returns the state before the first step.
-func initialState(ctx context.Context, store objstore.Store, identity [32]byte, m *Model, data shard.Hash) (train.State, error) {
-	w, err := m.Initial(ctx, store)
-	if err != nil {
+// stateLoader makes a node's state from the store.
+type stateLoader struct {
+	node     *node
+	store    objstore.Store
+	info     wire.JobInfo
+	model    *Model
+	identity [32]byte
+	data     shard.Hash
+}
+
+// first returns the state that a node starts with. If others train already it is empty, because theirs is newer than any checkpoint.
+func (l stateLoader) first(ctx context.Context) (train.State, error) {
+	w := l.model.Weights()
+	empty := train.State{W: w, M: make([]float32, len(w)), V: make([]float32, len(w))}
+	if l.node.othersTrain() {
+		return empty, nil
+	}
+	s, err := l.newest(ctx, empty, func() {})
+	if errors.Is(err, objstore.ErrNotExist) || errors.Is(err, checkpoint.ErrDamaged) {
+		return l.initial(ctx, empty)
+	}
+	return s, err
+}
+
+// restore implements train.Config.Restore.
+func (l stateLoader) restore(ctx context.Context, into train.State, received func()) (train.State, error) {
+	s, err := l.newest(ctx, into, received)
+	if !errors.Is(err, objstore.ErrNotExist) {
+		return s, err
+	}
+	if s, err = l.initial(ctx, into); err != nil && ctx.Err() == nil {
+		l.node.fail(err)
+	}
+	return s, err
+}
+
+// newest returns the newest checkpoint.
+func (l stateLoader) newest(ctx context.Context, into train.State, received func()) (train.State, error) {
+	task := &l.node.report.task
+	defer task.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
+	s, err := loadCheckpoint(ctx, objstore.Counted(l.store, func(n int) { task.Add(int64(n)); received() }), l.info, into)
+	return s, l.node.noteDamage(ctx, l.store, err)
+}
+
+// initial returns the state before the first step.
+func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State, err error) {
+	if s.W, err = l.model.Initial(ctx, l.store); err != nil {
 		return train.State{}, err
 	}
-	return train.State{
-		W: w, M: make([]float32, len(w)), V: make([]float32, len(w)),
-		Digest: checkpoint.InitialDigest(identity, m.BaseHash, data, w),
-	}, nil
+	clear(s.M)
+	clear(s.V)
+	s.Digest = checkpoint.InitialDigest(l.identity, l.model.BaseHash, l.data, s.W)
+	return s, nil
 }
 
 // loadInitialWeights copies the tensors of a job's init_from from the store to w. An adapter's head predicts in the
@@ -74,15 +117,11 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 	return tensors, nil
 }
 
-// loadCheckpoint returns the newest checkpoint of a job, with the trainable parameters in w.
-func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo, w []float32) (train.State, error) {
-	s := train.State{W: w}
+// loadCheckpoint returns the newest checkpoint of a job, in the memory of the empty state s.
+func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo, s train.State) (train.State, error) {
 	m, err := checkpoint.Load(ctx, store, info.ID, func(m checkpoint.Manifest) (err error) {
 		if err := m.CheckIdentity(info.Identity); err != nil { // docs/design.md#a-checkpoint-belongs-to-one-job
 			return err
-		}
-		if s.M == nil {
-			s.M, s.V = make([]float32, len(w)), make([]float32, len(w))
 		}
 		s.Updates, err = checkpoint.ReadVectors(ctx, store, m, s.W, s.M, s.V)
 		return err
@@ -97,32 +136,4 @@ func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo
 	}
 	s.Digest = [32]byte(digest)
 	return s, nil
-}
-
-// progressStore calls received whenever more bytes of an object have come.
-type progressStore struct {
-	objstore.Store
-	received func()
-}
-
-// Get implements objstore.Store.
-func (s progressStore) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, objstore.Info, error) {
-	r, info, err := s.Store.Get(ctx, key, offset, length)
-	if err != nil {
-		return nil, info, err
-	}
-	return progressReader{r, s.received}, info, nil
-}
-
-type progressReader struct {
-	io.ReadCloser
-	received func()
-}
-
-func (r progressReader) Read(b []byte) (int, error) {
-	n, err := r.ReadCloser.Read(b)
-	if n > 0 {
-		r.received()
-	}
-	return n, err
 }

@@ -14,6 +14,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/objstore"
+	"carillon/train"
 )
 
 // Parameters that the file in the store does not have keep their initial values. A damaged
@@ -65,7 +66,7 @@ func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for identity, want := range map[string]error{"ee": nil, "ff": checkpoint.ErrOtherJob} {
-		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity}, make([]float32, 1)); !errors.Is(err, want) {
+		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity}, train.State{W: make([]float32, 1)}); !errors.Is(err, want) {
 			t.Errorf("identity %s: the error is %v, want %v", identity, err, want)
 		}
 	}

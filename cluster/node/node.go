@@ -7,8 +7,8 @@
 // A node is started with the addresses of the coordinators and the job's id. It sends
 // heartbeats from the start, and the replies describe the job. While the coordinators still
 // prepare the data, the node loads the base model and compiles. Then it fetches the data
-// and the newest checkpoint from the store, reports that it is ready, and trains on the
-// rosters that the replies bring.
+// from the store and, unless others train already, the newest checkpoint. It reports that it
+// is ready, and trains on the rosters that the replies bring.
 //
 // # Failure
 //
@@ -72,7 +72,7 @@ type Env struct {
 	Kill    func() // how a drill kills this node
 
 	Limits    train.Limits
-	MaxCopied int64 // bytes up to which a state is copied for checkpoints; 0: 4 GiB
+	MaxCopied int64 // bytes up to which a state is copied for checkpoints; 0: checkpoint.LargeState
 }
 
 // Links connects this node with other nodes. *wire.Links documents the methods.
@@ -170,28 +170,20 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	if got := hex.EncodeToString(identity[:]); got != info.Identity {
 		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines, and that this version of carillon has submitted the job", got, info.Identity, spec.BaseModel)
 	}
-	restore := func(ctx context.Context, received func(), w []float32) (train.State, error) {
-		s, err := loadCheckpoint(ctx, progressStore{store, received}, info, w)
-		return s, n.noteDamage(ctx, store, err)
-	}
-	start, err := restore(ctx, func() {}, m.Weights())
-	if errors.Is(err, objstore.ErrNotExist) || errors.Is(err, checkpoint.ErrDamaged) {
-		start, err = initialState(ctx, store, identity, m, data.Hash())
-	}
+	states := stateLoader{n, store, info, m, identity, data.Hash()}
+	start, err := states.first(ctx)
 	if err != nil {
 		return err
 	}
 	size := len(start.W)
-	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, maxCopied)), n.log, n.Changed, n.fail)
+	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState)), n.log, n.Changed, n.fail)
 	defer saver.wait()
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,
 		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
 		Model: m, Data: data, Plan: shard.PlanOf(spec), Links: n.Links, Reporter: n, Saver: saver,
-		Restore: func(ctx context.Context, received func()) (train.State, error) {
-			return restore(ctx, received, make([]float32, size)) // the trainer has a state still
-		},
-		KillAt: drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
+		Restore: states.restore,
+		KillAt:  drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),
 		Log:       n.log,
 	})
@@ -260,11 +252,12 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 		n.log.Warn("cannot use the shard in the cache; fetching it again", "error", err)
 	}
 	key := checkpoint.ShardKey(hash)
-	r, object, err := store.Get(ctx, key, 0, -1)
+	r, object, err := objstore.Counted(store, func(bytes int) { n.report.task.Add(int64(bytes)) }).Get(ctx, key, 0, -1)
 	if err != nil {
 		return nil, fmt.Errorf("fetch shard %.16s from the store: %w", hash, err)
 	}
 	defer r.Close()
+	defer n.report.task.Begin("fetching the data", 0, object.Size)()
 	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
 		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
 	}

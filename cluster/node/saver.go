@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/hex"
+	"fmt"
 	"log/slog"
 	"os"
 	"slices"
@@ -63,13 +64,12 @@ func prefault(n int64) []byte {
 	return b
 }
 
-// maxCopied is the size in bytes up to which a state is copied for checkpoints.
-const maxCopied = 4 << 30
-
 // CheckpointCopies returns how many copies of the state a node keeps for checkpoints, if it has so
 // many trainable parameters: none if it is large, one if the job saves only by the clock and at
 // its end, else two, because one may still be on its way to the store.
-func CheckpointCopies(s job.Spec, trainable int) int { return copiesOf(s, trainable, maxCopied) }
+func CheckpointCopies(s job.Spec, trainable int) int {
+	return copiesOf(s, trainable, checkpoint.LargeState)
+}
 
 func copiesOf(s job.Spec, trainable int, maxCopied int64) int {
 	if checkpoint.StateSize(trainable) > maxCopied {
@@ -196,6 +196,9 @@ func (s *saver) report(hb *wire.Heartbeat) {
 	defer s.mu.Unlock()
 	for _, c := range s.copies {
 		hb.Chunks = append(hb.Chunks, c.nextChunks()...)
+		if c.uploads > 0 && hb.Task == "" {
+			hb.Task = train.TaskText(fmt.Sprintf("saving step %d", c.whole.Step), int64(len(c.chunks)), int64(len(c.started)))
+		}
 	}
 	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
 }

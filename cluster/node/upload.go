@@ -14,12 +14,8 @@ import (
 	"carillon/objstore"
 )
 
-const (
-	// maxUploads is how many chunks a node stores at the same time.
-	maxUploads = 4
-	// putRetryDelay is how long a node stores no further chunks of a copy after one has failed.
-	putRetryDelay = time.Second
-)
+// putRetryDelay is how long a node stores no further chunks of a copy after one has failed.
+const putRetryDelay = time.Second
 
 // storeChunks stores chunks that the leader asks for, because their node has not stored
 // them, or because the store has lost them.
@@ -49,7 +45,7 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.uploads.Go(func() {
 		defer cancel()
 		g, ctx := errgroup.WithContext(objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) }))
-		g.SetLimit(maxUploads)
+		g.SetLimit(checkpoint.Concurrency(c.whole.Size))
 		for _, i := range chunks {
 			g.Go(func() error { return s.storeChunk(ctx, c, i) })
 		}

@@ -71,10 +71,12 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err := locate(cmd, &f.base); err != nil {
 		return err
 	}
-	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m)}
+	env, v := envFlags{}.env(cmd)
+	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m), Progress: run.Env(env).Progress}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
-	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
+	if v.end(); errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
 		r, err = export.FromStore(cmd.Context(), store, j, out, f.base)
+		v.end()
 	}
 	if err != nil {
 		return err

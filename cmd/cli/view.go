@@ -53,7 +53,7 @@ func locateResult(cmd *cobra.Command, name *string) (err error) {
 }
 
 // view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
-// printed every few steps.
+// printed every few steps, and whenever nothing else was printed for a while.
 type view struct {
 	mu       sync.Mutex // guards the fields below
 	w        io.Writer
@@ -64,7 +64,12 @@ type view struct {
 	shown    uint64 // step of the last status line in a pipe
 	rosters  int
 	pace     pace
+	quiet    *time.Timer // in a pipe: prints the status line; nil: it is not running
+	printed  string      // the last status line in a pipe
 }
+
+// quietTime is how long a pipe may get nothing while the status line changes.
+const quietTime = 30 * time.Second
 
 func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
 
@@ -102,6 +107,32 @@ func (v *view) show(event run.Event) {
 	case run.Status:
 		v.showStatus(e)
 	}
+	if !v.terminal && v.quiet == nil {
+		v.quiet = time.AfterFunc(quietTime, v.breakSilence)
+	}
+}
+
+// breakSilence prints the status line in a pipe, unless it has not changed.
+func (v *view) breakSilence() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.line != "" && v.line != v.printed {
+		v.printLine()
+	}
+	v.stopQuiet()
+}
+
+func (v *view) printLine() {
+	fmt.Fprintln(v.w, v.line)
+	v.printed = v.line
+	v.stopQuiet()
+}
+
+func (v *view) stopQuiet() {
+	if v.quiet != nil {
+		v.quiet.Stop()
+		v.quiet = nil
+	}
 }
 
 func (v *view) showStatus(s run.Status) {
@@ -112,7 +143,7 @@ func (v *view) showStatus(s run.Status) {
 	every := cmp.Or(v.every, max(1, s.Steps/20))
 	if step := s.Step.Step; step != v.shown && (step >= v.shown+every || step == s.Steps || step == 1) {
 		v.shown = step
-		fmt.Fprintln(v.w, v.line)
+		v.printLine()
 	}
 }
 
@@ -130,6 +161,9 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if s.HeldOutLoss != nil {
 		line += fmt.Sprintf("  held-out %.4f", *s.HeldOutLoss)
 	}
+	if len(s.Tasks) > 0 {
+		line += "  (" + strings.Join(s.Tasks, ", ") + ")"
+	}
 	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
 		line += "  " + formatLeft(left) + " left"
 	}
@@ -146,6 +180,7 @@ func (v *view) end() {
 	defer v.mu.Unlock()
 	v.clear()
 	v.line = ""
+	v.stopQuiet()
 }
 
 // pace predicts how long a job still takes, from the time since the first step that was seen.

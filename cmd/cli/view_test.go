@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"carillon/run"
@@ -21,4 +23,24 @@ func TestStatusLine(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
+}
+
+// A pipe is told of a long task, but not of short ones, and not twice the same.
+func TestAPipeIsNotSilentForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		v := newView(&out)
+		saving := run.Status{Steps: 9, Nodes: []string{"n1 reading the checkpoint: 40 %"}}
+		for _, e := range []run.Event{saving, saving, run.Progress{What: "exporting", Done: 1, Total: 2}} {
+			v.show(run.Progress{What: "short"})
+			v.show(e)
+			time.Sleep(quietTime + time.Second)
+		}
+		v.show(run.Progress{What: "last"})
+		v.end()
+		time.Sleep(2 * quietTime)
+		if want := "n1 reading the checkpoint: 40 %\nexporting: 1 of 2\n"; out.String() != want {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
@@ -31,6 +32,21 @@ type Job struct {
 	Identity string // hex; "": any
 	Step     uint64 // the newest checkpoint is of this step or a later one
 	State    string // the name of the checkpoint to export; "": the one with the lowest held-out loss if the job keeps that, else the newest
+
+	Progress func(what string, done, total int) // may be nil; one goroutine calls it at a time
+}
+
+// counting returns a store that reports how much of the parameters of a checkpoint was read from it.
+func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Store {
+	var mu sync.Mutex // guards read
+	read, total := 0, int(m.Size/3e6)
+	return objstore.Counted(store, func(n int) {
+		mu.Lock()
+		defer mu.Unlock()
+		if read += n; read/1e6 != (read-n)/1e6 {
+			j.Progress("export: reading the checkpoint, MB", min(read/1e6, total), total)
+		}
+	})
 }
 
 // check returns an error if a manifest is not the wanted job's
@@ -50,6 +66,9 @@ func (j Job) check(m checkpoint.Manifest) error {
 // job.Methods says. baseDir is the base model's directory; "" is the one in the
 // spec. The error is objstore.ErrNotExist if the job has saved nothing.
 func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
+	if want.Progress == nil {
+		want.Progress = func(string, int, int) {}
+	}
 	var m checkpoint.Manifest
 	var weights []float32
 	newest, err := checkpoint.Load(ctx, store, want.ID, func(newest checkpoint.Manifest) (err error) {
@@ -57,13 +76,14 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 			m, err = exported(ctx, store, newest, want.State)
 		}
 		if err == nil {
-			weights, err = readTrained(ctx, store, m)
+			weights, err = readTrained(ctx, want.counting(store, m), m)
 		}
 		return err
 	})
 	if err != nil {
 		return Result{}, err
 	}
+	want.Progress("export: writing "+out, 0, 0)
 	sum, err := fromWeights(m, weights, out, baseDir)
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)

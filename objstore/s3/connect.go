@@ -67,8 +67,12 @@ func (a Address) encryption() (encrypt.ServerSide, error) {
 // transport returns an HTTP transport that trusts the system's CAs and those in caBundle.
 func transport(secure bool, caBundle string) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(secure)
-	if err != nil || caBundle == "" || !secure {
-		return t, err
+	if err != nil {
+		return nil, err
+	}
+	t.MaxIdleConnsPerHost = t.MaxIdleConns // the chunks of a large checkpoint take more than the default of 16
+	if caBundle == "" || !secure {
+		return t, nil
 	}
 	pem, err := os.ReadFile(caBundle)
 	if err != nil {
