@@ -4,6 +4,7 @@
     pip install torch transformers==4.57.6 peft
     python3 systest/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer
     python3 systest/bench/jobs.py steps DIR <JOB        the same without evaluations and checkpoints
+    python3 systest/bench/jobs.py loss DIR <JOB         the same without dropout; prints a language model's held-out loss
     python3 systest/bench/jobs.py chat MODEL QUESTION   answers once, and again for each line of input
     python3 systest/bench/jobs.py versions
 
@@ -31,12 +32,26 @@ def main():
     verb, *args = sys.argv[1:]
     if verb == "chat":
         return chat(*args)
-    train(json.load(sys.stdin), *args, whole=verb == "whole")
+    job = json.load(sys.stdin)
+    model = train(job, *args, whole=verb == "whole", dropout=verb != "loss")
+    if verb == "loss":
+        print(f"held-out loss {held_out_loss(model.eval(), job['held_out']):.4f}")
 
 
-def train(job, out, whole):
+@torch.no_grad()
+def held_out_loss(model, rows):
+    """The mean over all tokens with loss. Trainer's own is a mean of the batches' means."""
+    counts = [sum(label != -100 for label in row["labels"][1:]) for row in rows]
+    losses = [model(**{key: torch.tensor([ids]) for key, ids in row.items()}).loss.item() for row in rows]
+    return sum(n * loss for n, loss in zip(counts, losses)) / sum(counts)
+
+
+def train(job, out, whole, dropout):
     spec, rows = job["spec"], [row for step in job["steps"] for row in step]
     model, tokenizer = load(spec)
+    for layer in model.modules():
+        if isinstance(layer, torch.nn.Dropout) and not dropout:
+            layer.p = 0
     trainable = model.num_parameters(only_trainable=True)
     if trainable != job["trainable"]:
         sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
@@ -45,6 +60,7 @@ def train(job, out, whole):
     InOrder(model, args, train_dataset=rows, eval_dataset=job["held_out"], data_collator=collator, callbacks=[StepLines()]).train()
     model.save_pretrained(os.path.join(out, "result"))
     tokenizer.save_pretrained(os.path.join(out, "result"))
+    return model
 
 
 def load(spec):
@@ -57,7 +73,9 @@ def load(spec):
             linear = (torch.nn.Linear, t.Conv1D)
             lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
         model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
-    return model, t.AutoTokenizer.from_pretrained(name, revision=revision)
+    tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
+    tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token  # GPT-2 has none
+    return model, tokenizer
 
 
 def arguments(spec, out, batch, whole):

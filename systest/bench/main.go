@@ -52,9 +52,13 @@ func main() {
 	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
 	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
 	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
+	repeat := flag.String("repeat", "", "only repeat the run of a language model in this `directory` with Trainer, and print its held-out loss")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+	if *repeat != "" {
+		exit(repeatWithTrainer(ctx, *repeat))
+	}
 	if j.only != nil {
 		j.pairs = cmp.Or(int(*pairs), 5)
 		exit(runSection(*out, func(r *report) error { return j.section(ctx, r) }))

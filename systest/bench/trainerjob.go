@@ -1,9 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 
 	"carillon/job"
@@ -31,6 +34,21 @@ func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Getenv(python), jobsScript, verb, out)
 	cmd.Env = append(cmd.Environ(), "HF_HUB_OFFLINE=1")
 	return cmd
+}
+
+// repeatWithTrainer repeats the run in a directory on the same batches, and prints the held-out loss.
+func repeatWithTrainer(ctx context.Context, dir string) error {
+	t, err := trainerJobOf(dir)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	cmd := trainerCommand(ctx, "loss", filepath.Join(dir, "trainer"))
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(text), os.Stdout, os.Stderr
+	return cmd.Run()
 }
 
 // trainerJobOf returns the job of the run in a directory. The run need not have ended.
