@@ -238,7 +238,7 @@ type Spec struct {
 	// stochastic), q16 or q32 (16 or 32 bits, to nearest). Default: q8.
 	Compression string `json:"compression" yaml:"compression"`
 	// Algorithm is the all-reduce algorithm: auto, ring, twoshot or fanout. It changes the
-	// speed, never the result. Default: auto.
+	// speed, never the result. Default: auto, which is fanout for a tiny gradient, and else twoshot.
 	Algorithm string `json:"algorithm" yaml:"algorithm"`
 
 	// EvalSteps is the number of steps between two evaluations. The held-out loss is always

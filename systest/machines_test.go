@@ -3,7 +3,9 @@ package systest
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,7 +38,8 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 	for _, l := range layouts {
 		r := l.trial(t, s)
 		res, got := r.runToEnd(t)
-		t.Logf("%s, %+v: sha256 %.16s, %.2f of one device's memory", s.Method, l, got.adapter, float64(res.PeakBytes)/float64(alone.PeakBytes))
+		t.Logf("%s, %+v: sha256 %.16s, %.2f of one device's memory, %.2f without the devices' own", s.Method, l, got.adapter,
+			float64(res.PeakBytes)/float64(alone.PeakBytes), hostBytes(t, res)/hostBytes(t, alone))
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 		warned := slices.ContainsFunc(res.Warnings, func(text string) bool { return strings.HasPrefix(text, "n1 goes on with 3 of its 4 devices") })
 		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
@@ -44,6 +47,20 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 		}
 	}
 	return want
+}
+
+// hostBytes returns a node's peak memory without that of its stand-in devices, which are in the host's memory, too.
+func hostBytes(t *testing.T, res *run.Run) float64 {
+	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	bytes := float64(res.PeakBytes)
+	for _, m := range regexp.MustCompile(`bytes of a device.* peak=(\d+)`).FindAllSubmatch(log, -1) {
+		peak, _ := strconv.ParseFloat(string(m[1]), 64) // it is digits
+		bytes -= peak
+	}
+	return bytes
 }
 
 func TestAMachineIsOneNode(t *testing.T) {

@@ -22,7 +22,7 @@ const (
 	updateSeconds = 5.5e-9 // for a parameter: packing the sum, its norm, AdamW and the digest
 	updateBytes   = 27     // that the update reads and writes for a parameter
 	sendSeconds   = 5.0e-9 // for a byte that is sent, with TLS
-	maxSendRate   = 1.4e9  // bytes a second that one goroutine sends
+	maxSendRate   = 3.6e9  // bytes a second that the goroutines of all channels send
 )
 
 // A Resource is something that a step may wait for, and the seconds for which it is busy.
@@ -122,7 +122,7 @@ func (j setup) sum() []Resource {
 	sent := 2 * float64(j.Count-1) / float64(j.Count) * j.parameters() * j.valueBytes()
 	all := []Resource{{summing, (float64(addends)*j.parameters()*roundSeconds + sent*sendSeconds) / float64(j.Cores)}}
 	if sent > 0 {
-		all = append(all, Resource{link, sent / (linkShare * j.Link / 8)}, Resource{"sending from one core", sent / maxSendRate})
+		all = append(all, Resource{link, sent / (linkShare * j.Link / 8)}, Resource{"the cores that send", sent / maxSendRate})
 	}
 	return all
 }
