@@ -2,15 +2,15 @@
 package hostmemory
 
 import (
+	"math"
 	"os"
-	"strconv"
-	"strings"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 )
 
-// Total returns the machine's memory, or the limit of this process's container.
+// Total returns the machine's memory, or the limit of this process's cgroup.
 func Total() int64 {
 	v, err := mem.VirtualMemory()
 	if err != nil {
@@ -19,7 +19,7 @@ func Total() int64 {
 	return withinLimit(int64(v.Total), 0)
 }
 
-// Available returns how much more this process can take without swapping. In a container it
+// Available returns how much more this process can take without swapping. In a cgroup it
 // counts only this process against the limit.
 func Available() int64 {
 	v, err := mem.VirtualMemory()
@@ -33,13 +33,10 @@ func Available() int64 {
 	return withinLimit(int64(v.Available), int64(own.RSS))
 }
 
-// withinLimit returns size, or what is left of the container's limit if that is less.
+// withinLimit returns size, or what is left of the cgroup's limit if that is less. Containers, Slurm and systemd set one.
 func withinLimit(size, used int64) int64 {
-	for _, file := range []string{"/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"} {
-		text, _ := os.ReadFile(file)
-		if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && limit > 0 {
-			size = min(size, max(0, limit-used))
-		}
+	if limit, err := memlimit.FromCgroup(); err == nil && limit < math.MaxInt64 {
+		return min(size, max(0, int64(limit)-used))
 	}
 	return size
 }
