@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 
 	"carillon/data/tokenizer"
 	"carillon/job"
@@ -54,6 +55,7 @@ func (t *Tokenized) Write(path string) (shard.Hash, error) {
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)
 	}
+	debug.FreeOSMemory() // the nodes start next, and need what tokenizing took
 	return hash, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"hash"
 	"math"
+	"slices"
 	"strings"
 
 	"carillon/data/schema"
@@ -64,19 +65,13 @@ func (c *Corpus) heldOutInputs() map[contentHash]bool {
 
 // countAndDrop counts the matching examples, and removes them if drop is set.
 func (c *Corpus) countAndDrop(drop bool, count *int, matches func(schema.Example) bool) {
-	var kept []schema.Example
-	for _, x := range c.examples {
+	c.examples = slices.DeleteFunc(c.examples, func(x schema.Example) bool {
 		match := matches(x)
 		if match {
 			*count++
 		}
-		if !match && drop {
-			kept = append(kept, x)
-		}
-	}
-	if drop {
-		c.examples = kept
-	}
+		return match && drop
+	})
 }
 
 // contentOf returns the hash of everything that an example trains on.

@@ -48,13 +48,17 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 	}
 	c := &Corpus{examples: examples, report: report}
 	c.setReplayedAside(spec)
+	env = orQuiet(env)
+	env.Progress("looking for duplicates", 0, 0)
 	c.mergeSpellings(spec.Labels)
 	c.dropDuplicates(spec.DatasetExactDeduplication)
 	c.tidyReplayed(spec)
+	env.Progress("holding examples out", 0, 0)
 	if err := c.split(spec); err != nil {
 		return nil, err
 	}
 	c.keepShare(spec)
+	env.Progress("looking for overlap with the held-out examples", 0, 0)
 	c.dropOverlap(spec.RemoveOverlap)
 	return c, c.addSwapped(spec)
 }

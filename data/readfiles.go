@@ -25,6 +25,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 	c := &collector{skipBadRows: spec.OnBadRow == "skip"}
 	all, err := c.read(ctx, d, env)
 	if err == nil {
+		env.Progress("looking at the columns of "+d.Path, 0, 0)
 		err = c.findSchema(d, all, spec.Labels, o)
 	}
 	from, to := d.Range(len(all))

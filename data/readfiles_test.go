@@ -121,14 +121,13 @@ func TestReadProgress(t *testing.T) {
 		fmt.Fprintf(&lines, "{\"text\":\"%d\"}\n", i)
 	}
 	path := file(t, "x.jsonl", lines.String())
-	var reported []int
+	var reported []string
 	_, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{{Path: path}}}, progress(func(what string, done, total int) {
-		if what != "reading "+path || total != 0 {
-			t.Errorf("progress %q of %d", what, total)
-		}
-		reported = append(reported, done)
+		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
-	if want := []int{4096, 8192}; err != nil || !slices.Equal(reported, want) {
-		t.Errorf("progress %v, err = %v; want %v", reported, err, want)
+	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
+		"holding examples out 0/0", "looking for overlap with the held-out examples 0/0"}
+	if err != nil || !slices.Equal(reported, want) {
+		t.Errorf("progress %q, err = %v; want %q", reported, err, want)
 	}
 }

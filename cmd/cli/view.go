@@ -103,6 +103,8 @@ func (v *view) show(event run.Event) {
 	case run.Progress:
 		if v.line = e.What; e.Total > 0 {
 			v.line = fmt.Sprintf("%s: %d of %d", e.What, e.Done, e.Total)
+		} else if e.Done > 0 {
+			v.line = fmt.Sprintf("%s: %d", e.What, e.Done)
 		}
 	case run.Status:
 		v.showStatus(e)

@@ -6,9 +6,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"unsafe"
+
+	"carillon/internal/hostmemory"
 
 	"github.com/edsrzf/mmap-go"
 	"github.com/zeebo/xxh3"
@@ -67,6 +70,7 @@ func (f *file) reserve(n int) (err error) {
 		if f.f, err = createNameless(); err != nil {
 			return err
 		}
+		limitHeap()
 	}
 	n = (n + regionSize - 1) / regionSize * regionSize
 	if err := f.f.Truncate(f.size + int64(n)); err != nil {
@@ -77,6 +81,14 @@ func (f *file) reserve(n int) (err error) {
 		f.regions, f.free, f.size = append(f.regions, region), region, f.size+int64(n)
 	}
 	return err
+}
+
+// limitHeap makes the garbage collector run before the heap takes two thirds of the memory. What describes large data stays on
+// the heap, and the collector would otherwise let garbage double it. GOMEMLIMIT overrides this.
+func limitHeap() {
+	if total := hostmemory.Total(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(min(total/3*2, debug.SetMemoryLimit(-1)))
+	}
 }
 
 // folder is not the folder for temporary files, which is often in memory.

@@ -13,6 +13,7 @@
 package spill
 
 import (
+	"bytes"
 	"fmt"
 	"unsafe"
 
@@ -45,8 +46,11 @@ func (k *Keeper) Ints(v []int32) []int32 { return floatbytes.Numbers[int32](k.ke
 func (k *Keeper) Err() error { return k.err }
 
 func (k *Keeper) keep(b []byte) []byte {
-	if k.size += len(b); k.size <= OnHeap || len(b) < minSize || k.err != nil {
+	if k.size += len(b); k.size <= OnHeap || k.err != nil {
 		return b
+	}
+	if len(b) < minSize {
+		return bytes.Clone(b) // it may be the end of a long array
 	}
 	kept, err := shared.put(b)
 	if err != nil {
