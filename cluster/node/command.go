@@ -100,7 +100,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 }
 
 // maxGarbage is how much garbage a node's collector may leave, in bytes.
-const maxGarbage = 512 << 20
+const maxGarbage = 256 << 20
 
 // GCPercent returns the GOGC of a node with so many trainable parameters. Most of its memory is large
 // vectors without pointers, so collecting is cheap, and garbage would cost more.

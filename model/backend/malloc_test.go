@@ -6,13 +6,13 @@ import (
 )
 
 func TestTheUsersOwnSettingsOfTheCLibraryStay(t *testing.T) {
-	ours := strings.Join(tunables[:2], ":")
+	ours, arenas := strings.Join(tunables[:2], ":"), ":"+tunables[3]
 	for _, tt := range []struct {
 		had, want string
 	}{
-		{"", "GLIBC_TUNABLES=" + ours + ":glibc.malloc.hugetlb=1"},
-		{"glibc.rtld.nns=4", "GLIBC_TUNABLES=glibc.rtld.nns=4:" + ours + ":glibc.malloc.hugetlb=1"},
-		{"glibc.malloc.hugetlb=0", "GLIBC_TUNABLES=glibc.malloc.hugetlb=0:" + ours},
+		{"", "GLIBC_TUNABLES=" + ours + ":glibc.malloc.hugetlb=1" + arenas},
+		{"glibc.rtld.nns=4", "GLIBC_TUNABLES=glibc.rtld.nns=4:" + ours + ":glibc.malloc.hugetlb=1" + arenas},
+		{"glibc.malloc.hugetlb=0", "GLIBC_TUNABLES=glibc.malloc.hugetlb=0:" + ours + arenas},
 	} {
 		t.Setenv(tunablesVar, tt.had)
 		env := MallocEnv()

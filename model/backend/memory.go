@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"runtime"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -39,6 +40,8 @@ var tunables = []string{
 	"glibc.malloc.mmap_threshold=33554432",  // blocks of up to 32 MiB are used again
 	"glibc.malloc.trim_threshold=134217728", // and up to 128 MiB of them are kept
 	"glibc.malloc.hugetlb=1",                // huge pages for the rest (glibc 2.35 and later)
+	// Each arena keeps its own free blocks. With the usual one for each thread, that was 0.5 GB on two cores.
+	fmt.Sprint("glibc.malloc.arena_max=", max(1, runtime.NumCPU()/2)),
 }
 
 // MallocEnv returns what to add to the environment of a process that trains. It keeps the tunables that the user
