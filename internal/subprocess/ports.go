@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"sync"
+	"sync/atomic"
 )
 
 // FreePorts stays below the ephemeral ports (Linux: from 32768, others: from 49152):
@@ -20,7 +22,7 @@ const (
 func FreePorts(n int) ([]string, error) {
 	var errs []error
 	for range 100 {
-		addrs, err := freePortsFrom(randomPort(), n)
+		addrs, err := freePortsFrom(nextPorts(n), n)
 		if err == nil {
 			return addrs, nil
 		}
@@ -29,12 +31,20 @@ func FreePorts(n int) ([]string, error) {
 	return nil, fmt.Errorf("find %d consecutive free ports: %w", n, errors.Join(errs[:3]...))
 }
 
-// randomPort is random so that two processes that search at the same time rarely collide.
-func randomPort() int {
-	var b [4]byte
-	rand.Read(b[:]) // never fails
-	return lowestPort + int(binary.LittleEndian.Uint32(b[:])%(highestPort-lowestPort))
+// nextPorts returns the first of n ports. This process gets them again only after all others, because a child may not listen on
+// them yet. It begins at random, so that two processes that search at the same time rarely collide.
+func nextPorts(n int) int {
+	return lowestPort + int((portOffset()+portsTaken.Add(uint64(n))-uint64(n))%(highestPort-lowestPort))
 }
+
+var (
+	portsTaken atomic.Uint64
+	portOffset = sync.OnceValue(func() uint64 {
+		var b [4]byte
+		rand.Read(b[:]) // never fails
+		return uint64(binary.LittleEndian.Uint32(b[:]))
+	})
+)
 
 func freePortsFrom(first, n int) (addrs []string, err error) {
 	for i := range n {
