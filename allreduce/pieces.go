@@ -44,8 +44,8 @@ func presentBlocks(exps []byte) int { return len(exps) - bytes.Count(exps, []byt
 // Range returns the blocks [from, to) that the rank owns.
 func (p Pieces) Range(rank int) (from, to int) { return p.bounds[rank], p.bounds[rank+1] }
 
-// ranks returns the number of pieces.
-func (p Pieces) ranks() int { return len(p.presentBlocks) }
+// count returns the number of pieces.
+func (p Pieces) count() int { return len(p.presentBlocks) }
 
 // blocks returns blocks [from, to) of v.
 func blocks[T any](v []T, from, to int) []T {

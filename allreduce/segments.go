@@ -33,10 +33,10 @@ func (s segment) Exchange(ctx context.Context, hop Hop, out [][]byte, from []int
 func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Context, segment) error) error {
 	cut := Partition(exps, max(1, presentBlocks(exps)/(PieceBlocks*m.Size())))
 	channels, ctx := errgroup.WithContext(ctx)
-	for channel := range min(Channels, cut.ranks()) {
+	for channel := range min(Channels, cut.count()) {
 		channels.Go(func() (err error) {
 			messages := make([][]byte, m.Size())
-			for n := channel; n < cut.ranks() && err == nil; n += Channels {
+			for n := channel; n < cut.count() && err == nil; n += Channels {
 				from, to := cut.Range(n)
 				err = sum(ctx, segment{m, uint32(n), from, to, messages})
 			}

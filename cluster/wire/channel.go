@@ -13,7 +13,7 @@ import (
 
 // channel makes one exchange of a Mesh at a time, on a connection of its own to each member.
 type channel struct {
-	*Mesh
+	mesh  *Mesh
 	index int
 
 	exchanging sync.Mutex // held during exchange
@@ -35,7 +35,7 @@ type channel struct {
 
 func newChannel(m *Mesh, index int, first []*link) *channel {
 	n := m.Size()
-	c := &channel{Mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1)}
+	c := &channel{mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1)}
 	for r, conn := range first {
 		if conn != nil {
 			c.out[r] = sendState{window: minWindow, rtt: conn.rtt}
@@ -49,7 +49,7 @@ func (c *channel) connect(ctx context.Context) error {
 	if c.conns != nil || c.ended.Load() {
 		return nil
 	}
-	conns, err := c.links.connectAll(ctx, c.rank, c.peers, c.index)
+	conns, err := c.mesh.links.connectAll(ctx, c.mesh.rank, c.mesh.peers, c.index)
 	if err == nil {
 		c.use(conns)
 	} else if ctx.Err() != nil { // no member is to blame
@@ -63,7 +63,7 @@ func (c *channel) use(conns []*link) {
 	c.conns = conns
 	for r, conn := range conns {
 		if conn != nil {
-			conn.setOnBroken(func(err error) { c.connectionLost(r, err) })
+			conn.setOnBroken(func(err error) { c.mesh.connectionLost(r, err) })
 		}
 	}
 }
@@ -80,9 +80,9 @@ func (c *channel) begin(next op) {
 		return
 	}
 	c.op = next
-	for r := range c.peers {
+	for r := range c.mesh.peers {
 		c.out[r].reset()
-		c.links.dropped.Add(c.in[r].reset(next))
+		c.mesh.links.dropped.Add(c.in[r].reset(next))
 	}
 }
 
@@ -92,7 +92,7 @@ func (c *channel) free() {
 	defer c.exchanging.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.in = make([]receiveState, len(c.peers))
+	c.in = make([]receiveState, len(c.mesh.peers))
 }
 
 // exchange is Mesh.Exchange for a hop of this channel.
@@ -147,16 +147,16 @@ func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) 
 	if c.failed != nil {
 		return c.failed
 	}
-	if len(out) != len(c.peers) {
-		return fmt.Errorf("there are messages for %d ranks, want %d", len(out), len(c.peers))
+	if len(out) != len(c.mesh.peers) {
+		return fmt.Errorf("there are messages for %d ranks, want %d", len(out), len(c.mesh.peers))
 	}
-	if i := slices.IndexFunc(from, func(r int) bool { return r < 0 || r >= len(c.peers) }); i >= 0 {
-		return fmt.Errorf("cannot receive from rank %d of %d", from[i], len(c.peers))
+	if i := slices.IndexFunc(from, func(r int) bool { return r < 0 || r >= len(c.mesh.peers) }); i >= 0 {
+		return fmt.Errorf("cannot receive from rank %d of %d", from[i], len(c.mesh.peers))
 	}
 	clear(c.cursor)
-	c.pending = &pendingExchange{hop: hop, limit: limit, ranks: make([]message, len(c.peers))}
+	c.pending = &pendingExchange{hop: hop, limit: limit, ranks: make([]message, len(c.mesh.peers))}
 	for _, r := range from {
-		if r != c.rank {
+		if r != c.mesh.rank {
 			c.expectFrom(r)
 		}
 	}
@@ -172,11 +172,11 @@ func (c *channel) timeoutError(ctx context.Context, out [][]byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var errs []error
-	for r, p := range c.peers {
+	for r, p := range c.mesh.peers {
 		switch {
 		case c.pending.ranks[r].missing:
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("its message did not arrive: %w", cause)})
-		case r != c.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r])):
+		case r != c.mesh.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r])):
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("it did not read our message: %w", cause)})
 		}
 	}
@@ -208,9 +208,9 @@ func (c *channel) arrived() (bool, error) {
 func (c *channel) finish(out [][]byte, from []int) [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	in := make([][]byte, len(c.peers))
+	in := make([][]byte, len(c.mesh.peers))
 	for _, r := range from {
-		if in[r] = c.pending.ranks[r].data; r == c.rank {
+		if in[r] = c.pending.ranks[r].data; r == c.mesh.rank {
 			in[r] = append([]byte{}, out[r]...)
 		}
 		c.in[r].last = in[r]
@@ -221,7 +221,7 @@ func (c *channel) finish(out [][]byte, from []int) [][]byte {
 
 // failRank ends the channel with an error that names rank r. c.mu is held.
 func (c *channel) failRank(r int, err error) {
-	c.fail(&allreduce.PeerError{Rank: r, ID: c.peers[r].ID, Err: err})
+	c.fail(&allreduce.PeerError{Rank: r, ID: c.mesh.peers[r].ID, Err: err})
 }
 
 // fail ends the channel, if it has not ended. c.mu is held.

@@ -159,7 +159,7 @@ func (c *channel) accept(f frame) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := int(f.source)
-	if c.failed != nil || r >= len(c.peers) || r == c.rank {
+	if c.failed != nil || r >= len(c.mesh.peers) || r == c.mesh.rank {
 		return false
 	}
 	if f.hop.Phase == phaseAck {

@@ -76,7 +76,7 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 	for progress := true; progress; {
 		progress, all = false, true
 		for i := 1; i < len(out); i++ {
-			r := (c.rank + i) % len(out) // ranks start with different receivers
+			r := (c.mesh.rank + i) % len(out) // ranks start with different receivers
 			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {
 				continue
 			}
@@ -112,7 +112,7 @@ func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bo
 
 // trailer returns the trailer of a message of one piece. c.mu is held.
 func (c *channel) trailer(hop allreduce.Hop) trailer {
-	return trailer{job: c.links.jobHash, roster: c.number, op: c.op, hop: hop, pieces: 1, source: uint16(c.rank)}
+	return trailer{job: c.mesh.links.jobHash, roster: c.mesh.number, op: c.op, hop: hop, pieces: 1, source: uint16(c.mesh.rank)}
 }
 
 // send writes a frame to rank r's connection. If the write blocks, it ends with ctx or
@@ -128,9 +128,9 @@ func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error
 		return context.Cause(ctx)
 	}
 	if err := c.conns[r].nc.Publish(c.conns[r].frames, c.buf); err != nil {
-		return &allreduce.PeerError{Rank: r, ID: c.ID(r), Err: withCause(ctx, fmt.Errorf("send: %w", err))}
+		return &allreduce.PeerError{Rank: r, ID: c.mesh.ID(r), Err: withCause(ctx, fmt.Errorf("send: %w", err))}
 	}
-	c.bytes.Add(uint64(len(c.buf)))
+	c.mesh.bytes.Add(uint64(len(c.buf)))
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (c *channel) unblock() {
 
 // sendAcks sends the acknowledgements that are due.
 func (c *channel) sendAcks(ctx context.Context) error {
-	for r := range c.peers {
+	for r := range c.mesh.peers {
 		c.mu.Lock()
 		data := c.in[r].nextAck()
 		t := c.trailer(allreduce.Hop{Phase: phaseAck, Segment: uint32(c.index)})

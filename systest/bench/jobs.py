@@ -3,8 +3,8 @@
 
     pip install torch transformers==4.57.6 peft
     python3 systest/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer
-    python3 systest/bench/jobs.py steps DIR <JOB        the same without evaluations and checkpoints
-    python3 systest/bench/jobs.py loss DIR <JOB         the same without dropout; prints a language model's held-out loss
+    python3 systest/bench/jobs.py steps DIR <JOB        whole, but without evaluations and checkpoints
+    python3 systest/bench/jobs.py loss DIR <JOB         whole, but without dropout; prints a language model's held-out loss
     python3 systest/bench/jobs.py chat MODEL QUESTION   answers once, and again for each line of input
     python3 systest/bench/jobs.py versions
 
