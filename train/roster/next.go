@@ -185,7 +185,7 @@ func (v *view) candidates() []Heartbeat {
 	var out []Heartbeat
 	for _, b := range v.heartbeats {
 		fits := v.policy.Fingerprint == "" || b.Fingerprint == v.policy.Fingerprint
-		if fits && b.Ready && !b.Leaving && !(b.Finished && len(v.alive) > 0) && b.JoinAfter <= v.step && v.lostReason(b) == "" && !v.isMember(b.ID) {
+		if fits && b.Ready && !b.Leaving && !(b.Finished && len(v.alive) > 0) && v.isDue(b) && v.lostReason(b) == "" && !v.isMember(b.ID) {
 			out = append(out, b)
 		}
 	}
@@ -193,6 +193,11 @@ func (v *view) candidates() []Heartbeat {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return out
+}
+
+// isDue reports whether a drill lets a node join: after its step, or when no member is left that could reach that.
+func (v *view) isDue(b Heartbeat) bool {
+	return b.JoinAfter <= v.step || len(v.alive) == 0 && len(v.lost) > 0
 }
 
 // begin makes a roster if there is none yet, or if all members of cur are lost.
@@ -231,7 +236,7 @@ func (v *view) joinWait() time.Duration {
 // isPreparing reports whether a living node that may join now is not ready yet.
 func (v *view) isPreparing() bool {
 	return slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool {
-		return !b.Ready && !b.Leaving && b.JoinAfter <= v.step && v.lostReason(b) == ""
+		return !b.Ready && !b.Leaving && v.isDue(b) && v.lostReason(b) == ""
 	})
 }
 

@@ -147,7 +147,8 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		// docs/design.md#v7-a-planned-roster-names-its-base
 		{"no node joins before all are on the current roster", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 3, 8), heartbeat("d", 0, 0)}, nil, "", "", "c is not on roster 1.4 yet"},
 		{"a drill's joiner waits for its step", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, joinAfter(10))}, nil, "", "", ""},
-		{"and then joins", three, []Heartbeat{heartbeat("a", 4, 10), heartbeat("b", 4, 9), heartbeat("c", 4, 9), heartbeat("d", 0, 0, joinAfter(10))}, nil, Planned, "a b c d", "d joins"},
+		{"but not if all members are lost", three, []Heartbeat{heartbeat("d", 0, 0, joinAfter(10))}, func(p *Policy) { p.Nodes = 1 }, Forced, "d", "3 -> 1 nodes"},
+		{"it joins after its step", three, []Heartbeat{heartbeat("a", 4, 10), heartbeat("b", 4, 9), heartbeat("c", 4, 9), heartbeat("d", 0, 0, joinAfter(10))}, nil, Planned, "a b c d", "d joins"},
 		{"no more members than lanes", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.Lanes = 3 }, "", "", ""},
 		{"no more than max_nodes", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.MaxNodes = 3 }, "", "", ""},
 		{"one leaves", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8)}, nil, Planned, "a c", "3 -> 2 nodes: b leaves"},
