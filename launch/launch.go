@@ -108,6 +108,8 @@ type training struct {
 	begun bool // the directory has this run's record
 	lock  *flock.Flock
 
+	resumedStep uint64 // of the checkpoint that it continues from
+
 	probes []eval.Probe // for the result, without outputs
 	probed bool         // the result has its reference
 

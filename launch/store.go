@@ -186,7 +186,7 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	if err != nil {
 		return fmt.Errorf("load the job's data set from the store: %w", err)
 	}
-	t.run.Steps = m.Step
+	t.run.Steps, t.resumedStep = m.Step, m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", t.location(), m.Step, steps))

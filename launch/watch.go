@@ -27,6 +27,8 @@ type watcher struct {
 	unanswered time.Duration   // since the last answer, without the time that this machine slept
 	told       map[string]bool // notes that were emitted
 	joined     map[string]bool // names of all nodes that were in a roster
+	reached    uint64          // the highest step that was seen
+	lostUntil  uint64          // steps up to this one were lost, and are repeated
 	health     run.Health
 }
 
@@ -135,6 +137,7 @@ func (w *watcher) update(s leader.Status) {
 		w.run.FirstStep = time.Since(w.began).Seconds()
 	}
 	w.updateRosters(s)
+	w.noteLostSteps(s)
 	w.warnOfDevices(s.Nodes)
 	for _, e := range s.Errors {
 		if slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead
@@ -144,7 +147,7 @@ func (w *watcher) update(s leader.Status) {
 	if w.tellOnce(s.Advice); s.Phase == leader.PhaseWaiting && len(s.Nodes) == 0 && time.Since(w.since) > patience {
 		w.tellOnce("no machine has joined the job yet: " + s.Waiting)
 	}
-	if s.SavedStep > w.status.SavedStep {
+	if s.SavedStep > max(w.status.SavedStep, w.resumedStep) {
 		w.env.Emit(run.Saved{Step: s.SavedStep})
 	}
 	w.status = s
@@ -180,6 +183,21 @@ func (w *watcher) updateRosters(s leader.Status) {
 	}
 }
 
+// noteLostSteps tells the user if a new roster begins more than a step back. For a damaged checkpoint the leader does that.
+func (w *watcher) noteLostSteps(s leader.Status) {
+	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0 // else a new leader may not know the step yet
+	switch {
+	case s.Generation != w.status.Generation:
+		w.resumedStep = min(w.resumedStep, s.SavedStep)
+	case hasMember && s.Roster.Number != w.status.Roster.Number && s.Step+1 < w.reached:
+		w.env.Note(fmt.Sprintf("no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer", s.Step+1, w.reached))
+		w.lostUntil = max(w.lostUntil, w.reached)
+	case s.Step < w.reached:
+		return
+	}
+	w.reached = s.Step
+}
+
 // statusEvent converts a status, and warns if the training goes wrong.
 func (w *watcher) statusEvent(s leader.Status) run.Status {
 	e := run.Status{Steps: s.Steps}
@@ -191,6 +209,9 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 		if n.Task != "" {
 			e.Tasks = append(e.Tasks, n.Name+" "+n.Task)
 		}
+	}
+	if s.Step < w.lostUntil {
+		e.Tasks = append(e.Tasks, fmt.Sprintf("repeating step %d", s.Step+1))
 	}
 	if s.Record != nil {
 		e.Step, e.Unit = new(train.NewMetrics(*s.Record)), s.Record.Unit()

@@ -1,11 +1,15 @@
 package launch
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/job"
+	"carillon/run"
+	"carillon/train/roster"
 )
 
 // A laptop sleeps during a request for the status. That is one request without an answer, not an hour.
@@ -27,5 +31,33 @@ func TestDescribeLanes(t *testing.T) {
 		if got := describeLanes(job.Spec{Lanes: 8, MinNodes: 1, MaxNodes: nodes}); !strings.Contains(got, want) {
 			t.Errorf("max_nodes %d: %q, want %q in it", nodes, got, want)
 		}
+	}
+}
+
+func TestLostStepsAreReportedOnce(t *testing.T) {
+	var notes []string
+	w := watcher{training: &training{env: run.Env{OnEvent: func(e run.Event) { notes = append(notes, e.(run.Note).Text) }}}}
+	member := []leader.NodeStatus{{Rank: 0}}
+	for _, s := range []struct {
+		roster uint32
+		step   uint64
+		nodes  []leader.NodeStatus
+	}{
+		{1, 9, member},
+		{2, 8, member}, // only the step that was under way
+		{3, 5, nil},    // a new leader
+		{3, 12, member},
+		{4, 5, member},
+		{5, 6, member},
+	} {
+		status := leader.Status{Roster: roster.Roster{Number: job.RosterNumber{Count: s.roster}}, Step: s.step, Nodes: s.nodes}
+		w.noteLostSteps(status)
+		w.status = status
+	}
+	if len(notes) != 1 || !strings.Contains(notes[0], "steps 6 to 12 are lost") {
+		t.Errorf("notes: %q", notes)
+	}
+	if tasks := w.statusEvent(w.status).Tasks; !slices.Equal(tasks, []string{"repeating step 7"}) {
+		t.Errorf("tasks: %q", tasks)
 	}
 }

@@ -65,10 +65,9 @@ type view struct {
 	rosters  int
 	pace     pace
 	quiet    *time.Timer // in a pipe: prints the status line; nil: it is not running
-	printed  string      // the last status line in a pipe
 }
 
-// quietTime is how long a pipe may get nothing while the status line changes.
+// quietTime is how long a pipe may get nothing while events come.
 const quietTime = 30 * time.Second
 
 func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
@@ -114,11 +113,11 @@ func (v *view) show(event run.Event) {
 	}
 }
 
-// breakSilence prints the status line in a pipe, unless it has not changed.
+// breakSilence prints the status line in a pipe.
 func (v *view) breakSilence() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.line != "" && v.line != v.printed {
+	if v.line != "" {
 		v.printLine()
 	}
 	v.stopQuiet()
@@ -126,7 +125,6 @@ func (v *view) breakSilence() {
 
 func (v *view) printLine() {
 	fmt.Fprintln(v.w, v.line)
-	v.printed = v.line
 	v.stopQuiet()
 }
 

@@ -25,7 +25,7 @@ func TestStatusLine(t *testing.T) {
 	}
 }
 
-// A pipe is told of a long task, but not of short ones, and not twice the same.
+// A pipe is told of a long task, again and again, but not of short ones.
 func TestAPipeIsNotSilentForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
@@ -39,7 +39,7 @@ func TestAPipeIsNotSilentForLong(t *testing.T) {
 		v.show(run.Progress{What: "last"})
 		v.end()
 		time.Sleep(2 * quietTime)
-		if want := "n1 reading the checkpoint: 40 %\nexporting: 1 of 2\n"; out.String() != want {
+		if want := strings.Repeat("n1 reading the checkpoint: 40 %\n", 2) + "exporting: 1 of 2\n"; out.String() != want {
 			t.Errorf("got %q, want %q", out.String(), want)
 		}
 	})
