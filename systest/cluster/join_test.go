@@ -50,7 +50,7 @@ func TestJoining(t *testing.T) {
 		alone = append(alone, c.steadySteps(3, 2)...)
 		took, steps := c.join("n4")
 		joined, others = append(joined, took), append(others, slices.Max(steps))
-		t.Logf("joined after %.1f s; the longest step took %.1f s", took.Seconds(), slices.Max(steps).Seconds())
+		t.Logf("joined after %.1f s; the steps, of which the last is the first common one, took %v", took.Seconds(), steps)
 		c.running["n4"].signal(syscall.SIGTERM)
 	}
 	weights, err := os.Stat(c.path("base", "model.safetensors"))
@@ -102,7 +102,7 @@ func (c *chaos) watchSteps(what string, done func(leader.Status, []time.Duration
 		}
 		if now := time.Now(); s.Record.Step > last {
 			if last > 0 {
-				steps = append(steps, now.Sub(since)/time.Duration(s.Record.Step-last))
+				steps = append(steps, (now.Sub(since) / time.Duration(s.Record.Step-last)).Round(time.Millisecond))
 			}
 			last, since = s.Record.Step, now
 		}
