@@ -33,7 +33,7 @@ var formats = []fileFormat{
 	{"tsv", []string{".tsv"}, tableKeys, opensText(orCoNLL(newTSV), true)},
 	{"xlsx", []string{".xlsx"}, "columns header sheet", openXLSX},
 	{"parquet", []string{".parquet"}, "", openParquet},
-	{"text", []string{".txt", ".text"}, tableKeys, opensText(orCoNLL(newTextOrTable), true)},
+	{"text", []string{".txt", ".text"}, tableKeys, opensText(orJSON(orCoNLL(newTextOrTable)), true)},
 }
 
 // checkKeys returns an error if a data set has a key about files that is not among these.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 
 	"carillon/job"
@@ -69,6 +70,23 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			l := lineReader{name: name, r: r, n: line - 1}
 			return &jsonLinesReader{lineReader: l, want: "want an array of objects, or one object per line; " + pandasHint}, r.UnreadByte()
 		}
+	}
+}
+
+// startOfJSON matches the beginning of an object with a key, or of an array of them.
+var startOfJSON = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"\n]*"\s*:`)
+
+// orJSON reads a file as JSON if it begins so and the recipe does not say what else it is.
+func orJSON(other textOpener) textOpener {
+	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+		if start, _ := r.Peek(bufferSize); d.DsType != "" || !startOfJSON.Match(start) {
+			return other(f, r, d)
+		}
+		f.note("read as JSON (ds_type: text reads it as plain text)")
+		if err := checkKeys(f.Name, "json", "encoding", d); err != nil {
+			return nil, err
+		}
+		return newJSON(f, r, d)
 	}
 }
 
