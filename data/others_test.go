@@ -146,6 +146,8 @@ func TestToolCalls(t *testing.T) {
 		{"the older names", template, row(`"functions":[`+tool+`]`, `"content":"","function_call":{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}`), text},
 		{"tools as text", template, row(`"tools":"[{\"type\":\"function\",\"function\":`+strings.ReplaceAll(tool, `"`, `\"`)+`}]"`, `"tool_calls":[{"function":{"name":"now","arguments":{"zone":"UTC","at":1}}}]`), text},
 		{"calls without a function", template, row(`"tools":["`+strings.ReplaceAll(`{"type":"function","function":`+tool+`}`, `"`, `\"`)+`"]`, `"tool_calls":[{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}]`), text},
+		{"a tool whose name is in the text anyway", "zephyr", row(`"tools":[{"name":"Time"}]`, `"content":"x"`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`},
+		{"such a call", "zephyr", row(`"tools":[]`, `"content":"x","tool_calls":[{"name":"Time"}]`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`},
 		{"a template without tools", "zephyr", row(`"tools":[`+tool+`]`, `"content":"x"`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "now"`},
 	} {
 		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}, SequenceLen: 400, Method: "lora", ChatTemplate: tt.template}

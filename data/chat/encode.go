@@ -34,7 +34,7 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		if len(rows) == 0 {
 			whole, err := e.text(len(e.Messages))
 			if err == nil {
-				err = c.checkTools(whole.text, x)
+				err = c.checkTools(x)
 			}
 			if err != nil {
 				return nil, err

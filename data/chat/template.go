@@ -3,6 +3,7 @@
 package chat
 
 import (
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -68,15 +69,29 @@ func (c *Template) mergeSystem(messages []Message) []Message {
 	return merged
 }
 
-// checkTools returns an error if the text of a conversation lacks a tool or a call, because the template passes
-// them over.
-func (c *Template) checkTools(text string, x Conversation) error {
-	names := FunctionNames(x.Tools)
-	for _, m := range x.Messages {
-		names = append(names, m.Calls()...)
+// checkTools returns an error if the template passes over the tools or the calls of a conversation: then its text is the same without them.
+func (c *Template) checkTools(x Conversation) error {
+	var calls []string
+	withoutCalls := slices.Clone(x.Messages)
+	for i, m := range x.Messages {
+		calls = append(calls, m.Calls()...)
+		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f jinja.Pair) bool { return f.Key == CallsField })
 	}
+	return cmp.Or(c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)), c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls))
+}
+
+// checkWrites returns an error if the text of x lacks one of the names, or is that of the conversation without them.
+func (c *Template) checkWrites(x, without Conversation, names []string) error {
+	if names == nil {
+		return nil
+	}
+	text, err := c.render(x.Messages, x.Tools, false)
+	if err != nil {
+		return err
+	}
+	other, _ := c.render(without.Messages, without.Tools, false) // a template that fails has missed them
 	for _, name := range names {
-		if !strings.Contains(text, name) {
+		if text == other || !strings.Contains(text, name) {
 			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; want the template of a model that was trained with tools", c.name, name)
 		}
 	}
