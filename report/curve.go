@@ -10,8 +10,8 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 )
 
-// curve draws the losses of all steps as an SVG.
-func curve(steps []train.Metrics) ([]byte, error) {
+// Curve draws the losses of all steps as an SVG.
+func Curve(steps []train.Metrics) ([]byte, error) {
 	var trained, heldOut plotter.XYs
 	for _, m := range steps {
 		trained = append(trained, plotter.XY{X: float64(m.Step), Y: m.Loss})

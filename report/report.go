@@ -41,7 +41,7 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 	files := map[string][]byte{}
 	if len(steps) > 0 {
 		files[EventsFile] = events(steps, float64(r.Ended.UnixMilli())/1000-r.Seconds)
-		if files[CurveFile], err = curve(steps); err != nil {
+		if files[CurveFile], err = Curve(steps); err != nil {
 			return err
 		}
 	}
@@ -64,10 +64,16 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 //go:embed *.html
 var templates embed.FS
 
-var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"value": func(x *float64) float64 { return *x },
-	"svg":   func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) }, // without the XML declaration
-}).ParseFS(templates, "*.html"))
+var pages = Templates()
+
+// Templates returns new copies of the templates, for other pages to build on: head, which takes a title, and table, which takes a
+// *Table. Their function svg shows a chart, and value dereferences a *float64.
+func Templates() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"value": func(x *float64) float64 { return *x },
+		"svg":   func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) }, // without the XML declaration
+	}).ParseFS(templates, "*.html"))
+}
 
 // maxPageColumns is the largest number of classes whose confusion the page shows.
 const maxPageColumns = 30

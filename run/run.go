@@ -98,11 +98,7 @@ func (r *Run) parse(text []byte) error {
 // Save writes the record.
 func (r *Run) Save() error {
 	r.Version = version
-	text, err := json.MarshalIndent(r.Record, "", "  ")
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(r.Path(RecordFile), append(text, '\n'), 0o644)
+	return durable.WriteJSON(r.Path(RecordFile), r.Record, 0o644)
 }
 
 // Path returns the path of a file in the run's directory.

@@ -66,11 +66,7 @@ func (r record) differences(earlier record) []string {
 
 // Save replaces a JSON file in the series' directory.
 func (s *Series) Save(name string, v any) error {
-	text, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(s.Path(name), append(text, '\n'), 0o644)
+	return durable.WriteJSON(s.Path(name), v, 0o644)
 }
 
 // Load reads what Save has written, if there is such a file.

@@ -63,7 +63,7 @@ type view struct {
 	line     string // the status line
 	shown    uint64 // step of the last status line in a pipe
 	rosters  int
-	pace     pace
+	pace     run.Pace
 	quiet    *time.Timer // in a pipe: prints the status line; nil: it is not running
 }
 
@@ -86,7 +86,7 @@ func (v *view) show(event run.Event) {
 	defer v.draw()
 	switch e := event.(type) {
 	case run.Started:
-		v.line, v.shown, v.rosters, v.pace = "", 0, 0, pace{}
+		v.line, v.shown, v.rosters, v.pace = "", 0, 0, run.Pace{}
 	case run.Note:
 		fmt.Fprintln(v.w, e.Text)
 	case run.Warning:
@@ -164,8 +164,8 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if len(s.Tasks) > 0 {
 		line += "  (" + strings.Join(s.Tasks, ", ") + ")"
 	}
-	if left := v.pace.left(now, m.Step, s.Steps); left > 0 {
-		line += "  " + formatLeft(left) + " left"
+	if left := v.pace.Left(now, m.Step, s.Steps); left > 0 {
+		line += "  " + run.FormatLeft(left) + " left"
 	}
 	line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
 	if len(s.Members) > 1 {
@@ -183,38 +183,11 @@ func (v *view) end() {
 	v.stopQuiet()
 }
 
-// pace predicts how long a job still takes, from the time since the first step that was seen.
-type pace struct {
-	since time.Time
-	from  uint64
-}
-
-// left returns the time until the last step, or 0 if it is not known yet.
-func (p *pace) left(now time.Time, step, steps uint64) time.Duration {
-	if p.since.IsZero() || step < p.from {
-		*p = pace{now, step}
-	}
-	if step <= p.from || step >= steps {
-		return 0
-	}
-	return now.Sub(p.since) / time.Duration(step-p.from) * time.Duration(steps-step)
-}
-
 // bar draws the share of the steps that are done.
 func bar(step, steps uint64) string {
 	const width = 10
 	done := int(min(width, width*step/max(1, steps)))
 	return strings.Repeat("█", done) + strings.Repeat("░", width-done)
-}
-
-// formatLeft writes a time with its two largest units: 3h20m, 2m5s, 40s.
-func formatLeft(d time.Duration) string {
-	switch {
-	case d >= time.Hour:
-		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
-	default:
-		return max(d, time.Second).Round(time.Second).String()
-	}
 }
 
 // clear removes the status line from a terminal.

@@ -8,6 +8,7 @@ package durable
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -103,4 +104,13 @@ func Sync(path string) error {
 		err = nil
 	}
 	return cmp.Or(err, f.Close())
+}
+
+// WriteJSON is WriteFile for a value, as indented JSON.
+func WriteJSON(path string, value any, mode os.FileMode) error {
+	text, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	return WriteFile(path, append(text, '\n'), mode)
 }

@@ -1,0 +1,33 @@
+package run
+
+import (
+	"strings"
+	"time"
+)
+
+// Pace predicts how long a job still takes, from the time since the first step that was seen.
+type Pace struct {
+	since time.Time
+	from  uint64
+}
+
+// Left returns the time until the last step, or 0 if it is not known yet.
+func (p *Pace) Left(now time.Time, step, steps uint64) time.Duration {
+	if p.since.IsZero() || step < p.from {
+		*p = Pace{now, step}
+	}
+	if step <= p.from || step >= steps {
+		return 0
+	}
+	return now.Sub(p.since) / time.Duration(step-p.from) * time.Duration(steps-step)
+}
+
+// FormatLeft writes a time with its two largest units: 3h20m, 2m5s, 40s.
+func FormatLeft(d time.Duration) string {
+	switch {
+	case d >= time.Hour:
+		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+	default:
+		return max(d, time.Second).Round(time.Second).String()
+	}
+}
