@@ -50,6 +50,8 @@ type (
 type (
 	// Model evaluates and predicts.
 	Model = eval.Model
+	// Library opens models one after the other, with one copy of each base model.
+	Library = eval.Library
 	// Adapter names one of several models for OpenAll.
 	Adapter = eval.Adapter
 	// Data is records with known answers, as Model.ReadFile and Model.ReadHeldOut return them.

@@ -40,7 +40,11 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			if tt.asked != "" {
 				asked.Path = file(t, "asked.jsonl", tt.asked)
 			}
-			inputs, err := schema.ReadInputs(t.Context(), hub.New(io.Discard), asked)
+			rows, err := schema.ReadRecords(t.Context(), hub.New(io.Discard), asked)
+			if err != nil {
+				t.Fatal(err)
+			}
+			inputs, err := schema.Inputs(rows, asked)
 			if err != nil {
 				t.Fatal(err)
 			}

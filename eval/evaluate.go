@@ -189,7 +189,7 @@ func (m *Model) evaluateAnswers(ctx context.Context, r *Result, o Options) error
 		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
 	}
 	m.loader.env.Progress("answering", 0, len(requests))
-	predictions, err := answer(ctx, requests, config)
+	predictions, err := m.answer(ctx, requests, config)
 	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
 		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
 	}

@@ -30,9 +30,12 @@ type Model struct {
 
 	initFrom string // of a run
 
-	loader  *loader
-	network *infer.Model // nil for method feature's classifiers and a bag of words
-	head    head         // for classes and numbers
+	loader   *loader
+	network  *infer.Model // nil for method feature's classifiers and a bag of words
+	head     head         // for classes and numbers
+	embedder *tokenHead   // nil before the first Embed
+	weights  *infer.Base  // nil unless it is a whole model
+	noHead   error        // why it can only Embed; nil: it has a head
 }
 
 // use makes a network the model.
@@ -55,7 +58,7 @@ func (m *Model) checkOpen() error {
 	if m == nil || m.loader == nil || m.loader.closed {
 		return job.BadInput(errors.New("the model is not open"))
 	}
-	return nil
+	return m.noHead
 }
 
 // Base returns the untuned model that a language model was trained from. It gets its input in the same form.
@@ -142,6 +145,11 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	examples, cut, err := data.TokenizeInputs(h.tok, format.Limit(h.context), inputs)
 	if err != nil {
 		return nil, nil, err
+	}
+	for i, x := range examples {
+		if most := env.MaxPromptTokens; most > 0 && len(x.Tokens) > most {
+			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; want at most %d", i+1, len(x.Tokens), most))
+		}
 	}
 	all, done := make([][]float64, len(inputs)), 0
 	for batch, in := range model.Batches(examples, h.context, len(inputs)) {

@@ -60,7 +60,8 @@ func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) 
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
 	}
-	l := &loader{env: env, base: base, bases: map[baseKey]*infer.Base{}, noted: map[string]bool{}, several: len(adapters) > 1}
+	l := newLoader(env)
+	l.base, l.several = base, len(adapters) > 1
 	if len(adapters) == 0 {
 		l.base, adapters = "", []Adapter{{Path: base}}
 	}
@@ -84,6 +85,12 @@ type loader struct {
 	several bool            // adapters were named
 	closers []func() error
 	closed  bool
+
+	takesHeadless bool // a model without a head is opened, for Embed
+}
+
+func newLoader(env run.Env) *loader {
+	return &loader{env: env, bases: map[baseKey]*infer.Base{}, noted: map[string]bool{}}
 }
 
 // baseKey identifies a loaded model.
@@ -136,7 +143,8 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 // openBase loads a whole model, once.
 func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
-	key := baseKey{dir, bits}
+	absolute, _ := filepath.Abs(dir) // it fails only without a working directory
+	key := baseKey{cmp.Or(absolute, dir), bits}
 	if err != nil || l.bases[key] != nil {
 		return l.bases[key], err
 	}
@@ -178,7 +186,12 @@ func (l *loader) openWhole(ctx context.Context, m *Model) error {
 	if err != nil {
 		return err
 	}
+	m.weights = b
 	alone, err := b.Alone("", nil)
+	if err != nil && l.takesHeadless {
+		m.noHead = job.BadInput(fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, err))
+		return nil
+	}
 	if err != nil {
 		return job.BadInput(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"strconv"
 	"strings"
 
 	"gonum.org/v1/gonum/floats"
@@ -33,6 +35,21 @@ type Prediction struct {
 	outputs []float64
 }
 
+// Describe puts one of the model's predictions into words.
+func (m *Model) Describe(p Prediction) string {
+	switch task := m.Task; {
+	case p.LeftOut != "":
+		return "[left out: " + p.LeftOut + "]"
+	case task == job.SeqCls:
+		return fmt.Sprintf("%s (%.4f)", p.Class, slices.Max(p.Probabilities))
+	case job.HasLabelLists(task):
+		return p.Found(m.Labels)
+	case task == job.Regression:
+		return strconv.FormatFloat(p.Value, 'f', -1, 32)
+	}
+	return p.MarkedAnswer()
+}
+
 // PredictOptions say how a language model answers.
 type PredictOptions struct {
 	Chat bool // a text is a user's message, whatever the model was trained on
@@ -47,19 +64,32 @@ func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, err
 // ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
 // training data had it in, or else in one with a usual name. It reaches the model through the same template.
 func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	for _, note := range records.Notes(rows) {
+		m.loader.env.Note(note)
+	}
+	inputs, err := m.Inputs(rows, d)
+	if named, _ := d.Named(); errors.Is(err, schema.ErrNoText) && named == nil && len(m.Input.Columns()) == 1 {
+		d, _ = m.inputsOf(d) // it has not failed before
+		d.Input, d.Template = nil, ""
+		if usual, errUsual := schema.Inputs(rows, d); errUsual == nil {
+			return usual, nil
+		}
+	}
+	return inputs, err
+}
+
+// Inputs is ReadInputs for records that were read already, but takes no other column for the trained one. d's path names them in errors.
+func (m *Model) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
 	d.Input, _ = d.Named()
 	asTrained, err := m.inputsOf(d)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	inputs, err := schema.ReadInputs(ctx, m.loader.env.Hub(), asTrained)
-	if errors.Is(err, schema.ErrNoText) && d.Input == nil && len(asTrained.Input) == 1 {
-		asTrained.Input, asTrained.Template = nil, ""
-		if usual, errUsual := schema.ReadInputs(ctx, m.loader.env.Hub(), asTrained); errUsual == nil {
-			inputs, err = usual, nil
-		}
-	}
-	m.noteFiles(inputs)
+	inputs, err := schema.Inputs(rows, asTrained)
 	return inputs, job.BadInput(err)
 }
 
@@ -80,17 +110,6 @@ func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
 	d.Input = job.InPlaceOf(trained, d.Input)
 	d.Template = m.Input.ColumnTemplate().Renamed(d.Input)
 	return d, nil
-}
-
-// noteFiles tells what was decided about the files of some inputs.
-func (m *Model) noteFiles(inputs []schema.Input) {
-	rows := make([]records.Record, len(inputs))
-	for i, in := range inputs {
-		rows[i] = in.Record
-	}
-	for _, note := range records.Notes(rows) {
-		m.loader.env.Note(note)
-	}
 }
 
 // PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is an
@@ -136,7 +155,7 @@ func (m *Model) problem(in schema.Input, o PredictOptions) string {
 	if in.Problem != "" || !m.Generates() {
 		return in.Problem
 	}
-	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig)); ok {
+	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.env.MaxPromptTokens)); ok {
 		return "the text " + bad.Reason
 	}
 	return ""
@@ -160,17 +179,14 @@ func (m *Model) predict(ctx context.Context, inputs []schema.Input, o PredictOpt
 	for i, in := range inputs {
 		requests[i] = m.request(in, o)
 	}
-	return answer(ctx, requests, o.GenerationConfig)
+	return m.answer(ctx, requests, o.GenerationConfig)
 }
 
-func answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {
+func (m *Model) answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
 	for i, a := range answers {
-		if requests[i].Model.Input.ColumnTemplate() != "" { // the space that keeps it apart from the template
-			a.Text = strings.TrimPrefix(a.Text, " ")
-		}
-		all[i] = Prediction{Answer: a.Text, TextCut: a.PromptCut, AnswerCut: a.Cut}
+		all[i] = Prediction{Answer: m.trimAnswer(a.Text), TextCut: a.PromptCut, AnswerCut: a.Cut}
 	}
 	return all, err
 }

@@ -185,7 +185,7 @@ func (w selfWriter) requests(m *infer.Model, config infer.GenerationConfig) (all
 		if w.isChat {
 			r = infer.Request{Model: m, Conversation: chat.Conversation{Messages: []chat.Message{{Role: "user", Content: p.request}}}}
 		}
-		if err = r.Check(config); err == nil {
+		if err = r.Check(config, 0); err == nil {
 			all = append(all, r)
 		}
 	}

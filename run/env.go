@@ -23,8 +23,10 @@ type Env struct {
 	Unquantized bool
 	// BaseBits quantizes a whole model that is opened, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
 	BaseBits int
+	// MaxPromptTokens is the longest text that an opened model predicts for, whatever its context; 0: no such limit.
+	MaxPromptTokens int
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
-	OnEvent func(Event)
+	OnEvent func(Event) `json:"-"`
 }
 
 // Emit passes an event to OnEvent.

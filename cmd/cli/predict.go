@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
@@ -18,7 +17,6 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/internal/durable"
-	"carillon/job"
 )
 
 // predictFlags are the flags of predict.
@@ -169,17 +167,10 @@ func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []sche
 }
 
 func predictionLine(m *carillon.Model, p carillon.Prediction, text string) string {
-	switch task := m.Task; {
-	case p.LeftOut != "":
-		return "[left out: " + p.LeftOut + "]"
-	case task == job.SeqCls:
-		return fmt.Sprintf("%s (%.4f)\t%s", p.Class, slices.Max(p.Probabilities), text)
-	case job.HasLabelLists(task):
-		return p.Found(m.Labels) + "\t" + text
-	case task == job.Regression:
-		return fmt.Sprintf("%s\t%s", strconv.FormatFloat(p.Value, 'f', -1, 32), text)
+	if p.LeftOut != "" || m.Generates() {
+		return m.Describe(p)
 	}
-	return p.MarkedAnswer()
+	return m.Describe(p) + "\t" + text
 }
 
 // reportCuts says how many texts were left out, and how many texts and answers were cut.

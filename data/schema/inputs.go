@@ -40,13 +40,11 @@ var inputType = datasetType{name: "input", fields: []typeField{
 	{keyText2, nil, true},
 }}
 
-// ErrNoText is in the chain of ReadInputs' error if it cannot find the field with the text.
+// ErrNoText is in the chain of Inputs' error if it cannot find the field with the text.
 var ErrNoText = errors.New("which field has the text?")
 
-// ReadInputs reads the records of a data set, in order. Of d's keys only those about files, and input and template,
-// matter. Without these the texts are in fields with a usual name, or in the only field. Each line of a plain text is a
-// record. With type token_cls a text may be a list of words.
-func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input, error) {
+// ReadRecords reads the records of a data set to predict for, in order. Each line of a plain text is a record.
+func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]records.Record, error) {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, client, d) {
 		if err != nil {
@@ -59,6 +57,12 @@ func ReadInputs(ctx context.Context, client hub.Client, d job.Dataset) ([]Input,
 	if rows = rows[from:to]; len(rows) == 0 {
 		return nil, fmt.Errorf("%s: there are no records", d.Path)
 	}
+	return rows, nil
+}
+
+// Inputs returns the input of each record. Of d's keys only input and template matter. Without these the texts are in fields
+// with a usual name, or in the only field. With type token_cls a text may be a list of words.
+func Inputs(rows []records.Record, d job.Dataset) ([]Input, error) {
 	d.Input, _ = d.Named()
 	if present := records.FieldNames(rows); len(present) == 1 && d.Input == nil {
 		d.Input = slices.Collect(maps.Keys(present))
@@ -88,7 +92,7 @@ func (in Input) As(f job.InputFormat) Input {
 	switch columns := f.Columns(); {
 	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
 	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
-		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: give it a file with these", columns)
+		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: want records with these, as in a file", columns)
 	case len(columns) == 1 && in.Text2 != "":
 		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
 	case f.ColumnTemplate() != "":

@@ -28,10 +28,11 @@ type GenerationConfig struct {
 
 // Answer is a generated text.
 type Answer struct {
-	Text      string
-	Tokens    int  // generated for it
-	Cut       bool // it has reached the limit of its length
-	PromptCut bool // the source was too long for a model with a decoder, and lost its end
+	Text         string
+	Tokens       int // generated for it
+	PromptTokens int
+	Cut          bool // it has reached the limit of its length
+	PromptCut    bool // the source was too long for a model with a decoder, and lost its end
 }
 
 // PromptError says what is wrong with one prompt of several.
@@ -87,7 +88,7 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	}
 	answers := make([]Answer, len(prompts))
 	for i, s := range streamers {
-		answers[i] = Answer{Text: s.finish(), Tokens: s.tokens, PromptCut: prompts[i].cut}
+		answers[i] = Answer{Text: s.finish(), Tokens: s.tokens, PromptTokens: len(tokens[i]), PromptCut: prompts[i].cut}
 		answers[i].Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && added[i][len(added[i])-1] != prompts[i].end
 	}
 	return answers, cmp.Or(ctx.Err(), a.tok.Err())

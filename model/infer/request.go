@@ -35,9 +35,13 @@ func Generate(ctx context.Context, requests []Request, config GenerationConfig) 
 	return answers, nil
 }
 
-// Check returns a PromptError if a request does not fit the chat template, or leaves no room for its answer.
-func (r Request) Check(config GenerationConfig) error {
+// Check returns a PromptError if a request does not fit the chat template, leaves no room for its answer, or has more than
+// maxTokens, unless that is 0.
+func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	p, err := r.prompt(0, config.ChatTemplate)
+	if maxTokens > 0 && len(p.tokens) > maxTokens {
+		return &PromptError{Reason: fmt.Sprintf("has %d tokens; want at most %d", len(p.tokens), maxTokens)}
+	}
 	if err != nil || r.Model.isSeq2Seq() {
 		return err
 	}

@@ -1,0 +1,30 @@
+package eval
+
+import (
+	"context"
+
+	"carillon/run"
+)
+
+// Library opens models one after the other. All that have the same base model share one copy of it. Only one goroutine may
+// use the library and its models at a time.
+type Library struct{ loader *loader }
+
+// NewLibrary returns a library without models.
+func NewLibrary(env run.Env) *Library {
+	l := newLoader(env)
+	l.several, l.takesHeadless = true, true
+	return &Library{l}
+}
+
+// Open opens a model, on the base model that it names itself. A model without a head, such as one of sentence-transformers, can only Embed.
+func (l *Library) Open(ctx context.Context, a Adapter) (*Model, error) {
+	l.loader.base = ""
+	return l.loader.open(ctx, a)
+}
+
+// Bases returns how many whole models are in memory.
+func (l *Library) Bases() int { return len(l.loader.bases) }
+
+// Close frees all models.
+func (l *Library) Close() error { return l.loader.close() }
