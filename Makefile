@@ -4,7 +4,9 @@
 # make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
 # make bench-jobs        writes the first section of docs/bench.md: default jobs beside Trainer; needs the same as bench, and SMS=FILE for one row
+# make bench-serve       measures the server beside Flask, for docs/serve.md; CARILLON_PYTHON needs torch, transformers and flask
 # make bench-sum         adds up 25 M values on three nodes beside Gloo, on loopback and at 1 Gbit/s a node (as root); needs the same as bench
+# make browser           a day with the server's pages, in CARILLON_CHROMIUM; leaves their pictures in out/pages
 # make chaos             a cluster trains for MINUTES under the random faults of SEED (as root)
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
@@ -12,7 +14,7 @@
 # make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
-# make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch, peft and flask
+# make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
@@ -76,6 +78,16 @@ uses:
 	go build -o out/uses/carillon ./cmd/carillon
 	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B systest/bench/uses.py '$(DATA)' out/uses $(USES)
 
+bench-serve:
+	mkdir -p out/serve
+	go build -o out/serve/carillon ./cmd/carillon
+	$(or $(CARILLON_PYTHON),python3) -B systest/bench/serve.py out/serve/carillon out/serve
+
+browser: export CARILLON_CHROMIUM := $(or $(CARILLON_CHROMIUM),chromium)
+browser:
+	mkdir -p out/pages
+	go test -count=1 -v -run=Browser ./systest -screenshots $(CURDIR)/out/pages
+
 bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
 	go test ./objstore/s3 -run='^$$' -bench=BesidePlain -benchtime=7x
@@ -124,7 +136,7 @@ interop: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
-	go test -count=1 -v -timeout=20m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
+	go test -count=1 -v -timeout=30m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
 
 processors:
 	sh .ci/processors
@@ -139,4 +151,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-sum chaos lives mutants resilience interop processors published newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop processors published newcomer uses cluster-test

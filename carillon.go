@@ -18,6 +18,7 @@ import (
 	"carillon/job/translate"
 	"carillon/launch"
 	"carillon/launch/estimate"
+	"carillon/launch/preview"
 	"carillon/plan"
 	"carillon/run"
 )
@@ -43,6 +44,12 @@ func (e Env) Import(ctx context.Context, path string, text []byte) (recipe []byt
 // not be trained.
 func (e Env) Plan(ctx context.Context, recipe Recipe) (*Plan, error) {
 	return plan.Make(ctx, run.Env(e), recipe)
+}
+
+// PreviewInChild plans a recipe in a child process, and returns the text of carillon preview with a number of rows. Call it before Plan
+// if the data comes from others: data that needs more than maxBytes of memory is an *InputError, and ends only the child.
+func (e Env) PreviewInChild(ctx context.Context, recipe Recipe, rows int, maxBytes int64) (string, error) {
+	return preview.Run(ctx, run.Env(e), recipe, rows, maxBytes)
 }
 
 // Resume is Plan for a job that continues from its newest checkpoint. runner is where it will be trained; nil is Local.
@@ -87,6 +94,9 @@ func (e Env) Open(ctx context.Context, name string) (*Model, error) {
 func (e Env) OpenAll(ctx context.Context, base string, adapters ...Adapter) ([]*Model, error) {
 	return eval.OpenAll(ctx, run.Env(e), base, adapters)
 }
+
+// NewLibrary returns a library, which opens models as they are needed. Close it when you are done.
+func (e Env) NewLibrary() *Library { return eval.NewLibrary(run.Env(e)) }
 
 // Generate answers requests, in their order. Requests to one model run as one batch. A bad request is a *PromptError.
 func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {

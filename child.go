@@ -9,21 +9,23 @@ import (
 	"carillon/cluster/coordinator"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
+	"carillon/launch/preview"
 	"carillon/model/backend"
 )
 
 // children are the processes that Carillon starts, by their first argument.
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
-	"trainer": node.Command,        // a node, on one device
-	"voter":   coordinator.Command, // a coordinator of a local run
+	"trainer":    node.Command,        // a node, on one device
+	"voter":      coordinator.Command, // a coordinator of a local run
+	preview.Verb: preview.Command,     // plans a recipe for a server
 	"probe": func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error { // tests a compute backend
 		return backend.ProbeCommand(ctx, args, stdin, os.Stdout, stderr)
 	},
 }
 
 // RunChild must be the first call of a program that trains, or uses a GPU or TPU; in tests, of TestMain. Carillon starts
-// the program again as a node, with the first argument trainer, voter or probe. In such a process RunChild does that
-// work and never returns. Otherwise it returns at once.
+// the program again as a node, with the first argument trainer, voter, planner or probe. In such a process RunChild does
+// that work and never returns. Otherwise it returns at once.
 func RunChild() {
 	subprocess.AllowSelf()
 	if len(os.Args) < 2 || children[os.Args[1]] == nil {

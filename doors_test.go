@@ -62,7 +62,7 @@ var detours = []struct {
 	packages, imports, why string
 }{
 	{"cmd/cli cmd/demo", "plan launch eval feature feature/words shard model model/infer data", "commands plan, train and evaluate through the root package"},
-	{"compare sweep trial audit reproduce verify doctor", "launch feature model/infer", "they train and open models through the root package"},
+	{"compare sweep trial audit reproduce verify doctor serve serve/jobs serve/models serve/page", "launch feature model/infer", "they train and open models through the root package"},
 	{"report run eval plan", "cluster", "a result does not depend on where it was trained"},
 }
 

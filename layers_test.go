@@ -12,7 +12,7 @@ var layers = []struct {
 	folders, why string
 }{
 	{"cmd systest deploy", "commands, and tests of the whole system: nothing imports them"},
-	{"compare sweep audit reproduce verify doctor", "several runs, and checks of a result: they use the API"},
+	{"compare sweep audit reproduce verify doctor serve", "several runs, checks of a result, and the server: they use the API"},
 	{"trial", "variants of a recipe, trained and scored through the API"},
 	{".", "the API: plan, train, open, evaluate, predict"},
 	{"launch", "trains a plan here or elsewhere, and ends with its scores and report"},

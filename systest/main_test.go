@@ -50,7 +50,7 @@ func exit(err error) {
 }
 
 // programs are the tests' own processes, by their first argument.
-var programs = map[string]func(arg string) error{"launch": launcher, "tokenize": tokenize}
+var programs = map[string]func(arg string) error{"launch": launcher, "serve": server, "tokenize": tokenize}
 
 // launcher trains a trial, given as JSON, and prints its progress as JSON.
 func launcher(text string) error {

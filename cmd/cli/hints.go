@@ -15,6 +15,7 @@ import (
 	"carillon/model/export"
 	"carillon/reproduce"
 	"carillon/run"
+	"carillon/serve"
 	"carillon/trial"
 	"carillon/verify"
 )
@@ -43,6 +44,8 @@ var hints = []struct {
 	{is(reproduce.ErrNoStore), "name it with --store"},
 	{is(verify.ErrWhichModel), "name it with --model"},
 	{is(verify.ErrRefused), "set " + apiKeyEnv},
+	{is(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
+	{is(serve.ErrNeedsKey), "carillon keys create makes one"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
 	{is(xlaplugin.ErrOffline), "leave out --offline"},

@@ -79,7 +79,7 @@ func Carillon() *cobra.Command {
 		}
 	}
 	add("Train:", trainCommand(), initCommand(), importCommand(), previewCommand(), compareCommand(), sweepCommand(), demoCommand())
-	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand())
+	add("Use a model:", evalCommand(), predictCommand(), chatCommand(), generateCommand(), serveCommand(), keysCommand())
 	add("Share a model:", pushCommand(), pullCommand(), mergeCommand(), exportCommand(), inspectCommand())
 	add("Check a result:", auditCommand(), verifyCommand(), reproduceCommand())
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())

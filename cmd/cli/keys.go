@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"carillon/serve/keys"
+)
+
+func keysCommand() *cobra.Command {
+	var file keys.File
+	var role string
+	create := &cobra.Command{
+		Use: "create NAME", Short: "Makes a key, and prints it once", Args: arguments(1, 1, "NAME"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			secret, err := file.Create(args[0], keys.Role(role))
+			if err == nil {
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
+			}
+			return err
+		},
+	}
+	create.Flags().StringVar(&role, "role", string(keys.Look), "look (see runs and ask models) or train (also upload files and start jobs)")
+	revoke := &cobra.Command{
+		Use: "revoke NAME", Short: "Ends a key's access, also on a running server", Args: arguments(1, 1, "NAME"),
+		RunE: func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
+	}
+	list := &cobra.Command{
+		Use: "list", Short: "Lists the keys", Args: arguments(0, 0, ""),
+		RunE: func(cmd *cobra.Command, _ []string) error { return listKeys(cmd, file) },
+	}
+	cmd := group("keys", "Manages the API keys of carillon serve")
+	for _, verb := range []*cobra.Command{create, list, revoke} {
+		serverDirFlag(verb, &file.Dir)
+		cmd.AddCommand(verb)
+	}
+	return cmd
+}
+
+func listKeys(cmd *cobra.Command, file keys.File) error {
+	all, err := file.List()
+	for _, k := range all {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\t%s\tmade %s%s\n", k.Name, k.Role, k.Created.Format(time.DateOnly), map[bool]string{true: "\trevoked"}[k.Revoked])
+	}
+	return err
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"crypto/tls"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"carillon/run"
+	"carillon/serve"
+)
+
+// serveFlags are the flags of serve.
+type serveFlags struct {
+	envFlags
+	config    serve.Config
+	cluster   clusterFlags
+	cert, key string
+}
+
+func serveCommand() *cobra.Command {
+	var f serveFlags
+	cmd := &cobra.Command{
+		Use:   "serve MODEL...",
+		Short: "Serves models and fine-tuning with OpenAI's API, and pages to watch it",
+		Long: `Serves models with OpenAI's API, takes fine-tuning jobs for them, and has pages that show runs
+and machines. A MODEL is a run, an adapter, a folder or a name on the Hugging Face Hub; NAME=MODEL
+gives it another name. The base model of a run is served, too. Clients can ask and tune these
+models and the results of their jobs, and no others. Adapters share one copy of their base.
+
+Jobs run one after the other on this machine, or with --coordinators in a cluster. They go on
+after a restart of the server.
+
+On loopback no setup is needed. Any other address needs --https-cert, --https-key and an API key
+("carillon keys create").`,
+		Example: `  carillon serve runs/mails runs/chats
+  carillon serve HuggingFaceTB/SmolLM2-135M-Instruct --listen :8443 --https-cert cert.pem --https-key key.pem`,
+		Args: arguments(1, 1<<10, "MODEL"),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.config.Listen, "listen", "127.0.0.1:8000", "`address` to listen on")
+	serverDirFlag(cmd, &f.config.Dir)
+	flags.StringVar(&f.cert, "https-cert", "", "`file` with the server's certificate, in PEM")
+	flags.StringVar(&f.key, "https-key", "", "`file` with that certificate's key")
+	flags.IntVar(&f.config.MaxPromptTokens, "max-prompt-tokens", serve.DefaultMaxPromptTokens, "longest prompt; the memory for one grows with the square of its `length`")
+	f.envFlags.add(cmd)
+	f.cluster.add(cmd)
+	return cmd
+}
+
+func serverDirFlag(cmd *cobra.Command, dir *string) {
+	cmd.Flags().StringVar(dir, "dir", "runs/server", "the server's `folder`, for uploads, jobs and keys")
+}
+
+func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
+	if n := f.config.MaxPromptTokens; n < 1 {
+		return usage(cmd, "--max-prompt-tokens %d: want a number from 1", n)
+	}
+	for _, arg := range args {
+		f.config.Models = append(f.config.Models, parseAdapter(arg))
+	}
+	if f.config.Certificate, err = f.certificate(cmd); err != nil {
+		return err
+	}
+	if f.cluster.coordinators != "" {
+		if f.config.Cluster, err = f.cluster.dial(cmd); err != nil {
+			return err
+		}
+		defer f.config.Cluster.Close()
+	}
+	env, v := f.env(cmd)
+	defer v.end()
+	var listening atomic.Bool
+	env.OnEvent = func(e run.Event) {
+		if _, isProgress := e.(run.Progress); !isProgress || !listening.Load() { // not that of clients' requests
+			v.show(e)
+		}
+	}
+	s, err := serve.Listen(cmd.Context(), env, f.config)
+	listening.Store(true)
+	if v.end(); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "the pages are at %s, and the API at %[1]s/v1\n", s.URL())
+	return s.Serve(cmd.Context())
+}
+
+func (f serveFlags) certificate(cmd *cobra.Command) (*tls.Certificate, error) {
+	if f.cert == "" && f.key == "" {
+		return nil, nil
+	}
+	if err := required(cmd, "https-cert", "https-key"); err != nil {
+		return nil, err
+	}
+	c, err := tls.LoadX509KeyPair(f.cert, f.key)
+	if err != nil {
+		return nil, fmt.Errorf("--https-cert %s and --https-key %s: %w", f.cert, f.key, err)
+	}
+	return &c, nil
+}

@@ -1,0 +1,99 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/serve/keys"
+)
+
+// readOnly are the routes for a key that may only look. A new route needs one that may train, unless it is added here.
+var readOnly = []string{
+	"GET /v1/models", "GET /v1/models/{id...}", "POST /v1/chat/completions", "POST /v1/completions", "POST /v1/embeddings", "POST /v1/predict",
+	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}", "GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
+	"GET /{$}", "GET /page.js", "GET /runs/{id}", "GET /compare", "GET /machines", "GET /try", "POST /try",
+}
+
+func pathOf(pattern string) string {
+	return regexp.MustCompile(`\{.*?\}`).ReplaceAllString(strings.Replace(pattern, "{$}", "", 1), "x")
+}
+
+// gate returns the status with which a request is kept out, or 0.
+func gate(r response) int {
+	if r.status == http.StatusUnauthorized || r.status == http.StatusForbidden {
+		return r.status
+	}
+	return 0
+}
+
+func TestEveryRouteWithEveryRole(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	revoked := must(s.keys.Create("old", keys.Train))
+	must(0, s.keys.Revoke("old"))
+	s.refuses(s.do("GET /v1/models", ""), 401, "missing") // the last key is revoked, and the server is not open again
+	for _, tt := range []struct {
+		key              string
+		toLook, toChange int
+	}{
+		{"", 401, 401}, {"ck-guess", 401, 401}, {revoked, 401, 401}, {must(s.keys.List())[0].SHA256, 401, 401},
+		{must(s.keys.Create("a", keys.Look)), 0, 403}, {must(s.keys.Create("b", keys.Train)), 0, 0},
+	} {
+		for _, rt := range s.routes() {
+			want := map[bool]int{true: tt.toLook, false: tt.toChange}[slices.Contains(readOnly, rt.pattern)]
+			s.key = tt.key
+			fromBrowser := s.request(pathOf(rt.pattern), "")
+			fromBrowser.SetBasicAuth("me", tt.key)
+			if a, b := s.do(pathOf(rt.pattern), ""), s.send(fromBrowser); gate(a) != want || gate(b) != want || a.status >= 500 {
+				t.Errorf("%s with key %q: %d and %d, want to be kept out with %d", rt.pattern, tt.key, a.status, b.status, want)
+			}
+		}
+	}
+	if stored := must(os.ReadFile(filepath.Join(s.config.Dir, "keys.json"))); strings.Contains(string(stored), s.key[3:]) {
+		t.Errorf("the file has a key: %s", stored)
+	}
+}
+
+func TestAWebPageCannotDriveTheServer(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	for _, rt := range s.routes() {
+		rebound, foreign := s.request(pathOf(rt.pattern), ""), s.request(pathOf(rt.pattern), "")
+		rebound.Host = "evil.example:8000"
+		foreign.Header.Set("Origin", "http://localhost:3000")
+		if own := gate(s.do(pathOf(rt.pattern), "")); own != 0 || gate(s.send(rebound)) != 403 || foreign.Method != "GET" && gate(s.send(foreign)) != 403 {
+			t.Errorf("%s: a page can use it, or its own user gets %d", rt.pattern, own)
+		}
+	}
+}
+
+func TestOtherAddressesNeedTLSAndAKey(t *testing.T) {
+	t.Parallel()
+	withCertificate := httptest.NewTLSServer(nil)
+	defer withCertificate.Close()
+	c := Config{Listen: ":0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}}
+	_, withoutTLS := Listen(t.Context(), env, c)
+	c.Certificate = &withCertificate.TLS.Certificates[0]
+	if _, withoutKey := Listen(t.Context(), env, c); !errors.Is(withoutTLS, ErrNeedsTLS) || !errors.Is(withoutKey, ErrNeedsKey) {
+		t.Fatalf("%v; %v", withoutTLS, withoutKey)
+	}
+	key := must(keys.File{Dir: c.Dir}.Create("a", keys.Look))
+	s := startWith(t, c)
+	s.client, s.key, s.url = withCertificate.Client(), key, fmt.Sprint("https://127.0.0.1:", s.listener.Addr().(*net.TCPAddr).Port)
+	s.ok("GET /v1/models", "")
+	must(0, os.Remove(filepath.Join(c.Dir, "keys.json")))
+	s.refuses(s.do("GET /v1/models", ""), 401, "unknown")
+	if _, err := Listen(t.Context(), env, Config{Listen: "127.0.0.1:0", Dir: c.Dir}); err == nil || !strings.Contains(err.Error(), "another server") {
+		t.Errorf("a second server in the folder: %v", err)
+	}
+}

@@ -1,0 +1,285 @@
+package serve
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"carillon"
+	"carillon/data/schema"
+	"carillon/internal/floatbytes"
+	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
+	"carillon/model/backend/backendtest"
+	"carillon/model/infer/infertest"
+)
+
+const short = "max_steps=3"
+
+// predicted returns what carillon predict prints as JSON.
+func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []response) {
+	m := must(env.Open(t.Context(), path))
+	defer m.Close()
+	var out bytes.Buffer
+	inputs, o := schema.Texts(texts...), carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
+	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, o))).WriteJSON(&out))
+	for line := range strings.Lines(out.String()) {
+		rows = append(rows, response{text: strings.TrimSpace(line)})
+	}
+	return rows
+}
+
+// joined returns the text of a stream of events, and the last object.
+func joined(t *testing.T, stream response, path string) (text string, last response) {
+	events, ok := strings.CutSuffix(stream.text, "\n\ndata: [DONE]\n\n")
+	if !ok {
+		t.Errorf("the stream does not end with [DONE]: %s", stream.text)
+	}
+	for event := range strings.SplitSeq(events, "\n\n") {
+		last.text = strings.TrimPrefix(event, "data: ")
+		piece, _ := last.at(path).(string)
+		text += piece
+	}
+	return text, last
+}
+
+// All requests arrive at once, for adapters of each method on one base.
+func TestAnswersAreThoseOfPredict(t *testing.T) {
+	t.Parallel()
+	base, models := newBase(t), []carillon.Adapter{}
+	for method, data := range map[string]string{"lora": chats, "prefix": answers, "prompt": answers, "adapter": answers, "full": answers} {
+		set := []string{short, "learning_rate=0.05", "method=" + method}
+		if data == chats {
+			set = append(set, "chat_template=chatml")
+		}
+		r := trainRun(t, base, data, set...)
+		models = append(models, carillon.Adapter{Name: method, Path: r.Path("")})
+	}
+	s := start(t, models...)
+	var all sync.WaitGroup
+	wanted := map[string]string{}
+	for _, m := range models {
+		wanted[m.Name] = predicted(t, m.Path, 6, "q 7")[0].string("answer")
+	}
+	for name, want := range wanted {
+		for _, ask := range []struct{ route, params, path string }{
+			{"completions", `"prompt": "q 7"`, "choices.0.text"},
+			{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "text", "text": "q 7"}]}]`, "choices.0.message.content"},
+			{"chat/completions", `"messages": [{"role": "user", "content": "q 7"}], "stream": true, "stream_options": {"include_usage": true}`, "choices.0.delta.content"},
+		} {
+			all.Go(func() {
+				r := s.do("POST /v1/"+ask.route, fmt.Sprintf(`{"model": %q, "max_tokens": 6, %s}`, name, ask.params))
+				got := r.string(ask.path)
+				if strings.Contains(ask.params, "stream") {
+					got, r = joined(t, r, ask.path)
+				}
+				if got != want || want == "<nil>" || r.at("usage.prompt_tokens") == nil {
+					t.Errorf("%s, %s: %q in %s, want %q", name, ask.params, got, r.text, want)
+				}
+			})
+		}
+	}
+	all.Wait()
+	if n := len(s.ok("GET /v1/models", "").at("data").([]any)); n != len(models)+1 {
+		t.Errorf("%d models, want the runs and their base", n)
+	}
+}
+
+func TestClassesAreThoseOfPredict(t *testing.T) {
+	t.Parallel()
+	base := newBase(t)
+	for _, method := range []string{"lora", "feature"} {
+		run := trainRun(t, base, classes, short, "method="+method).Path("")
+		s, want := start(t, carillon.Adapter{Path: run}), predicted(t, run, 0, "it goes up", "down")
+		for _, input := range []string{`["it goes up", "down"]`, `[{"text": "it goes up"}, {"text": "down"}]`} {
+			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text, strings.Join(strings.Fields(want[1].text), "")) {
+				t.Errorf("%s: %s, want %s", method, got.text, want[1].text)
+			}
+		}
+		s.refuses(s.do("POST /v1/completions", `{"model": "run", "prompt": "a"}`), 400, "does not generate text")
+		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "want a whole model")
+		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"body": "a", "title": "b"}]}`), 400, `"text"`)
+		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"review": "a", "title": "b"}]}`), 400, `"text"`)
+	}
+}
+
+func TestAnEmbeddingDoesNotDependOnItsFormat(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	plain := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": ["one text", "another, which is longer"]}`).at("data.0.embedding").([]any)
+	coded := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": "one text", "encoding_format": "base64"}`).string("data.0.embedding")
+	product := 0.0
+	for i, x := range floatbytes.Numbers[float32](must(base64.StdEncoding.DecodeString(coded))) {
+		product += float64(x) * plain[i].(float64)
+	}
+	if len(plain) != 16 || product < 0.99999 || product > 1.00001 {
+		t.Errorf("%d values, whose product with those in base64 is %v; want 16 and 1", len(plain), product)
+	}
+}
+
+func TestASeedRepeatsAnAnswer(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	var texts []string
+	for _, seed := range []string{"1", "1", "2", "null", "null"} {
+		texts = append(texts, s.ok("POST /v1/completions", `{"model": "tiny", "prompt": "a", "max_tokens": 20, "temperature": 2, "seed": %s}`, seed).string("choices.0.text"))
+	}
+	if len(slices.Compact(slices.Clone(texts))) != 4 || texts[0] != texts[1] {
+		t.Errorf("%q, want only the first two equal", texts)
+	}
+}
+
+// badRequests are also the seeds of FuzzRequests.
+var badRequests = []struct {
+	route, params string
+	status        int
+	want          string
+}{
+	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; want 1"},
+	{"completions", `"prompt": "a", "n": 2`, 400, "n: this server cannot do that: want 1"},
+	{"completions", `"prompt": "a", "suffix": "b"`, 400, `does not support "suffix"`},
+	{"completions", `"prompt": [1, 2]`, 400, "prompt: number is of the wrong type"},
+	{"completions", `"prompt": "a", "temperature": -1`, 400, "temperature"},
+	{"completions", `"prompt": "a", "stop": [""]`, 400, "stop: want at most"},
+	{"completions", `"prompt": "` + strings.Repeat("é ", 300) + `"`, 400, "256"},
+	{"completions", `"prompt": "` + strings.Repeat("a", maxBody) + `"`, 413, "at most 1.0 MiB"},
+	{"completions", `"prompt": "a", "model": "../tiny"`, 404, `no model "../tiny"`},
+	{"completions", `"prompt": `, 400, "no JSON object"},
+	{"chat/completions", `"messages": []`, 400, "messages: missing"},
+	{"chat/completions", `"messages": [{"role": "tool", "content": "a"}]`, 400, `role "tool"`},
+	{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "image_url"}]}]`, 400, "parts of type text"},
+	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": "b", "tool_calls": [{}]}]`, 400, "tool_calls"},
+	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400, "want one message"},
+	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
+	{"embeddings", `"input": "a", "dimensions": 3`, 400, `does not support "dimensions"`},
+	{"predict", `"input": ["a", {"text": "b"}]`, 400, "item 2"},
+	{"predict", `"input": []`, 400, "0 texts"},
+	{"fine_tuning/jobs", `"training_file": "/etc/passwd"`, 400, "training_file: there is no file"},
+	{"assistants", `"a": 1`, 404, "has no POST /v1/assistants"},
+}
+
+func TestBadRequestsAreExplained(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	for _, tt := range badRequests {
+		s.refuses(s.do("POST /v1/"+tt.route, `{"model": "tiny", `+tt.params+`}`), tt.status, tt.want)
+	}
+}
+
+// No body is the server's fault.
+func FuzzRequests(f *testing.F) {
+	routes := []string{"completions", "chat/completions", "embeddings", "predict", "fine_tuning/jobs", "files"}
+	for _, tt := range badRequests {
+		if len(tt.params) < 1000 {
+			f.Add(uint8(slices.Index(routes, tt.route)), `{"model": "tiny", `+tt.params+`}`)
+		}
+	}
+	s := start(f, newBase(f))
+	f.Fuzz(func(t *testing.T, route uint8, body string) {
+		own := *s
+		own.t = t
+		if r := own.do("POST /v1/"+routes[int(route)%len(routes)], body); r.status >= 500 || r.status != 200 && r.at("error.message") == nil {
+			t.Errorf("%d %s", r.status, r.text)
+		}
+	})
+}
+
+// A client that leaves the queue frees its place, and one that is refused can come again.
+func TestAFullQueueRefuses(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	const body = `{"model": "tiny", "prompt": "a", "max_tokens": 1}`
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	must(0, s.models.Use(ctx, "tiny", func(*carillon.Model) error {
+		refused := make(chan int, 50)
+		for range cap(refused) {
+			go func() {
+				if r, err := s.client.Do(s.request("POST /v1/completions", body).WithContext(ctx)); err == nil {
+					refused <- r.StatusCode
+					r.Body.Close()
+				}
+			}()
+		}
+		for range 50 - 15 {
+			if status := <-refused; status != http.StatusTooManyRequests {
+				t.Errorf("status %d", status)
+			}
+		}
+		leave()
+		testtool.Until(t, "a free place", func() bool { return errors.Is(s.models.Use(ctx, "tiny", nil), context.Canceled) })
+		return nil
+	}))
+	testtool.Until(t, "an answer", func() bool { return s.do("POST /v1/completions", body).status == http.StatusOK })
+}
+
+// hangingUp is a client that disconnects after the first event.
+type hangingUp struct {
+	http.ResponseWriter
+	disconnect func()
+	events     *int
+}
+
+func (h hangingUp) Write(b []byte) (int, error) {
+	*h.events++
+	h.disconnect()
+	return len(b), nil
+}
+
+func TestADisconnectStopsTheComputation(t *testing.T) {
+	t.Parallel()
+	s := start(t, newBase(t))
+	const body = `{"model": "tiny", "prompt": "a", "max_tokens": 200, "stream": true}`
+	whole := strings.Count(s.ok("POST /v1/completions", body).text, "data: ")
+	ctx, disconnect := context.WithCancel(t.Context())
+	events := 0
+	s.handler().ServeHTTP(hangingUp{httptest.NewRecorder(), disconnect, &events}, s.request("POST /v1/completions", body).WithContext(ctx))
+	if whole < 50 || events > 3 {
+		t.Errorf("%d events after a disconnect, and %d without", events, whole)
+	}
+}
+
+// Published embedding models have no head.
+func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
+	t.Parallel()
+	s := start(t, carillon.Adapter{Name: "bare", Path: headless(t)})
+	s.ok("POST /v1/embeddings", `{"model": "bare", "input": "a"}`)
+	for route, params := range map[string]string{"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`, "chat/completions": `"messages": [{"role": "user", "content": "a"}]`} {
+		s.refuses(s.do("POST /v1/"+route, `{"model": "bare", `+params+`}`), 400, "gives only embeddings")
+	}
+	if page := s.ok("POST /try", "model=bare&text=a"); !strings.Contains(page.text, "gives only embeddings") {
+		t.Error(page.text)
+	}
+}
+
+func headless(t *testing.T) string {
+	const config = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
+	dir := t.TempDir()
+	must(0, infertest.Make(backendtest.Go(t), dir, config, 260, 1))
+	path := filepath.Join(dir, "model.safetensors")
+	tensors := slices.DeleteFunc(must(safetensors.Decode(must(os.ReadFile(path)))), func(x safetensors.Tensor) bool { return strings.HasPrefix(x.Name, "cls.") })
+	var file bytes.Buffer
+	must(0, safetensors.Write(&file, safetensors.F32, tensors))
+	must(0, os.WriteFile(path, file.Bytes(), 0o644))
+	must(0, os.WriteFile(filepath.Join(dir, "config.json"), []byte(strings.Replace(config, "BertForMaskedLM", "BertModel", 1)), 0o644))
+	return dir
+}
+
+func TestLongPromptsAreRefused(t *testing.T) {
+	t.Parallel()
+	s := startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
+	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
+		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
+		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400, "has 11 tokens; want at most 10")
+	}
+}

@@ -1,0 +1,168 @@
+package serve
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"carillon"
+	"carillon/serve/jobs"
+	"carillon/train"
+)
+
+// This file has the objects of https://platform.openai.com/docs/api-reference/files and .../fine-tuning.
+
+// usualPage is the length of a page of jobs, events or checkpoints, unless a request sets it.
+const usualPage = 20
+
+func fileObject(f jobs.File) object {
+	return object{"id": f.ID, "object": "file", "bytes": f.Bytes, "created_at": f.Created.Unix(), "filename": f.Name, "purpose": f.Purpose(), "status": "processed"}
+}
+
+func (s *Server) upload(r *http.Request) (any, error) {
+	f, err := s.jobs.Upload(r)
+	return fileObject(f), err
+}
+
+func (s *Server) listFiles(r *http.Request) (any, error) {
+	var all []object
+	for _, f := range s.jobs.Files() {
+		if cmp.Or(r.URL.Query().Get("purpose"), jobs.Purpose) == jobs.Purpose {
+			all = append(all, fileObject(f))
+		}
+	}
+	return pageOf(r, all, maxPage, "purpose")
+}
+
+func (s *Server) getFile(r *http.Request) (any, error) {
+	f, content, err := s.jobs.OpenFile(r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	return fileObject(f), content.Close()
+}
+
+func (s *Server) fileContent(w http.ResponseWriter, r *http.Request) error {
+	f, content, err := s.jobs.OpenFile(r.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	w.Header().Set("Content-Type", "application/octet-stream") // a browser must not show it as one of our pages
+	http.ServeContent(w, r, "", f.Created, content)
+	return nil
+}
+
+func (s *Server) deleteFile(r *http.Request) (any, error) {
+	return object{"id": r.PathValue("id"), "object": "file", "deleted": true}, s.jobs.DeleteFile(r.PathValue("id"))
+}
+
+func jobObject(j jobs.Job) object {
+	h := cmp.Or(j.Chosen, new(j.Asked()))
+	o := object{
+		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": j.Status,
+		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
+		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile), "result_files": []string{}, "integrations": []string{},
+		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
+		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata, "trained_tokens": orNull(j.Tokens),
+		"carillon": object{"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256)},
+	}
+	if j.HasEnded() {
+		o["finished_at"] = j.Finished.Unix()
+	}
+	switch {
+	case j.Live.Left > 0:
+		o["estimated_finish"] = time.Now().Add(j.Live.Left).Unix()
+	case j.Status == jobs.Succeeded:
+		o["fine_tuned_model"] = j.ModelID()
+		if j.AdapterSHA256 != "" {
+			o["result_files"] = []string{j.ResultFile()}
+		}
+	case j.Status == jobs.Failed:
+		o["error"] = object{"code": map[bool]string{true: "invalid_input", false: "server_error"}[j.BadInput], "message": j.Error, "param": nil}
+	}
+	return o
+}
+
+func (s *Server) createJob(r *http.Request) (any, error) {
+	var request jobs.Request
+	if err := decode(r, &request); err != nil {
+		return nil, err
+	}
+	j, err := s.jobs.Create(request)
+	return jobObject(j), err
+}
+
+func (s *Server) listJobs(r *http.Request) (any, error) {
+	var all []object
+	for _, j := range s.jobs.Jobs() {
+		if hasMetadata(j, r) {
+			all = append(all, jobObject(j))
+		}
+	}
+	return pageOf(r, all, usualPage, "metadata")
+}
+
+// hasMetadata reports whether a job has all that a request names as metadata[KEY]=VALUE; with metadata=null, none.
+func hasMetadata(j jobs.Job, r *http.Request) bool {
+	for name, values := range r.URL.Query() {
+		key, isKey := strings.CutPrefix(name, "metadata[")
+		if isKey && j.Metadata[strings.TrimSuffix(key, "]")] != values[0] || name == "metadata" && len(j.Metadata) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *Server) getJob(r *http.Request) (any, error) {
+	j, err := s.jobs.Job(r.PathValue("id"))
+	return jobObject(j), err
+}
+
+func (s *Server) changeJob(verb string) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		j, err := s.jobs.Change(r.PathValue("id"), verb)
+		return jobObject(j), err
+	}
+}
+
+func (s *Server) listEvents(r *http.Request) (any, error) {
+	events, err := s.jobs.Events(r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	all := make([]object, len(events))
+	for i, e := range events {
+		all[i] = object{
+			"id": fmt.Sprintf("ftevent-%s-%d", strings.TrimPrefix(r.PathValue("id"), "ftjob-"), i+1), "object": "fine_tuning.job.event",
+			"created_at": e.Time.Unix(), "level": e.Level, "message": e.Message, "type": "message", "data": object{},
+		}
+		if e.Step != nil {
+			data := metricsObject(*e.Step)
+			all[i]["type"], all[i]["data"], data["total_steps"] = "metrics", data, e.Steps
+		}
+	}
+	return pageOf(r, all, usualPage)
+}
+
+func metricsObject(m train.Metrics) object {
+	return object{"step": m.Step, "train_loss": orNull(m.Loss), "full_valid_loss": m.EvalLoss}
+}
+
+func (s *Server) listCheckpoints(r *http.Request) (any, error) {
+	id := r.PathValue("id")
+	saved, err := s.jobs.Checkpoints(r.Context(), id)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]object, len(saved))
+	for i, c := range saved {
+		all[i] = object{
+			"id": fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step), "object": "fine_tuning.job.checkpoint", "created_at": c.Created.Unix(),
+			"fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model, "step_number": c.Metrics.Step, "metrics": metricsObject(c.Metrics),
+		}
+	}
+	return pageOf(r, all, usualPage)
+}

@@ -1,0 +1,142 @@
+package jobs
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"carillon/run"
+	"carillon/train"
+)
+
+// Event is news about a job. At most one of Step, Roster and Saved is set.
+type Event struct {
+	Time    time.Time `json:"time"`
+	Level   string    `json:"level"` // info, warn or error
+	Message string    `json:"message"`
+
+	Step   *train.Metrics     `json:"step,omitempty"`
+	Steps  uint64             `json:"steps,omitempty"` // with Step: of the whole job
+	Roster *run.RosterChanged `json:"roster,omitempty"`
+	Saved  uint64             `json:"saved,omitempty"` // the step of a new checkpoint
+}
+
+func levelOf(s Status) string {
+	if s == Failed {
+		return "error"
+	}
+	return "info"
+}
+
+func (q *Queue) eventsFile(id string) string { return filepath.Join(q.jobDir(id), "events.jsonl") }
+
+// Events returns a job's events, the oldest first. It passes over a line that a crash has cut short.
+func (q *Queue) Events(id string) (all []Event, err error) {
+	if _, err := q.Job(id); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(q.eventsFile(id))
+	for line := range bytes.Lines(text) {
+		var e Event
+		if json.Unmarshal(line, &e) == nil {
+			all = append(all, e)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return all, err
+}
+
+// addEvent appends an event. If it cannot, it tells the operator. q.mu is held.
+func (q *Queue) addEvent(id string, e Event) {
+	e.Time, e.Message = time.Now(), q.WithoutPaths(e.Message)
+	f, err := os.OpenFile(q.eventsFile(id), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err == nil {
+		line, unfit := json.Marshal(e)
+		_, err = f.Write(append([]byte("\n"), line...)) // the line before may be cut short
+		err = errors.Join(unfit, err, f.Close())
+	}
+	if err != nil {
+		run.Env(q.Env).Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
+	}
+}
+
+// WithoutPaths removes the server's folders from a message for a client.
+func (q *Queue) WithoutPaths(text string) string {
+	return regexp.MustCompile(regexp.QuoteMeta(q.Dir)+`/(files/[^/]+/content/)?`).ReplaceAllString(text, "")
+}
+
+func (q *Queue) setLive(id string, change func(*Live)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	j, _ := q.find(id) // the worker's job exists
+	change(&j.Live)
+}
+
+// stepEvents is about how many events tell of a job's steps. The first ones follow closer, so that a long job soon has a curve.
+const stepEvents = 200
+
+// listener turns the events of a run into those of its job.
+type listener struct {
+	q  *Queue
+	id string
+
+	mu   sync.Mutex // guards the fields below
+	told uint64     // the last step with an event
+	pace run.Pace
+}
+
+// hear implements carillon.Env.OnEvent.
+func (l *listener) hear(event run.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch e := event.(type) {
+	case run.Note:
+		l.add(Event{Level: "info", Message: e.Text})
+	case run.Warning:
+		l.add(Event{Level: "warn", Message: e.Text})
+	case run.Saved:
+		l.add(Event{Level: "info", Message: fmt.Sprintf("checkpoint of step %d saved", e.Step), Saved: e.Step})
+	case run.RosterChanged:
+		l.addRoster(e)
+	case run.Progress:
+		l.q.setLive(l.id, func(live *Live) { live.Task = l.q.WithoutPaths(train.TaskText(e.What, int64(e.Done), int64(e.Total))) })
+	case run.Status:
+		l.hearStatus(e)
+	}
+}
+
+func (l *listener) add(e Event) {
+	l.q.mu.Lock()
+	defer l.q.mu.Unlock()
+	l.q.addEvent(l.id, e)
+}
+
+// addRoster adds a roster, unless a cluster has told of it before the job was resumed.
+func (l *listener) addRoster(r run.RosterChanged) {
+	old, _ := l.q.Events(l.id) // at worst it is told twice
+	if !slices.ContainsFunc(old, func(e Event) bool { return e.Roster != nil && *e.Roster == r }) {
+		l.add(Event{Level: "info", Message: fmt.Sprintf("roster %v: %s", r.Number, r.Reason), Roster: &r})
+	}
+}
+
+func (l *listener) hearStatus(s run.Status) {
+	live := Live{Status: s}
+	if m := s.Step; m != nil {
+		live.Left = l.pace.Left(time.Now(), m.Step, s.Steps)
+		if m.Step > l.told && (m.Step >= l.told+min(s.Steps/stepEvents, l.told/4) || m.Step == s.Steps) {
+			l.told = m.Step
+			l.add(Event{Level: "info", Message: fmt.Sprintf("step %d/%d: training loss %.4f", m.Step, s.Steps, m.Loss), Step: m, Steps: s.Steps})
+		}
+	}
+	l.q.setLive(l.id, func(old *Live) { *old = live })
+}

@@ -1,0 +1,287 @@
+// Package jobs is a server's uploaded files and its queue of fine-tuning jobs.
+//
+// # How
+//
+// A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, through the root package (worker.go). Each file and
+// each job is a folder, whose record is written before a client is answered.
+//
+// # Failure
+//
+// A job that was running when the server ended continues from its newest checkpoint after the next start, to the same bits. A folder without a
+// record is of an upload or a deletion that was interrupted, and is removed.
+//
+// # Who decides
+//
+// The operator chooses the base models and where jobs run. A request names files and models by their ids, never by a path.
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"carillon"
+	"carillon/cluster/client"
+	"carillon/internal/durable"
+	"carillon/run"
+	"carillon/serve/httperr"
+	"carillon/serve/models"
+)
+
+// maxUnfinished is how many jobs may wait, run or be paused.
+const maxUnfinished = 100
+
+// Status is the state of a job, in OpenAI's words.
+type Status string
+
+// The states of a job.
+const (
+	Queued     Status = "queued"
+	Validating Status = "validating_files"
+	Running    Status = "running"
+	Paused     Status = "paused"
+	Succeeded  Status = "succeeded"
+	Failed     Status = "failed"
+	Cancelled  Status = "cancelled"
+)
+
+// Job is the record of a fine-tuning job.
+type Job struct {
+	Request
+	ID       string          `json:"id"`
+	Recipe   json.RawMessage `json:"recipe"`
+	Status   Status          `json:"status"`
+	Created  time.Time       `json:"created"`
+	Finished time.Time       `json:"finished,omitzero"`
+
+	Chosen *Hyperparameters `json:"chosen,omitempty"` // without auto; nil: it is not planned yet
+
+	Error         string `json:"error,omitempty"`
+	BadInput      bool   `json:"bad_input,omitempty"`      // Error is about its data or settings
+	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // "": it has no model, or that was deleted
+	Tokens        int64  `json:"tokens,omitempty"`         // with a loss, in all steps
+
+	Live Live `json:"-"`
+}
+
+// Live is the progress of the job that is running.
+type Live struct {
+	run.Status
+	Task string // what is done besides steps
+	Left time.Duration
+}
+
+// HasEnded reports whether a job's status stays as it is.
+func (j Job) HasEnded() bool {
+	return j.Status == Succeeded || j.Status == Failed || j.Status == Cancelled
+}
+
+// ModelID returns the id of a job's result. As at OpenAI, its third field is the organization.
+func (j Job) ModelID() string {
+	base := j.Model
+	if fields := strings.Split(base, ":"); len(fields) == 5 && fields[0] == "ft" {
+		base = fields[1]
+	}
+	return fmt.Sprintf("ft:%s:carillon:%s:%s", base, j.Suffix, strings.TrimPrefix(j.ID, "ftjob-"))
+}
+
+// Config says where jobs are kept and trained.
+type Config struct {
+	Dir     string // absolute
+	Env     carillon.Env
+	Models  *models.Catalog
+	Cluster *client.Client // nil: they are trained on this machine
+
+	PlanMemory int64 // the most bytes for reading the data of a job
+}
+
+// Queue is the files and jobs of a server. It is safe for concurrent use.
+type Queue struct {
+	Config
+	uploads httperr.Slots
+	wake    chan struct{} // a job may be ready
+
+	mu      sync.Mutex // guards the fields below, and the files of events
+	files   []File
+	jobs    []*Job
+	lastID  int64                   // see newID
+	current string                  // the id of the worker's job
+	stop    context.CancelCauseFunc // ends that
+}
+
+// recordFile is the record in the folder of a file or a job.
+const recordFile = "record.json"
+
+// Open reads the files and jobs of earlier starts, and offers the models of those that have succeeded.
+func Open(c Config) (q *Queue, err error) {
+	q = &Queue{Config: c, uploads: make(httperr.Slots, maxUploads), wake: make(chan struct{}, 1)}
+	if q.files, err = readRecords[File](q.fileDir("")); err != nil {
+		return nil, err
+	}
+	if q.jobs, err = readRecords[*Job](q.jobDir("")); err != nil {
+		return nil, err
+	}
+	for _, j := range q.jobs {
+		if j.Status == Validating || j.Status == Running {
+			j.Status = Queued
+		}
+		q.offer(*j)
+	}
+	c.Models.Missing = q.checkpointModel
+	return q, nil
+}
+
+// readRecords returns the records of the folders in dir, the oldest first.
+func readRecords[T any](dir string) (all []T, err error) {
+	folders, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for i := 0; i < len(folders) && err == nil; i++ {
+		var record T
+		folder := filepath.Join(dir, folders[i].Name())
+		switch text, failed := os.ReadFile(filepath.Join(folder, recordFile)); {
+		case !isID(folders[i].Name()): // it is not ours
+		case errors.Is(failed, fs.ErrNotExist):
+			err = os.RemoveAll(folder)
+		case failed != nil || json.Unmarshal(text, &record) != nil:
+			err = errors.Join(fmt.Errorf("%s cannot be read: repair or remove its folder", filepath.Join(folder, recordFile)), failed)
+		default:
+			all = append(all, record)
+		}
+	}
+	return all, err
+}
+
+// idLength is the number of digits in an id, until the year 2120.
+const idLength = 12
+
+// newID returns an id that sorts after all earlier ones: it is the time in nanoseconds. q.mu is held.
+func (q *Queue) newID(kind string) string {
+	q.lastID = max(q.lastID+1, time.Now().UnixNano())
+	return kind + "-" + strconv.FormatInt(q.lastID, 36)
+}
+
+func isID(name string) bool {
+	kind, number, _ := strings.Cut(name, "-")
+	return (kind == "file" || kind == "ftjob") && len(number) == idLength
+}
+
+func (q *Queue) jobDir(id string) string { return filepath.Join(q.Dir, "jobs", id) }
+
+// RunDir returns the directory of a job's run.
+func (q *Queue) RunDir(id string) string { return filepath.Join(q.jobDir(id), "run") }
+
+func (q *Queue) offer(j Job) {
+	if j.AdapterSHA256 != "" {
+		q.Models.Add(models.Entry{ID: j.ModelID(), Path: q.RunDir(j.ID), Created: j.Finished})
+	}
+}
+
+// Jobs returns all jobs, the oldest first.
+func (q *Queue) Jobs() (all []Job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, j := range q.jobs {
+		all = append(all, *j)
+	}
+	return all
+}
+
+// Job returns the job with an id.
+func (q *Queue) Job(id string) (Job, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	j, err := q.find(id)
+	return *j, err
+}
+
+// find returns a job; with an error, an empty one. q.mu is held.
+func (q *Queue) find(id string) (*Job, error) {
+	if i := slices.IndexFunc(q.jobs, func(j *Job) bool { return j.ID == id }); i >= 0 {
+		return q.jobs[i], nil
+	}
+	return &Job{}, httperr.NotFound("job", id)
+}
+
+// Create checks a request, and adds its job to the queue. The data is checked when the job begins.
+func (q *Queue) Create(r Request) (_ Job, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n := len(slices.DeleteFunc(slices.Clone(q.jobs), (*Job).HasEnded)); n >= maxUnfinished {
+		return Job{}, httperr.Busy("%d jobs have not ended", n)
+	}
+	j := &Job{Request: r, ID: q.newID("ftjob"), Status: Queued, Created: time.Now()}
+	if j.Recipe, err = q.recipeText(r, j.ID); err != nil {
+		return Job{}, err
+	}
+	if err := durable.MkdirAll(q.jobDir(j.ID), 0o700); err != nil {
+		return Job{}, err
+	}
+	if err := q.save(j, *j, "the job is queued"); err != nil {
+		return Job{}, err
+	}
+	q.jobs = append(q.jobs, j)
+	return *j, nil
+}
+
+// save stores next, makes it the record j, and adds a message to its events unless that is "". q.mu is held.
+func (q *Queue) save(j *Job, next Job, message string) error {
+	if err := durable.WriteJSON(filepath.Join(q.jobDir(j.ID), recordFile), next, 0o600); err != nil {
+		return err
+	}
+	if *j = next; message != "" {
+		q.addEvent(j.ID, Event{Level: levelOf(next.Status), Message: message})
+	}
+	select {
+	case q.wake <- struct{}{}:
+	default: // the worker will look anyway
+	}
+	return nil
+}
+
+// transitions are what a client can do with a job.
+var transitions = map[string]struct {
+	from []Status
+	to   Status
+}{
+	"cancel": {[]Status{Queued, Validating, Running, Paused}, Cancelled},
+	"pause":  {[]Status{Queued, Validating, Running}, Paused},
+	"resume": {[]Status{Paused}, Queued},
+}
+
+// Allows reports whether a job can be cancelled, paused or resumed: see Change.
+func (j Job) Allows(verb string) bool { return slices.Contains(transitions[verb].from, j.Status) }
+
+// Change carries out cancel, pause or resume. A running job saves its last finished step afterwards.
+func (q *Queue) Change(id, verb string) (Job, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	j, err := q.find(id)
+	if err != nil {
+		return Job{}, err
+	}
+	if !j.Allows(verb) {
+		return Job{}, httperr.Conflict("cannot %s job %s: its status is %s", verb, id, j.Status)
+	}
+	next := *j
+	if next.Status = transitions[verb].to; next.HasEnded() {
+		next.Finished = time.Now()
+	}
+	if err := q.save(j, next, "the job is "+string(next.Status)); err != nil {
+		return Job{}, err
+	}
+	if q.current == id {
+		q.stop(errAsked)
+	}
+	return next, nil
+}

@@ -1,0 +1,61 @@
+package jobs
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"carillon"
+)
+
+// resultPrefix begins the id of the file with a job's losses. That file is made of the job's run whenever it is read.
+const resultPrefix = "file-result-"
+
+// ResultFile returns the id of the file with a job's losses.
+func (j Job) ResultFile() string { return resultPrefix + j.ID }
+
+// Purpose returns OpenAI's word for the kind of a file.
+func (f File) Purpose() string {
+	if strings.HasPrefix(f.ID, resultPrefix) {
+		return "fine-tune-results"
+	}
+	return Purpose
+}
+
+// OpenFile opens an uploaded file, or the ResultFile of a job that has its model.
+func (q *Queue) OpenFile(id string) (File, io.ReadSeekCloser, error) {
+	if j, _ := q.Job(strings.TrimPrefix(id, resultPrefix)); j.AdapterSHA256 != "" && id == j.ResultFile() {
+		text, err := q.stepMetrics(j)
+		return File{id, "step_metrics.csv", int64(len(text)), j.Finished}, textFile{strings.NewReader(text)}, err
+	}
+	f, err := q.File(id)
+	if err != nil {
+		return f, nil, err
+	}
+	content, err := os.Open(q.Path(f))
+	return f, content, err
+}
+
+// stepMetrics returns a job's losses as CSV, with OpenAI's names of columns.
+func (q *Queue) stepMetrics(j Job) (string, error) {
+	r, err := carillon.OpenRun(q.RunDir(j.ID))
+	if err != nil {
+		return "", err
+	}
+	curve, err := r.Curve()
+	lines := []string{"step,train_loss,valid_loss\n"}
+	for _, m := range curve {
+		heldOut := ""
+		if m.EvalLoss != nil {
+			heldOut = fmt.Sprint(*m.EvalLoss)
+		}
+		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, m.Loss, heldOut))
+	}
+	return strings.Join(lines, ""), err
+}
+
+type textFile struct{ *strings.Reader }
+
+// Close implements io.Closer.
+func (textFile) Close() error { return nil }

@@ -1,0 +1,123 @@
+// Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits, so a plain SHA-256 is enough.
+// The file is read for each request, so a change counts at once.
+package keys
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"carillon/internal/durable"
+	"carillon/job"
+)
+
+// Role says what a key may do.
+type Role string
+
+// The roles.
+const (
+	Look  Role = "look"  // see runs and jobs, and ask models
+	Train Role = "train" // also upload, read and delete files, and start and end jobs
+)
+
+// Allows reports whether a role includes another. The empty role allows nothing.
+func (r Role) Allows(needed Role) bool { return r == Train || r == Look && needed == Look }
+
+// Key describes a key.
+type Key struct {
+	Name    string    `json:"name"`
+	Role    Role      `json:"role"`
+	SHA256  string    `json:"sha256"`
+	Created time.Time `json:"created"`
+	Revoked bool      `json:"revoked,omitempty"` // it stays in the file, so that a server does not become open with its last key
+}
+
+// File is the keys of the server whose folder it names.
+type File struct{ Dir string }
+
+func (f File) path() string { return filepath.Join(f.Dir, "keys.json") }
+
+// List returns all keys, also the revoked ones.
+func (f File) List() (all []Key, err error) {
+	text, err := os.ReadFile(f.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &all)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the keys in %s: %w", f.path(), err)
+	}
+	return all, nil
+}
+
+// RoleOf returns the role of a secret, or "".
+func RoleOf(all []Key, secret string) Role {
+	hash := hashOf(secret)
+	if i := slices.IndexFunc(all, func(k Key) bool { return k.SHA256 == hash && !k.Revoked }); i >= 0 {
+		return all[i].Role
+	}
+	return ""
+}
+
+func hashOf(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(secret))) }
+
+// Create adds a key, and returns its secret, which nobody can learn later.
+func (f File) Create(name string, role Role) (secret string, err error) {
+	if role != Look && role != Train {
+		return "", job.BadInput(fmt.Errorf("role %q: want %s or %s", role, Look, Train))
+	}
+	secret = "ck-" + rand.Text()
+	return secret, f.change(func(all []Key) ([]Key, error) {
+		if find(all, name) >= 0 {
+			return nil, job.BadInput(fmt.Errorf("there is a key %q already: revoke it, or choose another name", name))
+		}
+		return append(all, Key{Name: name, Role: role, SHA256: hashOf(secret), Created: time.Now()}), nil
+	})
+}
+
+// Revoke ends a key's access.
+func (f File) Revoke(name string) error {
+	return f.change(func(all []Key) ([]Key, error) {
+		i := find(all, name)
+		if i < 0 {
+			return nil, job.BadInput(fmt.Errorf("%s has no valid key %q", f.path(), name))
+		}
+		all[i].Revoked = true
+		return all, nil
+	})
+}
+
+func find(all []Key, name string) int {
+	return slices.IndexFunc(all, func(k Key) bool { return k.Name == name && !k.Revoked })
+}
+
+// change replaces the keys, while no other process does.
+func (f File) change(change func([]Key) ([]Key, error)) error {
+	if err := durable.MkdirAll(f.Dir, 0o700); err != nil {
+		return err
+	}
+	lock := flock.New(f.path() + ".lock")
+	if err := lock.Lock(); err != nil {
+		return err
+	}
+	defer lock.Close()
+	all, err := f.List()
+	if err == nil {
+		all, err = change(all)
+	}
+	if err != nil {
+		return err
+	}
+	return durable.WriteJSON(f.path(), all, 0o600)
+}

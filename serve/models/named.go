@@ -1,0 +1,95 @@
+package models
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"carillon"
+	"carillon/hub"
+	"carillon/job"
+	"carillon/run"
+	"carillon/serve/httperr"
+)
+
+// New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
+// A model without a name has that of its folder, or its name on the hub.
+func New(ctx context.Context, env carillon.Env, named []carillon.Adapter) (*Catalog, error) {
+	c := &Catalog{env: env, waiting: make(httperr.Slots, maxWaiting), turn: make(chan struct{}, 1), library: env.NewLibrary(), open: map[string]*carillon.Model{}}
+	for _, a := range named {
+		if err := c.addNamed(ctx, a); err != nil {
+			return nil, job.BadInput(err)
+		}
+	}
+	for _, e := range c.runs {
+		c.addBaseOf(ctx, e)
+	}
+	return c, nil
+}
+
+func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {
+	e, err := c.locate(ctx, a)
+	if err != nil {
+		return err
+	}
+	if c.isTaken(e.ID) {
+		return fmt.Errorf("%s: another model has the name %s already; write NAME=%[1]s", a.Path, e.ID)
+	}
+	if run.Is(e.Path) {
+		c.runs = append(c.runs, e)
+	}
+	if _, err := run.ResultIn(e.Path); err != nil {
+		run.Env(c.env).Emit(run.Warning{Text: err.Error() + "; it is shown, but does not answer"})
+		return nil
+	}
+	c.Add(e)
+	return nil
+}
+
+// addBaseOf offers the base model of a run, unless its name is taken.
+func (c *Catalog) addBaseOf(ctx context.Context, e Entry) {
+	base, err := BaseOf(e.Path)
+	if err == nil {
+		e, err = c.locate(ctx, carillon.Adapter{Path: base})
+	}
+	if err != nil {
+		run.Env(c.env).Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
+	} else if !c.isTaken(e.ID) {
+		c.Add(e)
+	}
+}
+
+// BaseOf returns the base model of the run in a directory.
+func BaseOf(dir string) (string, error) {
+	r, err := carillon.OpenRun(dir)
+	if err != nil {
+		return "", err
+	}
+	recipe, err := r.Settings()
+	return recipe.Spec().BaseModel, err
+}
+
+func (c *Catalog) isTaken(id string) bool {
+	return slices.ContainsFunc(append(c.List(), c.runs...), func(e Entry) bool { return e.ID == id })
+}
+
+// locate returns an entry whose path holds from any directory, and names a model of the hub with its commit.
+func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error) {
+	e, dir := Entry{Path: a.Path, Created: time.Now()}, a.Path
+	if err := run.Env(c.env).Locate(ctx, &dir); err != nil {
+		return e, err
+	}
+	info, err := os.Stat(a.Path)
+	if err != nil { // it is a name on the hub
+		name, _, _ := strings.Cut(a.Path, "@")
+		return Entry{cmp.Or(a.Name, name), hub.Portable(dir), e.Created}, nil
+	}
+	e.Path, err = filepath.Abs(a.Path)
+	e.ID, e.Created = cmp.Or(a.Name, filepath.Base(e.Path)), info.ModTime()
+	return e, err
+}

@@ -1,0 +1,49 @@
+package page
+
+import (
+	"context"
+	"net/http"
+
+	"carillon"
+	"carillon/data/schema"
+)
+
+// Try shows a form, and after a POST what a model makes of its text, beside the base model.
+func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
+	if err := parseForm(r); err != nil {
+		return err
+	}
+	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
+	if r.Method == http.MethodPost {
+		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(m *carillon.Model) (err error) {
+			f["Answers"], err = answersOf(r.Context(), m, r.Form.Get("text"))
+			return err
+		})
+		if err != nil {
+			f["Error"] = p.jobs.WithoutPaths(err.Error())
+		}
+	}
+	return show(w, http.StatusOK, "try.html", f)
+}
+
+// answersOf asks a model, and its base if both write text. The base of a classifier has no head.
+func answersOf(ctx context.Context, m *carillon.Model, text string) ([]figure, error) {
+	own, err := answerOf(ctx, m, text)
+	if err != nil || !m.Generates() || m.BaseName == "" {
+		return []figure{{"this model", own}}, err
+	}
+	base, err := m.Base(ctx)
+	if err != nil {
+		return []figure{{"this model", own}}, err
+	}
+	before, err := answerOf(ctx, base, text)
+	return []figure{{"this model", own}, {"its base", before}}, err
+}
+
+func answerOf(ctx context.Context, m *carillon.Model, text string) (string, error) {
+	all, err := m.PredictInputs(ctx, schema.Texts(text), carillon.PredictOptions{Chat: m.Chats()})
+	if err != nil {
+		return "", err
+	}
+	return m.Describe(all[0]), nil
+}

@@ -1,0 +1,139 @@
+package serve
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"carillon"
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/internal/floatbytes"
+	"carillon/serve/httperr"
+	"carillon/serve/models"
+)
+
+func modelObject(e models.Entry) object {
+	return object{"id": e.ID, "object": "model", "created": e.Created.Unix(), "owned_by": "carillon"}
+}
+
+func (s *Server) listModels(*http.Request) (any, error) {
+	var all []object
+	for _, e := range s.models.List() {
+		all = append(all, modelObject(e))
+	}
+	return listOf(all, false), nil
+}
+
+func (s *Server) getModel(r *http.Request) (any, error) {
+	e, err := s.models.Find(r.PathValue("id"))
+	return modelObject(e), err
+}
+
+func (s *Server) deleteModel(r *http.Request) (any, error) {
+	return object{"id": r.PathValue("id"), "object": "model", "deleted": true}, s.jobs.DeleteModel(r.PathValue("id"))
+}
+
+// maxInputs is how many texts a request may have, so that it does not hold up the others for long.
+const maxInputs = 256
+
+func checkInputs(n int) error {
+	if n < 1 || n > maxInputs {
+		return httperr.Invalid("input", "%d texts; want 1 to %d", n, maxInputs)
+	}
+	return nil
+}
+
+// embed implements https://platform.openai.com/docs/api-reference/embeddings/create.
+func (s *Server) embed(r *http.Request) (answer any, err error) {
+	var request struct {
+		Model  string            `json:"model"`
+		Input  oneOrMany[string] `json:"input"`
+		Format string            `json:"encoding_format"`
+		User   string            `json:"user"` // it asks for nothing
+	}
+	if err := decode(r, &request); err != nil {
+		return nil, err
+	}
+	if f := request.Format; f != "" && f != "float" && f != "base64" {
+		return nil, httperr.Invalid("encoding_format", "%.40q; want float or base64", f)
+	}
+	if err := checkInputs(len(request.Input)); err != nil {
+		return nil, err
+	}
+	err = s.models.Use(r.Context(), request.Model, func(m *carillon.Model) error {
+		vectors, tokens, err := m.Embed(r.Context(), request.Input...)
+		var data []object
+		for i, v := range vectors {
+			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
+		}
+		answer = object{"object": "list", "model": request.Model, "data": data, "usage": object{"prompt_tokens": tokens, "total_tokens": tokens}}
+		return err
+	})
+	return answer, err
+}
+
+// encodeVector returns a vector in float32, or its bytes, which JSON writes in base64.
+func encodeVector(v []float64, format string) any {
+	short := make([]float32, len(v))
+	for i, x := range v {
+		short[i] = float32(x)
+	}
+	if format == "base64" {
+		return floatbytes.Of(short)
+	}
+	return short
+}
+
+// predict answers with what carillon predict prints as JSON, for texts or records.
+func (s *Server) predict(r *http.Request) (answer any, err error) {
+	var request struct {
+		Model string                     `json:"model"`
+		Input oneOrMany[json.RawMessage] `json:"input"`
+	}
+	if err := decode(r, &request); err != nil {
+		return nil, err
+	}
+	if err := checkInputs(len(request.Input)); err != nil {
+		return nil, err
+	}
+	var lines bytes.Buffer
+	err = s.models.Use(r.Context(), request.Model, func(m *carillon.Model) error {
+		inputs, err := inputsOf(m, request.Input)
+		if err != nil {
+			return err
+		}
+		all, err := m.PredictInputs(r.Context(), inputs, carillon.PredictOptions{})
+		if err != nil {
+			return err
+		}
+		return m.Table(inputs, all).WriteJSON(&lines)
+	})
+	var data []json.RawMessage
+	for line := range bytes.Lines(lines.Bytes()) {
+		data = append(data, line)
+	}
+	return object{"object": "list", "model": request.Model, "data": data}, err
+}
+
+// inputsOf returns the inputs of items that are all texts, or all records.
+func inputsOf(m *carillon.Model, items []json.RawMessage) ([]schema.Input, error) {
+	texts, rows := make([]string, len(items)), make([]records.Record, len(items))
+	areTexts := items[0][0] == '"'
+	for i, item := range items {
+		var err error
+		if rows[i].From = fmt.Sprint("input ", i+1); areTexts {
+			err = json.Unmarshal(item, &texts[i])
+		} else {
+			rows[i].Fields, err = records.ParseObject(item)
+		}
+		if err != nil {
+			return nil, httperr.Invalid("input", "item %d is %.40s; want only strings, or only objects with the model's columns", i+1, item)
+		}
+	}
+	if areTexts {
+		return schema.Texts(texts...), nil
+	}
+	return m.Inputs(rows, carillon.Dataset{Path: "input"})
+}

@@ -1,0 +1,130 @@
+package serve
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/serve/httperr"
+)
+
+// neutral has OpenAI's parameters that this server lacks, each with the values that ask for nothing. Any other value is an error.
+var neutral = map[string][]string{
+	"n": {"1"}, "best_of": {"1"}, "echo": {"false"}, "logprobs": {"false"}, "top_logprobs": {"0"}, "logit_bias": {"{}"},
+	"frequency_penalty": {"0"}, "presence_penalty": {"0"}, "response_format": {`{"type":"text"}`}, "modalities": {`["text"]`},
+	"tools": {"[]"}, "tool_choice": {`"none"`}, "store": {"false"}, "service_tier": {`"auto"`, `"default"`}, "integrations": {"[]"},
+}
+
+// decode reads a request's JSON into a struct. A parameter that this has no field for is an error, unless it is null or neutral.
+func decode(r *http.Request, into any) error {
+	body, err := io.ReadAll(r.Body)
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return err
+	}
+	var params map[string]json.RawMessage
+	if err := errors.Join(err, json.Unmarshal(body, &params)); err != nil {
+		return httperr.New(http.StatusBadRequest, "invalid_json", "the body is no JSON object: %v", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if err := decodeParam(name, params[name], into); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeParam(name string, text json.RawMessage, into any) error {
+	if values, isLacking := neutral[name]; string(text) == "null" || slices.Contains(values, canonical(text)) {
+		return nil
+	} else if isLacking {
+		return httperr.Invalid(name, "this server cannot do that: want %s, or leave it out", strings.Join(values, " or "))
+	}
+	one, _ := json.Marshal(map[string]json.RawMessage{name: text}) // it was JSON before
+	d := json.NewDecoder(bytes.NewReader(one))
+	d.DisallowUnknownFields()
+	err := d.Decode(into)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return httperr.Invalid(name, "%s is of the wrong type or range", wrong.Value)
+	}
+	if _, isOurs := errors.AsType[*httperr.Error](err); err == nil || isOurs {
+		return err
+	}
+	return httperr.Invalid(name, "%s", strings.Replace(err.Error(), "json: unknown field", "this server does not support", 1))
+}
+
+// canonical writes a short value in one way, such as 0 for 0.0.
+func canonical(text []byte) string {
+	var value any
+	if len(text) > 100 || json.Unmarshal(text, &value) != nil {
+		return ""
+	}
+	text, _ = json.Marshal(value) // it was JSON before
+	return string(text)
+}
+
+// oneOrMany is a list, or a single item in its place.
+type oneOrMany[T any] []T
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (l *oneOrMany[T]) UnmarshalJSON(text []byte) error {
+	if text[0] != '[' {
+		text = slices.Concat([]byte("["), text, []byte("]"))
+	}
+	return json.Unmarshal(text, (*[]T)(l))
+}
+
+// maxPage is the most items of a list in one answer.
+const maxPage = 10_000
+
+// pageOf returns the page of a list that a request asks for with after and limit. items has the oldest first, and the page the newest, unless order
+// says asc. known are the request's other parameters.
+func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (any, error) {
+	query, limit := r.URL.Query(), usualLimit
+	for name := range query {
+		if family, _, _ := strings.Cut(name, "["); !slices.Contains(append(known, "after", "limit", "order"), family) {
+			return nil, httperr.Invalid(name, "this server does not support it")
+		}
+	}
+	if text := query.Get("limit"); query.Has("limit") {
+		if limit, _ = strconv.Atoi(text); limit < 1 || limit > maxPage {
+			return nil, httperr.Invalid("limit", "%q; want 1 to %d", text, maxPage)
+		}
+	}
+	direction, ok := map[string]int{"": -1, "desc": -1, "asc": 1}[query.Get("order")]
+	if !ok {
+		return nil, httperr.Invalid("order", "%q; want asc or desc", query.Get("order"))
+	} else if direction < 0 {
+		slices.Reverse(items)
+	}
+	items, err := itemsAfter(items, query.Get("after"), direction)
+	return listOf(items[:min(limit, len(items))], limit < len(items)), err
+}
+
+// itemsAfter returns the items that follow an id, which may have been deleted meanwhile. Ids end with a number, which rises if direction is 1.
+func itemsAfter(items []object, after string, direction int) ([]object, error) {
+	if after == "" || items == nil {
+		return items, nil
+	}
+	if first := items[0]["id"].(string); !strings.HasPrefix(after, first[:strings.LastIndex(first, "-")+1]) {
+		return nil, httperr.Invalid("after", "%.80q; want an id of this list", after)
+	}
+	return slices.DeleteFunc(items, func(item object) bool {
+		id := item["id"].(string)
+		return direction*cmp.Or(cmp.Compare(len(id), len(after)), cmp.Compare(id, after)) <= 0
+	}), nil
+}
+
+func listOf(items []object, hasMore bool) object {
+	list := object{"object": "list", "data": append([]object{}, items...), "has_more": hasMore, "first_id": nil, "last_id": nil}
+	if len(items) > 0 {
+		list["first_id"], list["last_id"] = items[0]["id"], items[len(items)-1]["id"]
+	}
+	return list
+}
