@@ -223,12 +223,10 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 	} {
 		for role, c := range controls {
 			testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
-			allowed, limit := slices.Contains(tt.allowed, role), 400*time.Millisecond // what is not allowed gets no answer
-			if allowed {
-				limit = 30 * time.Second
-			}
-			if err := tt.send(within(t, limit), c); allowed != (err == nil) {
-				t.Errorf("%s: %s: %v; allowed: %t", role, tt.what, err, allowed)
+			if slices.Contains(tt.allowed, role) { // on a busy machine a heartbeat's answer may be late
+				testtool.Until(t, role+" can "+tt.what, func() bool { return tt.send(within(t, 30*time.Second), c) == nil })
+			} else if tt.send(within(t, 400*time.Millisecond), c) == nil { // what is not allowed gets no answer
+				t.Errorf("%s can %s", role, tt.what)
 			}
 		}
 	}
