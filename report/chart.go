@@ -3,6 +3,7 @@ package report
 import (
 	"bytes"
 	"image/color"
+	"math"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -128,8 +129,8 @@ type plainTicks struct{}
 func (plainTicks) Ticks(low, high float64) []plot.Tick {
 	ticks := plot.DefaultTicks{}.Ticks(low, high)
 	for i, t := range ticks {
-		if x, err := strconv.ParseFloat(t.Label, 64); err == nil {
-			ticks[i].Label = strconv.FormatFloat(x, 'g', 7, 64)
+		if !t.IsMinor() { // the usual label may have too few digits to differ from the next
+			ticks[i].Label = strconv.FormatFloat(math.Round(t.Value*1e12)/1e12, 'g', 7, 64)
 		}
 	}
 	return ticks

@@ -69,3 +69,13 @@ func TestUndefinedScoresAreNoNumbers(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestTicksThatAreCloseHaveDifferentLabels(t *testing.T) {
+	seen := map[string]bool{}
+	for _, tick := range (plainTicks{}).Ticks(5.627, 5.6408) {
+		if seen[tick.Label] && !tick.IsMinor() {
+			t.Errorf("two ticks have the label %s", tick.Label)
+		}
+		seen[tick.Label] = true
+	}
+}
