@@ -84,7 +84,7 @@ var errAsked = errors.New("requested by a client")
 func (q *Queue) stopInCluster(ctx context.Context, id, reason string) error {
 	for tick := time.Tick(time.Second); q.Cluster != nil && ctx.Err() == nil; <-tick {
 		all, err := q.Cluster.Jobs(ctx)
-		if err != nil { // the cluster has no leader for now
+		if err != nil { // the cluster is electing a leader, or cannot be reached
 			q.setLive(id, func(l *Live) { l.Task = "waiting for the cluster: " + err.Error() })
 			continue
 		}
