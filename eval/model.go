@@ -51,6 +51,9 @@ func (m *Model) use(network *infer.Model) {
 	}, toFloat64})
 }
 
+// IsAdapter reports whether the model is an adapter on a base. All that it has of its own is freed by the garbage collector.
+func (m *Model) IsAdapter() bool { return m.network != nil && !m.Whole }
+
 // Close frees the model, and all that were opened with it.
 func (m *Model) Close() error { return m.loader.close() }
 

@@ -283,3 +283,19 @@ func TestLongPromptsAreRefused(t *testing.T) {
 		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400, "has 11 tokens; want at most 10")
 	}
 }
+
+func TestMoreAdaptersThanStayInMemoryKeepTheirAnswers(t *testing.T) {
+	t.Parallel()
+	base := newBase(t)
+	var adapters []carillon.Adapter
+	for i := range 6 {
+		adapters = append(adapters, carillon.Adapter{Name: fmt.Sprint(i), Path: t.TempDir()})
+		must(0, infertest.Adapter(backendtest.Go(t), base.Path, adapters[i].Path, float32(i+1)))
+	}
+	s := start(t, adapters...)
+	for _, a := range slices.Concat(adapters, adapters) {
+		if got, want := s.answer(a.Name), predicted(t, a.Path, 5, "q 1")[0].string("answer"); got != want {
+			t.Errorf("adapter %s: %q, want %q", a.Name, got, want)
+		}
+	}
+}

@@ -29,9 +29,10 @@ import (
 )
 
 const (
-	maxWaiting = 16  // requests, with the one that is computed
-	maxBases   = 3   // whole models in memory, besides the one that is being opened
-	maxOpen    = 100 // models in memory, with adapters
+	maxWaiting  = 16  // requests, with the one that is computed
+	maxBases    = 3   // whole models in memory, besides the one that is being opened
+	maxOpen     = 100 // models in memory, with adapters
+	maxAdapters = 4   // in memory; another one is read again, which takes milliseconds
 )
 
 // Entry is a model that is offered.
@@ -49,10 +50,11 @@ type Catalog struct {
 	env     carillon.Env
 	runs    []Entry
 	waiting httperr.Slots
-	turn    chan struct{} // full while a request is computed; it guards library and open
+	turn    chan struct{} // full while a request is computed; it guards library, open and recent
 
 	library *carillon.Library
 	open    map[string]*carillon.Model // by path
+	recent  []string                   // the paths of the open adapters, the last used one last
 
 	mu      sync.Mutex // guards entries
 	entries []Entry
@@ -122,24 +124,41 @@ func (c *Catalog) model(ctx context.Context, id string) (m *carillon.Model, err 
 			e.Path, err = path, failed
 		}
 	}
-	if err != nil || c.open[e.Path] != nil {
-		return c.open[e.Path], err
+	if err == nil && c.open[e.Path] == nil {
+		err = c.load(ctx, id, e.Path)
 	}
+	if m = c.open[e.Path]; err == nil && m.IsAdapter() {
+		c.keepRecent(e.Path)
+	}
+	return m, err
+}
+
+// keepRecent notes the use of an adapter, and drops the one that was not used for the longest time if there are too many.
+func (c *Catalog) keepRecent(path string) {
+	c.recent = append(slices.DeleteFunc(c.recent, func(p string) bool { return p == path }), path)
+	if len(c.recent) > maxAdapters {
+		delete(c.open, c.recent[0])
+		c.recent = c.recent[1:]
+	}
+}
+
+func (c *Catalog) load(ctx context.Context, id, path string) error {
 	if c.library.Bases() > maxBases || len(c.open) >= maxOpen {
 		if err := c.reset(); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if m, err = c.library.Open(ctx, carillon.Adapter{Name: id, Path: e.Path}); err != nil {
-		return nil, fmt.Errorf("model %s cannot be opened: %v", id, err) // not %w: the request is not to blame
+	m, err := c.library.Open(ctx, carillon.Adapter{Name: id, Path: path})
+	if err != nil {
+		return fmt.Errorf("model %s cannot be opened: %v", id, err) // not %w: the request is not to blame
 	}
-	c.open[e.Path] = m
-	return m, nil
+	c.open[path] = m
+	return nil
 }
 
 func (c *Catalog) reset() error {
 	err := c.library.Close()
-	c.library, c.open = c.env.NewLibrary(), map[string]*carillon.Model{}
+	c.library, c.open, c.recent = c.env.NewLibrary(), map[string]*carillon.Model{}, nil
 	return err
 }
 

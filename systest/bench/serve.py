@@ -61,12 +61,13 @@ def adapters():
     for name in names:
         shutil.copytree(FOLDER / "chats/adapter", FOLDER / name, dirs_exist_ok=True)
     sizes = []
-    for used in (names[:1] * 20, names):
+    for used in (names[:1] * 20, names) * 3:
         with running(serve(*set(used))) as memory:
             for name in used:
                 ask("completions", model=name, prompt="Do you rent bikes?", max_tokens=16)
             sizes.append(memory())
-    print(f"one adapter {sizes[0]} MB, twenty {sizes[1]} MB: {sizes[1] / sizes[0]:.2f} times")
+    one, twenty = sizes[::2], sizes[1::2]
+    print(f"one adapter {one} MB, twenty {twenty} MB: {statistics.median(twenty) / statistics.median(one):.2f} times")
 
 
 def load(clients, seconds, wanted=None, meanwhile=lambda: None):
