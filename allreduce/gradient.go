@@ -1,8 +1,6 @@
 package allreduce
 
 import (
-	"slices"
-
 	"carillon/job"
 )
 
@@ -14,9 +12,13 @@ type Gradient struct {
 	exps   []byte
 }
 
-// Reset makes g a vector of n zeros. It keeps its memory.
-func (g *Gradient) Reset(n int) {
-	g.values, g.exps = slices.Grow(g.values[:0], n)[:n], slices.Grow(g.exps[:0], Blocks(n))[:Blocks(n)]
+// Reset makes g a vector of n zeros. It keeps its memory, or gets new memory for the most values that g will ever have.
+// The system provides only the pages that are written.
+func (g *Gradient) Reset(n, most int) {
+	if cap(g.values) < n {
+		g.values, g.exps = make([]float32, most), make([]byte, Blocks(most))
+	}
+	g.values, g.exps = g.values[:n], g.exps[:Blocks(n)]
 	clear(g.exps)
 }
 

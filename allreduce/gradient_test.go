@@ -16,7 +16,7 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 	q, noise := quantizer(t, allreduce.Q8, 8), job.RandomKey{1, 2}
 	rapid.Check(t, func(t *rapid.T) {
 		whole := make([]float32, rapid.IntRange(1, 5*allreduce.Block).Draw(t, "size"))
-		g.Reset(len(whole))
+		g.Reset(len(whole), len(whole))
 		for seed := range rapid.Uint32Range(0, 4).Draw(t, "pieces") {
 			at := rapid.IntRange(0, len(whole)).Draw(t, "at")
 			piece := make([]float32, rapid.IntRange(0, len(whole)-at).Draw(t, "length"))

@@ -12,6 +12,9 @@ import (
 // complement of that width. The first value is in the lowest bits, and zero bits fill the
 // last byte. Each block has the smallest width that fits its values: 0 if all are zero.
 
+// maxPacked is the size of the longest packed block, in bytes.
+const maxPacked = 1 + 4*Block
+
 var errShort = errors.New("ends in the middle of a block")
 
 // packPartial encodes piece r of this rank's partial sum.
@@ -27,7 +30,7 @@ func (p Pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 	dst = slices.Grow(dst, p.sizeHint(r))
 	runs := make([][]byte, workersFor(to-from))
 	room := dst[len(dst):cap(dst)]
-	share := len(room) / len(runs)
+	share := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked) // pages far behind dst stay unwritten
 	inParallelRuns(len(runs), to-from, func(i, first, next int) {
 		run := room[i*share : i*share : (i+1)*share]
 		for b := from + first; b < from+next; b++ {
@@ -172,7 +175,7 @@ func (p Pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/
 
 // maxPartial returns the size of the longest message that packPartial makes of piece r. It is
 // 0 if the piece is never sent.
-func (p Pieces) maxPartial(r int) int { return p.presentBlocks[r] * (1 + packedSize(Block, 32)) }
+func (p Pieces) maxPartial(r int) int { return p.presentBlocks[r] * maxPacked }
 
 // maxFinal is maxPartial for packFinal.
 func (p Pieces) maxFinal(r int) int { return p.presentBlocks[r] + p.maxPartial(r) }

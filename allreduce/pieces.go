@@ -18,24 +18,24 @@ type Pieces struct {
 // Partition divides a vector with the agreed exponents exps among the ranks. It copies
 // exps.
 func Partition(exps []byte, ranks int) Pieces {
-	present := make([]int, 0, len(exps)) // numbers of the present blocks
-	for b, e := range exps {
-		if e != absent {
-			present = append(present, b)
-		}
-	}
 	p := Pieces{agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks), messages: make([][]byte, ranks)}
-	p.bounds[ranks] = len(exps)
+	present, b := presentBlocks(exps), 0
 	for r := range ranks {
-		first, next := r*len(present)/ranks, (r+1)*len(present)/ranks
-		p.presentBlocks[r] = next - first
-		if r > 0 && first < len(present) {
-			p.bounds[r] = present[first]
-		} else if r > 0 {
-			p.bounds[r] = len(exps)
-		}
+		p.presentBlocks[r] = (r+1)*present/ranks - r*present/ranks
+		b = skipPresent(exps, b, p.presentBlocks[r])
+		p.bounds[r+1] = b
 	}
 	return p
+}
+
+// skipPresent returns the first present block after n present ones from block b on, or len(exps).
+func skipPresent(exps []byte, b, n int) int {
+	for ; b < len(exps) && (n > 0 || exps[b] == absent); b++ {
+		if exps[b] != absent {
+			n--
+		}
+	}
+	return b
 }
 
 // presentBlocks returns how many blocks are not absent.

@@ -33,6 +33,7 @@ const MaxLanes = 4096
 type Quantizer struct {
 	codec Codec
 	bits  int // b: the integers of a lane are in [-2^(b-1), 2^(b-1)]
+	carry int // the further bits of a sum of all V lanes: ceil(log2 V)
 }
 
 // NewQuantizer returns the quantizer of a codec for a job with the given number of lanes.
@@ -40,19 +41,29 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 	if lanes < 1 || lanes > MaxLanes {
 		return Quantizer{}, fmt.Errorf("lanes %d is not within 1 to %d", lanes, MaxLanes)
 	}
+	carry := bits.Len(uint(lanes - 1))
 	switch c {
 	case Q8:
-		return Quantizer{c, 8}, nil
+		return Quantizer{c, 8, carry}, nil
 	case Q16:
-		return Quantizer{c, 16}, nil
+		return Quantizer{c, 16, carry}, nil
 	case Q32:
-		return Quantizer{c, 31 - bits.Len(uint(lanes-1))}, nil // 31 - ceil(log2 V)
+		return Quantizer{c, 31 - carry, carry}, nil
 	}
 	return Quantizer{}, fmt.Errorf("compression %q is not one of q8, q16, q32", c)
 }
 
 // Bits returns b: the integers of a lane are in [-2^(b-1), 2^(b-1)].
 func (q Quantizer) Bits() int { return q.bits }
+
+// SumBits returns how many bits a packed value takes at most: in an unfinished sum of all lanes, and in a finished one.
+// The largest integer, 2^(b-1), needs one more than b.
+func (q Quantizer) SumBits() (partial, finished int) {
+	if partial = q.bits + 1 + q.carry; q.codec == Q8 {
+		return partial, q.bits + 1 // it is rounded again
+	}
+	return partial, partial
+}
 
 // Codec returns the quantizer's codec.
 func (q Quantizer) Codec() Codec { return q.codec }

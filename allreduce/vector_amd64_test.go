@@ -41,7 +41,7 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 		var low, high [2]int32
 		var floats [2][]float32
 		var finite [2]bool
-		q8 := Quantizer{Q8, 8}
+		q8 := Quantizer{codec: Q8, bits: 8}
 		for i := range 2 {
 			useAVX2 = i == 0
 			added[i], shifted[i] = slices.Clone(start), slices.Clone(start)

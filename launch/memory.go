@@ -2,7 +2,6 @@ package launch
 
 import (
 	"fmt"
-	"math/bits"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -161,23 +160,21 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 // floats in place; those of the last steps, packed, for nodes that missed them; and messages.
 func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	partial, finished := j.SumBits()
-	sum := part + int64(train.KeptSums(j.Base.TrainableSize)+1)*flat*finished/32
+	sum := part + int64(train.SumsInMemory(j.Base.TrainableSize, nodes == 1))*flat*finished/32
 	if nodes > 1 {
 		sum += 2 * part * partial / 32 // one message sent, one received
 	}
 	return sum
 }
 
-// SumBits returns the bits of a value in an unfinished sum of gradients, and in a finished one.
+// SumBits is that of the job's quantizer.
 func (j MemoryPlan) SumBits() (partial, finished int64) {
-	partial = 32
-	if q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes); err == nil {
-		partial = min(32, int64(q.Bits()+bits.Len(uint(j.Spec.Lanes-1))))
+	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes)
+	if err != nil {
+		return 32, 32
 	}
-	if j.Spec.Compression == string(allreduce.Q8) {
-		return partial, 10 // some blocks need more than eight
-	}
-	return partial, partial
+	p, f := q.SumBits()
+	return int64(p), int64(f)
 }
 
 func (j MemoryPlan) activationsHint() string {

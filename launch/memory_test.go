@@ -53,13 +53,13 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 		{"full", full.Node, "optimizer", 200, 0},
 		{"full", full.Node, "gradients of 3 lanes", 300, 0},
 		{"full, two lost", full.Lost, "gradients of 9 lanes", 900, 0},
-		{"full", full.Node, "gradient sums", 100 + 2*100*10/32 + 2*100*12/32, 0}, // the sum; the last and the next one, packed; messages of 8 + 4 bits a value
-		{"full, two lost", full.Lost, "gradient sums", 100 + 2*100*10/32, 0},     // one node sends no messages
+		{"full", full.Node, "gradient sums", 100 + 2*100*9/32 + 2*100*13/32, 0}, // the sum; the last and the next one, packed; messages of 9 + 4 bits a value
+		{"full, two lost", full.Lost, "gradient sums", 100 + 100*9/32, 0},       // one node sends no messages, and keeps no sum for others
 		{"full", full.Node, "copies", 600, 0},
 		{"full", full.Node, "activations of 2 x 64 tokens", 0, 114},
 		{"a tenth", few.Node, "frozen", 0, 90},
 		{"a tenth", few.Node, "gradients of 9 lanes", 90, 0},
-		{"a tenth", few.Node, "gradient sums", 10 + 7*10*10/32, 0}, // sums of the last six steps are kept
+		{"a tenth", few.Node, "gradient sums", 10 + 7*10*9/32, 0}, // sums of the last six steps are kept
 		{"a tenth, saved once", few.Node, "copies", 30, 0},
 	} {
 		if host, device := memoryItem(t, tt.memory, tt.item); host != tt.host || device != tt.device {

@@ -81,7 +81,7 @@ func (t *Trainer) nextPart(l *laneGradient, part int) (err error) {
 		l.onDevice, l.loss, err = r.Keep(l.backward)
 		return err
 	}
-	l.grad.Reset(t.updater.partSize(part))
+	l.grad.Reset(t.updater.partSize(part), t.updater.largestPart())
 	l.loss, err = l.backward.Next(l.grad.Add)
 	return err
 }

@@ -21,8 +21,16 @@ const (
 	joinerSteps = 20
 )
 
-// KeptSums is how many finished sums a node keeps for others, if each has size values.
-func KeptSums(size int) int { return max(1, min(16, keptBytes/(4*max(1, size)))) }
+// keptSums is how many finished sums a node keeps for others, if each has size values.
+func keptSums(size int) int { return max(1, min(16, keptBytes/(4*max(1, size)))) }
+
+// SumsInMemory is how many sums of size values a node holds during a step, with that step's, while nobody joins.
+func SumsInMemory(size int, alone bool) int {
+	if keep := keptSums(size); keep > 1 || !alone {
+		return keep + 1
+	}
+	return 1 // see sumMemory
+}
 
 // stateServer answers the fetchers of other nodes: with slices of the state that the trainer has
 // published, and with the last sums.

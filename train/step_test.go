@@ -2,9 +2,12 @@ package train
 
 import (
 	"fmt"
+	"math"
 	"runtime"
+	"slices"
 	"testing"
 
+	"carillon/allreduce"
 	"carillon/checkpoint"
 )
 
@@ -39,4 +42,39 @@ func TestUpdateAndHash(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Growing would copy the sum, which has gigabytes.
+func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
+	const size, parts = 1 << 16, 16
+	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
+		for _, lanes := range []int{1, 2, 64} {
+			q, _ := allreduce.NewQuantizer(codec, lanes)
+			u := &updater{quantizer: q, sum: make([]int32, size), exps: make([]byte, allreduce.Blocks(size))}
+			for part := range parts + 1 {
+				u.bounds = append(u.bounds, part*size)
+			}
+			g := u.newSum(1, u.reserve(nil))
+			reserved := cap(g.canonical)
+			for part := range parts {
+				sum, exps := u.buffers(part)
+				widestSum(q, lanes, sum, exps)
+				if err := u.addPart(g, part, sum, exps, allreduce.Counters{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if cap(g.canonical) != reserved || reserved > len(g.canonical)*5/4 {
+				t.Errorf("%s, %d lanes: %d bytes were reserved for a sum of %d", codec, lanes, reserved, len(g.canonical))
+			}
+		}
+	}
+}
+
+// widestSum adds up lanes whose values all round to the largest integer.
+func widestSum(q allreduce.Quantizer, lanes int, sum []int32, exps []byte) {
+	lane := allreduce.Lane{Gradient: slices.Repeat([]float32{math.Nextafter32(1, 0)}, len(sum))}
+	clear(exps)
+	allreduce.MaxExponents(exps, lane.Gradient)
+	q.SumLanes(sum, exps, slices.Repeat([]allreduce.Lane{lane}, lanes)...)
+	q.Requantize(sum, exps, lane.Noise, 0)
 }

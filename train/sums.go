@@ -45,11 +45,7 @@ func newUpdater(cfg Config) (_ *updater, err error) {
 	if len(cfg.Parts) > 0 {
 		u.bounds = append(slices.Clone(cfg.Parts), len(cfg.Start.W))
 	}
-	largest := 0
-	for part := range u.parts() {
-		largest = max(largest, u.partSize(part))
-	}
-	u.sum, u.exps = make([]int32, largest), make([]byte, allreduce.Blocks(largest))
+	u.sum, u.exps = make([]int32, u.largestPart()), make([]byte, allreduce.Blocks(u.largestPart()))
 	u.adam = optim.AdamW{Beta1: s.AdamBeta1, Beta2: s.AdamBeta2, Epsilon: s.AdamEpsilon, WeightDecay: s.WeightDecay}
 	for _, p := range cfg.Params {
 		u.adam.Groups = append(u.adam.Groups, optim.ParamGroup{From: p.Offset, To: p.Offset + p.Size, Decay: p.Decay, Rate: p.Rate})
@@ -65,12 +61,14 @@ func (u *updater) newSum(step uint64, canonical []byte) *gradientSum {
 	return &gradientSum{step: step, canonical: canonical, begin: make([]int, u.parts()), squares: make([]float64, u.parts())}
 }
 
-// reserve makes room for a sum in b. Growing later would take twice the memory for a while.
+// reserve returns room for the widest sum, in b if that has it. Growing later would take twice the memory for a while.
+// The system provides only the pages that are written.
 func (u *updater) reserve(b []byte) []byte {
-	if u.parts() == 1 {
-		return b
+	_, bits := u.quantizer.SumBits()
+	if room := (bits + 1) * u.size() / 8; u.parts() > 1 && cap(b) < room { // one bit for exponents, widths and counters
+		return make([]byte, 0, room) // slices.Grow would write all pages
 	}
-	return slices.Grow(b, (u.quantizer.Bits()+1)*u.size()/8) // most integers have the codec's width
+	return b
 }
 
 // size returns the number of parameters.
@@ -80,6 +78,14 @@ func (u *updater) size() int { return u.bounds[u.parts()] }
 func (u *updater) parts() int { return len(u.bounds) - 1 }
 
 func (u *updater) partSize(part int) int { return u.bounds[part+1] - u.bounds[part] }
+
+// largestPart returns the size of the largest part.
+func (u *updater) largestPart() (size int) {
+	for part := range u.parts() {
+		size = max(size, u.partSize(part))
+	}
+	return size
+}
 
 // buffers returns memory for the integers and exponents of a part. All parts share it.
 func (u *updater) buffers(part int) (sum []int32, exps []byte) {

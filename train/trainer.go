@@ -188,7 +188,7 @@ func New(cfg Config) (*Trainer, error) {
 		hellos:    map[job.NodeID]Hello{},
 	}
 	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, task: &t.task, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
-	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, KeptSums(u.size()))}
+	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, keptSums(u.size()))}
 	t.orders.final = cfg.Spec.LastStep(cfg.Steps)
 	var hash [32]byte
 	if s := cfg.Start; !s.isEmpty() {
