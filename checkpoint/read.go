@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -20,9 +21,10 @@ const LargeState = 4 << 30
 
 // Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes ChunkSize bytes
 // of memory. AWS advises a request for each 85 MB/s ("Performance design patterns for Amazon S3"), so 32 fill about 20 Gbit/s.
+// A core hashes and encrypts for about four.
 func Concurrency(size int64) int {
 	if size > LargeState {
-		return 32
+		return min(32, 4*runtime.NumCPU())
 	}
 	return 4
 }

@@ -13,7 +13,6 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"carillon/checkpoint"
 	"carillon/cluster/pki"
 	"carillon/internal/subprocess"
 	"carillon/job"
@@ -75,11 +74,12 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	if exe, err := os.Executable(); err == nil {
 		cfg.Backend.Prober = []string{exe, "probe"} // a command of the same program
 	}
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(GCPercent(0)) // until the number of parameters is known
-	}
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(GCPercent(0)) // until the number of parameters is known
+		go collectEverySecond(ctx)
+	}
 	leave := make(chan string, 1)
 	cfg.Leave = leave
 	// A signal to all processes of a machine comes twice, because the parent passes it on. To end
@@ -97,13 +97,4 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		return nil
 	}
 	return err
-}
-
-// maxGarbage is how much garbage a node's collector may leave, in bytes.
-const maxGarbage = 256 << 20
-
-// GCPercent returns the GOGC of a node with so many trainable parameters. Most of its memory is large
-// vectors without pointers, so collecting is cheap, and garbage would cost more.
-func GCPercent(trainable int) int {
-	return int(max(1, min(10, 100*maxGarbage/checkpoint.StateSize(trainable))))
 }
