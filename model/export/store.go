@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"sync"
 
@@ -88,6 +89,7 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)
 	}
+	debug.FreeOSMemory() // else the weights stay, and the collector allows as much garbage again, while the caller loads the result
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
