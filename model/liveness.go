@@ -1,6 +1,8 @@
 package model
 
 import (
+	"slices"
+
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 )
@@ -126,17 +128,35 @@ func (l *liveness) peak() (maxBytes int64) {
 // widened returns the size of the float32 copies that the stand-in makes of bfloat16 factors, if all exist at once.
 func (l *liveness) widened() (bytes int64) {
 	seen := map[*Node]bool{}
-	for _, n := range l.nodes {
-		if n.Type() != NodeTypeDotGeneral || n.Inputs()[0].DType() != dtypes.BFloat16 {
-			continue
-		}
-		for _, factor := range n.Inputs() {
-			if x := source(factor.Inputs()[0]); !seen[x] {
-				seen[x], bytes = true, bytes+2*resultBytes(factor)
-			}
+	for _, factor := range l.bfloat16Factors() {
+		if x := source(factor.Inputs()[0]); !seen[x] {
+			seen[x], bytes = true, bytes+2*resultBytes(factor)
 		}
 	}
 	return bytes
+}
+
+// padded returns the size of the bfloat16 weights that a GPU copies, because its products need dimensions that are multiples
+// of 8 (XLA's CublasPadForGemms). GPT-2 has 50,257 tokens.
+func (l *liveness) padded() (bytes int64) {
+	seen := map[*Node]bool{}
+	for _, factor := range l.bfloat16Factors() {
+		odd := slices.ContainsFunc(factor.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
+		if x := unconverted(factor); odd && ofParameter(factor) && !seen[x] {
+			seen[x], bytes = true, bytes+resultBytes(factor)
+		}
+	}
+	return bytes
+}
+
+// bfloat16Factors returns the factors of all products in bfloat16.
+func (l *liveness) bfloat16Factors() (factors []*Node) {
+	for _, n := range l.nodes {
+		if n.Type() == NodeTypeDotGeneral && n.Inputs()[0].DType() == dtypes.BFloat16 {
+			factors = append(factors, n.Inputs()...)
+		}
+	}
+	return factors
 }
 
 // resultBytes returns the size of a node's results. Those of flash attention are as large as the queries.
@@ -187,9 +207,14 @@ func source(n *Node) *Node {
 // ofParameter reports whether a node is a transposed or reshaped parameter, which matrix
 // products read in place. It may have been converted to another type and back.
 func ofParameter(n *Node) bool {
-	dtype := n.DType()
+	x := unconverted(n)
+	return fateOf(x) == given && x.DType() == n.DType()
+}
+
+// unconverted follows aliases, transposes and conversions to their input.
+func unconverted(n *Node) *Node {
 	for fateOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
 		n = n.Inputs()[0]
 	}
-	return fateOf(n) == given && n.DType() == dtype
+	return n
 }

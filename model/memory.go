@@ -75,7 +75,8 @@ func (m *Memory) measure(s *Session, key programKey) {
 func (s *Session) workspace(g *Graph, outputs []*Node) int64 {
 	switch s.model.backendKind {
 	case backend.CUDA, backend.TPU:
-		return newLiveness(g.Nodes(), outputs, asOnGPU).peak() + bytesOf(outputs)
+		l := newLiveness(g.Nodes(), outputs, asOnGPU)
+		return l.peak() + l.padded() + bytesOf(outputs)
 	case backend.StandIn:
 		l := newLiveness(g.Nodes(), outputs, asOnCPU)
 		return l.peak() + l.widened() + bytesOf(outputs)

@@ -46,6 +46,20 @@ func TestLivenessPeak(t *testing.T) {
 	}
 }
 
+// A GPU copies bfloat16 weights of an odd size, once for all their products.
+func TestPaddedWeightsAreCounted(t *testing.T) {
+	for vocabulary, want := range map[int]int64{16: 0, 17: 17 * 8 * 2} {
+		g := NewGraph(backendtest.Go(t).Compute(), "head")
+		defer g.Finalize()
+		x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 3, 8)), Parameter(g, "w", shapes.Make(dtypes.BFloat16, 8, vocabulary))
+		logits := Dot(ConvertDType(x, dtypes.BFloat16), w).MatMul()
+		dx := Dot(logits, Transpose(w, 0, 1)).MatMul()
+		if got := newLiveness(g.Nodes(), []*Node{dx}, asOnGPU).padded(); got != want {
+			t.Errorf("%d tokens: %d bytes, want %d", vocabulary, got, want)
+		}
+	}
+}
+
 // The estimate depends on the recipe's settings.
 func TestMemoryFollowsTheRecipe(t *testing.T) {
 	for _, dir := range []string{"gpt2", "llama", "t5", "bert-mlm"} {

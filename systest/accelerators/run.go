@@ -105,6 +105,9 @@ func (r *run) measureStep() (res result, err error) {
 	if res.predicted = plan.Predict().Node.Device(); err != nil || r.backend.Kind() != backend.CUDA {
 		return res, err
 	}
+	if res.predicted < res.peak {
+		return res, fmt.Errorf("the memory table predicts %d bytes; want at least the compiler's %d", res.predicted, res.peak)
+	}
 	kernels, err := model.Kernels(backend.CUDA, r.spec)
 	for _, k := range kernels {
 		res.estimated += float64(r.spec.Lanes) * estimate.H100.Roofline(k)
