@@ -77,7 +77,7 @@ func TestDeviceTimeIsNearTheCompilers(t *testing.T) {
 func TestASlowLinkLimitsAStep(t *testing.T) {
 	m := Machines{Count: 2, Devices: 1, Device: H100, Link: 1e9, Price: 3}
 	e := estimate(t, llama1B(t, "gradient_checkpointing=true"), m)
-	const sending = 1.2358e9 * 10 / 0.9e9 // seconds: each of two machines sends a sum of ten bits a parameter
+	const sending = 1.2358e9 / 2 * (12 + 9) / 0.9e9 // seconds: each of two machines sends one half unfinished, in 12 bits, and the other in 9
 	checkNear(t, "seconds", e.Step.Seconds(), sending, 0.1)
 	checkNear(t, "cost", e.Cost(), 100*sending/3600*2*3, 0.1)
 	checkNear(t, "checkpoint", float64(e.Checkpoint), 12*1.2358e9, 0.001)

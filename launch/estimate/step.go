@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"carillon/allreduce"
 	"carillon/launch"
 	"carillon/model"
 )
@@ -107,19 +108,24 @@ func (j setup) step() Step {
 
 // gradientBytes is what comes down from a device with so many lanes.
 func (j setup) gradientBytes(lanes float64) float64 {
-	if j.plan.Base.Memory.Rounds {
-		return j.parameters() * 2 * min(2, j.valueBytes())
+	switch {
+	case !j.plan.Base.Memory.Rounds:
+		return j.parameters() * 4 * lanes
+	case j.plan.Spec.Compression == string(allreduce.Q8): // their sum is in int16
+		return j.parameters() * 2
 	}
-	return j.parameters() * 4 * lanes
+	return j.parameters() * 4
 }
 
-// sum returns what adding up the gradient takes. A ring sends each value twice, less a machine's own share.
+// sum returns what adding up the gradient takes. A ring sends each value unfinished and then finished, less a
+// machine's own share.
 func (j setup) sum() []Resource {
 	addends := ceilDiv(j.plan.Spec.Lanes, j.Count)
 	if j.plan.Base.Memory.Rounds {
 		addends = min(addends, j.Devices)
 	}
-	sent := 2 * float64(j.Count-1) / float64(j.Count) * j.parameters() * j.valueBytes()
+	partial, finished := j.plan.SumBits()
+	sent := float64(j.Count-1) / float64(j.Count) * j.parameters() * float64(partial+finished) / 8
 	all := []Resource{{summing, (float64(addends)*j.parameters()*roundSeconds + sent*sendSeconds) / float64(j.Cores)}}
 	if sent > 0 {
 		all = append(all, Resource{link, sent / (linkShare * j.Link / 8)}, Resource{"the cores that send", sent / maxSendRate})
@@ -134,11 +140,5 @@ func (j setup) update() float64 {
 }
 
 func (j setup) parameters() float64 { return float64(j.plan.Base.TrainableSize) }
-
-// valueBytes is the size of a value of a finished sum.
-func (j setup) valueBytes() float64 {
-	_, finished := j.plan.SumBits()
-	return float64(finished) / 8
-}
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
