@@ -96,10 +96,10 @@ func (j MemoryPlan) frozenHint() string {
 }
 
 // gradientBytes is the memory of the gradients that wait for the agreed exponents. A device that rounds them itself has
-// them in its precision, and the host one lane of each device at most. Tied gradients wait on the device from part to part.
+// them in its precision, and the host one lane of each device at most. Tied gradients wait where they were computed, from part to part.
 func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	m := j.Base.Memory
-	if m.Parts > 1 && backend.IsDevice(j.Kind) {
+	if m.Parts > 1 {
 		device = (lanes - 1) * m.Tied // the running lane's are among its activations
 	}
 	switch {
@@ -160,8 +160,9 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 // floats in place; those of the last steps, packed, for nodes that missed them; and messages.
 func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	partial, finished := j.SumBits()
-	sum := part + int64(train.SumsInMemory(j.Base.TrainableSize, nodes == 1))*flat*finished/32
-	if nodes > 1 {
+	joining := j.processes() > max(1, j.Spec.Nodes)
+	sum := part + int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining))*flat*finished/32
+	if nodes > 1 || joining {
 		sum += 2 * part * partial / 32 // one message sent, one received
 	}
 	return sum

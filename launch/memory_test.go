@@ -152,3 +152,19 @@ func TestTableHasALineForEachItem(t *testing.T) {
 		t.Errorf("line: %s", line)
 	}
 }
+
+func TestEachLaneHoldsItsTiedGradient(t *testing.T) {
+	p := plan(100)
+	p.Base.Memory.Parts, p.Base.Memory.Tied = 2, 10*mb
+	if _, tied := memoryItem(t, p.Predict().Lost, "gradients of 9 lanes"); tied != 8*10 {
+		t.Errorf("%d MB, want 10 for each lane that does not run", tied)
+	}
+}
+
+func TestADrillsJoinerMakesANodeKeepMoreSums(t *testing.T) {
+	p := plan(100)
+	p.Spec.Nodes, p.Drills = 1, []job.Drill{{Kind: job.DrillJoin}}
+	if got, _ := memoryItem(t, p.Predict().Node, "gradient sums"); got != 100+(4*100*9+2*100*13)/32 {
+		t.Errorf("%d MB, want the sum, four packed ones and two messages", got)
+	}
+}

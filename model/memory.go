@@ -63,7 +63,7 @@ func (m *Memory) measure(s *Session, key programKey) {
 			return
 		}
 		g, outputs := p.graph, p.outputs
-		fused := s.workspace(g, outputs)
+		fused := s.workspace(p)
 		inputs := bytesOf(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
 		maxFused, maxUnfused = max(maxFused, fused), max(maxUnfused, newLiveness(g.Nodes(), outputs, unfused).peak())
 		m.Operations, m.Least = max(m.Operations, len(g.Nodes())), max(m.Least, inputs+fused)
@@ -71,17 +71,22 @@ func (m *Memory) measure(s *Session, key programKey) {
 	m.Activations, m.Unfused = m.Kept+maxFused, m.Kept+maxUnfused
 }
 
-// workspace returns the memory that a program needs besides its inputs. On the host, its outputs are counted elsewhere.
-func (s *Session) workspace(g *Graph, outputs []*Node) int64 {
+// workspace returns the memory that a program needs besides its inputs. On the host, the outputs of a forward pass are
+// counted as kept. Those of a gradient are copied, and then freed.
+func (s *Session) workspace(p builtProgram) int64 {
+	nodes, outputs := p.graph.Nodes(), bytesOf(p.outputs)
 	switch s.model.backendKind {
 	case backend.CUDA, backend.TPU:
-		l := newLiveness(g.Nodes(), outputs, asOnGPU)
-		return l.peak() + l.padded() + bytesOf(outputs)
+		l := newLiveness(nodes, p.outputs, asOnGPU)
+		return l.peak() + l.padded() + outputs
 	case backend.StandIn:
-		l := newLiveness(g.Nodes(), outputs, asOnCPU)
-		return l.peak() + l.widened() + bytesOf(outputs)
+		l := newLiveness(nodes, p.outputs, asOnCPU)
+		return l.peak() + l.widened() + outputs
 	}
-	return newLiveness(g.Nodes(), outputs, asOnCPU).peak()
+	if !p.gradient {
+		outputs = 0
+	}
+	return newLiveness(nodes, p.outputs, asOnCPU).peak() + outputs
 }
 
 // addRounding adds what Backward.Keep needs: a part's pieces in float32, and the vector that it makes of them.

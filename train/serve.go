@@ -24,9 +24,12 @@ const (
 // keptSums is how many finished sums a node keeps for others, if each has size values.
 func keptSums(size int) int { return max(1, min(16, keptBytes/(4*max(1, size)))) }
 
-// SumsInMemory is how many sums of size values a node holds during a step, with that step's, while nobody joins.
-func SumsInMemory(size int, alone bool) int {
-	if keep := keptSums(size); keep > 1 || !alone {
+// SumsInMemory is how many sums of size values a node holds during a step, with that step's.
+func SumsInMemory(size, nodes int, joining bool) int {
+	switch keep := keptSums(size); {
+	case joining:
+		return max(keep, sumsForJoiners) + 1
+	case keep > 1 || nodes > 1:
 		return keep + 1
 	}
 	return 1 // see sumMemory
