@@ -168,7 +168,7 @@ func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	return sum
 }
 
-// SumBits is that of the job's quantizer.
+// SumBits returns the most bits of a value in the job's unfinished sums of gradients, and in its finished ones.
 func (j MemoryPlan) SumBits() (partial, finished int64) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes)
 	if err != nil {

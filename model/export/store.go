@@ -89,7 +89,8 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)
 	}
-	debug.FreeOSMemory() // else the weights stay, and the collector allows as much garbage again, while the caller loads the result
+	// Callers load the result next. Without a collection now, the weights would stay, and as much garbage could follow.
+	debug.FreeOSMemory()
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
