@@ -15,6 +15,7 @@
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
+# make pins              trains a tiny job of each task and method, and compares its hashes with testdata/pins.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
@@ -138,6 +139,9 @@ interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=30m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
 
+pins:
+	CARILLON_LONG_TESTS=1 go test -count=1 -run=Pinned . $(if $(UPDATE),-update)
+
 processors:
 	sh .ci/processors
 
@@ -151,4 +155,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop processors published newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop pins processors published newcomer uses cluster-test

@@ -1,0 +1,164 @@
+package carillon_test
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+
+	"carillon"
+	"carillon/internal/testtool"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/run"
+)
+
+var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")
+
+// pinsFile has a line for each of pinnedJobs. Its hashes hold on every x86-64 processor with AVX2 and FMA.
+const pinsFile = "testdata/pins.tsv"
+
+const llama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 64, "intermediate_size": 64,
+"num_hidden_layers": 1, "num_attention_heads": 2, "num_key_value_heads": 1, "max_position_embeddings": 64, "eos_token_id": 259}`
+
+// largeVocabulary makes the loss of 512 tokens run in two chunks.
+var largeVocabulary = strings.Replace(gpt2, `"vocab_size": 260`, `"vocab_size": 66000`, 1)
+
+// pinnedJob is a tiny job whose results must not change unnoticed.
+type pinnedJob struct {
+	name string
+	task task
+	set  string // changes to the task's recipe; $DATA is a file with 40 records, $MORE one with 10 others
+}
+
+var pinnedJobs = []pinnedJob{
+	{"causal_lm lora", answers, "lora.lora_dropout=0.1"},
+	{"causal_lm full", answers, "method=full"},
+	{"causal_lm adapter", answers, "method=adapter"},
+	{"causal_lm prompt", answers, "method=prompt"},
+	{"causal_lm prefix", answers, "method=prefix"},
+	{"causal_lm ia3", answers, "method=ia3"},
+	{"causal_lm bitfit", answers, "method=bitfit"},
+	{"causal_lm feature", answers, "method=feature"},
+	{"causal_lm kl", answers, "kl_weight=1 kl_texts=2"},
+	{"causal_lm packing", answers, "sample_packing=true sequence_len=48"},
+	{"causal_lm noise", answers, "neftune_noise_alpha=5 token_dropout=0.2 train_on_inputs=true"},
+	{"causal_lm 4 bits", answers.on(llama), "load_in_4bit=true"},
+	{"causal_lm chunked loss", answers.on(largeVocabulary), "sequence_len=64 micro_batch_size=8 max_steps=2"},
+	{"causal_lm dataset weights", answers, `datasets=[{"path":"$DATA"},{"path":"$MORE","weight":0.3}]`},
+	{"seq2seq_lm lora", targets, ""},
+	{"seq2seq_lm full", targets, "method=full"},
+	{"seq2seq_lm prefix", targets, "method=prefix"},
+	{"seq2seq_lm kl", targets, "kl_weight=1 kl_texts=2"},
+	{"masked_lm lora", masked, ""},
+	{"seq_cls lora", classes, ""},
+	{"seq_cls truncated", classes, "sequence_len=6"},
+	{"seq_cls full", classes.on(bert), "method=full"},
+	{"seq_cls class weights", classes.on(bert), "method=adapter class_weights=[1,3]"},
+	{"seq_cls sampling", classes, "method=ia3 balance=sampling"},
+	{"seq_cls feature", classes, "method=feature"},
+	{"regression lora", numbers, ""},
+	{"regression feature", numbers, "method=feature"},
+	{"multi_label lora", labelSets, ""},
+	{"multi_label feature", labelSets, "method=feature"},
+	{"token_cls lora", entities, ""},
+	{"token_cls prompt", entities, "method=prompt sequence_len=6"},
+	{"token_cls feature", entities, "method=feature"},
+}
+
+// on returns the task with another base model.
+func (k task) on(config string) task {
+	k.config = config
+	return k
+}
+
+func (j pinnedJob) plan(t *testing.T, e carillon.Env) *carillon.Plan {
+	files := strings.NewReplacer("$DATA", j.task.file(t, 0, 40, ""), "$MORE", j.task.file(t, 500, 10, "more "))
+	changes := strings.Fields(j.set)
+	for i := range changes {
+		changes[i] = files.Replace(changes[i])
+	}
+	return must(e.Plan(t.Context(), j.task.recipe(t, j.task.file(t, 100, 4, ""), changes...)))
+}
+
+// pin is the first 16 hex digits of a job's three hashes.
+type pin struct{ identity, shard, adapter string }
+
+func readPins(t *testing.T) map[string]pin {
+	if runtime.GOARCH != "amd64" {
+		t.Skip("the hashes are pinned for x86-64")
+	}
+	pins := map[string]pin{}
+	for line := range strings.Lines(string(must(os.ReadFile(pinsFile)))) {
+		if f := strings.Split(strings.TrimSpace(line), "\t"); !strings.HasPrefix(line, "#") {
+			pins[f[3]] = pin{f[0], f[1], f[2]}
+		}
+	}
+	return pins
+}
+
+func writePins(pins map[string]pin) {
+	text := "# Update with: make pins UPDATE=1\n# identity\tshard\tadapter\tjob\n"
+	for _, j := range pinnedJobs {
+		p := pins[j.name]
+		text += fmt.Sprintf("%s\t%s\t%s\t%s\n", p.identity, p.shard, p.adapter, j.name)
+	}
+	must(0, os.WriteFile(pinsFile, []byte(text), 0o644))
+}
+
+// Planning needs no XLA, so this half of the pins is checked by every go test.
+func TestPinnedPlans(t *testing.T) {
+	if *update {
+		t.Skip("TestPinnedAdapters updates all hashes")
+	}
+	pins := readPins(t)
+	if len(pins) != len(pinnedJobs) {
+		t.Errorf("%s has %d jobs, want %d", pinsFile, len(pins), len(pinnedJobs))
+	}
+	for _, j := range pinnedJobs {
+		t.Run(j.name, func(t *testing.T) {
+			t.Parallel()
+			p, want := j.plan(t, env), pins[j.name]
+			shard := must(p.WriteShard(t.Context(), run.Env(env), filepath.Join(t.TempDir(), "data.shard")))
+			got := pin{fmt.Sprintf("%x", p.Spec.Identity(p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
+			if got != want {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+func TestPinnedAdapters(t *testing.T) {
+	testtool.Long(t)
+	if be := backendtest.CPU(t); be.Kind() != backend.CPU {
+		t.Skipf("the hashes are pinned for XLA on the CPU; the backend is %s", be.Why())
+	}
+	var mu sync.Mutex
+	pins := readPins(t)
+	t.Cleanup(func() {
+		if *update && !t.Failed() {
+			writePins(pins)
+		}
+	})
+	onCPU := carillon.Env{Backend: backend.CPU, Offline: true}
+	for _, j := range pinnedJobs {
+		t.Run(j.name, func(t *testing.T) {
+			t.Parallel()
+			r := must(onCPU.Train(t.Context(), j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
+			got := pin{r.Identity[:16], r.DataSHA256[:16], r.AdapterSHA256[:16]}
+
+			mu.Lock()
+			defer mu.Unlock()
+			if *update {
+				pins[j.name] = got
+			}
+			if got != pins[j.name] {
+				t.Errorf("got %+v, want %+v; see \"Does your change keep the bits?\" in CONTRIBUTING.md", got, pins[j.name])
+			}
+		})
+	}
+}
