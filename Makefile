@@ -38,24 +38,24 @@ vet:
 
 staticcheck:
 	mkdir -p out
-	go build -C tools -o ../out/staticcheck honnef.co/go/tools/cmd/staticcheck
+	go build -C test/tools -o ../../out/staticcheck honnef.co/go/tools/cmd/staticcheck
 	out/staticcheck ./...
 
 demo:
 	go run ./cmd/carillon demo
 
 bits:
-	go test -count=1 -timeout=3h -run TestBits -v ./systest -bits
+	go test -count=1 -timeout=3h -run TestBits -v ./test/system -bits
 
 # The plugins are downloaded once: 233 MB for h100, 205 MB for v5e.
 TARGETS = h100,v5e
 SET = tiny
 
 accelerators:
-	go run ./systest/accelerators -targets $(TARGETS) -set $(SET)
+	go run ./test/accelerators -targets $(TARGETS) -set $(SET)
 
 standin:
-	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion|MachinesTrain' ./systest -standin
+	CARILLON_LONG_TESTS=1 go test -count=1 -v -timeout=60m -run='Offloading|BytesForAParameter|HalfABillion|MachinesTrain' ./test/system -standin
 
 FUZZTIME = 20000x
 
@@ -63,38 +63,38 @@ fuzz:
 	bash .ci/fuzz $(FUZZTIME) -fuzz=.
 
 bench:
-	go run ./systest/bench -out docs/bench.md
+	go run ./test/bench -out docs/bench.md
 
 # SMS is the file of the SMS Spam Collection (docs/bench.md has its address). ROWS is a regular expression.
 ROWS = .
 PAIRS = 5
 
 bench-jobs:
-	go run ./systest/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/bench.md
+	go run ./test/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/bench.md
 
 # USES chooses among legal, medquad, beige and fomc. What is in out/uses already is not trained again.
 uses:
 	@test -d "$(DATA)" || { echo "set DATA to the folder with the files that docs/uses names"; exit 1; }
 	mkdir -p out/uses
 	go build -o out/uses/carillon ./cmd/carillon
-	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B systest/bench/uses.py '$(DATA)' out/uses $(USES)
+	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B test/bench/uses.py '$(DATA)' out/uses $(USES)
 
 bench-serve:
 	mkdir -p out/serve
 	go build -o out/serve/carillon ./cmd/carillon
-	$(or $(CARILLON_PYTHON),python3) -B systest/bench/serve.py out/serve/carillon out/serve
+	$(or $(CARILLON_PYTHON),python3) -B test/bench/serve.py out/serve/carillon out/serve
 
 browser: export CARILLON_CHROMIUM := $(or $(CARILLON_CHROMIUM),chromium)
 browser:
 	mkdir -p out/pages
-	go test -count=1 -v -run=Browser ./systest -screenshots $(CURDIR)/out/pages
+	go test -count=1 -v -run=Browser ./test/system -screenshots $(CURDIR)/out/pages
 
 bench-checkpoint:
 	go test ./cluster/node -run='^$$' -bench=Save -benchtime=20x
 	go test ./objstore/s3 -run='^$$' -bench=BesidePlain -benchtime=7x
 
 SUMS = out/wire.test -test.run="^$$" -test.bench=Sum/nodes=3/values=26214400/auto -test.benchtime=15x && \
-	GLOO_SOCKET_IFNAME=lo $(or $(CARILLON_PYTHON),python3) systest/bench/gloo.py 3 26214400 15
+	GLOO_SOCKET_IFNAME=lo $(or $(CARILLON_PYTHON),python3) test/bench/gloo.py 3 26214400 15
 
 # The three nodes share 3 Gbit/s.
 bench-sum:
@@ -106,17 +106,17 @@ MINUTES = 10
 SEED = 1
 
 chaos:
-	go test -count=1 -v -timeout=0 -run=Chaos ./systest/cluster -minutes $(MINUTES) -seed $(SEED)
-	go test -count=1 -v -timeout=60m -run=LeavingAtAnyMoment ./systest -leaves 24
+	go test -count=1 -v -timeout=0 -run=Chaos ./test/cluster -minutes $(MINUTES) -seed $(SEED)
+	go test -count=1 -v -timeout=60m -run=LeavingAtAnyMoment ./test/system -leaves 24
 	go test -count=1 -v -run=TwoLeaders ./checkpoint -rounds 1000
 
 LIVES = 5000
 
 lives:
-	go test -count=1 -timeout=0 -run=Lives ./systest/sim -lives $(LIVES)
+	go test -count=1 -timeout=0 -run=Lives ./test/sim -lives $(LIVES)
 
 mutants:
-	go test -count=1 -v -timeout=60m ./systest/mutants -mutants
+	go test -count=1 -v -timeout=60m ./test/mutants -mutants
 
 # A test whose server cannot be built fails here, instead of being skipped.
 chaos resilience cluster-test: export CARILLON_REQUIRE_TOOLS = 1
@@ -131,13 +131,13 @@ bench-gpu:
 TRIALS = 30
 
 resilience:
-	go test -count=1 -v -timeout=0 -run='Recovery|RandomKills|Joining' ./systest/cluster -trials $(TRIALS)
+	go test -count=1 -v -timeout=0 -run='Recovery|RandomKills|Joining' ./test/cluster -trials $(TRIALS)
 
 interop: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
 	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
-	go test -count=1 -v -timeout=30m ./model/export ./hub ./systest -run='Libraries|Python|Llama'
+	go test -count=1 -v -timeout=30m ./model/export ./internal/hub ./test/system -run='Libraries|Python|Llama'
 
 pins:
 	CARILLON_LONG_TESTS=1 go test -count=1 -run=Pinned . $(if $(UPDATE),-update)
@@ -146,13 +146,13 @@ processors:
 	sh .ci/processors
 
 published:
-	go test -count=1 -v -run=MiniLM ./model/bert -published
+	go test -count=1 -v -run=MiniLM ./families/bert -published
 
 newcomer: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 newcomer:
 	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|uses)' ./cmd/cli -real
 
 cluster-test:
-	go test -count=1 -v -timeout=40m ./systest/cluster -cluster
+	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
 .PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop pins processors published newcomer uses cluster-test

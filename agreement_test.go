@@ -14,15 +14,15 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/compare"
-	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/export"
 	"carillon/model/infer/infertest"
+	"carillon/study/compare"
 )
 
 // These tests check that training, evaluating and predicting agree, for each task and each kind of result.

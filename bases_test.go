@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/hub/hubtest"
+	"carillon/internal/hub/hubtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/launch/plan"
 	"carillon/metrics"
 	"carillon/model/export"
-	"carillon/plan"
 	"carillon/run"
 )
 

@@ -18,8 +18,8 @@ import (
 	"carillon/job/translate"
 	"carillon/launch"
 	"carillon/launch/estimate"
+	"carillon/launch/plan"
 	"carillon/launch/preview"
-	"carillon/plan"
 	"carillon/run"
 )
 

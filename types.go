@@ -7,8 +7,8 @@ import (
 	"carillon/job"
 	"carillon/launch"
 	"carillon/launch/estimate"
+	"carillon/launch/plan"
 	"carillon/model/infer"
-	"carillon/plan"
 	"carillon/run"
 )
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"runtime/debug"
 
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

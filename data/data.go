@@ -10,7 +10,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -7,8 +7,8 @@ import (
 	"math"
 
 	"carillon/data/chat"
-	"carillon/data/jinja"
 	"carillon/data/schema"
+	"carillon/internal/jinja"
 )
 
 // Hash returns the hash of all examples in their order, including which are held out. The

@@ -7,7 +7,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

@@ -8,7 +8,7 @@ import (
 
 	"carillon/data/guess"
 	"carillon/data/schema"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"carillon/data/guess"
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

@@ -1,8 +1,8 @@
 package data
 
 import (
-	"carillon/data/jinja"
 	"carillon/data/schema"
+	"carillon/internal/jinja"
 	"carillon/internal/spill"
 	"carillon/shard"
 )

@@ -10,8 +10,8 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
 	"carillon/internal/parallel"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

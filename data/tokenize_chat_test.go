@@ -6,7 +6,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

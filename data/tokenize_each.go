@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

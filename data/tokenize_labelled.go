@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/shard"
 )
 

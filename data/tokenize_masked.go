@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
 )

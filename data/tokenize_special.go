@@ -3,7 +3,7 @@ package data
 import (
 	"slices"
 
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 )
 
 // specialTokens are the tokens that a tokenizer adds around texts, such as <s>, [CLS],

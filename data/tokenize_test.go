@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
-	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/shard"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 )
 

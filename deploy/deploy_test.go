@@ -21,7 +21,7 @@ import (
 func TestKubernetesManifests(t *testing.T) {
 	run := func(files ...string) (string, error) {
 		cmd := exec.Command("go", append([]string{"run", "./k8s"}, files...)...)
-		cmd.Dir, cmd.Env = "../tools", append(os.Environ(), "CGO_ENABLED=0")
+		cmd.Dir, cmd.Env = "../test/tools", append(os.Environ(), "CGO_ENABLED=0")
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

@@ -9,10 +9,10 @@ import (
 	"carillon/data"
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/data/tokenizer"
-	"carillon/feature/words"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/feature/words"
 	"carillon/model/infer"
 	"carillon/run"
 )

@@ -29,12 +29,12 @@ import (
 	"path/filepath"
 	"slices"
 
-	"carillon/feature"
-	"carillon/feature/words"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/export"
+	"carillon/model/feature"
+	"carillon/model/feature/words"
 	"carillon/model/infer"
 	"carillon/run"
 )

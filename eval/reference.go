@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"

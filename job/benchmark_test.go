@@ -29,7 +29,7 @@ type benchmarkSettings struct {
 // docs/defaults.md must describe the defaults of today. If you change them, remove the lines that this test names, and
 // run the benchmark again.
 func TestBenchmarkHasTodaysDefaults(t *testing.T) {
-	const file = "../systest/defaults/results.jsonl"
+	const file = "../test/defaults/results.jsonl"
 	for i, r := range benchmarkRuns(t, file) {
 		if r.Side != "carillon" || r.Method == "feature" { // which has none of these settings
 			continue

@@ -271,7 +271,7 @@ func TestLoadMissingFile(t *testing.T) {
 }
 
 func TestParseRecipeOfTheDemoBase(t *testing.T) {
-	base, err := Load("../tools/demodata/base.yaml")
+	base, err := Load("../test/tools/demodata/base.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"carillon/feature"
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/model/feature"
 	"carillon/objstore/open"
 	"carillon/run"
 	"carillon/shard"

@@ -11,8 +11,8 @@ import (
 	"carillon/eval"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // finish evaluates a result, judges it, and writes its report. The result is recorded first, for this may take long.

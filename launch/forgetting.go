@@ -13,8 +13,8 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // readWatched reads the files on which forgetting will be measured, so that a wrong one shows before the training.

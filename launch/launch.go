@@ -33,8 +33,8 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/launch/plan"
 	"carillon/objstore"
-	"carillon/plan"
 	"carillon/run"
 )
 

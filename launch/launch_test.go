@@ -10,10 +10,10 @@ import (
 
 	"carillon/job"
 	"carillon/launch"
+	planning "carillon/launch/plan"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
-	planning "carillon/plan"
 	"carillon/run"
 )
 

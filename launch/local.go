@@ -12,9 +12,9 @@ import (
 	"carillon/cluster/node"
 	"carillon/internal/hostmemory"
 	"carillon/job"
+	"carillon/launch/plan"
 	"carillon/model/backend"
 	"carillon/objstore/open"
-	"carillon/plan"
 	"carillon/run"
 )
 

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/feature"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/feature"
 )
 
 // testFeature is the part of row.run that applies to method feature: it trains nothing in

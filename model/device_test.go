@@ -11,8 +11,8 @@ import (
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
 	"carillon/allreduce"
-	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/tokenizer"
+	"carillon/families/bert"
+	"carillon/families/gpt2"
+	"carillon/families/llama"
+	"carillon/families/t5"
 	"carillon/internal/bounded"
-	"carillon/model/bert"
-	"carillon/model/gpt2"
-	"carillon/model/llama"
-	"carillon/model/t5"
+	"carillon/internal/tokenizer"
 	"carillon/nn"
 )
 

@@ -25,7 +25,7 @@ func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 // A directory without a tokenizer_config.json has the special tokens of its family's
 // tokenizer, as in transformers.
 func TestSpecialTokensFollowFromTheModelType(t *testing.T) {
-	vocabulary, err := os.ReadFile("../data/tokenizer/testdata/qwen2/tokenizer.json")
+	vocabulary, err := os.ReadFile("../internal/tokenizer/testdata/qwen2/tokenizer.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"carillon/data/guess"
-	"carillon/data/tokenizer"
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"

@@ -42,8 +42,8 @@ import (
 
 	"github.com/gomlx/compute"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/offload"

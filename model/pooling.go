@@ -13,8 +13,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 	"carillon/nn"
 )
 

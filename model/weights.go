@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/nn"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/internal/subprocess"
 	"carillon/model"
 	"carillon/model/backend"

@@ -24,9 +24,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/train"
 )

@@ -26,7 +26,7 @@ import (
 
 // system is a whole job in one synctest bubble: its trainers, with links in memory, a model
 // of a thousand parameters, and virtual time. A test makes the rosters itself (offer). Tests
-// with a real leader are in systest/sim.
+// with a real leader are in test/sim.
 type system struct {
 	t     *testing.T
 	spec  job.Spec

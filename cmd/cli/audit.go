@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/audit"
 	"carillon/run"
+	"carillon/study/audit"
 )
 
 // auditFlags are the flags of audit. It finds its model and its records as eval does.

@@ -4,9 +4,9 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/compare"
 	"carillon/job"
-	"carillon/trial"
+	"carillon/study/compare"
+	"carillon/study/trial"
 
 	"github.com/spf13/cobra"
 )

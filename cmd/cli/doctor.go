@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/doctor"
+	"carillon/cmd/cli/doctor"
 )
 
 func doctorCommand() *cobra.Command {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // driftJSON is a line of eval --kl --json.

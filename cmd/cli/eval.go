@@ -16,8 +16,8 @@ import (
 	"carillon"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // evalFlags are the flags of eval.

@@ -14,8 +14,8 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/model/export"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // exportFlags are the flags of export.

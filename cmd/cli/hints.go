@@ -10,14 +10,14 @@ import (
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
 	"carillon/data/schema"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/internal/xlaplugin"
 	"carillon/model/export"
-	"carillon/reproduce"
 	"carillon/run"
 	"carillon/serve"
-	"carillon/trial"
-	"carillon/verify"
+	"carillon/study/reproduce"
+	"carillon/study/trial"
+	"carillon/study/verify"
 )
 
 // hints name the flag or the command that mends an error. Libraries name neither, because a program has none.

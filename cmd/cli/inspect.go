@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/model/inspect"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 func inspectCommand() *cobra.Command {

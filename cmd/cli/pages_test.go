@@ -15,7 +15,7 @@ import (
 	"al.essio.dev/pkg/shellescape"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/report"
+	"carillon/run/report"
 )
 
 // previewFlags are the flags of preview.

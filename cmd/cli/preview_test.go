@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/model/infer/infertest"
 )
 
@@ -39,7 +39,7 @@ func decoderBase(t *testing.T) string {
 func fixtureBase(t *testing.T, name, config string) string {
 	t.Helper()
 	dir := randomBase(t, config)
-	from := filepath.Join("..", "..", "data", "tokenizer", "testdata", name)
+	from := filepath.Join("..", "..", "internal", "tokenizer", "testdata", name)
 	for _, file := range []string{"tokenizer.json", "tokenizer_config.json"} {
 		data, err := os.ReadFile(filepath.Join(from, file))
 		if err != nil {

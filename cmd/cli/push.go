@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/hub"
-	"carillon/report"
+	"carillon/internal/hub"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // pushFlags are the flags of push.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/reproduce"
+	"carillon/study/reproduce"
 )
 
 // reproduceFlags are the flags of reproduce.

@@ -18,8 +18,8 @@ import (
 	"carillon"
 	"carillon/job"
 	"carillon/model/export"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // runFlags are the flags that train, submit and launch share.

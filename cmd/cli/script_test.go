@@ -21,7 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"carillon/checkpoint"
-	"carillon/hub/hubtest"
+	"carillon/internal/hub/hubtest"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model"
@@ -48,7 +48,7 @@ func TestScripts(t *testing.T) {
 		t.Fatal(err)
 	}
 	programs := os.Getenv("PATH")
-	if testtool.Raced { // package systest runs the same processes with the race detector
+	if testtool.Raced { // test/system runs the same processes with the race detector
 		dir := t.TempDir()
 		if out, err := exec.Command("go", "build", "-o", dir, "carillon/cmd/carillon").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)

@@ -14,7 +14,7 @@ import (
 	"carillon/cluster/client"
 	"carillon/cluster/leader"
 	"carillon/job"
-	"carillon/report"
+	"carillon/run/report"
 	"carillon/train"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/report"
-	"carillon/trial"
+	"carillon/run/report"
+	"carillon/study/trial"
 )
 
 // studyFlags are the flags of train that ask what the data gives.

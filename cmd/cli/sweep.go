@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/sweep"
-	"carillon/trial"
+	"carillon/study/sweep"
+	"carillon/study/trial"
 )
 
 // sweepFlags are the flags of sweep.

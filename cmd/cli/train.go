@@ -14,8 +14,8 @@ import (
 	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/run"
-	"carillon/sweep"
-	"carillon/trial"
+	"carillon/study/sweep"
+	"carillon/study/trial"
 )
 
 // trainFlags are the flags of train.

@@ -12,7 +12,7 @@ import (
 	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/run"
-	"carillon/trial"
+	"carillon/study/trial"
 )
 
 func metricFlag(cmd *cobra.Command, metric *string, decides string) {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/verify"
+	"carillon/study/verify"
 )
 
 // apiKeyEnv has the key for a server. It is not OPENAI_API_KEY, which must not go to any address.

@@ -16,8 +16,8 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/backend"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // Options say which demo to run.

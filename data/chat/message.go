@@ -1,6 +1,6 @@
 package chat
 
-import "carillon/data/jinja"
+import "carillon/internal/jinja"
 
 // Message is one turn of a conversation.
 type Message struct {

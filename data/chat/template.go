@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/jinja"
 	"carillon/data/records"
-	"carillon/data/tokenizer"
 	"carillon/internal/bounded"
+	"carillon/internal/jinja"
+	"carillon/internal/tokenizer"
 )
 
 //go:embed templates/*.jinja

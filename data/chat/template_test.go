@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/tokenizer"
-	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 )
 
 // goldenChat is a line of testdata/goldens.jsonl: a conversation as transformers
@@ -68,7 +68,7 @@ func goldenTemplate(t *testing.T, name string) string {
 // openTokenizer opens a tokenizer of the goldens.
 func openTokenizer(t *testing.T, name string) *tokenizer.Tokenizer {
 	t.Helper()
-	dir := filepath.Join("../tokenizer/testdata", name)
+	dir := filepath.Join("../../internal/tokenizer/testdata", name)
 	tok, err := tokenizer.Open(dir, "")
 	if err != nil {
 		t.Fatal(err)

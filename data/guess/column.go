@@ -7,9 +7,9 @@ import (
 	"strings"
 	"unicode"
 
-	"carillon/data/jinja"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/jinja"
 )
 
 // Column is a column of a table, or a field of JSON records. The fields of an object are columns such as translation.en.

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"carillon/data/records"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/jinja"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 

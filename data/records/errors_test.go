@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 )
 
 // pandasHint says how pandas writes JSON that has records.

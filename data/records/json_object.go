@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 )
 
 // ParseObject parses one JSON object. Numbers stay json.Number. Objects inside it become

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

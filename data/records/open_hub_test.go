@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/hub/hubtest"
+	"carillon/internal/hub/hubtest"
 	"carillon/job"
 )
 

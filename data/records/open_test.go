@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/hub/hubtest"
+	"carillon/internal/hub/hubtest"
 	"carillon/job"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 )
 
 // rowAssembler makes a record of a row's values. Each value has two levels: the

@@ -12,7 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 

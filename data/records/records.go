@@ -17,7 +17,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

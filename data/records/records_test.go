@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go"
 
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/agnivade/levenshtein"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 )
 
 // LookUp returns the value of a field. A name with a dot, such as translation.en, may be

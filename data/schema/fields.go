@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/records"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"carillon/data/chat"
-	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/internal/jinja"
 )
 
 // The usual names of a message's field that says whether it has a loss: OpenAI's, ms-swift's,

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/internal/jinja"
 )
 
 // rowsFrom makes rows of JSON objects.

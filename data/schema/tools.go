@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/jinja"
 	"carillon/data/records"
+	"carillon/internal/jinja"
 )
 
 // The fields of rows and messages about tools, as OpenAI and transformers name them. The

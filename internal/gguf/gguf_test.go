@@ -72,7 +72,7 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 	}
 	// The tiny models know 256 tokens: keep as many of the tokenizer.
 	var f map[string]any
-	fromJSON(t, filepath.Join("../../data/tokenizer/testdata", tokenizer, "tokenizer.json"), &f)
+	fromJSON(t, filepath.Join("../tokenizer/testdata", tokenizer, "tokenizer.json"), &f)
 	m := f["model"].(map[string]any)
 	vocab := map[string]any{}
 	for text, id := range m["vocab"].(map[string]any) {
@@ -92,7 +92,7 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 }
 
 // A model that becomes a GGUF file and comes back has the same configuration, tokens and weights. Tests with llama.cpp itself
-// are in package systest.
+// are in test/system.
 func TestRoundTrip(t *testing.T) {
 	llama3Scaling := func(c map[string]any) {
 		c["rope_scaling"] = map[string]any{"rope_type": "llama3", "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}

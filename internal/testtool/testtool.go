@@ -1,5 +1,5 @@
 // Package testtool builds the real servers that tests run against. They are built from
-// the module in tools/, so that their dependencies stay out of Carillon's.
+// the module in test/tools, so that their dependencies stay out of Carillon's.
 package testtool
 
 import (
@@ -43,7 +43,7 @@ func build(module, pkg string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	tools := filepath.Join(filepath.Dir(file), "tools")
+	tools := filepath.Join(filepath.Dir(file), "test", "tools")
 	version, err := runCommand(tools, "go", "list", "-m", "-f", "{{.Version}}", module)
 	if err != nil {
 		return "", err

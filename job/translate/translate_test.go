@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/data/jinja"
+	"carillon/internal/jinja"
 	"carillon/job"
 )
 

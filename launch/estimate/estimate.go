@@ -17,9 +17,9 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/launch"
+	"carillon/launch/plan"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/plan"
 )
 
 // Estimate is what a job needs on some machines.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/launch"
+	"carillon/launch/plan"
 	"carillon/model"
-	"carillon/plan"
 	"carillon/run"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/plan"
-	"carillon/report"
+	"carillon/launch/plan"
+	"carillon/run/report"
 )
 
 // Command is the child of Run. Its process must exit when it returns, because the planning may still go on.

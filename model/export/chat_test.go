@@ -18,7 +18,7 @@ func TestStopTokens(t *testing.T) {
 		{"it is there already", `{"eos_token_id":2000}`, `{"eos_token_id":` + end + `}`, `{"eos_token_id":` + end + `}`},
 	} {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, os.DirFS("../../data/tokenizer/testdata/qwen2")); err != nil {
+		if err := os.CopyFS(dir, os.DirFS("../../internal/tokenizer/testdata/qwen2")); err != nil {
 			t.Fatal(err)
 		}
 		files := map[string]string{"config.json": tt.config, chatTemplateFile: "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}"}

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
 )

@@ -15,9 +15,9 @@ import (
 	"regexp"
 	"slices"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
 	"carillon/internal/gguf"
+	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/data/tokenizer"
-	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/safetensors"
 	"carillon/internal/testtool"
+	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/objstore"
 )

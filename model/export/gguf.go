@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/data/tokenizer"
 	"carillon/internal/durable"
 	"carillon/internal/gguf"
+	"carillon/internal/tokenizer"
 	"carillon/model"
 )
 

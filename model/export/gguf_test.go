@@ -9,7 +9,7 @@ import (
 	"text/template"
 
 	"carillon/data/chat"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 )
 
@@ -19,7 +19,7 @@ func TestModelfile(t *testing.T) {
 	type turn struct{ Role, Content string }
 	for _, name := range []string{"llama3", "qwen2"} {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, os.DirFS("../../data/tokenizer/testdata/"+name)); err != nil {
+		if err := os.CopyFS(dir, os.DirFS("../../internal/tokenizer/testdata/"+name)); err != nil {
 			t.Fatal(err)
 		}
 		chatTemplate, err := os.ReadFile("../../data/chat/templates/" + name + ".jinja")

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"carillon/hub"
 	"carillon/internal/bounded"
+	"carillon/internal/hub"
 	"carillon/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"carillon/data/chat"
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"

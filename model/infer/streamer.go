@@ -3,7 +3,7 @@ package infer
 import (
 	"strings"
 
-	"carillon/data/tokenizer"
+	"carillon/internal/tokenizer"
 )
 
 // textStreamer streams a text while its tokens are generated, up to the first stop

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/tokenizer"
-	"carillon/data/tokenizer/tokenizertest"
+	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 )
 
 // bytewise has a token for each byte.

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"carillon/data/tokenizer"
 	"carillon/internal/bounded"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
 )

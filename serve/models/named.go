@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/hub"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/run"
 	"carillon/serve/httperr"

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"carillon/metrics"
-	"carillon/report"
+	"carillon/run/report"
 	"carillon/serve/httperr"
 )
 

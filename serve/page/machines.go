@@ -11,8 +11,8 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/model/backend"
-	"carillon/report"
 	"carillon/run"
+	"carillon/run/report"
 )
 
 // Machines shows the machines of the cluster, or else this one.

@@ -21,7 +21,7 @@ import (
 	"net/http"
 	"sync"
 
-	"carillon/report"
+	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"carillon"
-	"carillon/report"
+	"carillon/run/report"
 	"carillon/serve/httperr"
 	"carillon/serve/jobs"
 )

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"carillon/data/tokenizer/tokenizertest"
 	"carillon/internal/safetensors"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"

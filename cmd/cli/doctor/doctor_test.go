@@ -1,0 +1,55 @@
+package doctor_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"carillon"
+	"carillon/cmd/cli/doctor"
+	"carillon/internal/testtool"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/run"
+)
+
+func TestMain(m *testing.M) {
+	carillon.RunChild()
+	os.Exit(m.Run())
+}
+
+func report(t *testing.T, name string) (string, error) {
+	var lines strings.Builder
+	err := doctor.Run(t.Context(), carillon.Env{Backend: name, Offline: true}, func(l doctor.Line) { fmt.Fprintln(&lines, l) })
+	return lines.String(), err
+}
+
+func TestTheStandInPasses(t *testing.T) {
+	testtool.Long(t)
+	backendtest.CPU(t)
+	got, err := report(t, backend.StandIn+":2")
+	if want := `device test +2 x stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("%v\n%s", err, got)
+	}
+}
+
+// The CPU's plugin in place of a GPU's has no cuDNN.
+func TestADeviceWithoutFlashAttention(t *testing.T) {
+	testtool.Long(t)
+	backendtest.CPU(t)
+	plugin, err := backend.Install(t.Context(), backend.Options{Offline: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := run.Env{Backend: "cuda:" + plugin}.BackendOptions(0)
+	if _, err := backend.Choose(t.Context(), o); err != nil {
+		t.Fatal(err)
+	}
+	o.FlashAttention = true
+	if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrFlashAttention) || !strings.Contains(err.Error(), "set flash_attention: false") {
+		t.Errorf("error %v, want one that says what to do", err)
+	}
+}

@@ -1,0 +1,256 @@
+package hub_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"carillon/internal/hub"
+	"carillon/internal/hub/hubtest"
+)
+
+// model is a repository with large and small files, some of which are not for us.
+func model() map[string][]byte {
+	return map[string][]byte{
+		"config.json": []byte(`{"model_type": "gpt2"}`), "tokenizer.json": bytes.Repeat([]byte("t"), 3000), "README.md": []byte("a model"),
+		"model.safetensors": bytes.Repeat([]byte("weights "), 20000), "pytorch_model.bin": bytes.Repeat([]byte("x"), 2000), "onnx/model.safetensors": []byte("other"),
+	}
+}
+
+// folder writes files into a new folder.
+func folder(t *testing.T, files map[string][]byte) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func locate(t *testing.T, name string) string {
+	t.Helper()
+	dir, err := hub.New(io.Discard).Locate(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func TestAModelIsFetchedOnce(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("me/bell", model())
+	dir := locate(t, "me/bell")
+	entries, err := os.ReadDir(dir)
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Name())
+		if got, err := os.ReadFile(filepath.Join(dir, e.Name())); err != nil || !bytes.Equal(got, model()[e.Name()]) {
+			t.Errorf("%s has %d bytes, %v", e.Name(), len(got), err)
+		}
+	}
+	if want := []string{"config.json", "model.safetensors", "tokenizer.json"}; err != nil || !slices.Equal(names, want) {
+		t.Errorf("files %q, %v; want %q", names, err, want)
+	}
+	if got, commit := hub.Portable(dir), filepath.Base(dir); got != "me/bell@"+commit || locate(t, got) != dir {
+		t.Errorf("the folder is %q by name", got)
+	}
+	s.Requests()
+	if again := locate(t, "me/bell"); again != dir || slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+		t.Errorf("a file was fetched twice, or %s is not %s", again, dir)
+	}
+	s.Close()
+	if got := locate(t, "me/bell"); got != dir {
+		t.Errorf("without the hub: %s; want %s from the cache", got, dir)
+	}
+	t.Setenv("HF_HUB_OFFLINE", "1")
+	if got := locate(t, "me/bell@main"); got != dir {
+		t.Errorf("with HF_HUB_OFFLINE: %s; want %s", got, dir)
+	}
+}
+
+func TestATransferGoesOnWhereItStopped(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("me/bell", model())
+	var cuts atomic.Int32
+	var ranges []string
+	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "model.safetensors") {
+			return
+		}
+		ranges = append(ranges, r.Header.Get("Range"))
+		if cuts.Add(1) == 1 {
+			w.Header().Set("Content-Length", "160000")
+			_, _ = w.Write(model()["model.safetensors"][:70000])
+		}
+	})
+	dir := locate(t, "me/bell")
+	if got, err := os.ReadFile(filepath.Join(dir, "model.safetensors")); err != nil || !bytes.Equal(got, model()["model.safetensors"]) {
+		t.Errorf("%d bytes, %v", len(got), err)
+	}
+	if want := []string{"", "bytes=70000-"}; !slices.Equal(ranges, want) {
+		t.Errorf("asked for %q; want %q", ranges, want)
+	}
+}
+
+func TestWhatTheHubRefuses(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("me/gated", model())
+	s.Add("me/pickles", map[string][]byte{"config.json": []byte("{}"), "pytorch_model.bin": []byte("x")})
+	s.Add("me/damaged", model())
+	s.Gated["me/gated"] = true
+	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/me/damaged") {
+			_, _ = w.Write([]byte("<html>login</html>"))
+		}
+	})
+	for _, tt := range []struct{ name, want string }{
+		{"me/gated", "me/gated is gated: accept its conditions at " + s.URL + "/me/gated, and set HF_TOKEN"},
+		{"me/none", s.URL + " has no model me/none; if it is private, set HF_TOKEN"},
+		{"me/gated@old", "gated"},
+		{"me/pickles@old", "me/pickles has no revision old: want a branch, a tag or a commit"},
+		{"me/pickles", "me/pickles has its weights as pickles only"},
+		{"me/damaged", "what was sent is not the published file"},
+		{"none", "there is no directory none; on the Hugging Face Hub, names look like"},
+		{"./none", "there is no directory ./none"},
+		{"a/b/c", "there is no directory a/b/c"},
+	} {
+		if _, err := hub.New(io.Discard).Locate(t.Context(), tt.name); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: error %v; want %q", tt.name, err, tt.want)
+		}
+	}
+	t.Setenv("HF_TOKEN", hubtest.Token)
+	locate(t, "me/gated")
+	s.Close()
+	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/other"); err == nil || !strings.Contains(err.Error(), "me/other cannot be fetched") || !strings.Contains(err.Error(), "fetch it where there is a network") {
+		t.Errorf("without a network: %v", err)
+	}
+}
+
+// The real hub lists the files of gated repositories, and refuses the files; and at times it is busy.
+func TestTheHubIsBusy(t *testing.T) {
+	s := hubtest.Start(t)
+	s.Add("me/bell", model())
+	s.AnswerFiles(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Error-Code", "GatedRepo")
+		http.Error(w, "restricted", http.StatusUnauthorized)
+	})
+	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil || !strings.Contains(err.Error(), "me/bell is gated: accept its conditions") {
+		t.Errorf("gated: %v", err)
+	}
+	s.AnswerFiles(nil)
+	t.Setenv("HF_TOKEN", hubtest.Token+"\n") // as in mounted secrets
+	dir := locate(t, "me/bell")
+	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+		s.Answer(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
+		if again := locate(t, "me/bell"); again != dir {
+			t.Errorf("%d: %s", code, again)
+		}
+	}
+	s.Answer(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "repos/create") { // a token for one repository
+			http.Error(w, "no rights to create", http.StatusForbidden)
+		}
+	})
+	s.Add("me/ring", map[string][]byte{"x": []byte("y")})
+	s.SetPrivate("me/ring", true)
+	if _, err := push(t, dir); err != nil {
+		t.Errorf("push to a repository that exists: %v", err)
+	}
+}
+
+// A path may have an @.
+func TestSplitRevision(t *testing.T) {
+	for name, want := range map[string]string{"me/bell@v1": "me/bell|v1", "me/bell": "me/bell|", "/Drive-joe@mail.com/bell": "/Drive-joe@mail.com/bell|"} {
+		if id, revision := hub.SplitRevision(name); id+"|"+revision != want {
+			t.Errorf("%s: %s, %s", name, id, revision)
+		}
+	}
+}
+
+// push publishes dir as me/ring.
+func push(t *testing.T, dir string) (string, error) {
+	t.Helper()
+	repo, _ := hub.ParseName(hub.Model, "me/ring")
+	return hub.New(io.Discard).Push(t.Context(), repo, dir, map[string]string{"CARD.md": "a card"}, true, "ring")
+}
+
+func TestPush(t *testing.T) {
+	s := hubtest.Start(t)
+	dir := folder(t, model())
+	if _, err := push(t, dir); err == nil || !strings.Contains(err.Error(), "set HF_TOKEN to a token that may write") {
+		t.Errorf("without a token: %v", err)
+	}
+	t.Setenv("HF_TOKEN", hubtest.Token)
+	for range 2 { // the second time everything is there
+		address, err := push(t, dir)
+		if err != nil || address != s.URL+"/me/ring" {
+			t.Fatal(address, err)
+		}
+	}
+	for name, text := range s.Files("me/ring") {
+		if !bytes.Equal(text, model()[name]) && (name != "CARD.md" || string(text) != "a card") {
+			t.Errorf("%s has %d bytes", name, len(text))
+		}
+	}
+	if n := len(s.Files("me/ring")); n != 5 {
+		t.Errorf("%d files", n)
+	}
+}
+
+// Python's libraries find in the cache what we have fetched, and the server of these tests is one that they understand.
+func TestPythonSharesTheCache(t *testing.T) {
+	python := os.Getenv("CARILLON_PYTHON")
+	if python == "" {
+		t.Skip("set CARILLON_PYTHON to a Python with huggingface_hub")
+	}
+	s := hubtest.Start(t)
+	s.Add("me/bell", model())
+	s.Add("me/other", model())
+	t.Setenv("HF_TOKEN", hubtest.Token)
+	t.Setenv("HF_HUB_DISABLE_XET", "1")
+	dir := locate(t, "me/bell")
+	run := func(code string) string {
+		t.Helper()
+		var errors bytes.Buffer
+		cmd := exec.CommandContext(t.Context(), python, "-c", "import huggingface_hub as h\n"+code)
+		cmd.Stderr = &errors
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", code, err, &errors)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	s.Requests()
+	if got := run("print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))"); got != filepath.Join(dir, "model.safetensors") || len(s.Requests()) > 0 {
+		t.Errorf("Python finds %s", got)
+	}
+	theirs := run("print(h.snapshot_download('me/other', allow_patterns=['*.json', 'model.safetensors']))")
+	s.Requests()
+	if got := locate(t, "me/other"); got != theirs || slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+		t.Errorf("we find %s; Python has it in %s", got, theirs)
+	}
+	run("h.create_repo('me/new'); h.upload_folder(repo_id='me/new', folder_path='" + dir + "')")
+	if got := s.Files("me/new"); !bytes.Equal(got["model.safetensors"], model()["model.safetensors"]) {
+		t.Errorf("Python's upload has %d files", len(got))
+	}
+}
+
+func TestNamedChatTemplatesAreFetched(t *testing.T) {
+	files := model()
+	files["additional_chat_templates/tool_use.jinja"] = []byte("T")
+	hubtest.Start(t).Add("me/bell", files)
+	if text, err := os.ReadFile(filepath.Join(locate(t, "me/bell"), "additional_chat_templates", "tool_use.jinja")); string(text) != "T" {
+		t.Errorf("%q, %v", text, err)
+	}
+}

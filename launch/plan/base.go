@@ -1,0 +1,85 @@
+package plan
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/model"
+	"carillon/run"
+)
+
+// choosePooling fills in feature.pooling, if the recipe leaves it to the base model.
+func (p *Plan) choosePooling(env run.Env) (err error) {
+	if p.Spec.Feature == nil || p.Spec.Feature.Pooling != "" {
+		return nil
+	}
+	var own string
+	if job.IsLabelled(p.Spec.TaskType) && p.Spec.TaskType != job.TokenCls { // the others have a vector for each token
+		own, err = model.PoolingOf(p.Spec.BaseModel)
+	}
+	if own != "" {
+		env.Note("feature.pooling is " + own + ", as the base model's " + hub.PoolingFile + " says")
+	}
+	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
+	return err
+}
+
+// inspectBase reads the facts of the base model. It lets LoRA train and save a pooler that the base model lacks.
+func (p *Plan) inspectBase(ctx context.Context) (err error) {
+	s := p.Spec
+	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
+	if p.Base, err = model.Inspect(s); err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
+		return err
+	}
+	lora := *s.LoRA // other plans may share the section
+	lora.ModulesToSave = append(slices.Clone(lora.ModulesToSave), pooler)
+	p.Spec.LoRA = &lora
+	return p.inspectBase(ctx)
+}
+
+// pooler is the name of BERT's pooler in modules_to_save.
+const pooler = "pooler"
+
+func (p *Plan) savesPooler() bool {
+	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, pooler)
+}
+
+// templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
+// that had to be mended.
+func (p *Plan) templateAsSaved() (template string, err error) {
+	if template = p.Spec.ChatTemplate; strings.HasSuffix(template, ".jinja") {
+		if template, err = chat.TemplateText(template); err != nil {
+			return "", err
+		}
+	}
+	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
+	if err != nil || template == "" && tok.ChatTemplate() == "" {
+		return template, err
+	}
+	t, err := chat.Open(template, tok)
+	if err != nil {
+		return "", err
+	}
+	mended, _ := t.WithEnd()
+	return cmp.Or(mended, template), nil
+}
+
+// announceBase says what the job leaves out of the base model, and what it adds.
+func (p *Plan) announceBase(env run.Env) {
+	if takesHead := p.Init.File != "" && p.Init.Note == "" && job.IsLabelled(p.Spec.TaskType); p.Base.HeadNote != "" && !takesHead {
+		env.Note(p.Base.HeadNote)
+	}
+	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.WholeModel && !m.Fitted && !p.savesPooler() {
+		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon computes this adapter right; for other programs take method lora or full")
+	}
+}
+
+// warn adds a warning to the report of a plan that HasData.
+func (p *Plan) warn(text string) {
+	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
+}

@@ -1,0 +1,160 @@
+package plan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/data"
+	"carillon/data/guess"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/export"
+	"carillon/model/feature/linear"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// readData reads the data, and fills in the task and the classes.
+func (p *Plan) readData(ctx context.Context, env run.Env) error {
+	base, err := model.KindOf(p.Spec.BaseModel) // a missing model shows before the data is read
+	if err != nil {
+		return err
+	}
+	if p.Spec, err = export.InheritSection(p.Spec); err != nil {
+		return err
+	}
+	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
+		return err
+	}
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
+		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
+		p.Spec.Input.Unit = p.Spec.TargetScale
+		p.Spec.NewHead, err = needsNewHead(p.Spec, env)
+	}
+	if err == nil {
+		p.Spec, err = p.corpus.WeighRare(p.Spec)
+	}
+	return err
+}
+
+// needsNewHead reports whether a regression must not keep the head that it starts from: one in another unit takes
+// long to unlearn. If the unit is unknown, only an adapter's head is kept, because init_from asks to continue.
+func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
+	if spec.InitFrom == "" {
+		if spec.ReinitWeights || !model.IsRegression(spec.BaseModel) {
+			return false, nil
+		}
+		from, err := export.ReadInputFormat(spec.BaseModel)
+		return !spec.TargetScale.Near(from.Unit), err
+	}
+	info, _, err := export.Open(spec.InitFrom)
+	if err == nil && info.Spec.TaskType == job.Regression && info.Spec.Input.Unit == (job.Scale{}) {
+		env.Emit(run.Warning{Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; if your targets have another unit, leave init_from out"})
+		return false, nil
+	}
+	return !spec.TargetScale.Near(info.Spec.Input.Unit), err
+}
+
+// resolveTask is data.Corpus.Resolve for a job that may start from a classifier. The job takes the labels of
+// that classifier if they include all classes of the data. Otherwise data that lacks a class would need a new head.
+func resolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
+	resolved, err := r.Resolve(spec, encoderDecoder)
+	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
+	if err != nil || !job.HasLabels(resolved.TaskType) || len(spec.Labels) > 0 || weighted {
+		return resolved, err
+	}
+	known := labelsAtStart(spec)
+	if !slices.ContainsFunc(resolved.Labels, func(label string) bool { return !slices.Contains(known, label) }) {
+		resolved.Labels = known
+	}
+	return resolved, nil
+}
+
+// labelsAtStart returns the labels of the head that a job starts from, or nil.
+func labelsAtStart(spec job.Spec) []string {
+	if spec.ReinitWeights {
+		return nil
+	}
+	if spec.InitFrom == "" {
+		return model.Classes(spec.BaseModel)
+	}
+	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
+	return info.Spec.Labels
+}
+
+// choose chooses the automatic settings.
+func (p *Plan) choose(ctx context.Context, env run.Env) (err error) {
+	var m data.Model
+	if m.Tokenizer, err = model.OpenTokenizer(p.Spec.BaseModel); err != nil {
+		return err
+	}
+	m.ContextLength, m.Width = model.Shape(p.Spec.BaseModel)
+	p.Spec, err = p.corpus.Choose(ctx, p.Spec, m, env)
+	return err
+}
+
+func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
+	tok, err := model.OpenTokenizerFor(p.Spec.BaseModel, p.Base.Config)
+	if err != nil {
+		return err
+	}
+	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}, env)
+	switch {
+	case err != nil:
+		return err
+	case p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0:
+		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
+	case job.MethodNamed(p.Spec.Method).Fitted && job.IsLabelled(p.Spec.TaskType) && p.Report().Train < linear.Folds:
+		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
+	}
+	return nil
+}
+
+// HasData reports whether the data was read. A plan that continues a checkpoint reads it only when it is asked for.
+func (p *Plan) HasData() bool { return p.tokenized != nil }
+
+// Report describes the data. It needs HasData.
+func (p *Plan) Report() data.Report { return p.tokenized.Report }
+
+// Steps returns the number of the job's steps; 0 for a method that makes none. It needs HasData.
+func (p *Plan) Steps() uint64 {
+	if job.MethodNamed(p.Spec.Method).Fitted {
+		return 0
+	}
+	return p.Spec.TotalSteps(p.Report().EpochRows())
+}
+
+// Preview returns the first n rows as the model will see them; the last one is held out, if any is. It needs HasData.
+func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
+
+// Corpus returns the examples.
+func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
+	if p.corpus != nil {
+		return p.corpus, nil
+	}
+	corpus, err := data.Load(ctx, p.Spec, env)
+	if err == nil {
+		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType == job.Seq2SeqLM)
+	}
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	p.corpus = corpus
+	return corpus, nil
+}
+
+// WriteShard writes the tokenized data to path, and returns its hash.
+func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.Hash, error) {
+	_, err := p.Corpus(ctx, env)
+	if err == nil && !p.HasData() {
+		if err = job.BadInput(p.writeSelf(ctx, env)); err == nil {
+			err = job.BadInput(p.tokenize(ctx, env))
+		}
+	}
+	if err != nil {
+		return shard.Hash{}, err
+	}
+	return p.tokenized.Write(path)
+}

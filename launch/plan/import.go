@@ -1,0 +1,61 @@
+package plan
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/data/records"
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/job/translate"
+	"carillon/model"
+	"carillon/run"
+)
+
+// Import is translate.Recipe with the data on this machine, and with the base model's tokenizer, which it fetches if a
+// key depends on it.
+func Import(ctx context.Context, env run.Env, path string, text []byte) ([]byte, []translate.Note, error) {
+	result, notes, err := translate.Recipe(path, text, namedFiles{ctx, env})
+	if ctx.Err() != nil { // not all records were seen
+		return nil, nil, ctx.Err()
+	}
+	return result, notes, err
+}
+
+// namedFiles is the translate.Files of one Import.
+type namedFiles struct {
+	ctx context.Context
+	env run.Env
+}
+
+func (f namedFiles) Survey(d job.Dataset, s *translate.Survey) {
+	matches, _ := filepath.Glob(d.Path)
+	if _, err := os.Stat(d.Path); err != nil && matches == nil {
+		return
+	}
+	for r, err := range records.Read(f.ctx, f.env.Hub(), d) {
+		if err == nil { // what is wrong with a file shows when a plan is made
+			s.Add(r.Fields)
+			s.PlainText = s.PlainText || r.Columns == nil && len(r.Fields) > 0
+		}
+	}
+}
+
+func (f namedFiles) SpecialToken(base, role string) (_ string, err error) {
+	repo, isName := hub.ParseName(hub.Model, base)
+	if _, missing := os.Stat(base); isName && missing != nil { // without the weights
+		base, err = f.env.Hub().Snapshot(f.ctx, repo, func(file string) bool { return file == "config.json" || slices.Contains(model.TokenizerFiles, file) })
+	} else {
+		err = f.env.Locate(f.ctx, &base)
+	}
+	if err != nil {
+		return "", err
+	}
+	tok, err := model.OpenTokenizer(base)
+	if err != nil {
+		return "", err
+	}
+	return tok.SpecialText(role), nil
+}

@@ -1,0 +1,281 @@
+package feature
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/internal/hub"
+	"carillon/internal/safetensors"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model"
+	"carillon/model/feature/linear"
+)
+
+// Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
+// token.
+type Classifier struct {
+	Format   int      `json:"format"`
+	Task     string   `json:"task_type"`
+	Base     string   `json:"base_model"`
+	BaseHash string   `json:"base_sha256"`
+	BaseBits int      `json:"base_bits,omitempty"` // see job.Spec.BaseBits
+	Pooling  string   `json:"pooling"`
+	Kind     string   `json:"classifier"` // logistic or ridge
+	Labels   []string `json:"labels"`
+	C        float64  `json:"c"` // the larger, the weaker the weight penalty
+	job.InputFormat
+
+	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
+	// output, the score of the second; the first has 0.
+	weights, bias []float32
+}
+
+// The files of a classifier's directory, and their version.
+const (
+	InfoFile    = "feature.json"
+	weightsFile = "feature.safetensors"
+	format      = 1
+)
+
+// trainClassifier fits a classifier or a regression, and writes it.
+func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
+	pooling := t.Spec.Feature.Pooling
+	if t.Spec.TaskType == job.TokenCls {
+		pooling = model.NoPooling
+	}
+	encoder, err := t.model.Encoder(pooling)
+	if err != nil {
+		return r, err
+	}
+	defer encoder.Close()
+	s, targets := t.Spec, t.targets()
+	vectors, err := t.vectors(pooling, len(targets), func(from, to int) ([]float32, error) { return t.encode(ctx, encoder, from, to) })
+	if err != nil {
+		return r, err
+	}
+	defer vectors.Close()
+	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input}
+	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
+		return r, fmt.Errorf("fit a classifier: %w", err)
+	}
+	r.Trainable, r.Loss, r.Speed = len(c.weights)+len(c.bias), c.meanLoss(vectors, targets), t.speed
+	r.SHA256, err = c.save(t.Out)
+	return r, err
+}
+
+// encode computes the vectors of the examples [from, to).
+func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
+	if t.Spec.TaskType == job.TokenCls {
+		return t.states(ctx, encoder.Features, from, to)
+	}
+	width, done := t.Base.Width, from
+	out := make([]float32, (to-from)*width)
+	for batch, in := range model.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
+		t.Progress("encoding", done, t.Data.Len())
+		vectors, err := encoder.Features(in)
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return nil, err
+		}
+		for r, i := range batch {
+			copy(out[i*width:][:width], vectors[r*width:])
+		}
+		done += len(batch)
+	}
+	return out, nil
+}
+
+// targets returns the labels of each vector, as the shard has them: of each training example, or of each word.
+func (t *training) targets() (all [][]int32) {
+	if t.Spec.TaskType == job.TokenCls {
+		return slices.Collect(slices.Chunk(t.lossTokens().labels, 1))
+	}
+	for i := range t.Data.Len() {
+		all = append(all, slices.Clone(t.Data.Example(i).Labels))
+	}
+	return all
+}
+
+// target returns the class or the number in the labels of a vector.
+func (c *Classifier) target(labels []int32) float64 {
+	if c.Task == job.Regression {
+		return float64(math.Float32frombits(uint32(labels[0])))
+	}
+	return float64(labels[0])
+}
+
+// labelSet returns for each of the classifier's labels whether it is among those of a vector.
+func (c *Classifier) labelSet(labels []int32) []bool {
+	has := make([]bool, len(c.Labels))
+	for _, label := range labels {
+		has[label] = true
+	}
+	return has
+}
+
+// fitLabelSets is fit for multi_label.
+func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint64) (string, error) {
+	sets := make([][]bool, len(labels))
+	for i := range sets {
+		sets[i] = c.labelSet(labels[i])
+	}
+	w, strength, loss, err := linear.ChooseEach(vectors, sets, seed)
+	if err != nil {
+		return "", err
+	}
+	c.set("logistic", strength, w)
+	return fmt.Sprintf("a logistic regression for each label with C %g, loss %.4f in cross-validation", strength, loss), nil
+}
+
+// fit fits the weights, and says what cross-validation has found.
+func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (string, error) {
+	if c.Task == job.MultiLabel {
+		return c.fitLabelSets(vectors, labels, spec.Seed)
+	}
+	targets := make([]float64, len(labels))
+	for i := range targets {
+		targets[i] = c.target(labels[i])
+	}
+	if c.Task == job.Regression {
+		w, strength, squared, err := chooseRidge(vectors, targets, spec)
+		if err != nil {
+			return "", err
+		}
+		c.set("ridge", strength, [][]float64{w})
+		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
+	}
+	classes := make([]int, len(targets))
+	for i, target := range targets {
+		classes[i] = int(target)
+	}
+	m, strength, accuracy, err := linear.Choose(vectors, classes, len(c.Labels), spec.ClassWeights, spec.Seed)
+	if err != nil {
+		return "", err
+	}
+	c.set("logistic", strength, m.W)
+	return fmt.Sprintf("logistic regression with C %g, accuracy %.4f in cross-validation", strength, accuracy), nil
+}
+
+// chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
+// weights and the error have the targets' unit again.
+func chooseRidge(vectors *Vectors, targets []float64, spec job.Spec) (w []float64, strength, squared float64, err error) {
+	scale, standardized := spec.TargetScale, make([]float64, len(targets))
+	for i, y := range targets {
+		standardized[i] = scale.Standardize(y)
+	}
+	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, spec.Seed); err != nil {
+		return nil, 0, 0, err
+	}
+	intercept := len(w) - 1
+	floats.Scale(scale.Factor(), w[:intercept])
+	w[intercept] = scale.InUnit(w[intercept])
+	return w, strength, squared * scale.Factor() * scale.Factor(), nil
+}
+
+// set takes rows of weights, each followed by its bias.
+func (c *Classifier) set(kind string, strength float64, rows [][]float64) {
+	c.Kind, c.C = kind, strength
+	for _, row := range rows {
+		for _, w := range row[:len(row)-1] {
+			c.weights = append(c.weights, float32(w))
+		}
+		c.bias = append(c.bias, float32(row[len(row)-1]))
+	}
+}
+
+// Width returns the length of the vectors that the classifier takes.
+func (c *Classifier) Width() int { return len(c.weights) / len(c.bias) }
+
+// Outputs returns a score for each class, or a regression's number, for a vector of Width numbers.
+func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
+	if len(c.Labels) > len(c.bias) {
+		outputs = []float64{0}
+	}
+	for o, bias := range c.bias {
+		sum := float64(bias)
+		for i, w := range c.weights[o*len(vector):][:len(vector)] {
+			sum += float64(float64(w) * float64(vector[i]))
+		}
+		outputs = append(outputs, sum)
+	}
+	return outputs
+}
+
+func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64) {
+	vector := make([]float32, vectors.Width())
+	for i, labels := range targets {
+		if vectors.copy(i, vector); c.Task == job.MultiLabel {
+			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
+		} else {
+			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
+		}
+	}
+	return sum / float64(len(targets))
+}
+
+// save writes the classifier to dir, and returns the SHA-256 of its weights.
+func (c *Classifier) save(dir string) (string, error) {
+	var weights bytes.Buffer
+	tensors := []safetensors.Tensor{{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights}, {Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias}}
+	info, err := json.MarshalIndent(c, "", "  ")
+	if err = cmp.Or(err, safetensors.Write(&weights, safetensors.F32, tensors)); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
+		return cmp.Or(durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644), durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644))
+	})
+}
+
+// Load reads a classifier's directory.
+func Load(dir string) (*Classifier, error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, InfoFile), bounded.Config)
+	if err != nil {
+		return nil, err
+	}
+	c := &Classifier{Task: job.SeqCls}
+	switch err := cmp.Or(json.Unmarshal(text, c), job.CheckBaseBits(c.BaseBits)); {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", InfoFile, err)
+	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
+		return nil, fmt.Errorf("%s: format %d with classifier %q; want format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
+	case (c.Task == job.TokenCls) != (c.Pooling == model.NoPooling):
+		return nil, fmt.Errorf("%s: pooling %q with task_type %s; want %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
+	}
+	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
+	if err != nil {
+		return nil, err
+	}
+	return c, errors.Join(c.read(files), files.Close())
+}
+
+// read reads the weights.
+func (c *Classifier) read(files *safetensors.Dir) error {
+	shapes, outputs := map[string][]int{}, 1
+	for _, t := range files.Tensors() {
+		shapes[t.Name] = t.Shape
+	}
+	if c.Task == job.MultiLabel {
+		outputs = len(c.Labels)
+	} else if c.Task != job.Regression {
+		outputs = linear.Outputs(len(c.Labels))
+	}
+	shape := shapes["output.weight"]
+	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
+		return fmt.Errorf("%s: output.weight is %v and its bias %v; want [%d, width] and [%[4]d] for %d labels", weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
+	}
+	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
+	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
+}

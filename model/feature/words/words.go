@@ -1,0 +1,123 @@
+// Package words is the classifier that needs no language model: a logistic regression on the words of a text.
+//
+// # How
+//
+// A text is a sparse row of its words and pairs of neighbouring words, weighted by TF-IDF as in scikit-learn.
+// Package model/feature/linear fits the regression, whose strength of regularization follows from cross-validation.
+//
+// # Failure
+//
+// A damaged file is an error that names it. Words that were not in the training texts are ignored.
+//
+// # Who decides
+//
+// Package compare trains it beside the other methods, and recommends it if none is better.
+package words
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/model/feature/linear"
+)
+
+// Classifier predicts a text's class from its words.
+type Classifier struct {
+	Format int      `json:"format"`
+	Labels []string `json:"labels"` // the names of the classes
+	job.InputFormat
+	*vocabulary
+	// Weights are linear.Model's weights: for each class (or only the second of two), one per word and an
+	// intercept.
+	Weights [][]float64 `json:"weights"`
+}
+
+// format is the version of the file.
+const format = 1
+
+// Fit trains a classifier on the examples that are not held out.
+func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, error) {
+	var texts []string
+	var classes []int
+	for _, x := range examples {
+		if !x.HeldOut {
+			texts, classes = append(texts, x.Text+"\n"+x.Text2), append(classes, slices.Index(labels, x.Label))
+		}
+	}
+	v := fitVocabulary(texts)
+	m, _, _, err := linear.Choose(v.rows(texts), classes, len(labels), nil, seed)
+	if err != nil {
+		return nil, err
+	}
+	return &Classifier{Format: format, Labels: labels, vocabulary: v, Weights: m.W}, nil
+}
+
+// Size returns the number of weights.
+func (c *Classifier) Size() int { return len(c.Weights) * (len(c.Words) + 1) }
+
+// Scores returns the scores of the classes [len(inputs), len(Labels)]; the softmax of a row has the
+// probabilities.
+func (c *Classifier) Scores(inputs []schema.Input) [][]float64 {
+	texts, all := make([]string, len(inputs)), make([][]float64, len(inputs))
+	for i, in := range inputs {
+		texts[i] = in.Text + "\n" + in.Text2
+	}
+	m, rows := linear.Model{Classes: len(c.Labels), W: c.Weights}, c.rows(texts)
+	for i := range all {
+		all[i] = m.Scores(rows, i)
+	}
+	return all
+}
+
+// File is the file of a classifier's directory.
+const File = "words.json"
+
+// Save writes the classifier to a directory.
+func (c *Classifier) Save(dir string) error {
+	text, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, File), text, 0o644)
+}
+
+// Open reads what Save has written.
+func Open(dir string) (*Classifier, error) {
+	path := filepath.Join(dir, File)
+	text, err := bounded.ReadFile(path, bounded.Words)
+	if err != nil {
+		return nil, err
+	}
+	c, err := parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return c, nil
+}
+
+func parse(text []byte) (*Classifier, error) {
+	c := &Classifier{vocabulary: &vocabulary{}}
+	if err := json.Unmarshal(text, c); err != nil {
+		return nil, err
+	}
+	switch n := len(c.Words); {
+	case c.Format != format:
+		return nil, fmt.Errorf("format %d; this program reads %d", c.Format, format)
+	case len(c.Labels) < 2 || len(c.Weights) != linear.Outputs(len(c.Labels)) || len(c.IDF) != n:
+		return nil, fmt.Errorf("%d labels, %d rows of weights, %d words and %d frequencies do not fit together", len(c.Labels), len(c.Weights), n, len(c.IDF))
+	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != n+1 }):
+		return nil, fmt.Errorf("a row of weights has not one for each of %d words, and an intercept", n)
+	}
+	c.number()
+	return c, nil
+}

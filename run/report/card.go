@@ -1,0 +1,171 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/model/inspect"
+	"carillon/run"
+)
+
+// pipelines are the hub's names of tasks.
+var pipelines = map[string]string{
+	job.CausalLM: "text-generation", job.Seq2SeqLM: "text2text-generation", job.SeqCls: "text-classification", job.Regression: "text-classification", job.MaskedLM: "fill-mask",
+	job.MultiLabel: "text-classification", job.TokenCls: "token-classification",
+}
+
+// loaders are the classes of transformers and PEFT that open a result.
+var loaders = map[string]string{
+	job.CausalLM: "ForCausalLM", job.Seq2SeqLM: "ForSeq2SeqLM", job.SeqCls: "ForSequenceClassification", job.Regression: "ForSequenceClassification", job.MaskedLM: "ForMaskedLM",
+	job.MultiLabel: "ForSequenceClassification", job.TokenCls: "ForTokenClassification",
+}
+
+// Card returns the page that describes a result on the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is
+// the repository's, and dir an adapter or a model. If it is in a run's output directory, the card has the run's settings
+// and scores, but not where the data is.
+func Card(ctx context.Context, name, dir string) (string, error) {
+	r, err := inspect.Open(ctx, dir)
+	if err != nil {
+		return "", err
+	}
+	spec, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
+	task := r.Task
+	if task == "" {
+		task = spec.TaskType
+	}
+	base, revision := hub.SplitRevision(r.Base)
+	if base == "" {
+		base, revision = hub.SplitRevision(hub.Portable(spec.BaseModel))
+	}
+	if _, ok := hub.ParseName(hub.Model, base); !ok {
+		base = "" // a folder of this machine
+	}
+	library, what := "transformers", "A model"
+	if r.Kind == inspect.Adapter {
+		library, what = "peft", "An adapter of method "+r.Method
+	}
+	switch {
+	case r.Kind == inspect.Classifier:
+		library, what = "carillon", "A classifier"
+	case r.Method == "adapter":
+		library = "adapters"
+	}
+	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
+	if base != "" {
+		facts["base_model"] = base
+		what += fmt.Sprintf(" for [%s](https://huggingface.co/%[1]s)", base)
+	}
+	if pipelines[task] != "" {
+		facts["pipeline_tag"] = pipelines[task]
+	}
+	head, err := yaml.Marshal(facts)
+	if err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", head, name[strings.Index(name, "/")+1:], what)
+	row := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "| %s | %s |\n", name, value)
+		}
+	}
+	b.WriteString("| | |\n|---|---|\n")
+	row("task", task)
+	row("classes", strings.Join(r.Labels, ", "))
+	row("revision of the base model", revision)
+	row("scores", scores)
+	row("parameters", fmt.Sprint(r.Parameters))
+	row("SHA-256 of the weights", "`"+r.SHA256+"`")
+	if r.Kind == inspect.Classifier {
+		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
+	} else if loaders[task] != "" {
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, len(r.Labels)))
+	}
+	if spec.Method != "" {
+		settings, err := settingsOf(spec)
+		if err != nil {
+			return "", err
+		}
+		fmt.Fprintf(&b, "\n## Settings\n\nThe same settings, data and base model give the same weights, bit for bit.\n\n```yaml\n%s```\n", settings)
+	}
+	return b.String(), nil
+}
+
+// usage returns the lines of Python that open a result with its library.
+func usage(library, task, name, base string, classes int) string {
+	loader, number := loaders[task], ""
+	switch task {
+	case job.MultiLabel:
+		number = fmt.Sprintf(`, num_labels=%d, problem_type="multi_label_classification"`, classes)
+	case job.SeqCls, job.TokenCls:
+		number = fmt.Sprintf(", num_labels=%d", classes)
+	case job.Regression:
+		number = ", num_labels=1"
+	}
+	switch library {
+	case "peft":
+		return fmt.Sprintf("from peft import AutoPeftModel%s\n\nmodel = AutoPeftModel%[1]s.from_pretrained(%q%s)\n", loader, name, number)
+	case "adapters":
+		return fmt.Sprintf("import adapters\nfrom transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q%s)\nadapters.init(model)\nmodel.load_adapter(%q, set_active=True, use_safetensors=True)\n",
+			loader, cmp.Or(base, "BASE MODEL"), number, name)
+	}
+	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
+}
+
+// ofRun returns the settings of the run in dir, and its scores as text; nothing if dir is no run.
+func ofRun(dir string) (spec job.Spec, scores string) {
+	r, err := run.Open(dir)
+	if err != nil {
+		return spec, ""
+	}
+	if recipe, err := r.Settings(); err == nil {
+		spec = recipe.Spec()
+	}
+	switch {
+	case r.Scores != nil:
+		return spec, Headline(*r.Scores)
+	case r.Loss != nil:
+		return spec, fmt.Sprintf("training loss %.4f after %d steps", *r.Loss, r.Steps)
+	}
+	return spec, ""
+}
+
+// settingsOf returns a recipe without names of files and machines.
+func settingsOf(spec job.Spec) (string, error) {
+	text, err := spec.YAML()
+	if err != nil {
+		return "", err
+	}
+	var keys yaml.Node
+	if err := yaml.Unmarshal(text, &keys); err != nil {
+		return "", err
+	}
+	all := keys.Content[0]
+	private := map[string]bool{"datasets": true, "test_datasets": true, "output_dir": true, "store": true, "init_from": true, "base_model": true, "nodes": true, "min_nodes": true, "max_nodes": true, "chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja")}
+	kept := all.Content[:0]
+	for i := 0; i+1 < len(all.Content); i += 2 {
+		if !private[all.Content[i].Value] {
+			kept = append(kept, all.Content[i], all.Content[i+1])
+		}
+	}
+	all.Content = kept
+	text, err = yaml.Marshal(&keys)
+	return string(text), err
+}
+
+// CardFile is the name of a card.
+const CardFile = "README.md"
+
+// HasCard reports whether somebody has written a card already.
+func HasCard(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, CardFile))
+	return err == nil
+}

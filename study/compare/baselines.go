@@ -1,0 +1,125 @@
+package compare
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon"
+	"carillon/data/schema"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/model/feature/words"
+	"carillon/run"
+	"carillon/study/trial"
+)
+
+// addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
+func (c *comparison) addBaselines(ctx context.Context) error {
+	switch spec := c.series.Plan.Spec; {
+	case spec.TaskType == job.SeqCls:
+		c.addWords(ctx)
+	case !job.IsLabelled(spec.TaskType) && !spec.ReinitWeights: // else the base model's weights play no part
+		return c.addBase(ctx)
+	}
+	return nil
+}
+
+// measure fills in a baseline's quality. evaluate gets the plan of each fold, and its training examples.
+func (c *comparison) measure(ctx context.Context, row *Row, evaluate func(*carillon.Plan, []schema.Example) (*carillon.Result, error)) error {
+	score, err := c.series.Measure(ctx, trial.Trial{}, func(p *carillon.Plan) (*carillon.Result, error) {
+		examples, err := trainingExamples(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		return evaluate(p, examples)
+	})
+	row.setScore(score)
+	return err
+}
+
+func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, error) {
+	corpus, err := p.Corpus(ctx, run.Env{}) // it is read already
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.HeldOut }), nil
+}
+
+// addWords adds the rows of the majority class, and of a logistic regression on the words of the texts (TF-IDF).
+func (c *comparison) addWords(ctx context.Context) {
+	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: c.series.Path("words")}
+	if err := c.measureWords(ctx, &row); err != nil {
+		row.Failed = err.Error()
+	} else {
+		majority := row.outcomes.Scores().Confusion.OfMajority()[c.series.Metric.Key]
+		c.table.Rows = append(c.table.Rows, Row{Method: "majority class", Baseline: true, Quality: majority, Use: "what guessing gives"})
+	}
+	c.table.Rows = append(c.table.Rows, row)
+}
+
+// measureWords leaves the bag of words of the recipe's own training examples.
+func (c *comparison) measureWords(ctx context.Context, row *Row) error {
+	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
+		if err := fitWords(p.Spec, examples, row); err != nil {
+			return nil, err
+		}
+		return c.series.Evaluate(ctx, p, row.Saved, eval.Options{})
+	})
+	if err != nil || c.Folds == 0 {
+		return err
+	}
+	examples, err := trainingExamples(ctx, c.series.Plan)
+	if err != nil {
+		return err
+	}
+	return fitWords(c.series.Plan.Spec, examples, row)
+}
+
+func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
+	began := time.Now()
+	fitted, err := words.Fit(examples, spec.Labels, spec.Seed)
+	if err != nil {
+		return err
+	}
+	fitted.InputFormat = spec.Input
+	row.Trainable, row.FileBytes, row.Seconds = fitted.Size(), int64(8*fitted.Size()), time.Since(began).Seconds()
+	return fitted.Save(row.Saved)
+}
+
+// addBase adds the row of the untuned language model.
+func (c *comparison) addBase(ctx context.Context) error {
+	spec := c.series.Plan.Spec
+	row := Row{Method: "untuned base", Baseline: true, Saved: spec.BaseModel, Use: "the starting point"}
+	if bits := spec.BaseBits(); bits > 0 {
+		row.Use += fmt.Sprintf(", in %d bits", bits)
+	}
+	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
+		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
+	})
+	if c.table.Rows = append(c.table.Rows, row); err != nil || spec.TaskType != job.CausalLM {
+		return err
+	}
+	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer
+		return nil
+	}
+	return c.addFewShot(ctx)
+}
+
+// addFewShot adds the row of the base model with training examples in its prompt, if one fits.
+func (c *comparison) addFewShot(ctx context.Context) error {
+	row, began := Row{Baseline: true, Use: "examples in the prompt"}, time.Now()
+	err := c.measure(ctx, &row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
+		shots := slices.DeleteFunc(examples, func(x schema.Example) bool {
+			_, _, _, hasPrompt := x.Question()
+			return !hasPrompt
+		})
+		return c.series.Evaluate(ctx, p, p.Spec.BaseModel, eval.Options{Shots: shots[:min(len(shots), c.Shots)]})
+	})
+	if err == nil && row.outcomes.Shots > 0 {
+		row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.outcomes.Shots), time.Since(began).Seconds()
+		c.table.Rows = append(c.table.Rows, row)
+	}
+	return err
+}

@@ -1,0 +1,83 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/job"
+	"carillon/study/trial"
+)
+
+// train trains a variant with each seed.
+func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
+	about, first := job.MethodNamed(v.method), c.series.Plan.Spec.Seed
+	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || about.WholeModel, Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
+	var scores []trial.Score
+	for seed := first; seed < first+uint64(c.Seeds); seed++ {
+		r, err := c.series.Run(ctx, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed))})
+		if err == nil {
+			err = row.add(r)
+		}
+		if scores = append(scores, r.Score); err != nil {
+			return row, err
+		}
+	}
+	c.table.Examples = scores[0].Examples
+	row.setScore(scores...)
+	return row, nil
+}
+
+// defaultsOf returns the changes of the recipe for a method: none for its own.
+func (c *comparison) defaultsOf(method string) []string {
+	p := c.series.Plan
+	if method == p.Spec.Method {
+		return nil
+	}
+	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"} // that adapter fits the recipe's method only
+	if job.MethodNamed(method).Fitted || p.Spec.Auto.Rate {
+		return changes
+	}
+	spec := p.Spec
+	_ = spec.Set("method", method) // the trial reports an unknown one
+	return append(changes, fmt.Sprint("learning_rate=", spec.DefaultLearningRate(p.Base.Width)))
+}
+
+// add fills in what the record of a trial's last run says.
+func (row *Row) add(t trial.Result) error {
+	r := t.Runs[len(t.Runs)-1]
+	curve, err := r.Curve()
+	_, trainingLoss := curve.Ends()
+	if !job.MethodNamed(r.Method).Fitted {
+		row.LearningRate = t.Plan.Spec.LearningRate
+	}
+	if len(t.Runs) == 1 { // a fold's model is only a measurement
+		row.Saved = r.Export
+	}
+	row.Gap, row.Unfinished = *r.HeldOutLoss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
+	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
+	row.Forgetting = r.Forgets()
+	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep
+	row.Seconds, row.PeakBytes = max(row.Seconds, r.Seconds), max(row.PeakBytes, r.PeakBytes)
+	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond) // 0 if the vectors were in the cache
+	if err == nil {
+		row.FileBytes, err = weightBytes(r.Export)
+	}
+	return err
+}
+
+// weightBytes returns the size of the weights in a directory.
+func weightBytes(dir string) (n int64, err error) {
+	files, err := filepath.Glob(filepath.Join(dir, "*.safetensors"))
+	for _, file := range files {
+		info, err := os.Stat(file)
+		if err != nil {
+			return n, err
+		}
+		n += info.Size()
+	}
+	return n, err
+}

@@ -1,0 +1,145 @@
+package sweep
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/metrics"
+	"carillon/run/report"
+)
+
+// Document returns the table for people.
+func (t *Table) Document() report.Document {
+	m := metrics.Named(t.Metric)
+	return report.Document{Title: "Sweep", Sections: []report.Section{
+		{Text: []string{t.effort()}, Chart: t.chart(m), Picture: "sweep.svg", Table: t.table(m), Notes: t.legend(m)},
+		{Text: t.verdict(m), Warnings: t.warnings()},
+	}}
+}
+
+func (t *Table) legend(m metrics.Metric) []string {
+	if len(t.Rungs) == 1 || m.Key == metrics.Loss {
+		return nil
+	}
+	return []string{"Before the end, the held-out loss decides among the trials within the interval of the best " + m.Name + "."}
+}
+
+// effort says how much was trained.
+func (t *Table) effort() string {
+	var made, all uint64
+	for _, r := range t.Rows {
+		made, all = made+r.last().Steps, all+r.Steps
+	}
+	if len(t.Rungs) == 1 || made == all {
+		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), made)
+	}
+	return fmt.Sprintf("%s: %d steps in all, instead of %d for every trial to its end.", describeRungs(t.Rungs), made, all)
+}
+
+func (t *Table) table(m metrics.Metric) *report.Table {
+	out := &report.Table{Head: []string{"trial"}, Texts: 1}
+	for _, change := range t.Rows[0].Settings {
+		key, _, _ := strings.Cut(change, "=")
+		out.Head = append(out.Head, key)
+	}
+	for _, r := range t.Rungs[:len(t.Rungs)-1] {
+		out.Head = append(out.Head, fmt.Sprintf("at %.0f %%", 100*r.Until))
+	}
+	out.Head = append(out.Head, m.Name+" (95 % interval)", "forgets")
+	for _, r := range t.Rows {
+		out.Rows = append(out.Rows, t.cells(r, m))
+	}
+	return out.WithoutEmptyColumns()
+}
+
+func (t *Table) cells(r Row, m metrics.Metric) []string {
+	cells, scores := []string{r.Trial}, make([]string, len(t.Rungs))
+	for _, change := range r.Settings {
+		_, value, _ := strings.Cut(change, "=")
+		cells = append(cells, value)
+	}
+	for i, stage := range r.Rungs {
+		if scores[i] = m.Format(stage.Value); i == len(scores)-1 {
+			scores[i] = m.Describe(stage.Estimate)
+		} else if m.Key != metrics.Loss {
+			scores[i] += fmt.Sprintf(", loss %#.3g", stage.Loss)
+		}
+	}
+	if r.Failed != "" {
+		scores[len(r.Rungs)] = "failed"
+	}
+	if cells = append(cells, scores...); r.Forgets == nil {
+		return append(cells, "")
+	}
+	return append(cells, fmt.Sprintf("%+.3f", *r.Forgets))
+}
+
+// chart shows each trial's way through the rungs, or with one rung each trial's score.
+func (t *Table) chart(m metrics.Metric) *report.Chart {
+	c := &report.Chart{X: "% of a trial's steps", Y: m.Name}
+	for i, r := range t.Rows {
+		s := report.Series{Pale: i > 0}
+		for rung, stage := range r.Rungs {
+			at := report.Point{X: math.Round(100 * t.Rungs[rung].Until), Estimate: metrics.Estimate{Value: stage.Value}}
+			if len(t.Rungs) == 1 {
+				at = report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate}
+				c.X, c.Names = "trial", append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
+			} else if i == 0 {
+				c.Ticks = append(c.Ticks, at.X)
+			}
+			s.Points = append(s.Points, at)
+		}
+		c.Series = slices.Insert(c.Series, 0, s) // the winner is drawn last
+	}
+	c.Series[len(c.Series)-1].Name = strings.Join(t.Rows[0].Settings, " ")
+	return c
+}
+
+func (t *Table) verdict(m metrics.Metric) []string {
+	best, w := t.Rows[0], t.Winner
+	lines := []string{fmt.Sprintf("The winner is %s, with %s %s.", strings.Join(best.Settings, " "), m.Name, m.Format(best.last().Value))}
+	if n := t.rivals(); n > 0 {
+		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))
+	}
+	if w.Test == nil {
+		lines = append(lines, "That score is optimistic, because the same examples have chosen the winner. For a fair one, keep a test set aside: test_datasets.")
+	} else {
+		lines = append(lines, fmt.Sprintf("On the test set, which has taken no part in that choice, it has %s.", m.Describe(w.Test.Estimate)))
+	}
+	if w.Run != "" {
+		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
+	}
+	return lines
+}
+
+// rivals counts the other trials that have ended about as well as the winner.
+func (t *Table) rivals() (n int) {
+	for _, r := range t.Rows[1:] {
+		if len(r.Rungs) == len(t.Rungs) && t.Rows[0].last().Contains(r.last().Value) {
+			n++
+		}
+	}
+	return n
+}
+
+func (t *Table) warnings() (all []string) {
+	best := t.Rows[0].last()
+	for _, r := range t.Rows {
+		if r.Failed != "" {
+			all = append(all, r.Trial+" has failed: "+r.Failed)
+		} else if n := r.last().Examples; n != best.Examples {
+			all = append(all, fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared", r.Trial, n, best.Examples))
+		}
+	}
+	if t.TestTrained > 0 {
+		all = append(all, fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials have had them: remove them for a fair score", t.TestTrained))
+	}
+	if t.Winner.TestChooses {
+		all = append(all, "with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")
+	}
+	return all
+}

@@ -1,0 +1,53 @@
+package sweep
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"carillon"
+	"carillon/job"
+	"carillon/run"
+	"carillon/study/trial"
+)
+
+// rateSteps is the number of steps with each learning rate.
+const rateSteps = 60
+
+// rateFactors are the learning rates to try, as multiples of the plan's.
+var rateFactors = []float64{0.1, 0.3, 1, 3}
+
+// BestRate trains a few steps with several learning rates, and returns the plan with the best. The table is a Note.
+func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner carillon.Runner) (*carillon.Plan, error) {
+	if job.MethodNamed(p.Spec.Method).Fitted {
+		return nil, job.BadInput(fmt.Errorf("method %s has no learning rate to find", p.Spec.Method))
+	}
+	rates := Dimension{Key: "learning_rate"}
+	for _, factor := range rateFactors {
+		rates.Values = append(rates.Values, fmt.Sprintf("%.2g", factor*p.Spec.LearningRate))
+	}
+	cfg := Config{Space: Space{rates}, Search: Grid, Config: trial.Config{Dir: trial.UnusedDir(p.Spec.OutputDir + "-find-lr"), Runner: runner}}
+	s, err := open(ctx, env, p, cfg, shortRun(p.Spec)...)
+	if err == nil {
+		err = s.search(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	best := s.table.Rows[0].Settings
+	run.Env(env).Note(s.table.table(s.Metric).String() + "\ntraining with " + best[0])
+	recipe, err := trial.Vary(p.Recipe, best...)
+	if err = cmp.Or(err, s.Publish(&s.table)); err != nil {
+		return nil, err
+	}
+	return env.Plan(ctx, recipe)
+}
+
+// shortRun returns the changes for a job of rateSteps, with the batches of the whole one.
+func shortRun(s job.Spec) []string {
+	changes := []string{fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("micro_batch_size=", s.MicroBatchSize), "eval_steps=0", "load_best_model_at_end=false", "early_stopping_patience=0"}
+	if s.WarmupSteps > 0 {
+		changes = append(changes, fmt.Sprint("warmup_steps=", min(s.WarmupSteps, rateSteps/10)))
+	}
+	return changes
+}

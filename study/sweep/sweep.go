@@ -1,0 +1,218 @@
+// Package sweep searches for the best settings of a recipe: by grid, at random, or by successive halving.
+//
+// # How
+//
+// The settings to try and the rungs follow from the Config and the recipe's seed. Each rung trains its trials until a
+// share of their steps, with package trial, and the best go on from their checkpoints. So the winner has the bits of its
+// recipe trained alone, and the table is the same on any number of machines.
+//
+// If the recipe has test_datasets, they take no part in the choice: the trials hold out some training examples, and only
+// the winner is trained on all, and scored on the test set.
+//
+// # Failure
+//
+// A trial with settings that cannot be trained loses, and its row says why. Any other error ends the sweep, because a
+// broken machine must not decide it. Each score is saved at once, so a sweep that is resumed repeats none.
+//
+// # Who decides
+//
+// The scores and the held-out losses alone. No decision looks at a clock.
+package sweep
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon"
+	"carillon/job"
+	"carillon/run"
+	"carillon/study/trial"
+)
+
+// Config says what to try, and where.
+type Config struct {
+	trial.Config // Dir "": the recipe's output_dir followed by -sweep. It must have no TimeLimit
+	Space        Space
+	Search       string // Halving, Grid or Random; "": Halving
+	// Budget is the number of whole runs whose steps the trials share. With 0, a range gives twelve trials, and Halving
+	// takes a third of the steps of all.
+	Budget float64
+}
+
+// fixedKeys may not differ between trials: they decide what is measured.
+var fixedKeys = []string{"val_set_size", "test_datasets", "split_by", "split_seed", "num_folds", "fold", "eval_examples", "labels", "task_type"}
+
+// Validate returns an error for a Config that is wrong with any recipe.
+func (c Config) Validate() error {
+	switch {
+	case !slices.Contains([]string{"", Halving, Grid, Random}, c.Search):
+		return fmt.Errorf("search %q: want %s, %s or %s", c.Search, Halving, Grid, Random)
+	case c.Budget != 0 && !(c.Budget >= 2 && c.Budget <= maxTrials):
+		return fmt.Errorf("budget %v: want a number of whole runs from 2 to %d", c.Budget, maxTrials)
+	case len(c.Space) == 0:
+		return errors.New("there is nothing to try")
+	case c.TimeLimit != 0:
+		return errors.New("a sweep has no time limit, because its table must not depend on the speed of a machine")
+	}
+	for i, d := range c.Space {
+		switch key, _, _ := strings.Cut(d.Key, "."); {
+		case slices.ContainsFunc(c.Space[:i], func(other Dimension) bool { return other.Key == d.Key }):
+			return fmt.Errorf("%s is named twice; want all its values in one list", d.Key)
+		case slices.Contains(fixedKeys, key):
+			return fmt.Errorf("%s decides what is measured, so it must be the same in all trials", d.Key)
+		case !job.IsInIdentity(key):
+			return fmt.Errorf("%s does not change what is trained, so all trials would be equal", d.Key)
+		}
+	}
+	return nil
+}
+
+// sweep is a search under way.
+type sweep struct {
+	*trial.Series
+	space Space
+	table Table
+}
+
+// Run searches, or continues to. It is an error if no trial can be trained.
+func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (*Table, error) {
+	s, err := open(ctx, env, p, cfg, withoutTestSet(p)...)
+	if err == nil {
+		err = s.search(ctx)
+	}
+	if err == nil {
+		err = s.trainWinner(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &s.table, s.Publish(&s.table)
+}
+
+// withoutTestSet returns the changes that keep test_datasets out of the choice.
+func withoutTestSet(p *carillon.Plan) []string {
+	if p.Spec.TestDatasets == nil {
+		return nil
+	}
+	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(job.ChooseHeldOut(p.Report().Examples), 0.2))}
+}
+
+func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {
+	cfg.Search, cfg.Dir = cmp.Or(cfg.Search, Halving), cmp.Or(cfg.Dir, p.Spec.OutputDir+"-sweep")
+	if err := cfg.Validate(); err != nil {
+		return nil, job.BadInput(err)
+	}
+	candidates, rungs, err := cfg.schedule(p.Spec.Seed)
+	if err = cmp.Or(err, cfg.Space.check(p.Recipe, candidates)); err != nil {
+		return nil, job.BadInput(err)
+	}
+	if p.Steps() == 0 && !slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" }) { // nothing can pause
+		rungs = []Rung{{len(candidates), 1}}
+	}
+	s := &sweep{space: cfg.Space, table: newTable(p, cfg, candidates, rungs)}
+	if s.Series, err = trial.Open(ctx, env, p, cfg.Config, fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget), common...); err != nil {
+		return nil, err
+	}
+	return s, s.loadProgress()
+}
+
+// check refuses keys and values that no recipe has, before anything is trained.
+func (s Space) check(recipe carillon.Recipe, candidates []settings) error {
+	for _, values := range candidates {
+		changed, err := recipe.With(s.changes(values)...)
+		if err = cmp.Or(err, changed.Validate()); err != nil {
+			return fmt.Errorf("the trial with %s: %w", strings.Join(s.changes(values), " "), err)
+		}
+	}
+	return nil
+}
+
+// progressFile has the rows of a sweep so far.
+const progressFile = "progress.json"
+
+func (s *sweep) loadProgress() error {
+	var saved []Row
+	found, err := s.Load(progressFile, &saved)
+	if !found {
+		return err
+	}
+	if !slices.EqualFunc(saved, s.table.Rows, func(a, b Row) bool {
+		return a.Trial == b.Trial && slices.Equal(a.Settings, b.Settings) && len(a.Rungs) <= len(s.table.Rungs)
+	}) {
+		return job.BadInput(fmt.Errorf("%s has other trials than this sweep: choose another output directory, or remove it", s.Path(progressFile)))
+	}
+	s.table.Rows = saved
+	return nil
+}
+
+// search trains the rungs, and sorts the rows, the best first.
+func (s *sweep) search(ctx context.Context) error {
+	s.Note(fmt.Sprintf("%s; %s decides", describeRungs(s.table.Rungs), s.Metric.Name))
+	for rung := range s.table.Rungs {
+		for _, row := range s.table.entrants(rung) {
+			if err := s.advance(ctx, row, rung); err != nil {
+				return err
+			}
+		}
+	}
+	if s.table.sort(); s.table.Rows[0].Failed != "" {
+		return job.BadInput(fmt.Errorf("no trial can be trained to its end; %s: %s", s.table.Rows[0].Trial, s.table.Rows[0].Failed))
+	}
+	return s.removeCheckpoints(s.table.Rows[1:])
+}
+
+// advance trains a trial until the end of a rung, unless it has been there.
+func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
+	switch {
+	case len(row.Rungs) > rung || row.Failed != "":
+		return nil
+	case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or makes no steps
+		row.Rungs = append(row.Rungs, row.Rungs[rung-1])
+		return nil
+	}
+	r, err := s.Run(ctx, trial.Trial{Name: row.Trial, Changes: row.Settings, Until: s.table.Rungs[rung].Until})
+	switch {
+	case err == nil:
+		row.add(r)
+	case trial.IsBadSetting(err):
+		row.Failed = err.Error()
+	default:
+		return fmt.Errorf("%s: %w", row.Trial, err)
+	}
+	s.Note(row.describe(s.Metric))
+	return s.Save(progressFile, s.table.Rows)
+}
+
+// removeCheckpoints frees the disk of the trials that have lost. Their results stay.
+func (s *sweep) removeCheckpoints(losers []Row) (err error) {
+	for _, row := range losers {
+		for fold := range s.Folds + 1 {
+			err = cmp.Or(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(row.Trial, fold)), run.StoreDir)))
+		}
+	}
+	return err
+}
+
+// trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
+func (s *sweep) trainWinner(ctx context.Context) (err error) {
+	best, w, hasTest := s.table.Rows[0], &s.table.Winner, s.Plan.Spec.TestDatasets != nil
+	if w.Recipe, err = s.WriteBest(ctx, best.Settings); err != nil {
+		return err
+	}
+	if w.Run = s.Path(best.Trial); s.Folds > 0 || hasTest {
+		if w.Run, w.Test, err = s.TrainWinner(ctx, best.Settings); err != nil {
+			return fmt.Errorf("the winner: %w", err)
+		}
+	}
+	r, err := carillon.OpenRun(w.Run)
+	if err == nil {
+		w.SHA256, w.TestChooses = r.AdapterSHA256, hasTest && r.BestStep > 0
+	}
+	return err
+}

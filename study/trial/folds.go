@@ -1,0 +1,114 @@
+package trial
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+	"github.com/jedib0t/go-pretty/v6/text"
+	"gonum.org/v1/gonum/stat"
+
+	"carillon"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/run"
+	"carillon/run/report"
+)
+
+// CrossValidation is a recipe's score on all its records, each predicted by a model that has not seen it.
+type CrossValidation struct {
+	Metric      string         `json:"metric"`
+	Score       Score          `json:"score"`
+	Scores      metrics.Scores `json:"scores"`               // of all folds' predictions together
+	Predictions string         `json:"predictions"`          // a file with all records
+	Optimistic  bool           `json:"optimistic,omitempty"` // each fold has also chosen its best state
+
+	LikelyWrong     int          `json:"likely_wrong_labels"`
+	LikelyWrongFile string       `json:"likely_wrong_file,omitempty"`
+	Doubted         []run.Sample `json:"doubted,omitempty"` // the first of them; for other tasks than seq_cls, the worst mistakes
+}
+
+// shownDoubts is the number of records in Doubted.
+const shownDoubts = 10
+
+// crossValidation writes the predictions of a trial with folds, and sums them up.
+func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidation, error) {
+	corpus, err := s.Plan.Corpus(ctx, s.user)
+	if err != nil {
+		return nil, err
+	}
+	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
+	v := &CrossValidation{Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"), Optimistic: s.Plan.Spec.LoadBestModelAtEnd}
+	v.Scores.Intervals[v.Metric] = [2]float64{r.Low, r.High} // it knows how the folds differ
+	if v.Doubted = all.Mistakes(shownDoubts); all.Task == job.SeqCls {
+		wrong := all.LikelyWrong()
+		v.LikelyWrong, v.LikelyWrongFile, v.Doubted = len(wrong.Outcomes), s.Path("likely-wrong-labels.csv"), wrong.Mistakes(shownDoubts)
+		err = writeCSV(v.LikelyWrongFile, wrong.Table())
+	}
+	return v, cmp.Or(err, writeCSV(v.Predictions, all.Table()))
+}
+
+func writeCSV(path string, t carillon.Table) error {
+	var b bytes.Buffer
+	if err := t.WriteCSV(&b); err != nil {
+		return err
+	}
+	return durable.WriteFile(path, b.Bytes(), 0o644)
+}
+
+func (v *CrossValidation) sections() []report.Section {
+	m := metrics.Named(v.Metric)
+	s := report.Section{Heading: "Cross-validation", Picture: "folds.svg", Chart: v.chart(m)}
+	s.Text = []string{fmt.Sprintf("%s %s on the records of all folds, with its 95 %% interval", m.Name, m.Describe(v.Score.Estimate))}
+	if folds := v.Score.Folds; folds != nil {
+		s.Text = append(s.Text, fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), formatAll(m, folds), m.Format(stat.Mean(folds, nil))))
+	}
+	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions})
+	if v.Optimistic {
+		s.Warnings = []string{"the score is optimistic: with load_best_model_at_end, each fold has also chosen the state that it scores"}
+	}
+	return []report.Section{s, v.doubts()}
+}
+
+func formatAll(m metrics.Metric, values []float64) string {
+	var all []string
+	for _, x := range values {
+		all = append(all, m.Format(x))
+	}
+	return strings.Join(all, ", ")
+}
+
+func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
+	c, folds := &report.Chart{X: "fold", Y: m.Name}, report.Series{}
+	for i, x := range v.Score.Folds {
+		c.Names, folds.Points = append(c.Names, strconv.Itoa(i+1)), append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
+	}
+	c.Series = []report.Series{folds, {Points: []report.Point{{X: float64(len(c.Names)), Estimate: v.Score.Estimate}}}}
+	c.Names = append(c.Names, "all")
+	return c
+}
+
+func (v *CrossValidation) doubts() (s report.Section) {
+	switch {
+	case v.LikelyWrongFile != "":
+		s.Heading = "Likely wrong labels"
+		s.Text = []string{fmt.Sprintf("%s where a model is sure of another class: %s", english.Plural(v.LikelyWrong, "record", ""), v.LikelyWrongFile)}
+	case v.Doubted != nil:
+		s.Heading = "The worst mistakes"
+	}
+	if v.Doubted != nil {
+		s.Table = &report.Table{Head: []string{"record", "text", "label", "prediction"}, Texts: 4}
+		s.Notes = []string{"Read them before you change them: it may be the model that is wrong."}
+	}
+	for _, x := range v.Doubted {
+		s.Table.Rows = append(s.Table.Rows, []string{filepath.Base(x.From), text.Snip(report.OneLine(x.Input), 180, "…"), x.Expected, x.Output})
+	}
+	return s
+}

@@ -1,0 +1,102 @@
+package trial
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/run/report"
+)
+
+// Files of a series' directory, beside the runs.
+const (
+	recordFile = "trials.json"
+	TextFile   = "table.txt"
+	JSONFile   = "table.json"
+)
+
+// record says what a series is about.
+type record struct {
+	ID             string   `json:"id"`
+	Question       string   `json:"question"`
+	Spec           job.Spec `json:"spec"`
+	BaseSHA256     string   `json:"base_sha256"`
+	ExamplesSHA256 string   `json:"examples_sha256"`
+}
+
+// ErrDirNotEmpty is in the chain of Open's error if the directory has files, and is not resumed.
+var ErrDirNotEmpty = errors.New("is not empty")
+
+// claim takes the directory for a new series, or checks that it has this one.
+func (s *Series) claim(now record) error {
+	var earlier record
+	if files, _ := os.ReadDir(s.Dir); len(files) == 0 || len(files) == 1 && files[0].Name() == recordFile { // nothing is trained yet
+		s.id = now.ID
+		return cmp.Or(os.MkdirAll(s.Dir, 0o755), s.Save(recordFile, now))
+	} else if found, err := s.Load(recordFile, &earlier); !s.Resume || !found {
+		return job.BadInput(cmp.Or(err, fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty)))
+	}
+	if diff := now.differences(earlier); diff != nil {
+		return job.BadInput(fmt.Errorf("%s holds other trials, which cannot be continued: %s; remove it, or choose another output directory", s.Dir, strings.Join(diff, "; ")))
+	}
+	s.id = earlier.ID
+	return nil
+}
+
+func (r record) differences(earlier record) []string {
+	diff := r.Spec.IdentityDiff(earlier.Spec)
+	if r.Question != earlier.Question {
+		diff = append(diff, fmt.Sprintf("the trials are %q here and %q there", r.Question, earlier.Question))
+	}
+	if r.BaseSHA256 != earlier.BaseSHA256 {
+		diff = append(diff, "the base model has changed")
+	}
+	if r.ExamplesSHA256 != earlier.ExamplesSHA256 {
+		diff = append(diff, "the examples have changed")
+	}
+	return diff
+}
+
+// Save replaces a JSON file in the series' directory.
+func (s *Series) Save(name string, v any) error {
+	return durable.WriteJSON(s.Path(name), v, 0o644)
+}
+
+// Load reads what Save has written, if there is such a file.
+func (s *Series) Load(name string, v any) (found bool, err error) {
+	text, err := bounded.ReadFile(s.Path(name), bounded.Config)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err = cmp.Or(err, json.Unmarshal(text, v)); err != nil {
+		return false, job.BadInput(fmt.Errorf("%s: %w", s.Path(name), err))
+	}
+	return true, nil
+}
+
+// Table is what a series has found. Its JSON has the same facts as its Document.
+type Table interface{ Document() report.Document }
+
+// Publish writes a table as text, as JSON, and as a page with its pictures.
+func (s *Series) Publish(t Table) error {
+	d := t.Document()
+	return cmp.Or(s.Save(JSONFile, t), durable.WriteFile(s.Path(TextFile), []byte(d.String()), 0o644), d.Write(s.Path(report.PageFile)))
+}
+
+// UnusedDir returns dir, or if it exists dir-2, dir-3 and so on.
+func UnusedDir(dir string) string {
+	free := dir
+	for n := 2; ; n++ {
+		if _, err := os.Stat(free); err != nil {
+			return free
+		}
+		free = fmt.Sprintf("%s-%d", dir, n)
+	}
+}

@@ -1,0 +1,88 @@
+package trial
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"carillon/metrics"
+	"carillon/run/report"
+)
+
+// LearningCurve is a recipe's score with growing shares of its training examples. The held-out examples stay the same.
+type LearningCurve struct {
+	Metric  string  `json:"metric"`
+	Points  []Share `json:"points"`  // ascending; at least two
+	Verdict string  `json:"verdict"` // whether more data would help
+}
+
+// Share is a point of a learning curve.
+type Share struct {
+	Share    float64 `json:"share"`
+	Examples int     `json:"training_examples"` // with folds, their mean
+	Score    Score   `json:"score"`
+}
+
+// ParseShares reads a list such as 0.25,0.5,1. The result is ascending, and ends with 1.
+func ParseShares(list string) ([]float64, error) {
+	shares := []float64{1}
+	for item := range strings.SplitSeq(list, ",") {
+		x, err := strconv.ParseFloat(strings.TrimSpace(item), 64)
+		if err != nil || !(x > 0 && x <= 1) {
+			return nil, fmt.Errorf("%q; want shares above 0 and up to 1, such as 0.25,0.5,1", item)
+		}
+		shares = append(shares, x)
+	}
+	if shares = slices.Compact(slices.Sorted(slices.Values(shares))); len(shares) == 1 {
+		return nil, fmt.Errorf("%q; want a share below 1 too, as in 0.25,0.5,1", list)
+	}
+	return shares, nil
+}
+
+func (c *LearningCurve) add(share float64, r Result) {
+	examples := 0
+	for _, run := range r.Runs {
+		examples += run.Examples.Train
+	}
+	c.Points = append(c.Points, Share{share, examples / len(r.Runs), r.Score})
+}
+
+// negligible is a gain that is not worth more data: a point of a share, or this share of another score.
+const negligible = 0.01
+
+// judge says whether more data would help. It compares all the data with the largest share that is at most half of it.
+func (c *LearningCurve) judge() string {
+	m, last, half := metrics.Named(c.Metric), c.Points[len(c.Points)-1], c.Points[0]
+	for _, p := range c.Points {
+		if p.Share <= 0.5 {
+			half = p
+		}
+	}
+	gain, margin, least := m.Gain(last.Score.Value, half.Score.Value), last.Score.Margin(half.Score, m), negligible
+	if m.Lower || last.Score.Value > 1 {
+		least *= math.Abs(last.Score.Value)
+	}
+	fact := fmt.Sprintf("from %d to %d examples the %s went from %s to %s, and chance alone may give a difference of %s",
+		half.Examples, last.Examples, m.Name, m.Format(half.Score.Value), m.Format(last.Score.Value), m.Format(margin))
+	switch {
+	case gain > margin:
+		return "More data would probably help: " + fact + "."
+	case gain+margin < least && half.Examples < last.Examples:
+		return "More data of this kind would probably not help: " + fact + ". Try other settings, another base model, or better labels."
+	}
+	return "It is not clear whether more data would help: " + fact + ". More held-out examples, or folds, would show it."
+}
+
+func (c *LearningCurve) section() report.Section {
+	m, points := metrics.Named(c.Metric), report.Series{}
+	s := report.Section{Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg", Chart: &report.Chart{X: "training examples", Y: m.Name}}
+	s.Table = &report.Table{Head: []string{"share", "training examples", m.Name + " (95 % interval)"}}
+	for _, p := range c.Points {
+		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Share), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
+		s.Chart.Ticks, points.Points = append(s.Chart.Ticks, float64(p.Examples)), append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
+	}
+	s.Chart.Series = []report.Series{points}
+	return s
+}

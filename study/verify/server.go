@@ -1,0 +1,130 @@
+package verify
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"carillon"
+	"carillon/eval"
+	"carillon/run"
+	"carillon/run/report"
+)
+
+// Margin is how far the logit of a server's token may be below the best one: it must be about half as likely.
+// docs/difficulties/reproducing.md has the distances that llama.cpp needs.
+const Margin = 0.7
+
+const (
+	checkedTokens = 32 // of each answer
+	spareTokens   = 4  // the server writes more, so that an answer which ends earlier has ended by itself
+)
+
+// Answer is a server's answer to a probe.
+type Answer struct {
+	Probe string `json:"probe"`
+	Text  string `json:"text"`
+	eval.Fit
+}
+
+// questioning is the probes that a server is asked, and how many tokens of each answer are checked.
+type questioning struct {
+	probes []eval.Probe
+	tokens int
+}
+
+func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model, probes []eval.Probe, s Server) error {
+	room, err := m.Room(probes)
+	switch {
+	case err != nil:
+		return fmt.Errorf("OpenAI's protocol is for models that write text: %v", err)
+	case !r.Passed:
+		r.warn("the server is not asked: its answers would be checked by a model that has failed")
+		return nil
+	case room <= spareTokens:
+		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; want more than %d", max(0, room), spareTokens)
+	}
+	q := questioning{probes, min(checkedTokens, room-spareTokens)}
+	texts, err := s.answers(ctx, env, probes, q.tokens+spareTokens)
+	if err != nil {
+		return err
+	}
+	env.Progress("checking the answers", 0, 0)
+	fits, err := m.FollowAnswers(ctx, probes, texts, q.tokens, Margin)
+	if err != nil {
+		return err
+	}
+	r.addAnswers(probes, texts, fits)
+	if err := r.compareWithBase(ctx, m, q, texts); err != nil {
+		r.warn("it is not known whether the probes tell the model from its base: %v", err)
+	}
+	return ctx.Err()
+}
+
+func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit) {
+	tokens, gap := 0, 0.0
+	for i, fit := range fits {
+		r.Answers, tokens, gap = append(r.Answers, Answer{probes[i].Input(), texts[i], fit}), tokens+fit.Tokens, max(gap, fit.Gap)
+	}
+	if wrong := misfits(fits); wrong > 0 {
+		r.add("server", false, "%d of %d answers are not this model's", wrong, len(fits))
+	} else {
+		r.add("server", true, "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)", len(fits), tokens, gap, Margin)
+	}
+}
+
+func misfits(fits []eval.Fit) int {
+	return len(slices.DeleteFunc(slices.Clone(fits), func(f eval.Fit) bool { return f.Fits }))
+}
+
+// compareWithBase adds to the server's check whether the base model would have passed, or whether it is what has failed.
+func (r *Result) compareWithBase(ctx context.Context, m *carillon.Model, q questioning, texts []string) error {
+	base, err := m.Base(ctx)
+	if err != nil {
+		return err
+	}
+	check, judge := &r.Checks[len(r.Checks)-1], base
+	if check.Passed {
+		if texts, err = base.AnswerProbes(ctx, q.probes, q.tokens+spareTokens); err != nil {
+			return err
+		}
+		judge = m
+	}
+	fits, err := judge.FollowAnswers(ctx, q.probes, texts, q.tokens, Margin)
+	switch wrong := misfits(fits); {
+	case err != nil:
+		return err
+	case check.Passed && wrong == 0:
+		r.warn("the probes cannot tell the model from its base, which would pass too; the recipe's key probes takes questions that are closer to the task")
+	case check.Passed:
+		check.Text += fmt.Sprintf("; the base model would fail %d", wrong)
+	case wrong == 0:
+		check.Text += "; all are the base model's"
+	default:
+		check.Text += "; nor are they the base model's: look at the server's weights, chat template and sampling"
+	}
+	return nil
+}
+
+// wrongAnswers returns a table of the answers that do not fit, or nil.
+func (r *Result) wrongAnswers() *report.Table {
+	t := &report.Table{Head: []string{"probe", "the server's answer", "this model's, up to the difference"}, Texts: 3}
+	for _, a := range r.Answers {
+		if !a.Fits {
+			t.Rows = append(t.Rows, []string{quoted(a.Probe, 30), quoted(a.Text, len(a.Wanted)+15), quoted(a.Wanted, len(a.Wanted))})
+		}
+	}
+	if t.Rows == nil {
+		return nil
+	}
+	return t
+}
+
+// quoted returns the first n characters of a text, safe for a terminal.
+func quoted(text string, n int) string {
+	if runes := []rune(text); len(runes) > n {
+		text = string(runes[:n]) + "…"
+	}
+	return strconv.Quote(text)
+}

@@ -1,0 +1,186 @@
+// Package verify checks that a model is the one that was trained: here, and behind a server.
+//
+// # How
+//
+// Every result has a reference (eval.Reference): the hashes of its files and of its base model, and its outputs for some
+// probes. Model compares them with what is there now. A server is asked for greedy answers to the probes, and the
+// model here, which has just been checked, says for each token whether it could have chosen it.
+//
+// # Failure
+//
+// A difference is a result, not an error. It is an error if nothing can be said: there is no reference, the base model
+// is not found, or the server does not answer.
+//
+// # Who decides
+//
+// The reference. It is not signed: whoever can change a model can write another one.
+package verify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"carillon"
+	"carillon/eval"
+	"carillon/model/backend"
+	"carillon/run"
+	"carillon/run/report"
+)
+
+// Options say what else is checked. The zero value checks the model alone.
+type Options struct {
+	Base   string // an adapter's base model; "": the one that it names
+	Server Server // asked if it has a URL
+}
+
+// Result is the checks of a model.
+type Result struct {
+	Model    string   `json:"model"`
+	Passed   bool     `json:"passed"`
+	Checks   []Check  `json:"checks"`
+	Files    Files    `json:"files"`
+	Answers  []Answer `json:"answers,omitempty"` // the server's
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Check is one thing that was checked: files, run, base, probes or server.
+type Check struct {
+	Name   string `json:"name"`
+	Passed bool   `json:"passed"`
+	Text   string `json:"text"`
+}
+
+func (r *Result) add(name string, passed bool, format string, args ...any) {
+	r.Checks, r.Passed = append(r.Checks, Check{name, passed, fmt.Sprintf(format, args...)}), r.Passed && passed
+}
+
+func (r *Result) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
+}
+
+// Model verifies a run's result, an adapter, a whole model or a classifier: a directory, or a name on the hub.
+func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Result, error) {
+	dir, err := run.ResultIn(name)
+	if err == nil {
+		err = errors.Join(backend.CheckName(env.Backend), o.Server.check(), run.Env(env).Locate(ctx, &dir))
+	}
+	if err != nil {
+		return nil, err
+	}
+	want, err := eval.ReadReference(dir)
+	if err != nil {
+		return nil, err
+	}
+	r := &Result{Model: name, Passed: true}
+	_, notLocal := os.Stat(name)
+	run.Env(env).Progress("hashing the files", 0, 0)
+	if err := r.checkFiles(dir, want, notLocal != nil); err != nil {
+		return nil, err
+	}
+	r.checkRun(name)
+	return r, r.checkModel(ctx, env, want, o)
+}
+
+// checkModel makes the checks that need the model in memory.
+func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Reference, o Options) error {
+	if want.Probes == nil && o.Server.URL != "" {
+		return fmt.Errorf("%s has no probes to ask a server: %s", r.Model, want.NoProbes)
+	} else if want.Probes == nil {
+		r.warn("only the files are checked, because the model was stored without probes: %s", want.NoProbes)
+		return nil
+	}
+	run.Env(env).Progress("computing the probes", 0, 0)
+	models, err := env.OpenAll(ctx, o.Base, carillon.Adapter{Path: r.Model})
+	if _, isInput := errors.AsType[*carillon.InputError](err); isInput && (!r.Passed || !errors.Is(err, carillon.ErrNoBase)) {
+		r.addUnopened(want, err)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	m := models[0]
+	defer m.Close()
+	if err := errors.Join(r.checkBase(m, want), r.checkProbes(ctx, m, want)); err != nil || o.Server.URL == "" {
+		return err
+	}
+	return r.checkServer(ctx, run.Env(env), m, want.Probes, o.Server)
+}
+
+// addUnopened records that the model does not open. If its own files are right, the base model is the reason.
+func (r *Result) addUnopened(want eval.Reference, why error) {
+	if r.Passed && want.Base != "" {
+		r.add("base", false, "%v", why)
+	} else {
+		r.add("probes", false, "the model cannot be opened: %v", why)
+	}
+}
+
+func (r *Result) checkBase(m *carillon.Model, want eval.Reference) error {
+	switch got, err := m.BaseSHA256(); {
+	case err != nil || want.Base == "":
+		return err
+	case got != want.Base:
+		r.add("base", false, "%s has the hash %.12s; want %.12s", m.BaseName, got, want.Base)
+	default:
+		r.add("base", true, "%s has the stored hash, %.12s", m.BaseName, got)
+	}
+	return nil
+}
+
+// Tolerance is how far an output may be from the stored one on a backend that computes other bits. It is relative to
+// the probe's largest output, or absolute if that is below 1.
+const Tolerance = 1e-3
+
+func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.Reference) error {
+	got, err := m.Probe(ctx, want.Probes)
+	if err != nil && ctx.Err() == nil {
+		r.add("probes", false, "%v", err)
+	}
+	if err != nil {
+		return ctx.Err()
+	}
+	worst, distance := farthest(got, want.Probes)
+	alike := m.Backend() == want.Backend && strings.HasPrefix(want.Backend, backend.CPU+"/") && run.Program() == want.Program
+	switch {
+	case distance == 0:
+		r.add("probes", true, "all %d give the stored outputs, to the last bit", len(got))
+	case !alike && distance <= Tolerance:
+		r.add("probes", true, "all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, and this is %s of version %s",
+			len(got), distance, Tolerance, want.Backend, want.Program, m.Backend(), run.Program())
+	default:
+		r.add("probes", false, "%q gives %.8g; want %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
+	}
+	return nil
+}
+
+// farthest returns the probe whose outputs are farthest from the wanted ones, and the distance as Tolerance measures it.
+func farthest(got, want []eval.Probe) (probe int, distance float64) {
+	for i, w := range want {
+		if len(got[i].Outputs) != len(w.Outputs) {
+			return i, math.Inf(1)
+		}
+		size := max(1, slices.Max(w.Outputs), -slices.Min(w.Outputs))
+		for k, x := range w.Outputs {
+			if d := math.Abs(got[i].Outputs[k]-x) / size; d > distance {
+				probe, distance = i, d
+			}
+		}
+	}
+	return probe, distance
+}
+
+// Document returns the result for people.
+func (r *Result) Document() report.Document {
+	s := report.Section{Warnings: r.Warnings, Table: r.wrongAnswers()}
+	for _, c := range r.Checks {
+		s.Text = append(s.Text, fmt.Sprintf("%-6s  %-6s  %s", map[bool]string{true: "ok", false: "FAILED"}[c.Passed], c.Name, c.Text))
+	}
+	if r.Passed {
+		s.Notes = []string{r.Model + " is verified"}
+	}
+	return report.Document{Title: "Verification of " + r.Model, Sections: []report.Section{s}}
+}

@@ -1,8 +1,0 @@
-//go:build !race
-
-package systest
-
-const (
-	raced     = false
-	longSteps = 60
-)

@@ -1,0 +1,165 @@
+//go:build cgo && linux && amd64
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/allreduce"
+	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
+	"carillon/launch"
+	"carillon/launch/estimate"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/model/rounding"
+)
+
+// result is what one step of a case takes.
+type result struct {
+	cost
+	programs        int     // distinct ones, with those for evaluation and generation
+	weights, peak   int64   // bytes on the device: between steps, and at most
+	predicted       int64   // of peak, by the memory table
+	estimated       float64 // seconds on an H100, from the graphs alone, as train --dry-run has them
+	copiedParameter float64 // bytes up and down for a trained parameter
+}
+
+// run is a case on an absent device.
+type run struct {
+	spec    job.Spec
+	device  *absent
+	backend *backend.Backend
+	session *model.Session
+}
+
+func newRun(t *target) *run {
+	device := newAbsent(t)
+	return &run{device: device, backend: backend.OnDevice(device, backend.Choice{Kind: t.kind}, slog.Default())}
+}
+
+// runCase makes a step with the real engine, and what else the case's words ask for.
+func runCase(t *target, words []string) (res result, err error) {
+	r := newRun(t)
+	if err := r.load(t, words); err != nil {
+		return res, err
+	}
+	if res, err = r.measureStep(); err == nil && slices.Contains(words, "eval") {
+		_, _, err = r.session.Evaluate(r.input())
+	}
+	if err == nil && slices.Contains(words, "generate") {
+		_, err = r.session.Generate([][]int32{{1, 2}, {3}}, model.GenerationConfig{MaxNewTokens: 2, StopToken: -1})
+	}
+	res.programs = len(r.device.programs)
+	return res, errors.Join(err, r.check())
+}
+
+func (r *run) load(t *target, words []string) (err error) {
+	if r.spec, err = specOf(words); err != nil {
+		return err
+	}
+	r.spec.BaseModel = t.path(words[0])
+	if err := errors.Join(tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"), os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
+		return err
+	}
+	options := model.OptionsOf(r.spec)
+	options.NoValues = true
+	m, err := model.Load(r.backend, r.spec.BaseModel, options)
+	if err == nil {
+		r.session, err = m.NewSession(r.spec)
+	}
+	return err
+}
+
+// check returns an error if a program that has run would be slow.
+func (r *run) check() error {
+	switch c := r.device.cost; {
+	case c.loops > 0:
+		return fmt.Errorf("%d loops have run, for each of whose turns the device waits; want none", c.loops)
+	case r.spec.BF16 && c.float32Products > 0:
+		return fmt.Errorf("%d products of float32 have run; want none with bf16", c.float32Products)
+	case !r.spec.BF16 && c.float32Products == 0:
+		return errors.New("no product of float32 was found in a job without bf16; so the check for them is broken")
+	}
+	return nil
+}
+
+func (r *run) measureStep() (res result, err error) {
+	before := r.backend.Offload().Stats()
+	if err := r.step(); err != nil {
+		return res, err
+	}
+	after := r.backend.Offload().Stats()
+	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak}
+	res.copiedParameter = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
+	facts, err := model.Inspect(r.spec)
+	if err != nil {
+		return res, err
+	}
+	plan, err := launch.MemoryPlan{Spec: r.spec, Base: facts, Kind: r.backend.Kind()}.OnBackend()
+	if res.predicted = plan.Predict().Node.Device(); err != nil || r.backend.Kind() != backend.CUDA {
+		return res, err
+	}
+	if res.predicted < res.peak {
+		return res, fmt.Errorf("the memory table predicts %d bytes; want at least the compiler's %d", res.predicted, res.peak)
+	}
+	kernels, err := model.Kernels(backend.CUDA, r.spec)
+	for _, k := range kernels {
+		res.estimated += float64(r.spec.Lanes) * estimate.H100.Roofline(k)
+	}
+	return res, err
+}
+
+// step computes the lanes' gradients part by part, as package train does.
+func (r *run) step() (err error) {
+	lanes := make([]*model.Backward, r.spec.Lanes)
+	for i := range lanes {
+		if lanes[i], err = r.session.Start(r.input(), job.RandomKey{1, 2}); err != nil {
+			return err
+		}
+		defer lanes[i].Close()
+	}
+	end := r.session.Size()
+	for _, begin := range slices.Backward(r.session.Parts()) {
+		if err := r.part(lanes, end-begin); err != nil {
+			return err
+		}
+		end = begin
+	}
+	return nil
+}
+
+func (r *run) part(lanes []*model.Backward, size int) (err error) {
+	kept := make([]*rounding.Lane, len(lanes))
+	for i := 0; err == nil && i < len(lanes); i++ {
+		if r.session.RoundsOnDevice() {
+			kept[i], _, err = lanes[i].Keep()
+		} else {
+			_, err = lanes[i].Next(func(int, []float32) {})
+		}
+	}
+	if err != nil || !r.session.RoundsOnDevice() {
+		return err
+	}
+	q, err := allreduce.NewQuantizer(allreduce.Codec(r.spec.Compression), len(lanes))
+	if err != nil {
+		return err
+	}
+	return rounding.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]job.RandomKey, len(lanes)))
+}
+
+// input returns a batch in which every token has a loss.
+func (r *run) input() model.Input {
+	rows, length := r.spec.MicroBatchSize, r.spec.SequenceLen
+	ones := slices.Repeat([]int32{1}, rows*length)
+	in := model.Input{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
+	if r.session.Task() == job.Seq2SeqLM {
+		in.DecoderTokens, in.Targets, in.TargetLen = ones, ones, length
+	}
+	return in
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/job"
+)
+
+func TestParseBenchmark(t *testing.T) {
+	b, ok := parseBenchmark("BenchmarkGradientAgainstBare/lora-2 \t 1\t 900 ns/op\t 41.5 ms/step\t 0.98 of-bare\n")
+	if !ok || b.name != "GradientAgainstBare/lora" || b.values["ms/step"] != 41.5 || b.values["of-bare"] != 0.98 {
+		t.Errorf("read as %+v, %v", b, ok)
+	}
+	for _, line := range []string{"", "ok  \tcarillon/model\t1.0s", "BenchmarkX", "BenchmarkX-2 1 two ns/op", "goos: linux"} {
+		if b, ok := parseBenchmark(line); ok {
+			t.Errorf("%q is read as %+v", line, b)
+		}
+	}
+}
+
+func TestMerge(t *testing.T) {
+	const fresh = "## Mine\n\nnew\n\n"
+	for _, tt := range []struct{ page, want string }{
+		{"", "## Mine\n\nnew\n"},
+		{"# All\n\n## A\n\na\n", "# All\n\n## A\n\na\n\n## Mine\n\nnew\n"},
+		{"## A\n\na\n\n## Mine\n\nold\n\n## B\n\nb\n", "## A\n\na\n\n## Mine\n\nnew\n\n## B\n\nb\n"},
+	} {
+		if got := merge(tt.page, fresh); got != tt.want {
+			t.Errorf("%q becomes %q, want %q", tt.page, got, tt.want)
+		}
+	}
+}
+
+func TestDefaultJobsComeFirstAndStayThere(t *testing.T) {
+	const jobs = "## " + jobsTitle + "\n\njobs\n"
+	page := merge(merge("# All\n\n## A\n\nold\n", jobs), "# All\n\n## A\n\nnew\n")
+	if want := "# All\n\n" + jobs + "\n## A\n\nnew\n"; page != want {
+		t.Errorf("the page is %q, want %q", page, want)
+	}
+}
+
+func TestWindowsLeaveOutEvaluationsAndCheckpoints(t *testing.T) {
+	spec := job.Spec{EvalSteps: 6, SaveSteps: 9}
+	if got, err := windows(spec, 17, 2, 4); err != nil || !slices.Equal(got, []uint64{2, 6, 9, 12}) {
+		t.Errorf("windows begin after %v, %v", got, err)
+	}
+	if got, err := windows(spec, 16, 2, 5); err == nil {
+		t.Errorf("windows begin after %v, so one has the last step", got)
+	}
+}
+
+func TestTheSideThatBeginsChanges(t *testing.T) {
+	var order string
+	side := func(name string, wall float64) func(int) (usage, error) {
+		return func(int) (usage, error) { order += name; return usage{wall: wall}, nil }
+	}
+	all, err := inTurns(3, side("o", 1), side("t", 4))
+	if share := all.cell("%.2f", pair.share); err != nil || order != "ottoot" || share != "0.25" {
+		t.Errorf("order %s, share %s, %v", order, share, err)
+	}
+}
+
+func TestAnAnswerCountsOnlyIfItIsTheSameAndComesTokenByToken(t *testing.T) {
+	for written, ok := range map[string]bool{"A| b| c|\n": true, "A| b c\n": true, "A b| c|\n": false, "A| x| c|\n": false, "A| b|\n": false, "A| b| c| d": false} {
+		var writes []io.Reader
+		for text := range strings.SplitSeq(written, "|") {
+			writes = append(writes, strings.NewReader(text))
+		}
+		if _, err := timeAnswer(io.MultiReader(writes...), []string{"A", " b", " c"}); (err == nil) != ok {
+			t.Errorf("%q: %v", written, err)
+		}
+	}
+}
+
+// test/bench/methods.py makes the same batch.
+func TestShapeInput(t *testing.T) {
+	for _, s := range append(slices.Clip(shapes), llama) {
+		in := s.input()
+		if len(in.Tokens) != s.rows*s.length || in.Tokens[0] != 14 || in.Tokens[4] != 1+(13+4*7919)%30000 {
+			t.Errorf("%s: tokens %v", s.name, in.Tokens[:5])
+		}
+		switch {
+		case s.name == "bert":
+			if !slices.Equal(in.Targets[:3], []int32{0, 1, 0}) {
+				t.Errorf("classes %v", in.Targets)
+			}
+		case s.target > 0:
+			if in.DecoderTokens[0] != 0 || in.DecoderTokens[1] != in.Targets[0] || in.DecoderTokens[s.target] != 0 {
+				t.Errorf("the decoder's input is %v", in.DecoderTokens)
+			}
+		}
+	}
+}
+
+func TestSameLoss(t *testing.T) {
+	if err := sameLoss("lora", stepReport{Loss: 2.00001}, stepReport{Loss: 2}); err != nil {
+		t.Error(err)
+	}
+	if err := sameLoss("full", stepReport{Loss: 2.1}, stepReport{Loss: 2}); err == nil {
+		t.Error("losses 2.1 and 2 are accepted as equal")
+	}
+	if err := sameLoss("prompt", stepReport{Trained: 3}, stepReport{Trained: 4}); err == nil {
+		t.Error("3 and 4 trained parameters are accepted as equal")
+	}
+	if err := sameLoss("prompt", stepReport{Loss: 2.1}, stepReport{Loss: 2}); err != nil {
+		t.Errorf("prompts start from other random values, so their losses may differ: %v", err)
+	}
+}

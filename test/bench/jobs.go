@@ -1,0 +1,187 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// jobsTitle is the title of the page's first section.
+const jobsTitle = "Default jobs beside Trainer and PEFT"
+
+// jobsScript is the other side of all rows of that section.
+const jobsScript = "test/bench/jobs.py"
+
+// jobs measures the commands that users run, with default settings.
+type jobs struct {
+	exe   string         // the carillon program; "": build it
+	sms   string         // the file of the SMS Spam Collection; "": there is none
+	only  *regexp.Regexp // matches the names of the rows to measure
+	pairs int
+	dir   string // for the files of the row that is being measured
+}
+
+// jobRow is a row of a table, or several that one measurement gives.
+type jobRow struct {
+	name, title string
+	measure     func(context.Context) ([][]string, error)
+}
+
+// notMeasured says why a row cannot be measured here. The table shows it.
+type notMeasured string
+
+func (why notMeasured) Error() string { return "not measured: " + string(why) }
+
+const (
+	miniLM = "sentence-transformers/all-MiniLM-L6-v2"
+	smolLM = "HuggingFaceTB/SmolLM2-135M-Instruct"
+)
+
+// mails are the arguments of the README's first command.
+var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
+
+func (j *jobs) stepRows() (rows []jobRow) {
+	full := func(args ...string) []string { return append([]string{"--set", "method=full"}, args...) }
+	for _, t := range []training{
+		{name: "mails", title: "mails, MiniLM, LoRA", goal: "0.9", window: 5, args: mails},
+		{name: "sms", title: "SMS, DistilBERT, LoRA", goal: "0.7", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
+		{name: "chats", title: "chats, SmolLM2, LoRA", goal: "0.9", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
+		{name: "mails-full", title: "mails, MiniLM, `full`", goal: "1.3", window: 5, args: full(mails...)},
+		{name: "contracts-full", title: "contracts, T5 small, `full`", goal: "1.3", window: 1, args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small")},
+		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 alone on both sides", goal: "0.9", window: 5, args: mails, avx2: true},
+	} {
+		rows = append(rows, jobRow{t.name, t.title, func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
+	}
+	return rows
+}
+
+func (j *jobs) commandRows() []jobRow {
+	return []jobRow{{"command", commandTitle, j.command}, {"chat", chatTitle, j.chat}}
+}
+
+// section measures the rows, and writes the section.
+func (j *jobs) section(ctx context.Context, r *report) error {
+	r.section(jobsTitle)
+	versions, err := j.check(ctx)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if j.exe == "" {
+		if j.exe, err = buildCarillon(ctx, dir); err != nil {
+			return err
+		}
+	}
+	r.describeJobs(j.pairs, versions)
+	if err := j.table(ctx, r, j.stepRows(), "a step", "carillon, s", "Trainer, s", "share of Trainer's time", "goal, at most", "carillon, cores", "Trainer, cores"); err != nil {
+		return err
+	}
+	r.describeCommands()
+	return j.table(ctx, r, j.commandRows(), "a command", "carillon", "Python", "ratio", "goal")
+}
+
+// check refuses settings with which nothing can be measured. It returns the versions of Python's libraries.
+func (j *jobs) check(ctx context.Context) (versions string, err error) {
+	var names []string
+	for _, row := range append(j.stepRows(), j.commandRows()...) {
+		names = append(names, row.name)
+	}
+	if !slices.ContainsFunc(names, j.only.MatchString) {
+		return "", fmt.Errorf("%q matches none of the rows %s", j.only, strings.Join(names, ", "))
+	}
+	out, err := exec.CommandContext(ctx, os.Getenv(python), jobsScript, "versions").CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s does not name a Python with torch, transformers and peft: %w\n%s", python, err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+func (r *report) describeJobs(pairs int, versions string) {
+	r.printf("Made by `make bench-jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
+	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): the file `SMSSpamCollection`, or a CSV file of it.")
+	r.printf("All figures are wall times, and medians over %d pairs that took turns.\n", pairs)
+	r.printf("`carillon train DATA --base MODEL` has its default settings. Trainer gets the same examples in each step and trains the same")
+	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other makes a few steps; a pair has the")
+	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are left out on both.", warmUpSteps)
+	r.printf("The cores in use are the processor time of all processes, divided by the wall time; the goal is 1.8 of two.\n")
+}
+
+func (r *report) describeCommands() {
+	r.printf("Trainer's script makes the same steps, evaluations and checkpoints, and saves the adapter. It gets the examples as tokens, and")
+	r.printf("writes no report. \"The first time\" is one run without compiled programs; nothing is downloaded. `chat` is timed from the first")
+	r.printf("to the last token of an answer, beside transformers' `generate` (float32, greedy), which must give the same text.\n")
+}
+
+// table measures rows. It shows each at once, because all of them take minutes.
+func (j *jobs) table(ctx context.Context, r *report, rows []jobRow, head ...string) error {
+	all := [][]string{head}
+	for _, row := range rows {
+		lines, err := j.measure(ctx, row)
+		if why, ok := errors.AsType[notMeasured](err); ok {
+			lines = [][]string{append([]string{row.title, why.Error()}, make([]string, len(head)-2)...)}
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
+		}
+		for _, line := range lines {
+			fmt.Fprintf(os.Stderr, "| %s |\n", strings.Join(line, " | "))
+		}
+		all = append(all, lines...)
+	}
+	r.table(all...)
+	return nil
+}
+
+func (j *jobs) measure(ctx context.Context, row jobRow) (lines [][]string, err error) {
+	if !j.only.MatchString(row.name) {
+		return nil, notMeasured("not chosen")
+	}
+	if j.dir, err = os.MkdirTemp("", "bench"); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(j.dir)
+	return row.measure(ctx)
+}
+
+// usage is the wall time and the processor time of a piece of work, in seconds.
+type usage struct{ wall, cpu float64 }
+
+// pair is the same work done by both sides.
+type pair struct{ ours, theirs usage }
+
+type pairs []pair
+
+// inTurns measures n pairs. The side that begins changes from pair to pair.
+func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err error) {
+	for i := range n {
+		var got [2]usage
+		for _, side := range []int{i % 2, 1 - i%2} {
+			if got[side], err = []func(int) (usage, error){ours, theirs}[side](i); err != nil {
+				return nil, err
+			}
+		}
+		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, Python %.3f s\n", i+1, got[0].wall, got[1].wall)
+		all = append(all, pair{got[0], got[1]})
+	}
+	return all, nil
+}
+
+// cell returns the median of a figure over the pairs, for a table.
+func (all pairs) cell(format string, figure func(pair) float64) string {
+	var values []float64
+	for _, p := range all {
+		values = append(values, figure(p))
+	}
+	return fmt.Sprintf(format, median(values))
+}
+
+// share is our time as a share of theirs.
+func (p pair) share() float64 { return p.ours.wall / p.theirs.wall }

@@ -1,0 +1,133 @@
+#!/usr/bin/env python3
+"""The other side of make bench-jobs (test/bench/jobs.go): transformers and PEFT, with their defaults.
+
+    pip install torch transformers==4.57.6 peft
+    python3 test/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer
+    python3 test/bench/jobs.py steps DIR <JOB        whole, but without evaluations and checkpoints
+    python3 test/bench/jobs.py loss DIR <JOB         whole, but without dropout; prints a language model's held-out loss
+    python3 test/bench/jobs.py chat MODEL QUESTION   answers once, and again for each line of input
+    python3 test/bench/jobs.py versions
+
+JOB is the JSON of a trainerJob (trainerjob.go): the recipe, and the examples of each step as tokens.
+"""
+import importlib.metadata
+import json
+import os
+import sys
+import time
+
+if sys.argv[1] == "versions":  # before the imports, which take seconds
+    print(", ".join(f"{name} {importlib.metadata.version(name)}" for name in ("torch", "transformers", "peft")))
+    sys.exit()
+
+import peft
+import torch
+import transformers as t
+
+MODELS = {"seq_cls": t.AutoModelForSequenceClassification, "causal_lm": t.AutoModelForCausalLM, "seq2seq_lm": t.AutoModelForSeq2SeqLM}
+PEFT_TASKS = {"seq_cls": "SEQ_CLS", "causal_lm": "CAUSAL_LM", "seq2seq_lm": "SEQ_2_SEQ_LM"}
+
+
+def main():
+    verb, *args = sys.argv[1:]
+    if verb == "chat":
+        return chat(*args)
+    job = json.load(sys.stdin)
+    model = train(job, *args, whole=verb == "whole", dropout=verb != "loss")
+    if verb == "loss":
+        print(f"held-out loss {held_out_loss(model.eval(), job['held_out']):.4f}")
+
+
+@torch.no_grad()
+def held_out_loss(model, rows):
+    """The mean over all tokens with loss. Trainer's own is a mean of the batches' means."""
+    counts = [sum(label != -100 for label in row["labels"][1:]) for row in rows]
+    losses = [model(**{key: torch.tensor([ids]) for key, ids in row.items()}).loss.item() for row in rows]
+    return sum(n * loss for n, loss in zip(counts, losses)) / sum(counts)
+
+
+def train(job, out, whole, dropout):
+    spec, rows = job["spec"], [row for step in job["steps"] for row in step]
+    model, tokenizer = load(spec)
+    for layer in model.modules():
+        if isinstance(layer, torch.nn.Dropout) and not dropout:
+            layer.p = 0
+    trainable = model.num_parameters(only_trainable=True)
+    if trainable != job["trainable"]:
+        sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
+    collator = t.DataCollatorWithPadding(tokenizer) if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq(tokenizer)
+    args = arguments(spec, out, len(job["steps"][0]), whole)
+    InOrder(model, args, train_dataset=rows, eval_dataset=job["held_out"], data_collator=collator, callbacks=[StepLines()]).train()
+    model.save_pretrained(os.path.join(out, "result"))
+    tokenizer.save_pretrained(os.path.join(out, "result"))
+    return model
+
+
+def load(spec):
+    name, _, revision = spec["base_model"].partition("@")
+    head = {"num_labels": len(spec["labels"])} if spec["task_type"] == "seq_cls" else {}
+    model = MODELS[spec["task_type"]].from_pretrained(name, revision=revision, dtype=torch.float32, **head)
+    if spec["method"] == "lora":
+        lora = {key: spec["lora"][key] for key in ("r", "lora_alpha", "lora_dropout", "target_modules")}
+        if lora["target_modules"] == ["all-linear"]:  # PEFT's own "all-linear" fails on DistilBERT's head
+            linear = (torch.nn.Linear, t.Conv1D)
+            lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
+        model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
+    tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
+    tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token  # GPT-2 has none
+    return model, tokenizer
+
+
+def arguments(spec, out, batch, whole):
+    """The rows hold all epochs already, so Trainer makes one pass."""
+    same = {key: spec[key] for key in ("learning_rate", "warmup_ratio", "seed", "eval_steps", "save_steps")}
+    strategy = "steps" if whole else "no"
+    return t.TrainingArguments(output_dir=out, per_device_train_batch_size=batch, per_device_eval_batch_size=batch, num_train_epochs=1,
+                               lr_scheduler_type=spec["lr_scheduler"], eval_strategy=strategy, save_strategy=strategy,
+                               report_to=[], disable_tqdm=True, use_cpu=True, **same)
+
+
+class InOrder(t.Trainer):
+    """Does not shuffle, so that each step has the examples that it has in Carillon."""
+
+    def _get_train_sampler(self, *_):
+        return torch.utils.data.SequentialSampler(self.train_dataset)
+
+
+class StepLines(t.TrainerCallback):
+    """Adds a line to metrics.jsonl after each step, as Carillon does."""
+
+    def on_step_end(self, args, state, control, **_):
+        with open(os.path.join(args.output_dir, "metrics.jsonl"), "a") as f:
+            print(json.dumps({"step": state.global_step}), file=f)
+
+
+def chat(name, question):
+    model, tokenizer = t.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32), t.AutoTokenizer.from_pretrained(name)
+    prompt = tokenizer.apply_chat_template([{"role": "user", "content": question}], add_generation_prompt=True, return_tensors="pt", return_dict=True)
+    while True:
+        clock = Clock()
+        ids = model.generate(**prompt, do_sample=False, max_new_tokens=256, streamer=clock)[0, prompt["input_ids"].shape[1]:]
+        if ids[-1] != tokenizer.eos_token_id:
+            sys.exit(f"the answer to {question!r} does not end")
+        times = clock.times[1:-1]  # without the prompt, and the token that ends the answer
+        print(json.dumps({"seconds": times[-1] - times[0], "pieces": tokenizer.batch_decode(ids[:-1])}), flush=True)
+        if not sys.stdin.readline():
+            return
+
+
+class Clock:
+    """A streamer that notes when each token comes."""
+
+    def __init__(self):
+        self.times = []
+
+    def put(self, _):
+        self.times.append(time.perf_counter())
+
+    def end(self):
+        pass
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"carillon"
+)
+
+// waits are the seconds that a person waits for a command, with an empty cache of compiled programs
+// and later.
+type waits struct{ first, later, theirs []float64 }
+
+func (w waits) row(what string) []string {
+	first, later, theirs := median(w.first), median(w.later), median(w.theirs)
+	return []string{what, fmt.Sprintf("%.1f", first), fmt.Sprintf("%.1f", later), fmt.Sprintf("%.1f", theirs), fmt.Sprintf("%.2f", first/theirs), fmt.Sprintf("%.2f", later/theirs)}
+}
+
+// modelSection measures steps of LoRA on the model in a directory, and how long a person waits for
+// the first step and for an answer.
+func modelSection(ctx context.Context, r *report, quick bool, base string) error {
+	r.section("A real model beside transformers and PEFT")
+	if os.Getenv(python) == "" {
+		return fmt.Errorf("%s does not name a Python with torch and peft", python)
+	}
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	turns, runs := 10, 3
+	if quick {
+		turns, runs = 1, 1
+	}
+	r.printf("%s with LoRA of rank 8 on queries and values. A step is a forward and a backward pass for each lane.", filepath.Base(base))
+	r.printf("Medians over %d pairs of steps that took turns, and over %d runs of each command, on %s, %s. `%s=PYTHON go run ./test/bench -model DIR`\n", turns, runs, today(), machine(), python)
+	rows := [][]string{{"a step", "carillon, s", "PEFT, s", "times as fast", "by processor time"}}
+	for _, lanes := range []int{1, 8} {
+		s := llama
+		s.lanes = lanes
+		m, err := measurePair(ctx, s, "lora", base, turns)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, []string{fmt.Sprintf("%d x %d tokens in lanes of %d", s.rows, s.length, s.rows/lanes), fmt.Sprintf("%.2f", m.ours), fmt.Sprintf("%.2f", m.theirs), fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio)})
+	}
+	r.table(rows...)
+	c := commands{dir: dir, base: base}
+	if c.exe, err = buildCarillon(ctx, dir); err != nil {
+		return err
+	}
+	answer, err := c.measure(runs, func(cache string) (float64, error) { return c.answer(ctx, cache) }, func() (float64, error) {
+		return timeOf(exec.CommandContext(ctx, os.Getenv(python), "test/bench/methods.py", "generate", base, prompt, tokens))
+	})
+	if err != nil {
+		return err
+	}
+	step, err := c.measure(runs, func(cache string) (float64, error) { return c.step(ctx, cache) }, func() (float64, error) {
+		return firstStepInPython(ctx, base)
+	})
+	if err != nil {
+		return err
+	}
+	r.table([]string{"from the command to", "the first time, s", "later, s", "Python, s", "share of Python's time, the first time", "later"},
+		answer.row("the end of an answer of 24 tokens (`carillon generate`)"), step.row("the end of the first step (`carillon train`)"))
+	return nil
+}
+
+// commands are what a person runs with a model, here and in Python.
+type commands struct{ dir, base, exe string }
+
+// measure times a command several times: ours with an empty cache and again with a full one, and theirs.
+func (c commands) measure(runs int, ours func(cache string) (float64, error), theirs func() (float64, error)) (w waits, err error) {
+	for range runs {
+		cache, err := emptyCache(c.dir)
+		if err != nil {
+			return w, err
+		}
+		first, err1 := ours(cache)
+		later, err2 := ours(cache)
+		python, err3 := theirs()
+		if err := errors.Join(err1, err2, err3); err != nil {
+			return w, err
+		}
+		w.first, w.later, w.theirs = append(w.first, first), append(w.later, later), append(w.theirs, python)
+	}
+	return w, nil
+}
+
+const (
+	prompt = "The capital of France is"
+	tokens = "24"
+)
+
+func (c commands) answer(ctx context.Context, cache string) (float64, error) {
+	cmd := exec.CommandContext(ctx, c.exe, "generate", "--base", c.base, "--max-new-tokens", tokens, prompt)
+	cmd.Env = append(cmd.Environ(), cache)
+	return timeOf(cmd)
+}
+
+// recipe has the batch of llama.
+const recipe = `base_model: %s
+datasets: [{path: recipes/data/comments.jsonl}]
+sequence_len: 128
+excess_length_strategy: drop
+method: lora
+lora: {r: 8, target_modules: [q_proj, v_proj]}
+lanes: 1
+micro_batch_size: 8
+max_steps: 2
+eval_examples: 1
+`
+
+// step returns the seconds to the end of the first step.
+func (c commands) step(ctx context.Context, cache string) (float64, error) {
+	file, out := filepath.Join(c.dir, "recipe.yaml"), filepath.Join(c.dir, "out")
+	if err := errors.Join(os.WriteFile(file, fmt.Appendf(nil, recipe, c.base), 0o644), os.RemoveAll(out)); err != nil {
+		return 0, err
+	}
+	cmd := exec.CommandContext(ctx, c.exe, "train", file, "--out", out, "--json")
+	cmd.Env = append(cmd.Environ(), cache)
+	text, err := cmd.Output()
+	if err != nil {
+		return 0, fmt.Errorf("%v: %w", cmd.Args, err)
+	}
+	var res carillon.Run
+	return res.FirstStep, json.Unmarshal(text, &res)
+}
+
+// firstStepInPython returns the seconds from the start of Python to the end of a step with PEFT.
+func firstStepInPython(ctx context.Context, base string) (float64, error) {
+	start := time.Now()
+	theirs, err := startPython(ctx, llama, "lora", base)
+	if err != nil {
+		return 0, err
+	}
+	return time.Since(start).Seconds(), theirs.end()
+}
+
+// emptyCache makes a cache for the user, in dir, that has XLA's plugin and the models, but no compiled
+// programs. It returns the environment variable for it.
+func emptyCache(dir string) (env string, err error) {
+	real, err := os.UserCacheDir()
+	if err == nil {
+		dir, err = os.MkdirTemp(dir, "cache")
+	}
+	if err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(filepath.Join(dir, "carillon"), 0o755); err != nil {
+		return "", err
+	}
+	link := func(name string) error { return os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)) }
+	return "XDG_CACHE_HOME=" + dir, errors.Join(link("carillon/xla"), link("huggingface"))
+}
+
+func timeOf(cmd *exec.Cmd) (float64, error) {
+	start := time.Now()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
+	}
+	return time.Since(start).Seconds(), nil
+}

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"carillon/job"
+	"carillon/model"
+)
+
+// A shape is a model and the batch of a step. test/bench/methods.py has a model with the same
+// name.
+type shape struct {
+	name, title          string
+	rows, length, target int // of all its lanes together; target is the length of the decoder's rows
+	lora                 []string
+	lanes                int // whose gradients are computed one after the other
+}
+
+var shapes = []shape{
+	{"gpt2", "GPT-2 small", 4, 128, 0, []string{"c_attn"}, 1},
+	{"bert", "BERT base", 8, 128, 0, []string{"query", "value"}, 1},
+	{"t5", "T5 small", 8, 128, 32, []string{"q", "v"}, 1},
+}
+
+// llama is measured on a real model (modelSection).
+var llama = shape{"llama", "Llama", 8, 128, 0, []string{"q_proj", "v_proj"}, 1}
+
+// methodNames are the measured methods: those that test/bench/methods.py has too.
+var methodNames = []string{"full", "lora", "adapter", "prompt", "prefix", "ia3", "feature"}
+
+// spec returns the job for a method, with the same settings as in test/bench/methods.py.
+func (s shape) spec(method string) job.Spec {
+	return job.Spec{
+		Method: method, Seed: 1,
+		LoRA:       &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: s.lora},
+		Bottleneck: &job.Bottleneck{Architecture: "seq_bn"},
+		Prompt:     &job.Prompt{NumVirtualTokens: 20, PromptTuningInit: "random"},
+		Prefix:     &job.Prefix{NumVirtualTokens: 20, PrefixInit: "random"},
+		IA3:        &job.IA3{},
+	}
+}
+
+// lane returns the batch of each lane. All are equal, because only their time counts.
+func (s shape) lane() model.Input {
+	s.rows /= s.lanes
+	return s.input()
+}
+
+// input returns the same batch as test/bench/methods.py.
+func (s shape) input() model.Input {
+	in := model.Input{Rows: s.rows, Len: s.length, Tokens: testTokens(s.rows*s.length, 13), Mask: make([]int32, s.rows*s.length)}
+	for i := range in.Mask {
+		in.Mask[i] = 1
+	}
+	switch {
+	case s.target > 0:
+		in.TargetLen, in.Targets = s.target, testTokens(s.rows*s.target, 17)
+		in.DecoderTokens = shiftRight(in.Targets, s.target)
+	case s.name == "bert":
+		for i := range s.rows {
+			in.Targets = append(in.Targets, int32(i%2))
+		}
+	default:
+		in.Labels = in.Tokens
+	}
+	return in
+}
+
+// testTokens returns n token ids; the i-th is 1 + (first + 7919·i) mod 30000.
+func testTokens(n, first int) []int32 {
+	ids := make([]int32, n)
+	for i := range ids {
+		ids[i] = int32(1 + (first+7919*i)%30000)
+	}
+	return ids
+}
+
+// shiftRight shifts each row by one token and puts T5's start token, 0, in front.
+func shiftRight(targets []int32, length int) []int32 {
+	tokens := make([]int32, len(targets))
+	for i := range tokens {
+		if i%length > 0 {
+			tokens[i] = targets[i-1]
+		}
+	}
+	return tokens
+}
+
+// lossTerms returns the number of terms in a batch's loss. Carillon returns their sum,
+// PyTorch their mean.
+func (s shape) lossTerms() float64 {
+	switch {
+	case s.target > 0:
+		return float64(s.rows * s.target)
+	case s.name == "bert":
+		return float64(s.rows)
+	}
+	return float64(s.rows * (s.length - 1))
+}
+
+// shapeOf finds a shape by its name.
+func shapeOf(name string) (shape, error) {
+	for _, s := range append(slices.Clip(shapes), llama) {
+		if s.name == name {
+			return s, nil
+		}
+	}
+	return shape{}, fmt.Errorf("unknown shape %q", name)
+}

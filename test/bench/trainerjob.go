@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"carillon/job"
+	runs "carillon/run"
+	"carillon/shard"
+)
+
+// trainerJob is what test/bench/jobs.py needs to repeat a run with Trainer.
+type trainerJob struct {
+	Spec      job.Spec    `json:"spec"`
+	Trainable int         `json:"trainable"` // parameters
+	Steps     [][]example `json:"steps"`
+	HeldOut   []example   `json:"held_out"`
+}
+
+// example is a row without its padding.
+type example struct {
+	Tokens []int32 `json:"input_ids"`
+	Labels any     `json:"labels"` // a class, or the ids of tokens
+}
+
+// trainerCommand returns the command that reads a trainerJob from its input. Carillon has fetched the
+// model before, so Trainer need not wait for the hub.
+func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, os.Getenv(python), jobsScript, verb, out)
+	cmd.Env = append(cmd.Environ(), "HF_HUB_OFFLINE=1")
+	return cmd
+}
+
+// repeatWithTrainer repeats the run in a directory on the same batches, and prints the held-out loss.
+func repeatWithTrainer(ctx context.Context, dir string) error {
+	t, err := trainerJobOf(dir)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	cmd := trainerCommand(ctx, "loss", filepath.Join(dir, "trainer"))
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(text), os.Stdout, os.Stderr
+	return cmd.Run()
+}
+
+// trainerJobOf returns the job of the run in a directory. The run need not have ended.
+func trainerJobOf(dir string) (*trainerJob, error) {
+	r, err := runs.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	recipe, err := r.Settings()
+	if err != nil {
+		return nil, err
+	}
+	set, err := shard.Open(r.Path(runs.DataFile))
+	if err != nil {
+		return nil, err
+	}
+	defer set.Close()
+	t := &trainerJob{Spec: recipe.Spec(), Trainable: r.Trainable}
+	t.addExamples(set)
+	return t, nil
+}
+
+func (t *trainerJob) addExamples(set *shard.Set) {
+	var b shard.Batch
+	plan, task := shard.PlanOf(t.Spec), set.Info().Task
+	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
+	for step := range t.Steps {
+		for lane := range plan.Lanes {
+			set.Batch(&b, plan, uint64(step), lane)
+			t.Steps[step] = append(t.Steps[step], examplesOf(&b, task)...)
+		}
+	}
+	for i := range set.EvalBatches(plan) {
+		set.EvalBatch(&b, plan, i)
+		t.HeldOut = append(t.HeldOut, examplesOf(&b, task)...)
+	}
+}
+
+// examplesOf returns copies of a batch's rows.
+func examplesOf(b *shard.Batch, task shard.Task) (all []example) {
+	for row := range b.Real {
+		n := len(before(b.Mask[row*b.Len:][:b.Len], 0))
+		e := example{slices.Clone(b.Tokens[row*b.Len:][:n]), slices.Clone(b.Labels[row*b.Len:][:n])}
+		switch task {
+		case shard.SeqCls:
+			e.Labels = b.Targets[row]
+		case shard.Seq2SeqLM:
+			e.Labels = slices.Clone(before(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
+		}
+		all = append(all, e)
+	}
+	return all
+}
+
+// before returns a row up to its padding.
+func before(row []int32, padding int32) []int32 {
+	if i := slices.Index(row, padding); i >= 0 {
+		return row[:i]
+	}
+	return row
+}

@@ -1,0 +1,121 @@
+package mutants
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var (
+	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make mutants)")
+	update = flag.Bool("update", false, "write the table of docs/resilience.md")
+)
+
+// root is the module's root.
+const root = "../.."
+
+// mutant is the program without one rule.
+type mutant struct {
+	rule     string // the anchor of its heading in docs/design.md
+	change   string
+	file     string
+	old, new string   // the file has old exactly once
+	caughtBy []string // "PACKAGE TEST"; each of them must fail
+}
+
+// source returns the mutant's version of its file.
+func (m mutant) source(t *testing.T) string {
+	text, err := os.ReadFile(filepath.Join(root, m.file))
+	if n := strings.Count(string(text), m.old); n != 1 {
+		t.Fatalf("%s has %q %d times (%v): change the mutant with the code", m.file, m.old, n, err)
+	}
+	return strings.Replace(string(text), m.old, m.new, 1)
+}
+
+// overlay writes the mutant, and returns the file for go test -overlay.
+func (m mutant) overlay(t *testing.T) string {
+	dir := t.TempDir()
+	original, err := filepath.Abs(filepath.Join(root, m.file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, _ := json.Marshal(map[string]any{"Replace": map[string]string{original: filepath.Join(dir, "mutant.go")}})
+	for name, text := range map[string]string{"mutant.go": m.source(t), "overlay.json": string(list)} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return filepath.Join(dir, "overlay.json")
+}
+
+// Without -mutants it only checks that each mutant still fits the code.
+func TestMutants(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.rule+": "+m.change, func(t *testing.T) {
+			if overlay := m.overlay(t); *run {
+				for _, test := range m.caughtBy {
+					mustFail(t, overlay, test)
+				}
+			}
+		})
+	}
+}
+
+// mustFail runs a test on a mutant. Neither an error of the compiler nor a timeout counts.
+func mustFail(t *testing.T, overlay, test string) {
+	pkg, name, _ := strings.Cut(test, " ")
+	cmd := exec.Command("go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$", "./"+pkg)
+	if test == lives {
+		cmd.Args = append(cmd.Args, "-lives=1500") // some faults are rare; it ends at the first failure
+	}
+	cmd.Dir = root
+	if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- FAIL: "+name) {
+		t.Errorf("the mutant survives %s:\n%.2000s", test, out)
+	}
+}
+
+func TestEveryRuleHasAMutant(t *testing.T) {
+	design, err := os.ReadFile(filepath.Join(root, "docs", "design.md"))
+	_, rules, found := strings.Cut(string(design), "\n## Rules for rosters\n")
+	if rules, _, _ = strings.Cut(rules, "\n## Exact definitions\n"); !found {
+		t.Fatalf("docs/design.md has no rules for rosters (%v)", err)
+	}
+	toAnchor := strings.NewReplacer(" ", "-", ":", "", ",", "")
+	for line := range strings.Lines(rules) {
+		heading, isRule := strings.CutPrefix(strings.TrimSpace(line), "### ")
+		anchor := toAnchor.Replace(strings.ToLower(heading))
+		if isRule && !slices.ContainsFunc(mutants, func(m mutant) bool { return m.rule == anchor }) {
+			t.Errorf("the rule %q has no mutant: add a row %q to the table", heading, anchor)
+		}
+	}
+}
+
+const tableHead = "| rule | the mutant | caught by |\n|---|---|---|\n"
+
+func TestResiliencePageListsTheMutants(t *testing.T) {
+	table := tableHead
+	for _, m := range mutants {
+		var tests []string
+		for _, test := range m.caughtBy {
+			tests = append(tests, "`"+filepath.Base(strings.Replace(test, " Test", ".", 1))+"`")
+		}
+		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n", strings.ReplaceAll(m.rule, "-", " "), "design.md", m.rule, m.change, strings.Join(tests, ", "))
+	}
+	path := filepath.Join(root, "docs", "resilience.md")
+	page, err := os.ReadFile(path)
+	before, _, _ := strings.Cut(string(page), tableHead) // the table ends the page
+	if err == nil && *update {
+		err = os.WriteFile(path, []byte(before+table), 0o644)
+	} else if string(page) != before+table {
+		t.Error("docs/resilience.md is out of date; run: go test ./test/mutants -update")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,130 @@
+package rules
+
+import (
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The packages that may import each dependency. The reason is printed on failure.
+var importers = []struct {
+	module, allowed, why string
+}{
+	{
+		"github.com/gomlx/",
+		"families/... methods objectives nn/... model model/backend/... model/precision model/rounding internal/xlaplugin test/accelerators",
+		"everything else sees numbers as []float32, names and shapes",
+	},
+	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},
+	{"github.com/nats-io/", "cluster/wire", "the other packages know rosters and heartbeats, not NATS subjects"},
+	{"github.com/minio/", "objstore/s3", "checkpoints must save to memory and to disk too"},
+	{"github.com/aws/", "cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
+	{"cloud.google.com/", "cluster/spot", "only for a cloud's notices"},
+	{"github.com/parquet-go/", "data/records", "one place knows what users' files look like"},
+	{"github.com/xuri/", "data/records", "one place knows what users' files look like"},
+	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
+	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
+	{"carillon/internal/jinja", "data data/chat data/guess data/records data/schema", "a template is somebody else's program; data/chat runs it, the others only make its values"},
+}
+
+// Another node must be able to repeat a step with the same bits, so no package may carry
+// state from one call to the next.
+var forbidden = []struct {
+	pkg, why string
+}{
+	{"github.com/gomlx/gomlx/ml/layers", "its Dropout and initializers carry random state; use job.RandomKey"},
+	{"github.com/gomlx/gomlx/ml/train", "its optimizers and loops live on the device; ours are bits on the host"},
+	{"math/rand", "use job.RandomKey"},
+	{"math/rand/v2", "use job.RandomKey"},
+}
+
+// randomAllowed may use math/rand for what never touches a job's bits.
+var randomAllowed = []string{"job"}
+
+func TestWhoImportsLargeDependencies(t *testing.T) {
+	for pkg, imports := range importsOf(t) {
+		for _, d := range importers {
+			if i := slices.IndexFunc(imports, func(i string) bool { return strings.HasPrefix(i, d.module) }); i >= 0 && !matches(d.allowed, pkg) {
+				t.Errorf("%s imports %s, which only %s may: %s", pkg, imports[i], d.allowed, d.why)
+			}
+		}
+		for _, f := range forbidden {
+			if slices.Contains(imports, f.pkg) && !slices.Contains(randomAllowed, pkg) {
+				t.Errorf("%s imports %s: %s", pkg, f.pkg, f.why)
+			}
+		}
+	}
+}
+
+// matches reports whether a package is in a list of patterns, such as "model families/...".
+func matches(patterns, pkg string) bool {
+	return slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {
+		folder, withSubfolders := strings.CutSuffix(pattern, "/...")
+		return pkg == folder || withSubfolders && strings.HasPrefix(pkg, folder+"/")
+	})
+}
+
+// The imports that would give a package a way of its own to plan, train or evaluate.
+var detours = []struct {
+	packages, imports, why string
+}{
+	{"cmd/...", "launch launch/plan eval model/feature/... shard model model/infer data", "commands use the root package"},
+	{"study/... serve/...", "launch model/feature model/infer", "they train and open models through the root package"},
+	{"run/... eval launch/plan", "cluster/...", "a result does not depend on where it was trained"},
+}
+
+func TestNoDetours(t *testing.T) {
+	for pkg, imports := range importsOf(t) {
+		for _, d := range detours {
+			for _, i := range imports {
+				if other, ours := strings.CutPrefix(i, "carillon/"); ours && matches(d.packages, pkg) && matches(d.imports, other) {
+					t.Errorf("%s imports %s: %s", pkg, other, d.why)
+				}
+			}
+		}
+	}
+}
+
+var (
+	flagInText = regexp.MustCompile(`"[^"]*[ (]--[a-z][^"]*"`)
+	terminal   = regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\blog\.(Print|Fatal)`)
+	// Commands are not libraries. The other files name flags of zstd and llama.cpp, and a model card shows a command.
+	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|^internal/gguf/parse.go$|^run/report/card.go$`)
+)
+
+// A program that uses a library has neither its terminal nor its flags. cmd/cli/hints.go adds flags to errors.
+func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
+	for _, f := range goFiles() {
+		if !f.isProgram() || mayNameFlags.MatchString(f.path) {
+			continue
+		}
+		for line := range strings.Lines(f.text) {
+			code, _, _ := strings.Cut(line, "// ")
+			if flagInText.MatchString(strings.ReplaceAll(code, `", "`, "")) || terminal.MatchString(code) {
+				t.Errorf("%s: %s", f.path, strings.TrimSpace(line))
+			}
+		}
+	}
+}
+
+// importsOf lists each package of this module, relative to its root, with what
+// it imports itself.
+func importsOf(t *testing.T) map[string][]string {
+	t.Helper()
+	goFiles() // go test does not know what go list reads
+	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
+	if err != nil {
+		t.Fatalf("go list: %v\n%s", err, out)
+	}
+	imports := map[string][]string{}
+	for line := range strings.Lines(string(out)) {
+		pkg, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+		imports[strings.TrimPrefix(strings.TrimPrefix(pkg, "carillon"), "/")] = strings.Fields(rest)
+	}
+	if len(imports) < 5 {
+		t.Fatalf("go list names %d packages only:\n%s", len(imports), out)
+	}
+	return imports
+}

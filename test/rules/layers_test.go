@@ -1,0 +1,65 @@
+package rules
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+)
+
+// layers are the folders at the root that hold Go code, from the top to the bottom, as
+// docs/design.md shows them. A package imports only its own folder and the layers below.
+var layers = []struct {
+	folders, why string
+}{
+	{"cmd test deploy", "commands, and tests of the whole system: nothing imports them"},
+	{"serve study", "the server, and what takes several runs: they use the API"},
+	{".", "the API: plan, train, open, evaluate, predict"},
+	{"launch", "plans a job, trains it here or elsewhere, and ends with its scores and report"},
+	{"eval", "measures and uses a model, wherever it was trained"},
+	{"cluster run", "the machines that train, and the record that a run leaves"},
+	{"model", "needs weights, but not to know which machines train them"},
+	{"train data", "the step sees a model as an interface, and text does not depend on how a step runs"},
+	{"families methods objectives", "a model, what is trained in it and its loss are independent of each other"},
+	{"checkpoint shard nn", "what is saved, the tokenized examples and the layers are the same for every method"},
+	{"allreduce objstore metrics", "integer sums, stored objects and scores do not know where their numbers come from"},
+	{"job internal", "recipe, ids, random numbers and general-purpose packages, which everything above may use"},
+}
+
+func TestLayers(t *testing.T) {
+	layerOf := map[string]int{}
+	for i, l := range layers {
+		for _, folder := range strings.Fields(l.folders) {
+			layerOf[folder] = i
+		}
+	}
+	seen := map[string]bool{}
+	for pkg, imports := range importsOf(t) {
+		folder, _, _ := strings.Cut(pkg, "/")
+		folder = cmp.Or(folder, ".")
+		from, ok := layerOf[folder]
+		if !ok {
+			t.Errorf("%s is in no layer: add the folder %s to layers, above what it imports and below what imports it", pkg, folder)
+			continue
+		}
+		seen[folder] = true
+		for _, i := range imports {
+			imported, ours := strings.CutPrefix(i+"/", "carillon/")
+			other, _, _ := strings.Cut(cmp.Or(imported, "."), "/")
+			to, ok := layerOf[other]
+			switch {
+			case !ours || !ok || other == folder || to > from:
+			case to == from:
+				t.Errorf("%s imports %s, but %s and %s are on the same layer: %s", pkg, imported, folder, other, layers[to].why)
+			default:
+				t.Errorf("%s imports %s, which is on a higher layer.\n%s: %s\n%s: %s", pkg, imported, other, layers[to].why, folder, layers[from].why)
+			}
+		}
+	}
+	for _, l := range layers {
+		for _, folder := range strings.Fields(l.folders) {
+			if !seen[folder] {
+				t.Errorf("layers names %s, which holds no Go code", folder)
+			}
+		}
+	}
+}

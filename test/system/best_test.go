@@ -1,0 +1,71 @@
+package system
+
+import (
+	"math"
+	"path/filepath"
+	"testing"
+
+	"carillon/internal/testtool"
+	"carillon/run"
+	"carillon/train"
+)
+
+// early changes the recipe so that it overfits soon: the learning rate is far too high, and
+// the held-out examples differ from the training examples.
+var early = []string{"load_best_model_at_end=true", "early_stopping_patience=2", "eval_steps=2", "max_steps=40", "learning_rate=7e-2", "save_total_limit=1"}
+
+// The job exports its best state, not the last one, and ends when the held-out loss stops
+// improving. The bits are the same on any number of nodes, with nodes killed or not.
+func TestBestStateHasSameBits(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	r := start(t, spec(t, early...), 1, "")
+	res, want := r.runToEnd(t)
+	checkBest(t, r, res)
+	for _, tt := range []struct {
+		nodes  int
+		drills string
+	}{{3, "kill=n2@3,kill=coordinator@4"}, {2, ""}} {
+		got, bits := start(t, spec(t, early...), tt.nodes, tt.drills).runToEnd(t)
+		if bits != want || got.BestStep != res.BestStep || got.Steps != res.Steps {
+			t.Errorf("%d nodes, %q: best of step %d of %d, sha256 %s; want step %d of %d, %s", tt.nodes, tt.drills, got.BestStep, got.Steps, got.AdapterSHA256, res.BestStep, res.Steps, res.AdapterSHA256)
+		}
+	}
+	dead := start(t, spec(t, early...), 2, "kill=n1@7,kill=n2@7")
+	if _, err := dead.train(t.Context()); err == nil {
+		t.Fatal("all nodes were killed, but the run reports no error")
+	}
+	dead.resumed(t, 3).checkBits(t, want)
+	resumed, err := r.resumed(t, 2).train(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if resumed.AdapterSHA256 != want.adapter || !resumed.EarlyStopped {
+		t.Errorf("resume of a job that had stopped early: %+v", resumed)
+	}
+}
+
+// checkBest compares the result with the metrics: the best step is the first with the lowest
+// held-out loss, and the job ends after two more evaluations.
+func checkBest(t *testing.T, r *trial, res *run.Run) {
+	t.Helper()
+	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	best, since := metrics[0], 0
+	for _, m := range metrics {
+		if m.EvalLoss == nil || m.Step%2 != 0 || since == 2 {
+			continue
+		}
+		if since++; best.EvalLoss == nil || *m.EvalLoss < *best.EvalLoss {
+			best, since = m, 0
+		}
+	}
+	if since != 2 || res.BestStep != best.Step || math.Abs(*res.HeldOutLoss-*best.EvalLoss) > 1e-4 {
+		t.Errorf("best step %d with held-out loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.HeldOutLoss, best.Step, *best.EvalLoss, since)
+	}
+	if !res.EarlyStopped || res.State == run.Stopped || res.Steps != best.Step+4 {
+		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == run.Stopped, res.Steps, best.Step+4)
+	}
+}

@@ -1,0 +1,126 @@
+package system
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+
+	"carillon/cluster/leader"
+	"carillon/internal/testtool"
+)
+
+const chromiumEnv = "CARILLON_CHROMIUM"
+
+var screenshots = flag.String("screenshots", "", "`folder` for pictures of the pages")
+
+type css = chromedp.CSS
+
+// browser is a tab of a headless Chromium.
+type browser struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func openBrowser(t *testing.T) browser {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program(t, chromiumEnv)), chromedp.StartTimeout(time.Minute))
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, end := chromedp.NewExecAllocator(ctx, options...)
+	ctx, closeTab := chromedp.NewContext(ctx)
+	t.Cleanup(func() { closeTab(); end(); cancel() })
+	return browser{t, ctx}
+}
+
+func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	if err := chromedp.Do(b.ctx, steps...); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// sees waits until an element has a text.
+func (b browser) sees(selector, want string) {
+	b.t.Helper()
+	testtool.Until(b.t, selector+" with "+want, func() bool {
+		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](fmt.Sprintf("document.readyState == 'complete' ? document.querySelector(%q).innerText : ''", selector))) // it fails while a page loads
+		return strings.Contains(text, want)
+	})
+}
+
+func (b browser) drop(file string) {
+	for _, kind := range []input.DispatchDragEventType{input.DispatchDragEventTypeDragEnter, input.DispatchDragEventTypeDragOver, input.DispatchDragEventTypeDrop} {
+		data := &input.DragData{Items: []*input.DragDataItem{}, Files: []string{file}, DragOperationsMask: 1}
+		must(chromedp.Call(b.ctx, input.DispatchDragEvent, input.DispatchDragEventParams{Type: kind, X: 300, Y: 200, Data: data}))
+	}
+}
+
+// look checks that the page fits a phone and a desktop, and takes its pictures.
+func (b browser) look(name string) {
+	for _, width := range []int64{390, 1280} {
+		b.do(chromedp.EmulateViewport(width, 800))
+		if has := must(chromedp.Run(b.ctx, chromedp.Evaluate[int64]("document.documentElement.scrollWidth"))); has > width {
+			b.t.Errorf("%s is %d pixels wide in a window of %d", name, has, width)
+		}
+		for _, scheme := range []string{"dark", "light"} {
+			if *screenshots != "" {
+				must(chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}))
+				must(0, os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), must(chromedp.Run(b.ctx, chromedp.FullScreenshot(100))), 0o644))
+			}
+		}
+	}
+}
+
+// startJob drops a file, reads its preview, and starts a job.
+func (b browser) startJob(url, name, keys string) {
+	b.do(chromedp.Navigate(url + "/new"))
+	b.drop(spec(b.t).Datasets[0].Path)
+	b.sees(".preview", "⟦rings")
+	b.do(chromedp.SendKeys(css("[name=name]"), name), chromedp.SendKeys(css("[name=keys]"), keys))
+	b.look("new")
+	b.do(chromedp.Click(css("button.main")))
+	b.sees("h1", name)
+}
+
+func TestADayInTheBrowser(t *testing.T) {
+	b, c := openBrowser(t), startCluster(t)
+	c.machine("m1", "go:2")
+	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
+	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
+	s := c.until("two nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 2 && s.Step > 20 })
+	b.sees("#status", "tokens a second")
+	killed := time.Now()
+	killNode(t, s, "m1:1")
+	b.sees("#timeline", " is lost (")
+	t.Logf("the timeline showed the kill after %.1f s", time.Since(killed).Seconds())
+	b.look("running")
+	b.do(chromedp.Focus(css("[value=pause]")), chromedp.KeyEvent("\r"))
+	b.sees("#actions", "Resume")
+
+	b.startJob(url, "short", "{max_steps: 20, watch: none}")
+	b.sees("#result", "SHA-256")
+	b.do(chromedp.Click(css("a[href^='/try?']")))
+	b.sees("h1", "Try")
+	b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main")))
+	b.sees(".answers", "its base")
+	b.look("try")
+
+	b.startJob(url, "other", "{max_steps: 20, learning_rate: 0.01, watch: none}")
+	b.do(chromedp.Navigate(url))
+	b.sees("#runs", "other")
+	b.do(chromedp.Click(css("[aria-label='compare short']")), chromedp.Click(css("[aria-label='compare other']")))
+	b.look("runs")
+	b.do(chromedp.Click(css("#runs button")))
+	b.sees("main", "learning_rate")
+	b.look("compare")
+	b.do(chromedp.Click(css("nav a[href='/machines']")))
+	b.sees("#machines", "m1")
+	b.look("machines")
+}

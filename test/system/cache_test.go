@@ -1,0 +1,44 @@
+package system
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/fstest"
+
+	"carillon/cluster/agent"
+	"carillon/cluster/leader"
+	"carillon/internal/diskcache"
+	"carillon/internal/testtool"
+)
+
+// With a limit of 0, a machine removes old files before a job, and the job's own after it. Meanwhile
+// the node protects them.
+func TestAMachineTrimsItsCache(t *testing.T) {
+	t.Parallel()
+	c, dir := startCluster(t), t.TempDir()
+	old := filepath.Join(dir, "cache", "old.shard")
+	if err := os.CopyFS(filepath.Dir(old), fstest.MapFS{"old.shard": {}}); err != nil {
+		t.Fatal(err)
+	}
+	cached := func() []string {
+		shards, _ := filepath.Glob(filepath.Join(dir, "cache", "*.shard"))
+		models, _ := filepath.Glob(filepath.Join(dir, "cache", "models", "*"))
+		return append(shards, models...)
+	}
+	c.machine("m1", "go", func(cfg *agent.Config) { cfg.Dir, cfg.CacheSize = dir, 0 })
+	done := c.submit("one", spec(t, "max_nodes=1", "max_steps=100000"))
+	c.until("the job trains", func(s leader.Status) bool { return s.Step > 0 })
+	if slices.Contains(cached(), old) {
+		t.Error("the old shard is still there")
+	}
+	if err := (diskcache.Cache{Dir: filepath.Dir(old)}).Trim(diskcache.Limit{}); err != nil || len(cached()) == 0 {
+		t.Errorf("another process has removed what the node uses: %v", err)
+	}
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "enough"}); err != nil {
+		t.Fatal(err)
+	}
+	<-done
+	testtool.Until(t, "an empty cache", func() bool { return len(cached()) == 0 })
+}

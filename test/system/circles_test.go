@@ -1,0 +1,86 @@
+package system
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Environment variables of the tests beside other programs. docs/testing.md says how to get these programs.
+const (
+	pythonEnv = "CARILLON_PYTHON"    // a Python with torch, transformers, peft and adapters
+	llamaEnv  = "CARILLON_LLAMA_CPP" // llama.cpp's llama-completion
+)
+
+// What Carillon trains has the same loss in the Python libraries, what they train has the same loss here, and so have the
+// merged models: for 19 pairs of model and method.
+func TestCirclesWithPython(t *testing.T) {
+	runPython(t, "circles.py", "../../model/testdata")
+}
+
+// dslim/bert-base-NER finds the entities that its pipeline finds, and the scores for entities and for several labels are
+// those of seqeval and scikit-learn.
+func TestPythonHasTheSameLabels(t *testing.T) { runPython(t, "labels.py", "../../recipes/data") }
+
+// Published models have the tokens that they have in Python.
+func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }
+
+func runPython(t *testing.T, script string, args ...string) {
+	t.Helper()
+	python := program(t, pythonEnv)
+	out, err := exec.CommandContext(t.Context(), python, append([]string{"-W", "ignore", script, buildCarillon(t)}, args...)...).CombinedOutput()
+	t.Logf("%s", out)
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// llama.cpp gives the answers that Carillon gives, with a real model, fetched from the Hugging Face Hub, that Carillon has tuned.
+func TestAnswersOfLlamaCpp(t *testing.T) {
+	llama, dir := program(t, llamaEnv), t.TempDir()
+	carillon := buildCarillon(t)
+	run := func(name string, args ...string) string {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), name, args...)
+		var errs bytes.Buffer
+		cmd.Dir, cmd.Stderr = "../..", &errs // the recipe's paths are relative to the repository's root
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%s %q: %v\n%s", name, args, err, errs.String())
+		}
+		return string(out)
+	}
+	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--coordinators", "1", "--set", "max_steps=4", "--out", filepath.Join(dir, "run"))
+	adapter, merged := filepath.Join(dir, "run", "adapter"), filepath.Join(dir, "merged")
+	run(carillon, "merge", "--adapter", adapter, "--out", merged, "--gguf", "f16")
+	for _, prompt := range []string{"The capital of France is", "Water boils at", "def add(a, b):\n", "Zwölf Glocken läuten: 1, 2, 3,"} {
+		want := strings.TrimSpace(run(carillon, "generate", "--adapter", adapter, "--max-new-tokens", "16", prompt))
+		got := run(llama, "-m", filepath.Join(merged, "model-f16.gguf"), "-no-cnv", "--temp", "0", "-n", "16", "--no-display-prompt", "-p", prompt)
+		got, _, _ = strings.Cut(got, "[end of text]")
+		if got = strings.TrimSpace(got); got != want || want == "" {
+			t.Errorf("%q: llama.cpp answers %q, Carillon %q", prompt, got, want)
+		}
+	}
+}
+
+// program returns a program that an environment variable names, and skips the test without it.
+func program(t *testing.T, env string) string {
+	t.Helper()
+	path := os.Getenv(env)
+	if path == "" {
+		t.Skipf("%s is not set: see docs/testing.md", env)
+	}
+	return path
+}
+
+func buildCarillon(t *testing.T) string {
+	t.Helper()
+	exe := filepath.Join(t.TempDir(), "carillon")
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", exe, "../../cmd/carillon").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return exe
+}

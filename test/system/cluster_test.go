@@ -1,0 +1,318 @@
+package system
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"carillon"
+	"carillon/checkpoint"
+	"carillon/cluster/agent"
+	"carillon/cluster/client"
+	"carillon/cluster/coordinator"
+	"carillon/cluster/leader"
+	"carillon/cluster/spot"
+	"carillon/internal/testtool"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/objstore/dir"
+	"carillon/run"
+)
+
+// cluster has one coordinator, in this process. Machines join it.
+type cluster struct {
+	t        *testing.T
+	hubs     []string
+	storeDir string
+	user     *client.Client
+}
+
+func startCluster(t *testing.T) *cluster {
+	t.Helper()
+	folder := t.TempDir()
+	storeDir := filepath.Join(folder, "store")
+	store, err := dir.Open(storeDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hub := testtool.FreePorts(t, 2)[0]
+	c := &cluster{t: t, hubs: []string{"nats://" + hub}, storeDir: storeDir}
+	ctx, cancel := context.WithCancel(context.Background())
+	co, err := coordinator.Open(ctx, coordinator.Config{
+		Cluster: &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs}, Dir: folder, Store: store, StoreAddr: storeDir,
+		OutputDir: filepath.Join(folder, "jobs"), Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- co.Run(ctx) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+	if c.user, err = client.Dial(hub, nil); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.user.Close)
+	return c
+}
+
+func (c *cluster) status() (s leader.Status) {
+	c.t.Helper()
+	s, err := c.user.Status(c.t.Context(), "")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return s
+}
+
+// until waits until ok accepts the status, and returns it.
+func (c *cluster) until(what string, ok func(leader.Status) bool) (s leader.Status) {
+	c.t.Helper()
+	testtool.Until(c.t, what, func() bool { s = c.status(); return ok(s) })
+	return s
+}
+
+// machine is an agent in this process. Its nodes are child processes.
+type machine struct {
+	leave chan string
+	done  chan struct{}
+	err   error // read after done
+	log   *syncBuffer
+}
+
+// machine starts an agent. The options change its configuration.
+func (c *cluster) machine(name, devices string, options ...func(*agent.Config)) *machine {
+	c.t.Helper()
+	ds, err := agent.ParseDevices(devices)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	m := &machine{leave: make(chan string, 1), done: make(chan struct{}), log: &syncBuffer{}}
+	ctx, cancel := context.WithCancel(context.Background())
+	cfg := agent.Config{
+		Name: name, Coordinators: c.hubs, Dir: c.t.TempDir(), Devices: ds, Command: []string{exe}, Cloud: spot.None,
+		Backend: backend.Options{Offline: true}, Output: m.log, Log: slog.New(slog.NewTextHandler(m.log, nil)),
+	}
+	for _, option := range options {
+		option(&cfg)
+	}
+	go func() { defer close(m.done); m.err = agent.Run(ctx, cfg, m.leave) }()
+	c.t.Cleanup(func() {
+		cancel()
+		<-m.done
+		if m.err != nil {
+			c.t.Errorf("machine %s: %v", name, m.err)
+		}
+		if c.t.Failed() {
+			c.t.Logf("machine %s:\n%s", name, m.log.String())
+		}
+	})
+	return m
+}
+
+type syncBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (s *syncBuffer) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.Write(p)
+}
+func (s *syncBuffer) String() string { s.mu.Lock(); defer s.mu.Unlock(); return s.b.String() }
+
+// submit gives a job to the cluster. The channel gets its result when the job has ended. The
+// options change the submission.
+func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan *run.Run {
+	c.t.Helper()
+	r := start(c.t, s, 1, "")
+	r.Job, r.runner = id, carillon.Cluster{Client: c.user}
+	for _, option := range options {
+		option(r)
+	}
+	got := make(chan *run.Run, 1)
+	go func() {
+		res, err := r.train(context.Background())
+		if err != nil && !errors.Is(err, carillon.ErrStopped) {
+			c.t.Errorf("job %s: %v", id, err)
+		}
+		got <- cmp.Or(res, &run.Run{})
+	}()
+	return got
+}
+
+func resume(r *trial) { r.Resume = true }
+
+// killNode kills the process of a node that trains.
+func killNode(t *testing.T, s leader.Status, name string) leader.NodeStatus {
+	t.Helper()
+	victim := s.Nodes[slices.IndexFunc(s.Nodes, func(m leader.NodeStatus) bool { return m.Name == name && m.Rank >= 0 })]
+	kill(t, victim.PID)
+	return victim
+}
+
+// threeNodes changes the recipe to a long job that starts as soon as three nodes are ready.
+var threeNodes = append([]string{"max_nodes=3"}, long...)
+
+// One machine trains two jobs, one after the other. A killed node is restarted with a new id.
+func TestClusterRunsJobAfterJob(t *testing.T) {
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	c.machine("m1", "go:3")
+	first := c.submit("one", spec(t, threeNodes...))
+	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	second := c.submit("two", spec(t, threeNodes...))
+	victim := killNode(t, s, "m1:1")
+	want.check(t, <-first)
+	want.check(t, <-second)
+	if !slices.ContainsFunc(c.status().Nodes, func(m leader.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
+		t.Error("the killed node did not come back with a new id")
+	}
+}
+
+// Machines that accept no connections train with others through the hub, even if a node is lost.
+func TestMachinesBehindTheHub(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	c.machine("away", "go:2", func(cfg *agent.Config) { cfg.ViaHub = true })
+	c.machine("m1", "go")
+	got := c.submit("one", spec(t, threeNodes...))
+	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
+	for _, m := range s.Roster.Members {
+		if strings.HasPrefix(m.Addr, "hub://") != strings.HasPrefix(m.Name, "away") {
+			t.Errorf("%s has the address %s", m.Name, m.Addr)
+		}
+	}
+	killNode(t, s, "away:1")
+	want.check(t, <-got)
+}
+
+// oneNode changes the recipe to a long job that starts as soon as a node is ready.
+var oneNode = append([]string{"max_nodes=1"}, long...)
+
+// The only node dies, and the newest checkpoint is damaged. The job goes on from the one before,
+// to the same bits, and the queued job runs after it.
+func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	c.machine("m1", "go")
+	got := c.submit("one", spec(t, oneNode...))
+	s := c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
+	next := c.submit("next", spec(t, oneNode...))
+	killNode(t, s, "m1")
+	c.until("the job has gone back", func(s leader.Status) bool {
+		c.damageNewest("one")
+		return strings.Contains(strings.Join(s.Errors, " "), "STEPS ARE LOST")
+	})
+	want.check(t, <-got)
+	want.check(t, <-next)
+}
+
+// The newest checkpoint of a cancelled job is damaged. A submission resumes it from the one before.
+func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	c.machine("m1", "go")
+	got := c.submit("one", spec(t, oneNode...))
+	c.until("two checkpoints", func(s leader.Status) bool { return s.SavedStep >= 10 })
+	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "a test"}); err != nil {
+		t.Fatal(err)
+	}
+	if res := <-got; res.State != run.Stopped || res.Steps >= longSteps {
+		t.Fatalf("cancelled: %+v", res)
+	}
+	c.damageNewest("one")
+	want.check(t, <-c.submit("one", spec(t, oneNode...), resume))
+	store, err := dir.Open(c.storeDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if head, _, err := checkpoint.ReadHead(t.Context(), store, "one"); err != nil || head.Generation != 1 {
+		t.Errorf("HEAD is %v, %v; want generation 1, because the job went back once", head, err)
+	}
+}
+
+// damageNewest replaces the chunks of a job's newest checkpoint, unless the job has gone back.
+func (c *cluster) damageNewest(id job.ID) {
+	c.t.Helper()
+	store, err := dir.Open(c.storeDir)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	head, _, err := checkpoint.ReadHead(c.t.Context(), store, id)
+	if err != nil || head.Generation > 0 {
+		return
+	}
+	m, err := checkpoint.Find(c.t.Context(), store, id, checkpoint.Name(0, head.Step))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, chunk := range m.Chunks {
+		file := filepath.Join(c.storeDir, string(id), m.Name(), chunk.SHA256)
+		if err := os.Remove(file); err != nil {
+			c.t.Fatal(err)
+		}
+		write(c.t, file, "rust")
+	}
+}
+
+// All machines leave during training, one after the other. No step is lost, and a machine that
+// joins later continues the job.
+func TestJobContinuesAfterMachinesLeave(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	want := undisturbedOutcome(t, spec(t, long...))
+	c := startCluster(t)
+	machines := []*machine{c.machine("m1", "go:2"), c.machine("m2", "go")}
+	got := c.submit("one", spec(t, threeNodes...))
+	c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
+	machines[0].leave <- "a test"
+	<-machines[0].done
+	s := c.until("one node is left", func(s leader.Status) bool { return len(s.Roster.Members) == 1 })
+	if err := c.user.Drain(t.Context(), "m2"); err != nil {
+		t.Fatal(err)
+	}
+	<-machines[1].done
+	s = c.until("nobody is left", func(s leader.Status) bool { return s.Phase == leader.PhaseWaiting })
+	if s.SavedStep == 0 || s.SavedStep >= longSteps {
+		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
+	}
+	c.machine("m3", "go:3")
+	res := <-got
+	want.check(t, res)
+	checkNobodyLost(t, res)
+}
+
+// checkNobodyLost checks that each roster was planned: machines left, but none was lost.
+func checkNobodyLost(t *testing.T, res *run.Run) {
+	t.Helper()
+	for _, r := range res.Rosters {
+		if strings.Contains(r, "lost") || strings.Contains(r, "failed") {
+			t.Errorf("a machine that left counts as lost: %s", r)
+		}
+	}
+}

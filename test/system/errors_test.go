@@ -1,0 +1,117 @@
+package system
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"carillon/internal/testtool"
+	"carillon/objstore/dir"
+)
+
+// refused runs r and checks that the error contains all texts.
+func (r *trial) refused(t *testing.T, texts ...string) {
+	t.Helper()
+	_, err := r.train(t.Context())
+	if err == nil {
+		t.Fatalf("no error; want one with %q", texts)
+	}
+	for _, want := range texts {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %q, want one with %q", err, want)
+		}
+	}
+}
+
+// A job never overwrites a checkpoint in its output directory, and resumes only its own.
+func TestOutputOfAnotherJobIsRefused(t *testing.T) {
+	t.Parallel()
+	r := start(t, spec(t, "max_steps=4"), 1, "")
+	r.runToEnd(t)
+	r.refused(t, "step 4", "resume the job", "output_dir")
+	for _, tt := range []struct{ set, key string }{
+		{"learning_rate=1e-3", "learning_rate"},
+		{"lora.r=8", "lora"},
+		{"lanes=4", "lanes"},
+		{"seed=1", "seed"},
+	} {
+		t.Run(tt.key, func(t *testing.T) {
+			other := r.resumed(t, 1)
+			key, value, _ := strings.Cut(tt.set, "=")
+			if err := other.Spec.Set(key, value); err != nil {
+				t.Fatal(err)
+			}
+			other.refused(t, "another job", tt.key)
+		})
+	}
+}
+
+// A drill that does not fire is an error, because nothing was rehearsed. If the recipe sets the
+// number of steps, the job is refused before anything starts.
+func TestDrillThatDoesNotFireIsAnError(t *testing.T) {
+	t.Parallel()
+	start(t, spec(t, "max_steps=4"), 2, "kill=n2@9").refused(t, "kill=n2@9", "fire")
+	start(t, spec(t, "max_steps=0", "num_epochs=0.4"), 2, "kill=n2@9").refused(t, "kill=n2@9", "not fired")
+}
+
+// A job that needs too much memory is refused before anything starts.
+func TestTooLargeJobIsRefused(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	r := start(t, spec(t, "micro_batch_size=65536", "lanes=64"), 64, "")
+	r.refused(t, "activations of 65536 x 32 tokens", "use ")
+	if logs(r.Spec.OutputDir) != "" {
+		t.Error("processes were started")
+	}
+}
+
+// Unusable data is one error. No process is started.
+func TestWrongDataIsAnError(t *testing.T) {
+	t.Parallel()
+	r := start(t, spec(t), 2, "")
+	r.Spec.Datasets[0].Path = filepath.Join(t.TempDir(), "none.jsonl")
+	r.refused(t, "none.jsonl")
+	r = start(t, spec(t), 2, "")
+	write(t, r.Spec.Datasets[0].Path, "")
+	r.refused(t, "data.jsonl")
+	if logs(r.Spec.OutputDir) != "" {
+		t.Error("processes were started")
+	}
+	r = start(t, spec(t), 2, "")
+	write(t, r.Spec.Datasets[0].Path, strings.Repeat(`{"prompt": "the bell", "completion": " rings"}`+"\n", 1200)+`{"prompt": 3}`+"\n")
+	r.refused(t, "data.jsonl:1201", "prompt")
+}
+
+// A coordinator whose port is in use ends with an error that names the port.
+func TestTakenPortIsAnError(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	free := testtool.FreePorts(t, 1)[0]
+	for _, peer := range []string{
+		"c1=" + taken.Addr().String() + "=" + free,
+		"c1=" + free + "=" + taken.Addr().String(),
+	} {
+		out := t.TempDir()
+		if _, err := dir.Open(out); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.Command(os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
+		hold, err := cmd.StdinPipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := cmd.CombinedOutput()
+		hold.Close()
+		_, port, _ := net.SplitHostPort(taken.Addr().String())
+		if err == nil || !strings.Contains(string(text), port) || !strings.Contains(string(text), "in use") {
+			t.Errorf("%s: %v, %s; want an error that names port %s as in use", peer, err, text, port)
+		}
+	}
+}

@@ -1,0 +1,8 @@
+//go:build !race
+
+package system
+
+const (
+	raced     = false
+	longSteps = 60
+)

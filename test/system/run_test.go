@@ -1,0 +1,275 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/shirou/gopsutil/v4/process"
+
+	"carillon"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/run"
+	"carillon/train"
+)
+
+// recipe is the tests' recipe. It has five lanes, which only 1 or 5 nodes can share evenly.
+const recipe = `
+base_model: %q
+watch: none
+datasets: [{path: %q}]
+sequence_len: 32
+method: lora
+lora: {r: 4, lora_alpha: 8, target_modules: [c_attn, c_proj, c_fc]}
+lanes: 5
+micro_batch_size: 1
+max_steps: 12
+val_set_size: 6
+eval_steps: 6
+save_steps: 4
+learning_rate: 1e-2
+warmup_steps: 2
+`
+
+// spec reads the recipe and sets keys, given as key=value.
+func spec(t *testing.T, set ...string) job.Spec {
+	t.Helper()
+	dir := t.TempDir()
+	var data strings.Builder
+	for i := range 60 {
+		fmt.Fprintf(&data, "{\"prompt\": \"the bell number %d \", \"completion\": \"rings %d times in the morning\"}\n", i, i*7%11)
+	}
+	write(t, filepath.Join(dir, "data.jsonl"), data.String())
+	file := filepath.Join(dir, "recipe.yaml")
+	write(t, file, fmt.Sprintf(recipe, base(t), filepath.Join(dir, "data.jsonl")))
+	s, err := job.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, kv := range set {
+		key, value, _ := strings.Cut(kv, "=")
+		if err := s.Set(key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// trial is one run of a job.
+type trial struct {
+	Job     job.ID
+	Spec    job.Spec
+	Drills  []job.Drill
+	Backend string
+	Resume  bool
+
+	recipe *carillon.Recipe // instead of Spec
+	runner carillon.Runner  // nil: this machine
+	note   func(string)
+	status func(progress) // called with each status, if set
+}
+
+// progress is how far a job is.
+type progress struct{ Step, Steps, SavedStep uint64 }
+
+// start returns a run, which is not started yet: in a new folder, on the Go backend.
+func start(t *testing.T, s job.Spec, nodes int, drills string) *trial {
+	t.Helper()
+	d, err := job.ParseDrills(drills)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Nodes, s.OutputDir = nodes, t.TempDir()
+	return &trial{Job: "bells", Spec: s, Drills: d, Backend: backend.Go, note: func(text string) { t.Log(text) }}
+}
+
+// train plans and trains through the API.
+func (r *trial) train(ctx context.Context) (*run.Run, error) {
+	if r.runner == nil {
+		r.runner = carillon.Local{Drills: r.Drills, Coordinators: r.coordinators()}
+	}
+	env := carillon.Env{Backend: r.Backend, Offline: true, OnEvent: r.listener()}
+	p, err := r.plan(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	return env.Train(ctx, p, carillon.TrainOptions{Runner: r.runner, Answers: -1})
+}
+
+// coordinators returns one, or three if the drills need them.
+func (r *trial) coordinators() int {
+	if slices.ContainsFunc(r.Drills, func(d job.Drill) bool { return d.Target == job.DrillCoordinator }) {
+		return 3
+	}
+	return 1
+}
+
+func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
+	if r.recipe != nil {
+		return env.Plan(ctx, *r.recipe)
+	}
+	text, err := r.Spec.YAML()
+	if err != nil {
+		return nil, err
+	}
+	recipe, err := job.ParseRecipe(string(r.Job)+".yaml", text)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Resume:
+		return env.Resume(ctx, recipe, r.runner)
+	}
+	return env.Plan(ctx, recipe)
+}
+
+func (r *trial) listener() func(run.Event) {
+	var p progress
+	return func(event run.Event) {
+		switch e := event.(type) {
+		case run.Note:
+			r.note(e.Text)
+		case run.Saved:
+			p.SavedStep = e.Step
+		case run.Status:
+			if p.Steps = e.Steps; e.Step != nil {
+				p.Step = e.Step.Step
+			}
+			if r.status != nil {
+				r.status(p)
+			}
+		}
+	}
+}
+
+// processes returns the ids of the run's nodes and coordinators.
+func (r *trial) processes(t *testing.T) (pids []int) {
+	t.Helper()
+	all, err := process.Processes()
+	for _, p := range all {
+		if line, _ := p.Cmdline(); strings.Contains(line, r.Spec.OutputDir+"/") { // it may have ended
+			pids = append(pids, int(p.Pid))
+		}
+	}
+	if len(pids) != r.Spec.Nodes+r.coordinators() {
+		t.Errorf("the run has the processes %v (%v)", pids, err)
+	}
+	return pids
+}
+
+// outcome holds the hashes that must be the same whatever happened.
+type outcome struct {
+	adapter string
+	digests string // one line per step
+}
+
+// check compares a result of a long job with an undisturbed one.
+func (want outcome) check(t *testing.T, res *run.Run) {
+	t.Helper()
+	if res.AdapterSHA256 != want.adapter || res.Steps != longSteps {
+		t.Errorf("job %s: adapter %s after %d steps, want %s after %d", res.Job, res.AdapterSHA256, res.Steps, want.adapter, longSteps)
+	}
+}
+
+// runToEnd runs the job to its end. An error fails the test.
+func (r *trial) runToEnd(t *testing.T) (*run.Run, outcome) {
+	t.Helper()
+	res, err := r.train(t.Context())
+	if err != nil {
+		t.Fatalf("%d nodes: %v%s", r.Spec.Nodes, err, logs(r.Spec.OutputDir))
+	}
+	return res, outcome{res.AdapterSHA256, r.digests(t)}
+}
+
+// digests returns the digests in metrics.jsonl, which must have each step once, in order.
+func (r *trial) digests(t *testing.T) string {
+	t.Helper()
+	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b strings.Builder
+	for i, m := range metrics {
+		if m.Step != uint64(i+1) {
+			t.Fatalf("metrics.jsonl:%d: got step %d, want each step once, in order", i+1, m.Step)
+		}
+		fmt.Fprintf(&b, "%d %.16s\n", m.Step, m.Digest)
+	}
+	return b.String()
+}
+
+// checkBits runs the job to its end and compares its hashes with those of an undisturbed run.
+// (Train itself checks that the drills have fired.)
+func (r *trial) checkBits(t *testing.T, want outcome) {
+	t.Helper()
+	res, got := r.runToEnd(t)
+	if got != want {
+		t.Errorf("%d nodes, drills %v: adapter %s, want %s\ndigests\n%swant\n%s", r.Spec.Nodes, r.Drills, got.adapter, want.adapter, got.digests, want.digests)
+	}
+	t.Logf("%d nodes, %d steps, adapter %.16s, first step after %.1f s, all after %.1f s", r.Spec.Nodes, res.Steps, res.AdapterSHA256, res.FirstStep, res.Seconds)
+}
+
+// resumed returns a run that resumes r, without drills.
+func (r *trial) resumed(t *testing.T, nodes int) *trial {
+	t.Helper()
+	next := start(t, r.Spec, nodes, "")
+	next.Spec.OutputDir, next.Resume = r.Spec.OutputDir, true
+	return next
+}
+
+// logs returns the last lines of the processes' logs.
+func logs(out string) string {
+	var b strings.Builder
+	files, _ := filepath.Glob(filepath.Join(out, run.LogDir, "*.log"))
+	for _, f := range files {
+		text, err := os.ReadFile(f)
+		if err == nil {
+			fmt.Fprintf(&b, "\n== %s\n%s", filepath.Base(f), text[max(0, len(text)-3000):])
+		}
+	}
+	return b.String()
+}
+
+// undisturbed caches the outcome of an undisturbed run on one node, by number of steps.
+var undisturbed = struct {
+	sync.Mutex
+	known map[int]outcome
+}{known: map[int]outcome{}}
+
+func undisturbedOutcome(t *testing.T, s job.Spec) outcome {
+	t.Helper()
+	undisturbed.Lock()
+	defer undisturbed.Unlock()
+	if o, ok := undisturbed.known[s.MaxSteps]; ok {
+		return o
+	}
+	res, o := start(t, s, 1, "").runToEnd(t)
+	if res.Steps != uint64(s.MaxSteps) || len(o.adapter) != 64 {
+		t.Fatalf("one node: %+v", res)
+	}
+	undisturbed.known[s.MaxSteps] = o
+	return o
+}
+
+// cancelAt returns a context that ends as soon as the run has finished a step.
+func (r *trial) cancelAt(t *testing.T, step uint64) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	r.status = func(s progress) {
+		if s.Step >= step {
+			cancel()
+		}
+	}
+	return ctx
+}

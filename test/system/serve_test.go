@@ -1,0 +1,131 @@
+package system
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"mime/multipart"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+
+	"carillon"
+	"carillon/cluster/client"
+	"carillon/internal/testtool"
+	"carillon/model/backend"
+	"carillon/serve"
+)
+
+// serverConfig is the argument of the process server.
+type serverConfig struct{ Dir, Base, Hub string }
+
+// server prints its address, and serves the model "tiny" until it is killed.
+func server(text string) (err error) {
+	var s serverConfig
+	if err := json.Unmarshal([]byte(text), &s); err != nil {
+		return err
+	}
+	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.Adapter{{Name: "tiny", Path: s.Base}}}
+	if s.Hub != "" {
+		if c.Cluster, err = client.Dial(s.Hub, nil); err != nil {
+			return err
+		}
+	}
+	listening, err := serve.Listen(context.Background(), carillon.Env{Backend: backend.Go, Offline: true}, c)
+	if err != nil {
+		return err
+	}
+	fmt.Println(listening.URL())
+	return listening.Serve(context.Background())
+}
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return x
+}
+
+// startServer starts the process server.
+func startServer(t *testing.T, c serverConfig) (url string, kill func()) {
+	cmd := exec.Command(os.Args[0], "serve", string(must(json.Marshal(c))))
+	cmd.Stderr = t.Output()
+	out := must(cmd.StdoutPipe())
+	must(0, cmd.Start())
+	kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	t.Cleanup(kill)
+	return strings.TrimSpace(must(bufio.NewReader(out).ReadString('\n'))), kill
+}
+
+// apiObject has the fields of files and jobs that the tests need.
+type apiObject struct {
+	ID, Status string
+	Error      any
+	Carillon   struct {
+		Hash string `json:"adapter_sha256"`
+	}
+	text string
+}
+
+func answerOf(r *http.Response, err error) (o apiObject) {
+	defer must(r, err).Body.Close()
+	o.text = string(must(io.ReadAll(r.Body)))
+	must(0, json.Unmarshal([]byte(o.text), &o))
+	return o
+}
+
+// createJob uploads a file, creates a long job, and returns its path.
+func createJob(url, file string) string {
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	must(must(form.CreateFormFile("file", "data.jsonl")).Write(must(os.ReadFile(file))))
+	must(0, cmp.Or(form.WriteField("purpose", "fine-tune"), form.Close()))
+	id := answerOf(http.Post(url+"/v1/files", form.FormDataContentType(), &body)).ID
+	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 200, "lanes": 2, "micro_batch_size": 1, "save_steps": 20, "watch": "none"}}`, id)
+	return "/v1/fine_tuning/jobs/" + answerOf(http.Post(url+"/v1/fine_tuning/jobs", "", strings.NewReader(request))).ID
+}
+
+// hashOfJob waits for the end of a job.
+func hashOfJob(t *testing.T, url string) string {
+	var j apiObject
+	testtool.Until(t, "the job's end", func() bool { j = answerOf(http.Get(url)); return j.Status == "succeeded" || j.Error != nil })
+	if j.Error != nil {
+		t.Fatal(j.text)
+	}
+	return j.Carillon.Hash
+}
+
+func TestAJobSurvivesAKilledServer(t *testing.T) {
+	t.Parallel()
+	file := spec(t).Datasets[0].Path
+	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t)})
+	want := hashOfJob(t, url+createJob(url, file))
+	for _, where := range []string{"here", "cluster"} {
+		t.Run(where, func(t *testing.T) {
+			config := serverConfig{Dir: t.TempDir(), Base: base(t)}
+			if where == "cluster" {
+				c := startCluster(t)
+				c.machine("m1", "go:2")
+				config.Hub = c.hubs[0]
+			}
+			url, kill := startServer(t, config)
+			path := createJob(url, file)
+			testtool.Until(t, "a checkpoint", func() bool { return strings.Contains(answerOf(http.Get(url+path+"/events?limit=1000")).text, " saved") })
+			kill()
+			url, _ = startServer(t, config)
+			if before := answerOf(http.Get(url + path)); before.Status == "succeeded" || hashOfJob(t, url+path) != want {
+				t.Errorf("%s became %s, want an unfinished job, and then the hash %s", before.text, answerOf(http.Get(url+path)).text, want)
+			}
+		})
+	}
+}
+
+// The program of docs/serve.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
+func TestPythonTunesWithOpenAIsPackage(t *testing.T) { runPython(t, "serving.py", "../..") }

@@ -1,0 +1,110 @@
+package system
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"testing"
+
+	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
+	"carillon/model/backend"
+	"carillon/model/backend/backendtest"
+	"carillon/run"
+)
+
+var standIn = flag.Bool("standin", false, "run all tests on the stand-in for a device (make standin)")
+
+// randomLlama returns a job that trains a Llama from random weights in bf16. Its tokens are bytes.
+func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spec {
+	backendtest.CPU(t)
+	dir := t.TempDir()
+	if err := tokenizertest.Write(dir, "", 257, "</s>"); err != nil {
+		t.Fatal(err)
+	}
+	write(t, filepath.Join(dir, "config.json"), fmt.Sprintf(`{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 257, "bos_token_id": 256,
+		"hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d, "num_attention_heads": %d, "max_position_embeddings": 64, "tie_word_embeddings": true}`,
+		width, hidden, layers, width/64))
+	return spec(t, append([]string{"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
+		"lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
+}
+
+// traffic is what node n1 has logged of its device, in bytes.
+type traffic struct{ peak, up, down int64 }
+
+// onStandIn trains on devices with so many bytes of memory. The stand-in fails a node that uses more.
+func onStandIn(t *testing.T, s job.Spec, memory int64, nodes int, drills string) (*run.Run, outcome, traffic) {
+	t.Setenv(backend.MemoryEnv, fmt.Sprint(memory))
+	r := start(t, s, nodes, drills)
+	r.Backend, r.note = backend.StandIn, func(string) {}
+	res, got := r.runToEnd(t)
+	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+	var bytes traffic
+	if _, errScan := fmt.Sscanf(regexp.MustCompile(`peak=.*`).FindString(string(log)), "peak=%d up=%d down=%d", &bytes.peak, &bytes.up, &bytes.down); err != nil || errScan != nil {
+		t.Fatal(err, errScan)
+	}
+	t.Logf("%s, %d MB, %d nodes %s: sha256 %.16s, %+v", s.Method, memory/1e6, nodes, drills, got.adapter, bytes)
+	return res, got, bytes
+}
+
+// The model has 71 million parameters, so its gradient is made in parts, and rounded on the device.
+func TestOffloadingChangesNoBit(t *testing.T) {
+	testtool.Long(t)
+	const all, block = 1e9, 18e6 // bytes; there are eight blocks
+	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
+	if *standIn {
+		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3", "val_set_size=0", "lora.target_modules=all-linear")
+		checkSmallDevices(t, lora, all, 40e6, block)
+	}
+}
+
+// checkSmallDevices trains with room for all blocks, for half, and for two. work is the memory that a program needs
+// besides the weights. It returns the result's folder.
+func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string {
+	res, want, roomy := onStandIn(t, s, all, 1, "")
+	for i, tt := range []struct {
+		blocks int64
+		nodes  int
+		drills string
+	}{{2, 2, "kill=n2@2"}, {2, 1, ""}, {4, 1, ""}, {4, 2, "kill=n2@2"}, {50, 2, "kill=n2@2"}} {
+		if i > 0 && !*standIn {
+			break
+		}
+		_, got, bytes := onStandIn(t, s, work+tt.blocks*block, tt.nodes, tt.drills)
+		if got != want || tt.blocks < 8 && bytes.up < 2*roomy.up {
+			t.Errorf("%+v: %v after %d bytes went up; want %v, and far more than %d bytes", tt, got, bytes.up, want, roomy.up)
+		}
+	}
+	return res.Export
+}
+
+func TestBytesForAParameter(t *testing.T) {
+	needStandIn(t)
+	var moved [2]int64
+	var parameters int
+	for i := range moved { // the difference leaves out the test batch
+		res, _, bytes := onStandIn(t, randomLlama(t, 1024, 1536, 8, "lanes=8", "max_steps="+strconv.Itoa(1+i)), 4e9, 1, "")
+		moved[i], parameters = bytes.up+bytes.down, res.Trainable
+	}
+	each := float64(moved[1]-moved[0]) / float64(parameters)
+	if t.Logf("%.2f bytes a parameter and step", each); each > 5 {
+		t.Error("want at most 5")
+	}
+}
+
+func TestHalfABillionParametersInHalfAGigabyte(t *testing.T) {
+	needStandIn(t)
+	if res, _, _ := onStandIn(t, randomLlama(t, 1536, 4096, 18), 5e8, 1, ""); res.Steps != 3 || res.Trainable < 5e8 {
+		t.Errorf("%d steps with %d parameters", res.Steps, res.Trainable)
+	}
+}
+
+func needStandIn(t *testing.T) {
+	if !*standIn {
+		t.Skip("it needs -standin")
+	}
+}

@@ -1,0 +1,96 @@
+package system
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"carillon"
+	"carillon/internal/gguf"
+	"carillon/internal/testtool"
+	"carillon/model/export"
+	"carillon/run"
+	"carillon/study/verify"
+)
+
+// A real model, tuned for four steps and served by llama.cpp in 8 bits, passes. Its base fails, and so does the model
+// without its chat template.
+func TestVerifyWithLlamaCpp(t *testing.T) {
+	server, dir := filepath.Join(filepath.Dir(program(t, llamaEnv)), "llama-server"), t.TempDir()
+	merged, baseFile := tuneAndMerge(t, dir), filepath.Join(dir, "base.gguf")
+	base, _, err := export.ReadBase(merged)
+	if err == nil {
+		err = run.Env{}.Locate(t.Context(), &base)
+	}
+	if err == nil {
+		_, err = gguf.Write(base, baseFile, gguf.Options{Weights: "q8_0", Chat: true})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	tuned := filepath.Join(merged, "model-q8_0.gguf")
+	for _, c := range []struct {
+		name, says string
+		passes     bool
+		args       []string
+	}{
+		{"tuned", "the base model would fail", true, []string{"-m", tuned}},
+		{"base", "all are the base model's", false, []string{"-m", baseFile, "--chat-template-file", filepath.Join(merged, "chat_template.jinja")}},
+		{"no template", "chat template", false, []string{"-m", tuned, "--chat-template", "{% for m in messages %}{{ m.content }}{% endfor %}"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r, err := verify.Model(t.Context(), carillon.Env{}, merged, verify.Options{Server: serveLlama(t, server, c.args)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			text := r.Document().String()
+			if t.Log(text); r.Passed != c.passes || !strings.Contains(text, c.says) {
+				t.Errorf("passed: %v; want %v, and %q", r.Passed, c.passes, c.says)
+			}
+		})
+	}
+}
+
+// tuneAndMerge returns the directory of a whole model with a GGUF file.
+func tuneAndMerge(t *testing.T, dir string) string {
+	t.Helper()
+	exe, out, merged := buildCarillon(t), filepath.Join(dir, "run"), filepath.Join(dir, "merged")
+	for _, args := range [][]string{
+		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
+		{"merge", "--adapter", out, "--out", merged, "--gguf", "q8_0"},
+	} {
+		cmd := exec.CommandContext(t.Context(), exe, args...)
+		cmd.Dir = "../.." // the recipe's paths are relative to the repository's root
+		if text, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%q: %v\n%s", args, err, text)
+		}
+	}
+	return merged
+}
+
+// serveLlama runs llama.cpp's server until the test ends.
+func serveLlama(t *testing.T, program string, args []string) verify.Server {
+	t.Helper()
+	address := testtool.FreePorts(t, 1)[0]
+	host, port, _ := net.SplitHostPort(address)
+	s := verify.Server{URL: "http://" + address, Key: "secret"}
+	cmd := exec.CommandContext(t.Context(), program, append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
+		if r, err := http.Get(s.URL + "/health"); err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK {
+			return s
+		}
+	}
+	t.Fatalf("%s %q does not answer", program, args)
+	return s
+}
