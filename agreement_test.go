@@ -43,9 +43,10 @@ const (
 
 // task is a tiny model, and records for it.
 type task struct {
-	name, config string
-	record       func(i int, text string) map[string]any
-	set          []string
+	name   job.Task
+	config string
+	record func(i int, text string) map[string]any
+	set    []string
 }
 
 var (
@@ -98,7 +99,7 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\nwatch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
-		base, k.file(t, 0, 40, ""), map[bool]string{true: k.name}[job.HasLabelLists(k.name)], test, filepath.Join(t.TempDir(), "run"))
+		base, k.file(t, 0, 40, ""), map[bool]job.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
 	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
 
@@ -114,7 +115,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		{answers, "method=lora"}, {answers, "method=full"}, {answers, "method=prefix"}, {answers, "method=feature"},
 		{targets, "method=lora"}, {targets, "method=full"}, {masked, "method=lora"},
 	} {
-		t.Run(tt.name+" "+tt.set, func(t *testing.T) {
+		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
 			t.Parallel()
 			test := tt.file(t, 100, 12, "")
 			r := must(env.Train(t.Context(), must(env.Plan(t.Context(), tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
@@ -166,7 +167,7 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) || limit > 0 && s.Cut != 6 {
 		t.Errorf("%s, longer texts with a limit of %d: %+v", name, limit, s)
 	}
-	if job.IsLabelled(k.name) && len(m.BaseName) > 0 {
+	if k.name.HasHead() && len(m.BaseName) > 0 {
 		if s := k.checkFile(t, m, k.file(t, 300, 4, strings.Repeat("zq ", 40)), 4); s.Cut != 4 {
 			t.Errorf("%s, texts beyond the context: %+v", name, s)
 		}

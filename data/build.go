@@ -70,7 +70,8 @@ func examplesOf(rows []shardRow) []shard.Example {
 // shardInfo returns what all examples of the shard have in common.
 func shardInfo(spec job.Spec, m Model) (info shard.Info, err error) {
 	info = shard.Info{Vocab: m.VocabSize, Classes: len(spec.Labels), Blank: -1}
-	if info.Task, err = shard.ParseTask(cmp.Or(spec.TaskType, job.CausalLM)); err != nil {
+	info.Task = cmp.Or(spec.TaskType, job.CausalLM)
+	if err := info.Task.Check(); err != nil {
 		return info, err
 	}
 	if spec.TokenDropout > 0 {
@@ -78,11 +79,11 @@ func shardInfo(spec job.Spec, m Model) (info shard.Info, err error) {
 			return info, err
 		}
 	}
-	if info.Task == shard.MaskedLM { // newExampleTokenizer has checked that there is a mask token
+	if info.Task.Output() == job.MaskedTokens { // newExampleTokenizer has checked that there is a mask token
 		info.Blank, _ = m.Tokenizer.MASK()
 		info.Vocab = m.Tokenizer.VocabSize() // random replacements must be real tokens
 	}
-	if info.Task == shard.Seq2SeqLM {
+	if info.Task.Output() == job.TargetTokens {
 		start, ok := m.Tokenizer.PAD() // T5's decoder starts with it
 		if !ok {
 			return info, errors.New("the base model has no pad_token, which its decoder starts with: add it to its tokenizer_config.json")

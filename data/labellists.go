@@ -72,10 +72,10 @@ func (r Report) labelListWarnings() (out []string) {
 			untrained = append(untrained, l.Name)
 		}
 	}
-	if job.HasLabelLists(r.Task) && untrained != nil {
+	if r.Task.HasLabelLists() && untrained != nil {
 		out = append(out, "no training example has the labels "+quoteNames(untrained)+": the model cannot learn them")
 	}
-	if r.Task == job.TokenCls && !slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) }) {
+	if r.Task.Output() == job.TokenClasses && !slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) }) {
 		out = append(out, "the labels are numbers, so entities cannot be found or scored: name them in their order, as in labels: [O, B-PER, I-PER]")
 	}
 	return out

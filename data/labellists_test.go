@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -18,7 +19,7 @@ func listSpec(t *testing.T, typ, train, heldOut string, labels ...string) job.Sp
 }
 
 func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
-	spec := listSpec(t, job.MultiLabel, `{"text":"x","labels":"c|a|A"}`+"\n"+`{"text":"y","labels":""}`, `{"text":"z","labels":"b,a"}`)
+	spec := listSpec(t, schema.TypeMultiLabel, `{"text":"x","labels":"c|a|A"}`+"\n"+`{"text":"y","labels":""}`, `{"text":"z","labels":"b,a"}`)
 	rows, report, err := prepare(t, byteTokenizer(t, end), spec)
 	if err != nil || fmt.Sprint(rows[0].Labels, rows[1].Labels, rows[2].Labels) != "[0 2] [] [0 1]" {
 		t.Fatalf("%v: %v", rows, err)
@@ -38,7 +39,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 // Each word keeps its label, also in a text longer than sequence_len, and if the word itself is.
 func TestWordsAreDividedIntoRows(t *testing.T) {
 	tok, record := byteTokenizer(t, end), `{"tokens":["ab","c","de","fghijklm","n"],"ner_tags":[1,0,2,0,1]}`
-	rows, report, err := prepare(t, tok, listSpec(t, job.TokenCls, record, record, "O", "B-X", "I-X"))
+	rows, report, err := prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record, "O", "B-X", "I-X"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,13 +50,13 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 || report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
 		t.Errorf("%q, want %q; the report is %+v", got, want, report)
 	}
-	if _, report, _ = prepare(t, tok, listSpec(t, job.TokenCls, record, record)); !strings.Contains(withWarnings(report), "the labels are numbers") {
+	if _, report, _ = prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record)); !strings.Contains(withWarnings(report), "the labels are numbers") {
 		t.Errorf("no warning of numbers:\n%s", withWarnings(report))
 	}
 }
 
 func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
-	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: job.MultiLabel, FieldLabel: "z,a"}}}
+	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, FieldLabel: "z,a"}}}
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ var layouts = []struct{ name, text, instead string }{
 
 // layoutWarnings warns of white space in the targets that the model cannot learn to write.
 func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
-	if t.spec.TaskType != job.Seq2SeqLM && t.spec.TaskType != job.CausalLM {
+	if t.spec.TaskType.Output() != job.TargetTokens && t.spec.TaskType.Output() != job.NextTokens {
 		return nil
 	}
 	var lost []string

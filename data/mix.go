@@ -183,7 +183,7 @@ func (r Report) mixLines() (lines [][2]string) {
 	}
 	for _, p := range r.Parts {
 		text := fmt.Sprintf("%s: %s drawn from %s, %s of all", p.Name, plural(p.Draws, "row"), plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
-		if !job.IsLabelled(r.Task) {
+		if !r.Task.HasHead() {
 			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
 		}
 		facts := []string{text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),

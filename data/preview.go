@@ -74,7 +74,7 @@ func (t *Tokenized) firstRows(n int) []int {
 // maskKey returns the key for the masks of a row of masked_lm. For a training row it is the key of its first use.
 func (t *Tokenized) maskKey(i int) job.RandomKey {
 	row, seed, before := t.rows[i], t.spec.Seed, 0
-	if row.HeldOut || t.spec.TaskType != job.MaskedLM {
+	if row.HeldOut || t.spec.TaskType.Output() != job.MaskedTokens {
 		return shard.HeldOutMaskKey(row.Tokens)
 	}
 	for _, other := range t.rows[:i] {
@@ -94,10 +94,10 @@ func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 // newPreviewRow decodes a row. key is only for masked_lm.
 func newPreviewRow(row shardRow, spec job.Spec, tok *tokenizer.Tokenizer, key job.RandomKey) PreviewRow {
 	out := PreviewRow{Example: row.Example, From: row.from}
-	if spec.TaskType == job.MaskedLM {
+	if spec.TaskType.Output() == job.MaskedTokens {
 		return out.hideTokens(spec, tok, key)
 	}
-	causal := spec.TaskType == job.CausalLM
+	causal := spec.TaskType.Output() == job.NextTokens
 	from := 0
 	for _, to := range append(row.Starts[:len(row.Starts):len(row.Starts)], int32(len(row.Tokens))) {
 		out.Segments = append(out.Segments, spansOf(tok, row.Tokens[from:to], func(i int) bool {
@@ -105,18 +105,18 @@ func newPreviewRow(row shardRow, spec job.Spec, tok *tokenizer.Tokenizer, key jo
 		}))
 		from = int(to)
 	}
-	switch spec.TaskType {
-	case job.SeqCls:
+	switch spec.TaskType.Output() {
+	case job.OneClass:
 		out.Label = spec.Labels[row.Labels[0]]
-	case job.MultiLabel:
+	case job.ClassSet:
 		for _, class := range row.Labels {
 			out.Names = append(out.Names, spec.Labels[class])
 		}
-	case job.TokenCls:
+	case job.TokenClasses:
 		out.Target = labelledWords(tok, row.Example, spec.Labels)
-	case job.Regression:
+	case job.Number:
 		out.Value = float64(math.Float32frombits(uint32(row.Labels[0])))
-	case job.Seq2SeqLM:
+	case job.TargetTokens:
 		out.Target = spansOf(tok, row.Labels, func(int) bool { return true })
 	}
 	return out

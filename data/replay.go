@@ -27,7 +27,7 @@ func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base gues
 		o.Task = schema.TaskOf(first.Type, base == guess.EncoderDecoder)
 	}
 	examples, source, err := readDataset(ctx, d, spec, o, env)
-	if o.Like = nil; err != nil && !job.IsLabelled(o.Task) {
+	if o.Like = nil; err != nil && !o.Task.HasHead() {
 		examples, source, err = readDataset(ctx, d, spec, o, env)
 	}
 	if by := source.Reading.Column(spec.SplitBy); by != nil {
@@ -120,12 +120,12 @@ func (c *Corpus) replayed() []schema.Example {
 }
 
 // checkReplayed returns an error unless the replayed examples are for the task.
-func (c *Corpus) checkReplayed(spec job.Spec, task string, encoderDecoder bool) error {
-	if slices.ContainsFunc(spec.Datasets, job.Dataset.IsSelf) && task != job.CausalLM {
+func (c *Corpus) checkReplayed(spec job.Spec, task job.Task, encoderDecoder bool) error {
+	if slices.ContainsFunc(spec.Datasets, job.Dataset.IsSelf) && task.Output() != job.NextTokens {
 		return fmt.Errorf("replay of self: a base model can only write its own examples for %s, and the data is for %s; replay a file of what the model should not forget", job.CausalLM, task)
 	}
 	for _, x := range c.replayed() {
-		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task == job.MaskedLM && x.Type == schema.TypeText) {
+		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task.Output() == job.MaskedTokens && x.Type == schema.TypeText) {
 			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; want records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
 		}
 	}
@@ -165,7 +165,7 @@ func (c *Corpus) replayedLabels(names []string) map[string]string {
 // replayRows returns the rows of a replayed data set, and a report on it alone. It leaves out what is held out in the task,
 // because that would flatter the score. Nothing is dropped for its length if it can be cut.
 func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
-	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType == job.MaskedLM || spec.TaskType == job.TokenCls {
+	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType.Output() == job.MaskedTokens || spec.TaskType.Output() == job.TokenClasses {
 		spec.ExcessLengthStrategy = "" // they divide long texts
 	}
 	own := &Corpus{examples: slices.DeleteFunc(c.replayed(), func(x schema.Example) bool { return x.Set != set })}

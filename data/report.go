@@ -22,11 +22,12 @@ type Report struct {
 	Sources   []Source
 	Spellings []Spelling
 
-	Task, Method, Balance string // task_type, method and balance of the recipe
-	SequenceLen           int
-	Truncates             bool    // excess_length_strategy is truncate
-	MaxTargetLength       int     // max_target_length, for seq2seq_lm
-	MLMProbability        float64 // mlm_probability, for masked_lm
+	Task            job.Task
+	Method, Balance string // method and balance of the recipe
+	SequenceLen     int
+	Truncates       bool    // excess_length_strategy is truncate
+	MaxTargetLength int     // max_target_length, for seq2seq_lm
+	MLMProbability  float64 // mlm_probability, for masked_lm
 
 	Train, HeldOut   int // rows in the shard: examples, or packs of them
 	Examples         int // training examples; more than Train if they are packed
@@ -95,7 +96,7 @@ func (r Report) Overlapping() int {
 // RareClass returns the class of seq_cls with the fewest training examples, if it is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()
-	return few.Name, r.Task == job.SeqCls && job.IsRare(few.Train, many.Train)
+	return few.Name, r.Task.Output() == job.OneClass && job.IsRare(few.Train, many.Train)
 }
 
 // Source is one data set of the recipe.
@@ -162,13 +163,13 @@ func (r Report) lines() [][2]string {
 func (r Report) trainingLine() string {
 	text := plural(r.Examples, "example") + andTokens(r.Tokens)
 	switch {
-	case r.Task == job.Seq2SeqLM:
+	case r.Task.Output() == job.TargetTokens:
 		text += fmt.Sprintf(", targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget)
-	case r.Task == job.MaskedLM:
+	case r.Task.Output() == job.MaskedTokens:
 		text += fmt.Sprintf(", %.4g %% of %d masked, others each time", 100*r.MLMProbability, r.TrainedTokens)
-	case r.Task == job.TokenCls:
+	case r.Task.Output() == job.TokenClasses:
 		text += ", " + plural(r.TrainedTokens, "word") + " with a label"
-	case r.Tokens > 0 && !job.IsLabelled(r.Task):
+	case r.Tokens > 0 && !r.Task.HasHead():
 		text += fmt.Sprintf(", %s of them with loss", percent(r.TrainedTokens, r.Tokens))
 	}
 	return text + fmt.Sprintf("; lengths: median %d, 95 %% up to %d, longest %d", r.P50, r.P95, r.Longest)
@@ -215,7 +216,7 @@ func (r Report) limits() string {
 func (r Report) labelsLine() string {
 	var parts []string
 	all := r.Examples
-	if r.Task == job.TokenCls {
+	if r.Task.Output() == job.TokenClasses {
 		all = r.TrainedTokens
 	}
 	for _, l := range r.Labels {
@@ -232,7 +233,7 @@ func (r Report) labelsLine() string {
 }
 
 func (r Report) valuesLine() string {
-	if r.Task != job.Regression || r.Examples == 0 {
+	if r.Task.Output() != job.Number || r.Examples == 0 {
 		return ""
 	}
 	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))

@@ -24,9 +24,9 @@ func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	switch {
 	case err != nil:
 		return spec, err
-	case spec.TaskType == job.SeqCls:
+	case spec.TaskType.Output() == job.OneClass:
 		return c.resolveClasses(spec)
-	case job.HasLabelLists(spec.TaskType):
+	case spec.TaskType.HasLabelLists():
 		return c.resolveLabelLists(spec)
 	case spec.Balance != "" && spec.Balance != "none":
 		return spec, fmt.Errorf("balance: %s; the data is for %s, which has no classes", spec.Balance, spec.TaskType)
@@ -52,7 +52,7 @@ func (c *Corpus) withGuessed(spec job.Spec) job.Spec {
 // resolveTask fills in what depends only on the task.
 func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	task, err := c.detectTask(encoderDecoder)
-	if err == nil && spec.TaskType == job.MaskedLM {
+	if err == nil && spec.TaskType.Output() == job.MaskedTokens {
 		task, err = c.checkMaskedLM()
 	}
 	switch {
@@ -60,9 +60,9 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 		return spec, err
 	case spec.TaskType != "" && spec.TaskType != task:
 		return spec, fmt.Errorf("task_type: %s; the data is for %s: change one of the two, or the type of the data set", spec.TaskType, task)
-	case spec.SamplePacking && task != job.CausalLM:
+	case spec.SamplePacking && task.Output() != job.NextTokens:
 		return spec, fmt.Errorf("sample_packing: true; only examples of task_type %s are packed, and the data is for %s", job.CausalLM, task)
-	case spec.MaxTargetLength > 0 && task != job.Seq2SeqLM:
+	case spec.MaxTargetLength > 0 && task.Output() != job.TargetTokens:
 		return spec, fmt.Errorf("max_target_length: %d; only %s has a separate length for targets, and the data is for %s", spec.MaxTargetLength, job.Seq2SeqLM, task)
 	}
 	if err := cmp.Or(c.checkUnusedKeys(spec, task), c.checkReplayed(spec, task, encoderDecoder)); err != nil {
@@ -79,11 +79,11 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 }
 
 // checkUnusedKeys returns an error for a key that would have no effect on this data.
-func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
+func (c *Corpus) checkUnusedKeys(spec job.Spec, task job.Task) error {
 	has := func(types ...string) bool {
 		return slices.ContainsFunc(slices.Concat(c.examples, c.replayed()), func(x schema.Example) bool { return slices.Contains(types, x.Type) })
 	}
-	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), task == job.Seq2SeqLM || has(schema.TypeSeq2Seq)
+	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), task.Output() == job.TargetTokens || has(schema.TypeSeq2Seq)
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none", spec.ChatTemplate)
@@ -93,11 +93,11 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, task string) error {
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
 	case spec.SourcePrefix != "" && !hasSources:
 		return fmt.Errorf("source_prefix: %q; only sources (type seq2seq) use it, and the data has none", spec.SourcePrefix)
-	case spec.MLMProbability > 0 && task != job.MaskedLM:
+	case spec.MLMProbability > 0 && task.Output() != job.MaskedTokens:
 		return fmt.Errorf("mlm_probability: %v; only task_type %s masks tokens, and the data is for %s", spec.MLMProbability, job.MaskedLM, task)
-	case spec.BalanceBy != "" && task != job.SeqCls:
+	case spec.BalanceBy != "" && task.Output() != job.OneClass:
 		return fmt.Errorf("balance_by: %s; only %s has one class for each example, and the data is for %s", spec.BalanceBy, job.SeqCls, task)
-	case spec.TrainOnInputs && task != job.CausalLM:
+	case spec.TrainOnInputs && task.Output() != job.NextTokens:
 		return fmt.Errorf("train_on_inputs: true; the data is for %s, where inputs never have a loss", task)
 	}
 	return cmp.Or(checkUnusedSplitKeys(spec), c.CheckBaseline(spec.Baseline, false))
@@ -117,8 +117,8 @@ func checkUnusedSplitKeys(spec job.Spec) error {
 }
 
 // detectTask returns the task of the data. It is an error if there are several.
-func (c *Corpus) detectTask(encoderDecoder bool) (string, error) {
-	task, first := "", schema.Example{}
+func (c *Corpus) detectTask(encoderDecoder bool) (job.Task, error) {
+	task, first := job.Task(""), schema.Example{}
 	for _, x := range c.examples {
 		t := schema.TaskOf(x.Type, encoderDecoder)
 		if task == "" {
@@ -128,7 +128,7 @@ func (c *Corpus) detectTask(encoderDecoder bool) (string, error) {
 			return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, t, x.From)
 		}
 	}
-	if encoderDecoder && task != job.Seq2SeqLM {
+	if encoderDecoder && task.Output() != job.TargetTokens {
 		return "", fmt.Errorf("the base model is an encoder-decoder: want records with source and target, or prompt and completion; %s is of type %s", first.From, first.Type)
 	}
 	return task, nil
@@ -136,7 +136,7 @@ func (c *Corpus) detectTask(encoderDecoder bool) (string, error) {
 
 // checkMaskedLM returns masked_lm if all examples are texts. The recipe must set this
 // task, because the default task of texts is causal_lm.
-func (c *Corpus) checkMaskedLM() (string, error) {
+func (c *Corpus) checkMaskedLM() (job.Task, error) {
 	for _, x := range c.examples {
 		if x.Type != schema.TypeText {
 			return "", fmt.Errorf("task_type: %s; it needs texts (type completion), but %s is of type %s", job.MaskedLM, x.From, x.Type)
@@ -184,7 +184,7 @@ const minWeighted = 10
 // WeighRare returns a resolved spec with balance: weights if a class is rare, and the recipe says nothing on how often
 // examples count.
 func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
-	if !spec.Auto.Balance || spec.TaskType != job.SeqCls || spec.BalanceBy != "" || spec.HasWeights() {
+	if !spec.Auto.Balance || spec.TaskType.Output() != job.OneClass || spec.BalanceBy != "" || spec.HasWeights() {
 		return spec, nil
 	}
 	counts, _ := c.trainingGroups().sizes()

@@ -84,7 +84,7 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 		r.Truncated++
 	}
 	switch {
-	case len(tokenized.chunks) > 0 || b.spec.TaskType == job.MaskedLM:
+	case len(tokenized.chunks) > 0 || b.spec.TaskType.Output() == job.MaskedTokens:
 		if len(x.Messages) > 0 {
 			r.SplitChats++
 			r.Dropped += tokenized.chunksDropped
@@ -108,7 +108,7 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 	r := &b.report
 	switch {
-	case job.HasLabels(r.Task):
+	case r.Task.HasClasses():
 		r.countClasses(labels, x.HeldOut)
 	case x.HeldOut:
 	case x.Type == schema.TypeRegression:
@@ -195,10 +195,10 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 		b.rows = append(b.rows, shardRow{spillRow(&b.tokens, x), []string{from}, b.set, b.group})
 	}
 	r := &b.report
-	if r.Task == job.Seq2SeqLM {
+	if r.Task.Output() == job.TargetTokens {
 		r.LongestTarget = max(r.LongestTarget, len(x.Labels))
 	}
-	if r.Task == job.Seq2SeqLM || r.Task == job.CausalLM {
+	if r.Task.Output() == job.TargetTokens || r.Task.Output() == job.NextTokens {
 		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(x.Labels))
 	}
 	if x.HeldOut {

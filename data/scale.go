@@ -32,6 +32,6 @@ func (c *Corpus) meanOfTargets(f func(y float64) float64) float64 {
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
 // tell them apart.
 func (r Report) needsBias() bool {
-	return r.Task == job.Regression && r.Scale.Mean == 0 && !job.MethodNamed(r.Method).Fitted &&
+	return r.Task.Output() == job.Number && r.Scale.Mean == 0 && !job.MethodNamed(r.Method).Fitted &&
 		5*(r.MaxValue-r.MinValue) < math.Abs(r.ValueSum)/float64(r.Examples)
 }

@@ -116,7 +116,7 @@ func minSequenceLen(tok *tokenizer.Tokenizer) int {
 
 func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	n := t.spec.SequenceLen
-	masked := t.spec.TaskType == job.MaskedLM
+	masked := t.spec.TaskType.Output() == job.MaskedTokens
 	needsEOS := types[schema.TypeText] && !masked || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq]
 	minLen := minSequenceLen(t.tok)
 	switch {
@@ -168,7 +168,7 @@ func batchSize(examples []schema.Example) (n int) {
 func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
 	switch x.Type {
 	case schema.TypeText:
-		if t.spec.TaskType == job.MaskedLM {
+		if t.spec.TaskType.Output() == job.MaskedTokens {
 			return t.tokenizeMasked(x, continues)
 		}
 		return t.tokenizeText(x, continues), nil
@@ -180,7 +180,7 @@ func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenized
 		return t.tokenizeChat(x)
 	}
 	switch {
-	case t.spec.TaskType == job.Seq2SeqLM:
+	case t.spec.TaskType.Output() == job.TargetTokens:
 		return t.tokenizeSeq2Seq(x)
 	case x.Type == schema.TypeSeq2Seq:
 		return t.tokenizePair(x, t.spec.SourcePrefix+x.Prompt)

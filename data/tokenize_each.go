@@ -30,7 +30,7 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs, min(f.MaxTargetLength, limit)
 	spec.SequenceLen, spec.ExcessLengthStrategy, spec.OnBadRow = f.Limit(limit), "truncate", "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
-	if spec.TaskType == job.MaskedLM {
+	if spec.TaskType.Output() == job.MaskedTokens {
 		spec.SequenceLen, spec.ExcessLengthStrategy, spec.MLMProbability = rowLength, "", f.MLMProbability
 		spec.SetTask(job.MaskedLM)
 	}
@@ -41,7 +41,7 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	all := make([]Tokens, 0, len(examples))
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
-		for k := 0; spec.TaskType == job.MaskedLM && k < len(x.Rows); k++ {
+		for k := 0; spec.TaskType.Output() == job.MaskedTokens && k < len(x.Rows); k++ {
 			x.Rows[k] = masked(x.Rows[k], spec.MLMProbability, tok, shard.HeldOutMaskKey(x.Rows[k].Tokens))
 		}
 		all = append(all, x)

@@ -15,7 +15,7 @@ import (
 type unknownTokens struct {
 	tok    *tokenizer.Tokenizer
 	id     int32
-	task   string
+	task   job.Task
 	counts bool
 
 	examples, tokens int // all; tokens of the inputs
@@ -49,10 +49,10 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 	for _, row := range append([]shard.Example{tokenized.Example}, tokenized.chunks...) {
 		n, unknown := u.count(row.Tokens)
 		tokens, inInput = tokens+n, inInput+unknown
-		if u.task == job.CausalLM && row.Labels == nil { // a plain text is its own target
+		if u.task.Output() == job.NextTokens && row.Labels == nil { // a plain text is its own target
 			row.Labels = row.Tokens
 		}
-		if u.task == job.CausalLM || u.task == job.Seq2SeqLM {
+		if u.task.Output() == job.NextTokens || u.task.Output() == job.TargetTokens {
 			_, unknown = u.count(row.Labels)
 			inTarget += unknown
 		}

@@ -16,9 +16,10 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 	}
 	const long = "the sun is in the sky and the sky is over the sea and the sea is under the sun"
 	for _, tt := range []struct {
-		tokenizer, task string
-		usual, odd      schema.Example // 19 and 1
-		want            string
+		tokenizer  string
+		task       job.Task
+		usual, odd schema.Example // 19 and 1
+		want       string
 	}{
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"), `1 of 20 targets have the unknown token <unk>, which the model would learn to write; the tokenizer lacks characters such as "☃☂"`},
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},

@@ -15,10 +15,10 @@ import (
 // Classes returns the true and the predicted labels of a measured outcome of seq_cls or multi_label, as the model spells
 // them. Other tasks have none.
 func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
-	switch r.Task {
-	case job.SeqCls:
+	switch r.Task.Output() {
+	case job.OneClass:
 		return []string{r.Labels[int(o.target)]}, []string{o.Prediction.Class}
-	case job.MultiLabel:
+	case job.ClassSet:
 		return o.labels, o.Prediction.Labels
 	}
 	return nil, nil
@@ -44,7 +44,7 @@ func (m *Model) Untuned(ctx context.Context) (*Model, error) {
 	if name == "" {
 		return nil, fmt.Errorf("%s does not say which model it was trained from", m.Name)
 	}
-	if m.initFrom == "" && !job.IsLabelled(m.Task) {
+	if m.initFrom == "" && !m.Task.HasHead() {
 		return m.Base(ctx)
 	}
 	dir, err := m.loader.locate(ctx, name)
@@ -62,7 +62,7 @@ func (m *Model) Untuned(ctx context.Context) (*Model, error) {
 }
 
 func (m *Model) predictsLike(other *Model) bool {
-	if m.Task == job.Regression {
+	if m.Task.Output() == job.Number {
 		return other.Task == m.Task && m.Input.Unit.Near(other.Input.Unit)
 	}
 	return other.Task == m.Task && slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))

@@ -32,7 +32,7 @@ func (r *Result) beside(b baseline) (ours, theirs *Result) {
 	return ours, theirs
 }
 
-func (r *Result) hasPrediction(o *Outcome) bool { return o.Answered || job.IsLabelled(r.Task) }
+func (r *Result) hasPrediction(o *Outcome) bool { return o.Answered || r.Task.HasHead() }
 
 // scoreBaselines scores the column Baseline, and the simple answers to the prompts that the model has answered.
 func (r *Result) scoreBaselines(s *metrics.Scores) {
@@ -54,18 +54,18 @@ func (r *Result) scoreBaselines(s *metrics.Scores) {
 
 // scorePredictions computes the metrics that need no probabilities.
 func (r *Result) scorePredictions(s *metrics.Scores) {
-	switch r.Task {
-	case job.SeqCls:
+	switch r.Task.Output() {
+	case job.OneClass:
 		truth, predicted := r.columns(func(o *Outcome) float64 { return float64(r.numberOf(o.Prediction.Class)) })
 		c := metrics.NewConfusion(len(r.Labels)+1, truth, predicted)
 		s.Values.Set(metrics.Accuracy, c.Accuracy())
 		s.Values.Set(metrics.MacroF1, c.MacroF1())
 		s.Values.Set(metrics.Matthews, c.Matthews())
-	case job.Regression:
+	case job.Number:
 		s.Values = metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value }))
-	case job.MultiLabel:
+	case job.ClassSet:
 		r.scoreLabelSets(s)
-	case job.TokenCls:
+	case job.TokenClasses:
 		r.scoreWords(s)
 	default:
 		r.scoreAnswers(s)

@@ -53,7 +53,7 @@ func (m *Model) ReadHeldOut(ctx context.Context, recipe job.Recipe, hash string)
 	spec := recipe.Spec()
 	c, err := m.load(ctx, spec)
 	if err == nil {
-		spec, err = c.Resolve(spec, m.Task == job.Seq2SeqLM)
+		spec, err = c.Resolve(spec, m.Task.Output() == job.TargetTokens)
 	}
 	if err == nil {
 		err = CheckUnchanged(c, hash)
@@ -115,10 +115,10 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 // nameLabels replaces numbers in a file by the given labels. Without those it must assume the model's order, and says so.
 func (m *Model) nameLabels(c *data.Corpus, given []string) {
 	name := c.NameLabelLists
-	if m.Task == job.SeqCls {
+	if m.Task.Output() == job.OneClass {
 		name = c.NameClasses
 	}
-	if !job.HasLabels(m.Task) {
+	if !m.Task.HasClasses() {
 		return
 	}
 	if name(given); name(m.Labels) && m.Labels[0] != "LABEL_0" { // such names say no more than numbers
@@ -156,7 +156,7 @@ func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 // kind returns what the model can do, now that it has its task.
 func (m *Model) kind() guess.Base {
 	switch {
-	case m.Task == job.Seq2SeqLM:
+	case m.Task.Output() == job.TargetTokens:
 		return guess.EncoderDecoder
 	case !m.Generates():
 		return guess.Encoder

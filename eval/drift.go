@@ -52,7 +52,7 @@ func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err 
 func (m *Model) Watch(ctx context.Context, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
 	switch {
-	case !job.IsLabelled(m.Task):
+	case !m.Task.HasHead():
 		err = w.takeRows(ctx, m, maxTokens)
 	case start != nil:
 		w.before, err = start.EvaluateData(ctx, d, Options{})
@@ -101,7 +101,7 @@ func (w *Watch) chooseRows(m *Model, tokens []data.Tokens, maxTokens int) {
 
 func (m *Model) watchedRow(outcome int, x shard.Example, target int) watchedRow {
 	in, predicted := m.batchOf(x, target)
-	if m.Task == job.CausalLM { // the last position predicts nothing
+	if m.Task.Output() == job.NextTokens { // the last position predicts nothing
 		predicted = append(predicted, shard.Ignore)
 	}
 	row := watchedRow{outcome: outcome, in: in}
@@ -140,7 +140,7 @@ func (w *Watch) Drift(ctx context.Context, m *Model) (run.Drift, error) {
 func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forgetting, err error) {
 	var after *Result
 	before := w.before
-	if job.IsLabelled(m.Task) {
+	if m.Task.HasHead() {
 		after, err = m.EvaluateData(ctx, w.data, o)
 	} else if before, after, f.KL, err = w.compareTokens(ctx, m); err == nil && o.Answers > 0 && m.Generates() && w.data.hasPrompts() {
 		err = cmp.Or(w.answer(ctx, m, m, after, o), w.answer(ctx, w.start, m, before, o))

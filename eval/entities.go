@@ -29,8 +29,8 @@ type Entity struct {
 }
 
 // headFor returns the head that a task needs.
-func headFor(task string, h *tokenHead) head {
-	if task == job.TokenCls {
+func headFor(task job.Task, h *tokenHead) head {
+	if task.Output() == job.TokenClasses {
 		return taggingHead{h}
 	}
 	return h

@@ -57,9 +57,9 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 		return nil, job.BadInput(err)
 	}
 	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline, Metric: d.spec.MetricForBestModel}
-	if job.HasLabelLists(m.Task) {
+	if m.Task.HasLabelLists() {
 		err = m.evaluateLabelLists(ctx, r)
-	} else if job.IsLabelled(m.Task) {
+	} else if m.Task.HasHead() {
 		err = m.evaluateLabelled(ctx, r)
 	} else {
 		err = m.evaluateLosses(ctx, r, o.Shots)
@@ -122,7 +122,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	}
 	asked.Input = d.spec.Input
 	asked.Input.MaxLength, asked.Input.AnswerLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength), m.Input.AnswerLength
-	if !job.IsLabelled(task) {
+	if !task.HasHead() {
 		network := *asked.network
 		network.Input, network.ChatTemplate = asked.Input, cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
 		asked.network = &network
@@ -131,10 +131,10 @@ func (m *Model) forData(d *Data) (*Model, error) {
 }
 
 // taskOf returns the task of the data, and an error if that is not the model's.
-func (m *Model) taskOf(d *Data) (string, error) {
+func (m *Model) taskOf(d *Data) (job.Task, error) {
 	first := d.Examples[0]
-	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task == job.Seq2SeqLM))
-	if task == m.Task || d.spec.TaskType == "" && m.Task == job.MaskedLM && first.Type == schema.TypeText {
+	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task.Output() == job.TargetTokens))
+	if task == m.Task || d.spec.TaskType == "" && m.Task.Output() == job.MaskedTokens && first.Type == schema.TypeText {
 		return m.Task, nil
 	}
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
@@ -144,10 +144,10 @@ func (m *Model) taskOf(d *Data) (string, error) {
 func (m *Model) evaluateLabelled(ctx context.Context, r *Result) error {
 	var inputs []schema.Input
 	for _, o := range r.measured() {
-		if o.target = o.Example.Value; m.Task == job.SeqCls {
+		if o.target = o.Example.Value; m.Task.Output() == job.OneClass {
 			o.target = float64(m.classOf(o.Example.Label))
 		}
-		if m.Task == job.SeqCls && o.target < 0 {
+		if m.Task.Output() == job.OneClass && o.target < 0 {
 			o.LeftOut = fmt.Sprintf("the model has no class %q", o.Example.Label)
 			continue
 		}

@@ -53,7 +53,7 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 func (r *Result) LikelyWrong() *Result {
 	const sure = 3 // times as likely
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
-	if r.Task != job.SeqCls {
+	if r.Task.Output() != job.OneClass {
 		return doubted
 	}
 	thresholds := r.selfConfidence()

@@ -62,16 +62,16 @@ func spellings(group []Outcome, field string) string {
 // Mistakes returns the n worst predictions of a classifier or a regression: the wrong ones with the highest loss.
 func (r *Result) Mistakes(n int) (all []run.Sample) {
 	wrong := slices.DeleteFunc(r.measured(), func(o *Outcome) bool {
-		return !job.IsLabelled(r.Task) || job.HasLabels(r.Task) && r.isRight(o)
+		return !r.Task.HasHead() || r.Task.HasClasses() && r.isRight(o)
 	})
 	slices.SortStableFunc(wrong, func(a, b *Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
 	for _, o := range wrong[:min(n, len(wrong))] {
 		x, p := o.Example, o.Prediction
 		s := run.Sample{From: x.From, Input: shorten(strings.TrimSpace(x.Text + "\n" + x.Text2)), Expected: fmt.Sprintf("%.6g", x.Value), Output: fmt.Sprintf("%.6g", p.Value)}
-		if r.Task == job.SeqCls {
+		if r.Task.Output() == job.OneClass {
 			s.Expected, s.Output = x.Label, fmt.Sprintf("%s (%.2f)", p.Class, slices.Max(p.Probabilities))
 		}
-		if job.HasLabelLists(r.Task) {
+		if r.Task.HasLabelLists() {
 			s.Expected, s.Output = r.describe(x, o.labels), r.describe(x, p.Labels)
 		}
 		all = append(all, s)

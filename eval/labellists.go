@@ -27,7 +27,7 @@ func (m *Model) evaluateLabelLists(ctx context.Context, r *Result) error {
 		return err
 	}
 	for i, o := range r.measured() {
-		if o.Prediction = predictions[i]; m.Task == job.TokenCls {
+		if o.Prediction = predictions[i]; m.Task.Output() == job.TokenClasses {
 			o.Loss, o.Tokens = m.wordsLoss(o), len(o.labels)
 		} else {
 			o.Loss, o.Tokens = metrics.LabelSetLoss(o.Prediction.outputs, among(m.Labels, o.labels)), 1
@@ -45,7 +45,7 @@ func (m *Model) ownLabels(labels []string) (own []string, leftOut string) {
 		}
 		own = append(own, m.Labels[class])
 	}
-	if m.Task == job.MultiLabel {
+	if m.Task.Output() == job.ClassSet {
 		own = slices.DeleteFunc(slices.Clone(m.Labels), func(label string) bool { return !slices.Contains(own, label) })
 	}
 	return own, ""
@@ -98,7 +98,7 @@ func setMicroAverages(s *metrics.Scores, f1 string) {
 
 // describe returns an example's true or predicted labels for people.
 func (r *Result) describe(x schema.Example, labels []string) string {
-	if r.Task != job.TokenCls {
+	if r.Task.Output() != job.TokenClasses {
 		return listOrNone(labels)
 	}
 	var all []string

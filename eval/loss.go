@@ -120,12 +120,12 @@ func (m *Model) measure(ctx context.Context, session *model.Session, o *Outcome,
 func (m *Model) batchOf(row shard.Example, target int) (in model.Input, predicted []int32) {
 	rows, only := []shard.Example{row}, []int{0}
 	in = model.PadRows(rows, only, 1, min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), m.network.Context()))
-	if m.Task == job.Seq2SeqLM {
+	if m.Task.Output() == job.TargetTokens {
 		start, _ := m.network.Tokenizer().PAD() // as in training
 		in.SetTargets(rows, only, target, start)
 		return in, slices.Clone(in.Targets)
 	}
-	if in.SetLabels(rows, only); m.Task == job.CausalLM {
+	if in.SetLabels(rows, only); m.Task.Output() == job.NextTokens {
 		return in, slices.Clone(in.Labels[1:])
 	}
 	return in, slices.Clone(in.Labels)

@@ -24,7 +24,7 @@ type Model struct {
 	Whole    bool            // it is a whole model, not an adapter or a classifier
 	BaseName string          // the model that it was trained from; "": none, or unknown
 	BaseBits int             // the bits to which that model is quantized here; 0: it is not
-	Task     string          // a recipe's task_type
+	Task     job.Task        // a recipe's task_type
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
 
@@ -79,7 +79,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	switch err := m.checkOpen(); {
 	case err != nil:
 		return nil, err
-	case job.IsLabelled(m.Task):
+	case m.Task.HasHead():
 		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with", m.Name, m.Task))
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
@@ -98,7 +98,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 }
 
 // Generates reports whether the model writes text.
-func (m *Model) Generates() bool { return job.Generates(m.Task) }
+func (m *Model) Generates() bool { return m.Task.Generates() }
 
 // Request is a prompt for a model to continue, or a conversation to answer.
 type Request struct {

@@ -40,11 +40,11 @@ func (m *Model) Describe(p Prediction) string {
 	switch task := m.Task; {
 	case p.LeftOut != "":
 		return "[left out: " + p.LeftOut + "]"
-	case task == job.SeqCls:
+	case task.Output() == job.OneClass:
 		return fmt.Sprintf("%s (%.4f)", p.Class, slices.Max(p.Probabilities))
-	case job.HasLabelLists(task):
+	case task.HasLabelLists():
 		return p.Found(m.Labels)
-	case task == job.Regression:
+	case task.Output() == job.Number:
 		return strconv.FormatFloat(p.Value, 'f', -1, 32)
 	}
 	return p.MarkedAnswer()
@@ -95,7 +95,7 @@ func (m *Model) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, er
 
 // inputsOf returns d with the input and the template of the training data, unless it has its own.
 func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
-	if m.Task == job.TokenCls {
+	if m.Task.Output() == job.TokenClasses {
 		d.Type = schema.TypeTokenCls
 	}
 	trained := m.Input.Columns()
@@ -138,7 +138,7 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Pred
 }
 
 func (m *Model) checkPredicts() error {
-	if m.Task == job.MaskedLM {
+	if m.Task.Output() == job.MaskedTokens {
 		return job.BadInput(fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task))
 	}
 	return nil
@@ -172,7 +172,7 @@ func (m *Model) request(in schema.Input, o PredictOptions) infer.Request {
 }
 
 func (m *Model) predict(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	if job.IsLabelled(m.Task) {
+	if m.Task.HasHead() {
 		return m.classify(ctx, inputs)
 	}
 	requests := make([]infer.Request, len(inputs))
@@ -206,12 +206,12 @@ func (m *Model) classify(ctx context.Context, inputs []schema.Input) ([]Predicti
 
 // prediction makes a prediction of a head's outputs for a text.
 func (m *Model) prediction(in schema.Input, outputs []float64) Prediction {
-	switch m.Task {
-	case job.Regression:
+	switch m.Task.Output() {
+	case job.Number:
 		return Prediction{Value: outputs[0], outputs: outputs}
-	case job.MultiLabel:
+	case job.ClassSet:
 		return m.labelSetPrediction(outputs)
-	case job.TokenCls:
+	case job.TokenClasses:
 		return m.wordsPrediction(in, outputs)
 	}
 	sum, p := floats.LogSumExp(outputs), make([]float64, len(outputs))

@@ -51,7 +51,7 @@ const maxProbes = 100
 
 // ReadProbes returns probes without outputs for a model of a task and an input format: the records of a file, or with ""
 // texts of our own.
-func ReadProbes(ctx context.Context, env run.Env, file, task string, format job.InputFormat) (probes []Probe, err error) {
+func ReadProbes(ctx context.Context, env run.Env, file string, task job.Task, format job.InputFormat) (probes []Probe, err error) {
 	if file == "" {
 		return ownProbes(format), nil
 	}
@@ -112,7 +112,7 @@ func (m *Model) Probe(ctx context.Context, probes []Probe) ([]Probe, error) {
 		return nil, err
 	}
 	compute := m.lossesOf
-	if job.IsLabelled(m.Task) {
+	if m.Task.HasHead() {
 		compute = m.logitsOf
 	}
 	outputs, err := compute(ctx, probes)
@@ -157,7 +157,7 @@ func (m *Model) lossesOf(ctx context.Context, probes []Probe) (losses [][]float6
 
 func (m *Model) probeBatch(rows []shard.Example, i, length int) model.Input {
 	in := model.PadRows(rows, []int{i}, 1, length)
-	if start, _ := m.network.Tokenizer().PAD(); m.Task == job.Seq2SeqLM {
+	if start, _ := m.network.Tokenizer().PAD(); m.Task.Output() == job.TargetTokens {
 		in.SetTargets(rows, []int{i}, length, start)
 	} else {
 		in.SetLabels(rows, []int{i})
@@ -207,7 +207,7 @@ func (m *Model) Room(probes []Probe) (room int, err error) {
 	room = m.network.Context()
 	for _, r := range m.requestsOf(probes) {
 		tokens, errTokens := r.Tokens()
-		if err = cmp.Or(err, errTokens); m.Task == job.CausalLM {
+		if err = cmp.Or(err, errTokens); m.Task.Output() == job.NextTokens {
 			room = min(room, m.network.Context()-len(tokens))
 		}
 	}

@@ -36,7 +36,7 @@ func (o *Outcome) question() string {
 // Result is an evaluation: one outcome for each record, in the order of the data, and then the bad records.
 type Result struct {
 	Model    string // its name
-	Task     string
+	Task     job.Task
 	Labels   []string
 	Outcomes []Outcome
 	Shots    int    // examples before each prompt
@@ -71,14 +71,14 @@ func (r *Result) Scores() metrics.Scores {
 	if s.Values.Set(metrics.Loss, loss); margin > 0 {
 		s.Intervals[metrics.Loss] = [2]float64{max(0, loss-margin), loss + margin}
 	}
-	switch r.Task {
-	case job.SeqCls:
+	switch r.Task.Output() {
+	case job.OneClass:
 		r.scoreClasses(&s)
-	case job.MultiLabel:
+	case job.ClassSet:
 		r.scoreLabelSets(&s)
-	case job.TokenCls:
+	case job.TokenClasses:
 		r.scoreWords(&s)
-	case job.Regression:
+	case job.Number:
 		maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
 	default:
 		r.scoreTokens(&s)
@@ -130,7 +130,7 @@ func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) 
 
 // isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
 func (r *Result) isRight(o *Outcome) bool {
-	if r.Task == job.SeqCls {
+	if r.Task.Output() == job.OneClass {
 		return o.Prediction.Class == r.Labels[int(o.target)]
 	}
 	return slices.Equal(o.Prediction.Labels, o.labels)
@@ -158,7 +158,7 @@ func (r *Result) scoreTokens(s *metrics.Scores) {
 	all := r.sums()
 	s.Tokens = all.Tokens
 	s.Values.Set(metrics.Perplexity, math.Exp(r.meanLoss()))
-	if r.Task == job.CausalLM { // other tasks predict no continuous text
+	if r.Task.Output() == job.NextTokens { // other tasks predict no continuous text
 		s.Values.Set(metrics.BitsPerByte, all.Loss/math.Ln2/float64(all.Bytes))
 	}
 }

@@ -33,7 +33,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
-	if !job.IsLabelled(m.Task) { // the training's lengths are for other texts
+	if !m.Task.HasHead() { // the training's lengths are for other texts
 		d.spec.Input.MaxLength, d.spec.Input.MaxTargetLength = 0, 0
 	}
 	_, err = m.taskOf(d)
@@ -46,7 +46,7 @@ func generalSample(spec job.Spec) *Data {
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
 		question, answer, _ := strings.Cut(part, "\n")
 		x := schema.Example{Type: schema.TypeText, Text: answer}
-		if spec.TaskType == job.Seq2SeqLM {
+		if spec.TaskType.Output() == job.TargetTokens {
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
 		} else if spec.Input.IsChat() {
 			x = schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}}}

@@ -46,32 +46,32 @@ func (r *Result) fields(o Outcome) (all []newField) {
 	if o.LeftOut != "" {
 		return []newField{{"left_out", o.LeftOut}, {"left_out_at", o.Example.From}}
 	}
-	if o.Answered || job.IsLabelled(r.Task) {
+	if o.Answered || r.Task.HasHead() {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
-	if job.HasLabels(r.Task) { // the record may have the class's number, or its name in other letters
+	if r.Task.HasClasses() { // the record may have the class's number, or its name in other letters
 		all = append(all, newField{"correct", r.isRight(&o)})
 	}
-	if !job.IsLabelled(r.Task) {
+	if !r.Task.HasHead() {
 		all = append(all, newField{"loss", rounded(o.Loss / float64(o.Tokens))})
 	}
 	return all
 }
 
 // fields returns what a prediction adds to its record.
-func (p Prediction) fields(task string, labels []string) (all []newField) {
+func (p Prediction) fields(task job.Task, labels []string) (all []newField) {
 	if p.LeftOut != "" {
 		return []newField{{"left_out", p.LeftOut}}
 	}
-	switch task {
-	case job.Regression:
+	switch task.Output() {
+	case job.Number:
 		all = []newField{{"prediction", p.Value}}
-	case job.SeqCls:
+	case job.OneClass:
 		each := p.byLabel(labels)
 		all = []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {jsonOnly, each}}
-	case job.MultiLabel:
+	case job.ClassSet:
 		all = []newField{{"prediction", p.Labels}, {jsonOnly, p.byLabel(labels)}}
-	case job.TokenCls:
+	case job.TokenClasses:
 		all = []newField{{"words", p.Words}, {"prediction", p.Labels}, {"entities", p.Entities}}
 	default:
 		all = []newField{{"answer", p.Answer}}

@@ -111,27 +111,6 @@ func (s *Spec) clearDerived() {
 	}
 }
 
-// defaultMLMProbability is BERT's (Devlin et al., 2019).
-const defaultMLMProbability = 0.15
-
-// SetTask sets the task, and excess_length_strategy if the recipe does not. The start of a
-// long text is enough to predict its class, but half an answer would teach the model to
-// stop half way. Texts for masked_lm and token_cls are split, so they need no strategy.
-func (s *Spec) SetTask(task string) {
-	s.TaskType = task
-	if task == MaskedLM {
-		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
-		return
-	}
-	if s.ExcessLengthStrategy != "" || task == TokenCls {
-		return
-	}
-	s.ExcessLengthStrategy = "drop"
-	if IsLabelled(task) {
-		s.ExcessLengthStrategy = "truncate"
-	}
-}
-
 // WithResolved fills in what s leaves to the data (task, labels, ...) from the saved spec of
 // the same job.
 func (s Spec) WithResolved(saved Spec) Spec {

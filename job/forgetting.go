@@ -15,13 +15,10 @@ const (
 	WatchGeneral = "general" // the sample that the program has
 )
 
-// Generates reports whether a task is to write text.
-func Generates(task string) bool { return task == CausalLM || task == Seq2SeqLM }
-
 // Watched returns the files that forgetting is measured on; WatchGeneral may be among them. The task must be known.
 func (s Spec) Watched() (files []string) {
 	switch {
-	case s.Watch == "" && Generates(s.TaskType) && !s.ReinitWeights:
+	case s.Watch == "" && s.TaskType.Generates() && !s.ReinitWeights:
 		return []string{WatchGeneral}
 	case s.Watch == "" || s.Watch == WatchNone:
 		return nil
@@ -60,7 +57,7 @@ func (s Spec) checkWatch() *keyError {
 		return &keyError{"watch", fmt.Sprintf("%q; want files or %s, joined by commas, or only %s", s.Watch, WatchGeneral, WatchNone)}
 	case len(files) > 0 && s.ReinitWeights:
 		return &keyError{"watch", s.Watch + " with reinit_weights; random weights have nothing to forget"}
-	case slices.Contains(files, WatchGeneral) && IsLabelled(s.TaskType):
+	case slices.Contains(files, WatchGeneral) && s.TaskType.HasHead():
 		return &keyError{"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, want a file with labels", WatchGeneral, s.TaskType)}
 	}
 	return nil
@@ -73,8 +70,6 @@ func (s Spec) checkKL() *keyError {
 		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; want kl_weight too", s.KLTexts)}
 	case s.KLWeight == 0:
 		return nil
-	case s.TaskType != "" && !Generates(s.TaskType):
-		return &keyError{"kl_weight", fmt.Sprintf("%v with task_type %s; only the base of %s or %s writes texts to compare with; mix the earlier data into datasets instead", s.KLWeight, s.TaskType, CausalLM, Seq2SeqLM)}
 	case MethodNamed(s.Method).Fitted:
 		return &keyError{"kl_weight", fmt.Sprintf("%v with method %s, which has no steps; want another method", s.KLWeight, s.Method)}
 	case s.ReinitWeights:

@@ -54,15 +54,6 @@ func (f InputFormat) IsChat() bool {
 	return f.Template == ChatPrompt || f.Template == InstructionPrompt
 }
 
-// IsLabelled reports whether a task is to predict labels or a number, which needs a head of its own.
-func IsLabelled(task string) bool { return task == Regression || HasLabels(task) }
-
-// HasLabels reports whether a task is to choose among the labels of Spec.Labels.
-func HasLabels(task string) bool { return task == SeqCls || HasLabelLists(task) }
-
-// HasLabelLists reports whether an example of a task has a list of labels: its own, or one for each word.
-func HasLabelLists(task string) bool { return task == MultiLabel || task == TokenCls }
-
 // Columns returns the columns that a new record must have, or nil if their names are unknown.
 func (f InputFormat) Columns() []string {
 	if t := f.ColumnTemplate(); t != "" {

@@ -84,8 +84,6 @@ func (s Spec) checkMix() *keyError {
 		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; want less than 1, so that a share is left for the data sets without a weight", replayed+others)}
 	case len(selves) > 1 || len(selves) == 1 && len(selves[0].Lines()) > len(Dataset{Path: Self, Replay: true, Weight: selves[0].Weight}.Lines()):
 		return &keyError{"datasets", "the base model writes the data set self; want it once, and with no other keys than weight and replay"}
-	case s.BalanceBy != "" && s.TaskType != "" && s.TaskType != SeqCls:
-		return &keyError{"balance_by", fmt.Sprintf("%s with task_type %s; only %s has one class for each example", s.BalanceBy, s.TaskType, SeqCls)}
 	case MethodNamed(s.Method).Fitted && (s.BalanceBy != "" || s.HasWeights()):
 		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; want another method, such as lora"}
 	}

@@ -40,7 +40,7 @@ func TestSetTaskMaskedLM(t *testing.T) {
 }
 
 func TestSetTaskExcessLengthStrategy(t *testing.T) {
-	for task, want := range map[string]string{CausalLM: "drop", Seq2SeqLM: "drop", SeqCls: "truncate", Regression: "truncate"} {
+	for task, want := range map[Task]string{CausalLM: "drop", Seq2SeqLM: "drop", SeqCls: "truncate", Regression: "truncate"} {
 		var s Spec
 		if s.SetTask(task); s.TaskType != task || s.ExcessLengthStrategy != want {
 			t.Errorf("%s: task %s, excess %s; want %s", task, s.TaskType, s.ExcessLengthStrategy, want)

@@ -271,8 +271,8 @@ type Feature struct {
 
 func (f *Feature) check(s Spec) *keyError {
 	switch {
-	case s.TaskType == MaskedLM:
-		return &keyError{"method", fmt.Sprintf("feature with task_type %s; want task_type %s, %s, %s or %s, or method lora or prefix", s.TaskType, SeqCls, Regression, CausalLM, Seq2SeqLM)}
+	case s.TaskType.Output() == MaskedTokens:
+		return &keyError{"method", fmt.Sprintf("feature does not support task_type %s; use method lora or prefix", s.TaskType)}
 	case s.Balance == "sampling":
 		return &keyError{"balance", "sampling; method feature uses all examples in each step: want balance: weights"}
 	case f.Pooling == "": // the base model decides

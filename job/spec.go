@@ -74,7 +74,7 @@ type Spec struct {
 	// for a text), token_cls (a label for each word, as for named entities), regression (predict a
 	// number) or seq2seq_lm (text to text with an encoder-decoder such as T5). Default:
 	// found from the data, except masked_lm, which you must set.
-	TaskType string `json:"task_type,omitempty" yaml:"task_type"`
+	TaskType Task `json:"task_type,omitempty" yaml:"task_type"`
 	// Labels are the class names, in the order of their ids. Default: the classes in the
 	// training data, sorted (as numbers if all are numbers; columns of 0 and 1 keep their order); the labels of InitFrom or BaseModel if that is a
 	// classifier that knows all of them, unless classes are balanced or weighted.

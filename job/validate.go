@@ -40,7 +40,7 @@ func (s Spec) problems() (all []*keyError) {
 	for _, b := range s.bounds() {
 		add(b.check())
 	}
-	for _, check := range []func(Spec) *keyError{Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision} {
+	for _, check := range []func(Spec) *keyError{Spec.checkTaskKeys, Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision} {
 		add(check(s))
 	}
 	return all
@@ -84,17 +84,6 @@ func checkDatasets(key string, list []Dataset) *keyError {
 // program without that package does not check ds_type.
 var FileTypes []string
 
-// The values of task_type.
-const (
-	CausalLM   = "causal_lm"
-	MaskedLM   = "masked_lm"
-	SeqCls     = "seq_cls"
-	Regression = "regression"
-	Seq2SeqLM  = "seq2seq_lm"
-	MultiLabel = "multi_label"
-	TokenCls   = "token_cls"
-)
-
 // Wrapped is the packing_strategy that joins texts.
 const Wrapped = "wrapped"
 
@@ -114,11 +103,7 @@ var choices = []choice{
 	{"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped}, []string{"bfd_split"}, nil},
 	{"on_bad_row", func(s Spec) string { return s.OnBadRow }, []string{"error", "skip"},
 		nil, map[string]string{"raise": "error", "drop": "skip"}},
-	{"task_type", func(s Spec) string { return cmp.Or(s.TaskType, CausalLM) }, []string{CausalLM, MaskedLM, SeqCls, Regression, Seq2SeqLM, MultiLabel, TokenCls},
-		[]string{"question_ans", "feature_extraction"},
-		map[string]string{"CAUSAL_LM": CausalLM, "SEQ_CLS": SeqCls, "SEQ_2_SEQ_LM": Seq2SeqLM, "classification": SeqCls, "seq_2_seq_lm": Seq2SeqLM, "seq2seq": Seq2SeqLM,
-			"TOKEN_CLS": TokenCls, "token-classification": TokenCls, "ner": TokenCls, "multi_label_classification": MultiLabel,
-			"MASKED_LM": MaskedLM, "mlm": MaskedLM, "fill-mask": MaskedLM, "text-generation": CausalLM, "text-classification": SeqCls}},
+	taskChoice(),
 	{"balance", func(s Spec) string { return s.Balance }, []string{"none", "weights", "sampling"},
 		nil, map[string]string{"auto": "weights", "balanced": "weights", "oversample": "sampling"}},
 	{"optimizer", func(s Spec) string { return s.Optimizer }, []string{"adamw"},
@@ -159,12 +144,18 @@ func (c choice) problem(value string) string {
 }
 
 // joinOr returns "a, b or c".
-func joinOr(w []string) string {
-	last := len(w) - 1
-	if last < 1 {
-		return strings.Join(w, "")
+func joinOr[S ~string](words []S) (text string) {
+	for i, word := range words {
+		switch {
+		case i == 0:
+		case i < len(words)-1:
+			text += ", "
+		default:
+			text += " or "
+		}
+		text += string(word)
 	}
-	return strings.Join(w[:last], ", ") + " or " + w[last]
+	return text
 }
 
 // IsSHA256 reports whether text is a SHA-256 in lower-case hex.
@@ -216,20 +207,8 @@ func (s Spec) checkTogether() *keyError {
 		return &keyError{"fold", fmt.Sprintf("%d with num_folds %d; want two folds or more, and the number of one of them, from 1", s.Fold, s.NumFolds)}
 	case s.NumFolds > 0 && (s.ValSetSize > 0 || len(s.TestDatasets) > 0):
 		return &keyError{"num_folds", fmt.Sprintf("%d together with val_set_size or test_datasets; want only one way to hold out examples", s.NumFolds)}
-	case s.MaxTargetLength > 0 && s.TaskType != "" && s.TaskType != Seq2SeqLM:
-		return &keyError{"max_target_length", fmt.Sprintf("%d with task_type %s; only %s has a separate length for targets", s.MaxTargetLength, s.TaskType, Seq2SeqLM)}
-	case s.SamplePacking && s.TaskType != "" && s.TaskType != CausalLM:
-		return &keyError{"sample_packing", fmt.Sprintf("true with task_type %s; only %s examples are packed", s.TaskType, CausalLM)}
 	case s.PackingStrategy == Wrapped && !s.SamplePacking:
 		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; want sample_packing: true"}
-	case s.MLMProbability > 0 && s.TaskType != "" && s.TaskType != MaskedLM:
-		return &keyError{"mlm_probability", fmt.Sprintf("%v with task_type %s; only %s masks tokens", s.MLMProbability, s.TaskType, MaskedLM)}
-	case s.TokenDropout > 0 && s.TaskType == MaskedLM:
-		return &keyError{"token_dropout", fmt.Sprintf("%v with task_type %s, which masks tokens itself; want only mlm_probability", s.TokenDropout, MaskedLM)}
-	case s.Balance != "none" && s.TaskType != "" && s.TaskType != SeqCls:
-		return &keyError{"balance", fmt.Sprintf("%s with task_type %s; only %s has classes", s.Balance, s.TaskType, SeqCls)}
-	case s.ExcessLengthStrategy != "" && s.TaskType == TokenCls:
-		return &keyError{"excess_length_strategy", fmt.Sprintf("%s with task_type %s, which divides a long text and loses no word; leave the key out", s.ExcessLengthStrategy, TokenCls)}
 	case len(s.ClassWeights) > 0 && len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
 		return &keyError{"class_weights", fmt.Sprintf("%d weights for %d labels; want one for each", len(s.ClassWeights), len(s.Labels))}
 	case len(s.ClassWeights) > 0 && s.Balance == "sampling":

@@ -76,7 +76,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	}
 	t.env.Note(fit.Summary)
 	r.SetExport(export)
-	if job.IsLabelled(r.Task) { // the classifier is no part of the model
+	if r.Task.HasHead() { // the classifier is no part of the model
 		r.Parameters += fit.Trainable - r.Trainable
 	}
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)

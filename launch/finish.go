@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"carillon/eval"
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -139,7 +138,7 @@ func (t *training) score(ctx context.Context, m *eval.Model, d *eval.Data) error
 	switch {
 	case t.OnResult != nil:
 		return t.OnResult(m, result)
-	case job.IsLabelled(m.Task) || t.spec.ReinitWeights: // it has not started from a model for its task
+	case m.Task.HasHead() || t.spec.ReinitWeights: // it has not started from a model for its task
 		return nil
 	}
 	if err := t.scoreBase(ctx, m, d); err != nil {

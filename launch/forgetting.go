@@ -86,12 +86,12 @@ func (t *training) openStart(ctx context.Context, m *eval.Model) (start *eval.Mo
 	switch {
 	case t.spec.InitFrom != "":
 		start, err = m.OpenBeside(ctx, t.spec.InitFrom)
-	case !job.IsLabelled(m.Task):
+	case !m.Task.HasHead():
 		start, err = m.Base(ctx)
 	case model.IsTuned(t.spec.BaseModel):
 		start, err = m.OpenBeside(ctx, t.spec.BaseModel)
 	}
-	if start == nil || err != nil || job.IsLabelled(m.Task) && start.Task != m.Task {
+	if start == nil || err != nil || m.Task.HasHead() && start.Task != m.Task {
 		return nil, err
 	}
 	return start, nil

@@ -16,7 +16,7 @@ type feature struct{ languageModel bool }
 var _ = register("feature", newFeature)
 
 func newFeature(spec job.Spec) (nn.Method, error) {
-	return feature{spec.TaskType == job.CausalLM || spec.TaskType == job.Seq2SeqLM}, nil
+	return feature{spec.TaskType.Output() == job.NextTokens || spec.TaskType.Output() == job.TargetTokens}, nil
 }
 
 // outputLayer is the name of the output layer's weight in files.

@@ -11,7 +11,7 @@ import (
 // family is a model of the fixtures.
 type family struct {
 	name   string // of its directories in the fixtures
-	task   string
+	task   job.Task
 	labels []string
 	lora   []string // target_modules of its LoRA cases
 	dora   []string // target_modules of its DoRA cases

@@ -304,8 +304,8 @@ func (r row) checkBase(t *testing.T, s *model.Session, initial []float32) {
 // examples returns a shard with eight examples for the family's task.
 func (f family) examples(t *testing.T, vocab int) *shard.Set {
 	t.Helper()
-	task, err := shard.ParseTask(f.task)
-	if err != nil {
+	task := f.task
+	if err := task.Check(); err != nil {
 		t.Fatal(err)
 	}
 	examples := make([]shard.Example, 8)
@@ -324,14 +324,14 @@ func (f family) examples(t *testing.T, vocab int) *shard.Set {
 	return data
 }
 
-func exampleOf(task shard.Task, i int32) (e shard.Example) {
+func exampleOf(task job.Task, i int32) (e shard.Example) {
 	for j := range 4 + i%5 {
 		e.Tokens = append(e.Tokens, 3+(i*37+j*11)%200)
 	}
 	switch task {
-	case shard.SeqCls:
+	case job.SeqCls:
 		e.Labels = []int32{i % 3}
-	case shard.Seq2SeqLM:
+	case job.Seq2SeqLM:
 		e.Labels = []int32{7 + i, 9, 11 + i%4, 1}
 	}
 	return e

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 )
 
 // Metric describes a score.
@@ -18,37 +17,31 @@ type Metric struct {
 
 	isShare bool   // it is between 0 and 1
 	format  string // "": four decimals
-	tasks   string // a recipe's task_type, separated by spaces; "": all
 }
 
-const (
-	classifiers = "seq_cls multi_label token_cls"
-	writers     = "causal_lm seq2seq_lm"
-)
-
 var all = []Metric{
-	{Key: Accuracy, Name: "accuracy", isShare: true, tasks: classifiers},
-	{Key: MacroF1, Name: "macro F1", isShare: true, tasks: classifiers},
-	{Key: Matthews, Name: "Matthews", tasks: "seq_cls"},
-	{Key: ROCAUC, Name: "AUC", isShare: true, tasks: "seq_cls"},
-	{Key: MicroF1, Name: "micro F1", isShare: true, tasks: "multi_label"},
-	{Key: EntityF1, Name: "entity F1", isShare: true, tasks: "token_cls"},
-	{Key: Precision, Name: "precision", isShare: true, tasks: "multi_label token_cls"},
-	{Key: Recall, Name: "recall", isShare: true, tasks: "multi_label token_cls"},
-	{Key: MSE, Name: "mean squared error", Lower: true, format: "%.6g", tasks: "regression"},
-	{Key: MAE, Name: "mean absolute error", Lower: true, format: "%.6g", tasks: "regression"},
-	{Key: R2, Name: "R2", tasks: "regression"},
-	{Key: Pearson, Name: "Pearson", tasks: "regression"},
-	{Key: Spearman, Name: "Spearman", tasks: "regression"},
+	{Key: Accuracy, Name: "accuracy", isShare: true},
+	{Key: MacroF1, Name: "macro F1", isShare: true},
+	{Key: Matthews, Name: "Matthews"},
+	{Key: ROCAUC, Name: "AUC", isShare: true},
+	{Key: MicroF1, Name: "micro F1", isShare: true},
+	{Key: EntityF1, Name: "entity F1", isShare: true},
+	{Key: Precision, Name: "precision", isShare: true},
+	{Key: Recall, Name: "recall", isShare: true},
+	{Key: MSE, Name: "mean squared error", Lower: true, format: "%.6g"},
+	{Key: MAE, Name: "mean absolute error", Lower: true, format: "%.6g"},
+	{Key: R2, Name: "R2"},
+	{Key: Pearson, Name: "Pearson"},
+	{Key: Spearman, Name: "Spearman"},
 	{Key: Loss, Name: "held-out loss", Lower: true},
-	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f", tasks: writers + " masked_lm"},
-	{Key: BitsPerByte, Name: "bits per byte", Lower: true, tasks: "causal_lm"},
-	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isShare: true, tasks: writers},
-	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isShare: true, tasks: writers},
-	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isShare: true, tasks: writers},
-	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isShare: true, tasks: writers},
-	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isShare: true, tasks: writers},
-	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f", tasks: writers},
+	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f"},
+	{Key: BitsPerByte, Name: "bits per byte", Lower: true},
+	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isShare: true},
+	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isShare: true},
+	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isShare: true},
+	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isShare: true},
+	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isShare: true},
+	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f"},
 }
 
 // Named returns the metric with a key. An unknown one is shown by its key, and higher is better.
@@ -57,16 +50,6 @@ func Named(key string) Metric {
 		return all[i]
 	}
 	return Metric{Key: key, Name: key}
-}
-
-// KeysFor returns the keys of the metrics that a task can have. Some depend on the data, too: AUC needs two classes.
-func KeysFor(task string) (keys []string) {
-	for _, m := range all {
-		if m.tasks == "" || slices.Contains(strings.Fields(m.tasks), task) {
-			keys = append(keys, m.Key)
-		}
-	}
-	return keys
 }
 
 // Format writes a value of the metric.

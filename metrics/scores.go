@@ -3,6 +3,8 @@ package metrics
 import (
 	"math"
 
+	"carillon/job"
+
 	"gonum.org/v1/gonum/floats"
 )
 
@@ -48,7 +50,7 @@ func (v Values) Set(name string, x float64) {
 
 // Scores says how good a model is on some records. Records is the sum of Examples and all counts in LeftOut.
 type Scores struct {
-	Task     string         `json:"task_type"`
+	Task     job.Task       `json:"task_type"`
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // records that were measured
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason

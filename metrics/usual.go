@@ -1,16 +1,22 @@
 package metrics
 
-// Usual returns the metric by which models of a task_type are usually compared. labels are the model's.
-func Usual(task string, labels []string) Metric {
-	switch {
-	case task == "token_cls" && MarkEntities(labels):
-		return Named(EntityF1)
-	case task == "seq_cls" || task == "token_cls":
-		return Named(Accuracy)
-	case task == "multi_label":
-		return Named(MicroF1)
-	case task == "regression":
-		return Named(MSE)
-	}
-	return Named(Loss)
+import (
+	"slices"
+
+	"carillon/job"
+)
+
+// KeysFor returns the keys of the metrics that a model with a task and these labels can have, the usual one first.
+func KeysFor(task job.Task, labels []string) []string {
+	hasNoEntities := task.Output() == job.TokenClasses && !MarkEntities(labels)
+	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
+		isOfEntities := key == EntityF1 || key == Precision || key == Recall
+		return key == ROCAUC && len(labels) != 2 || isOfEntities && hasNoEntities
+	})
+}
+
+// Usual returns the metric by which models with a task and these labels are usually compared. It is the loss if the task
+// is not known.
+func Usual(task job.Task, labels []string) Metric {
+	return Named(append(KeysFor(task, labels), Loss)[0])
 }

@@ -37,7 +37,7 @@ type classifier interface {
 	// number: one name for a regression, none for other models.
 	Classes() []string
 	// HeadTask returns the task_type of the base model's head, or "" if it is no classifier's.
-	HeadTask() string
+	HeadTask() job.Task
 	// Score returns the n outputs [B, n] of the classification head for the hidden states
 	// x [B, T, d] of s.
 	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
@@ -66,7 +66,7 @@ func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), 
 func (t task) batchNodes(g *Graph, key programKey) inputs {
 	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
 	in := inputs{tokens: batchSlice(batch, 0), labels: batchSlice(batch, 1), mask: batchSlice(batch, 2), positions: batchSlice(batch, 3)}
-	if t.name == job.MultiLabel {
+	if t.name.Output() == job.ClassSet {
 		in.labelSets = Parameter(g, "label_sets", shapes.Make(dtypes.Int32, key.rows, t.outputs))
 	}
 	if key.target > 0 {

@@ -32,7 +32,7 @@ func (t task) useOfHead(arch architecture) headUse {
 		return noHead
 	case t.name == own.name && t.outputs == own.outputs && standFor(own.labels, t.labels) && !t.newHead:
 		return keptHead
-	case own.name == job.Regression && t.name == job.SeqCls && slices.Equal(t.labels, []string{"0", "1"}):
+	case own.name.Output() == job.Number && t.name.Output() == job.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
 	}
 	return replacedHead
@@ -76,7 +76,7 @@ func (t task) headNote(arch architecture, method job.Method) string {
 		return fmt.Sprintf("%s is kept, and trained further for %v", head, t)
 	case t.baseHead == widenedHead:
 		return head + " is kept: its output becomes the logit of class 1"
-	case t.newHead && ownTask(arch).name == job.Regression:
+	case t.newHead && ownTask(arch).name.Output() == job.Number:
 		return head + " is replaced by a new one: it is not known to predict in the unit of these targets"
 	}
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)

@@ -100,7 +100,7 @@ func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) 
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
-		if at >= length/2 && s.task.name == job.TokenCls {
+		if at >= length/2 && s.task.name.Output() == job.TokenClasses {
 			in.Labels[i] %= int32(s.task.outputs)
 		}
 		if s.task.packed && at >= length/2 {
@@ -133,13 +133,13 @@ func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
 		return nil
 	}
 	n, values := rows, t.outputs
-	if t.name == job.MultiLabel {
+	if t.name.Output() == job.ClassSet {
 		n, values = rows*t.outputs, 2
 	}
 	targets := make([]int32, n)
 	for r := range targets {
 		targets[r] = int32(key.Uint32(2<<32|uint64(r)) % uint32(values))
-		if t.name == job.Regression {
+		if t.name.Output() == job.Number {
 			z := 0.5 + key.Uniform(2<<32|uint64(r))
 			targets[r] = int32(math.Float32bits(float32(t.scale.InUnit(float64(z)))))
 		}

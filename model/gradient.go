@@ -131,7 +131,7 @@ func (s *Session) startBatch(key programKey, in Input, extra []uint32) (*pass, e
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
-	if n := s.task.outputs; err == nil && s.task.name == job.MultiLabel {
+	if n := s.task.outputs; err == nil && s.task.name.Output() == job.ClassSet {
 		err = r.upload(in.targetsOrNone(in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}
 	if err == nil && key.target > 0 {

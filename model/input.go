@@ -65,9 +65,9 @@ func (s *Session) checkInput(in Input) error {
 		return err
 	}
 	switch {
-	case s.task.name == job.MultiLabel:
+	case s.task.name.Output() == job.ClassSet:
 		return s.task.checkLabelSets(in)
-	case s.task.name == job.TokenCls:
+	case s.task.name.Output() == job.TokenClasses:
 		return s.task.checkTokenClasses(in)
 	case s.task.outputs > 0:
 		return s.task.checkTargets(in)
@@ -111,9 +111,9 @@ func (t task) checkTargets(in Input) error {
 	for r, target := range in.Targets {
 		switch value := math.Float32frombits(uint32(target)); {
 		case target == nn.IgnoreIndex:
-		case t.name == job.Regression && value-value != 0:
+		case t.name.Output() == job.Number && value-value != 0:
 			return fmt.Errorf("the target of row %d is %v; want a finite number", r, value)
-		case t.name == job.SeqCls && (target < 0 || int(target) >= t.outputs):
+		case t.name.Output() == job.OneClass && (target < 0 || int(target) >= t.outputs):
 			return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
 		}
 	}
@@ -198,7 +198,7 @@ func (t task) fillLabels(labels []int32, in Input) {
 		labels[i] = nn.IgnoreIndex
 	}
 	for r := range in.Targets {
-		if t.hasTargets() && t.name != job.MultiLabel {
+		if t.hasTargets() && t.name.Output() != job.ClassSet {
 			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}
@@ -206,7 +206,7 @@ func (t task) fillLabels(labels []int32, in Input) {
 
 // standardized returns a row's target as the head is to predict it.
 func (t task) standardized(target int32) int32 {
-	if t.name != job.Regression || target == nn.IgnoreIndex {
+	if t.name.Output() != job.Number || target == nn.IgnoreIndex {
 		return target
 	}
 	y := float64(math.Float32frombits(uint32(target)))

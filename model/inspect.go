@@ -90,7 +90,7 @@ func Classes(dir string) []string {
 // IsRegression reports whether the model in dir predicts one number.
 func IsRegression(dir string) bool {
 	arch, _ := architectureIn(dir)
-	return arch != nil && ownTask(arch).name == job.Regression
+	return arch != nil && ownTask(arch).name.Output() == job.Number
 }
 
 // IsTuned reports whether the model in dir has another head than a language model's.

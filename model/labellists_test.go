@@ -14,7 +14,8 @@ import (
 
 // labelListCase is a case of testdata/labellists.py.
 type labelListCase struct {
-	Model, Task          string
+	Model                string
+	Task                 job.Task
 	Tokens, Mask, Labels []int32
 	Loss                 float64
 	Gradients            map[string][2]float64 // the length, and the dot product with wave
@@ -29,7 +30,7 @@ func TestSeveralLabelsAndTokenLabelsMatchTransformers(t *testing.T) {
 		t.Fatalf("%d cases: %v", len(cases), err)
 	}
 	for _, c := range cases {
-		t.Run(c.Model+" "+c.Task, func(t *testing.T) {
+		t.Run(c.Model+" "+string(c.Task), func(t *testing.T) {
 			s, in := c.start(t)
 			grad := make([]float32, s.Size())
 			if loss, err := s.Gradient(in, job.RandomKey{}, grad); err != nil || math.Abs(float64(loss)-c.Loss) > 1e-5*c.Loss {
@@ -78,7 +79,7 @@ func (c labelListCase) checkGradients(t *testing.T, params []Param, grad []float
 
 func TestLabelsOutsideTheHeadAreRefused(t *testing.T) {
 	for _, tt := range []struct {
-		task   string
+		task   job.Task
 		labels []int32
 		want   string
 	}{

@@ -175,7 +175,7 @@ func (s *Session) addParams(o outline) {
 }
 
 // Task returns the session's task: a task_type of a recipe.
-func (s *Session) Task() string { return s.task.name }
+func (s *Session) Task() job.Task { return s.task.name }
 
 // Labels returns the names of a classifier's classes, by number.
 func (s *Session) Labels() []string { return s.task.labels }

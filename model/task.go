@@ -12,7 +12,7 @@ import (
 
 // task is what a session does with its model, and the settings that change the graph.
 type task struct {
-	name       string    // a task_type, as job.CausalLM
+	name       job.Task
 	labels     []string  // a classifier's classes, by number
 	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
@@ -43,7 +43,7 @@ func ownTask(arch architecture) task {
 }
 
 // languageTask returns the task of the architecture's language model head.
-func languageTask(arch architecture) string {
+func languageTask(arch architecture) job.Task {
 	switch _, decodes := arch.(seq2seq); {
 	case decodes:
 		return job.Seq2SeqLM
@@ -72,9 +72,9 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels)}
 	}
 	switch {
-	case t.name == job.Regression:
+	case t.name.Output() == job.Number:
 		t.labels, t.outputs, t.scale, t.newHead = nil, 1, spec.TargetScale, spec.NewHead
-	case job.HasLabels(t.name) && t.outputs == 0:
+	case t.name.HasClasses() && t.outputs == 0:
 		t.labels, t.outputs = own.labels, len(own.labels)
 	}
 	for _, w := range spec.ClassWeights {
@@ -96,11 +96,11 @@ func (t task) check(arch architecture) error {
 		return err
 	}
 	switch {
-	case job.HasLabels(t.name) && t.outputs < 2:
+	case t.name.HasClasses() && t.outputs < 2:
 		return fmt.Errorf("task_type %s needs at least two labels; there are %d", t.name, t.outputs)
 	case len(t.weights) > 0 && len(t.weights) != len(t.labels):
 		return fmt.Errorf("class_weights: %d weights for %d labels; want one for each", len(t.weights), len(t.labels))
-	case t.packed && t.name != job.CausalLM:
+	case t.packed && t.name.Output() != job.NextTokens:
 		return fmt.Errorf("sample_packing is true with task_type %s; only %s examples are packed", t.name, job.CausalLM)
 	}
 	return nil
@@ -111,13 +111,13 @@ func (t task) checkArchitecture(arch architecture) error {
 	_, classifies := arch.(classifier)
 	own := languageTask(arch)
 	switch {
-	case t.name == own || classifies && job.IsLabelled(t.name):
+	case t.name == own || classifies && t.name.HasHead():
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: a model with an encoder and a decoder supports only %s", t.name, own)
-	case t.name == job.Seq2SeqLM:
+	case t.name.Output() == job.TargetTokens:
 		return fmt.Errorf("task_type %s needs a model with an encoder and a decoder", t.name)
-	case t.name == job.CausalLM:
+	case t.name.Output() == job.NextTokens:
 		return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder, for %s, %s or %s; to train it on texts, set task_type: %s", t.name, job.SeqCls, job.Regression, own, own)
 	}
 	return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s, %s or %s", t.name, own, job.SeqCls, job.Regression)
@@ -125,8 +125,8 @@ func (t task) checkArchitecture(arch architecture) error {
 
 // String names the task in an error: "seq_cls with 2 labels (bad, good)".
 func (t task) String() string {
-	if !job.HasLabels(t.name) {
-		return t.name
+	if !t.name.HasClasses() {
+		return string(t.name)
 	}
 	const shown = 5
 	list := strings.Join(t.labels[:min(shown, len(t.labels))], ", ")
@@ -137,7 +137,7 @@ func (t task) String() string {
 }
 
 // hasTargets reports whether the head reads a text as a whole, so that rows have targets and tokens no labels.
-func (t task) hasTargets() bool { return t.outputs > 0 && t.name != job.TokenCls }
+func (t task) hasTargets() bool { return t.outputs > 0 && t.name.Output() != job.TokenClasses }
 
 // hidden returns the input of the model's head, and the sequence as the method changed
 // it.
@@ -171,15 +171,15 @@ func (t task) loss(arch architecture, p nn.Params, in inputs) (loss, outputs *No
 		}
 		return nn.ClassLoss(arch.Logits(p, x), tokens, nil), nil
 	}
-	if t.name == job.TokenCls {
+	if t.name.Output() == job.TokenClasses {
 		outputs = t.scoreTokens(arch.Describe(), p, x, in.tokens.Shape().Dim(1))
 		return nn.ClassLoss(outputs, in.labels, nil), outputs
 	}
 	outputs = arch.(classifier).Score(p, x, s, t.outputs)
-	switch t.name {
-	case job.Regression:
+	switch t.name.Output() {
+	case job.Number:
 		return nn.SquaredLoss(outputs, in.targets()), outputs
-	case job.MultiLabel:
+	case job.ClassSet:
 		return nn.BinaryLoss(outputs, in.labelSets), outputs
 	}
 	return nn.ClassLoss(outputs, in.targets(), t.weights), outputs
@@ -197,10 +197,10 @@ func (t task) scoreTokens(traits nn.Traits, p nn.Params, x *Node, length int) *N
 // predicted returns the token that a language model must predict at each position of its last
 // hidden states, int32 [B, T].
 func (t task) predicted(s nn.Sequence, in inputs) *Node {
-	switch t.name {
-	case job.Seq2SeqLM:
+	switch t.name.Output() {
+	case job.TargetTokens:
 		return in.decoderLabels
-	case job.MaskedLM:
+	case job.MaskedTokens:
 		return s.Labels
 	}
 	return nn.NextTokens(s.Labels)

@@ -109,7 +109,11 @@ func TestFilesWithOtherHeads(t *testing.T) {
 }
 
 func TestTasksMustFitTheArchitecture(t *testing.T) {
-	for _, tt := range []struct{ dir, task, want string }{
+	for _, tt := range []struct {
+		dir  string
+		task job.Task
+		want string
+	}{
 		{"t5", "", ""}, {"t5", job.Seq2SeqLM, ""},
 		{"t5", job.CausalLM, "an encoder and a decoder supports only seq2seq_lm"},
 		{"t5", job.SeqCls, "an encoder and a decoder supports only seq2seq_lm"},

@@ -27,18 +27,18 @@ const (
 )
 
 // HeadTask returns the task_type that the model's head is for, or "" if it is no classifier's.
-func (h Head) HeadTask() string {
+func (h Head) HeadTask() job.Task {
 	switch {
 	case h.is(ForTokens):
-		return job.TokenCls
+		return job.TokenClasses.DefaultTask()
 	case !h.is(ForSequences):
 		return ""
 	case h.count() == 1:
-		return job.Regression
+		return job.Number.DefaultTask()
 	case h.ProblemType == MultiLabelProblem:
-		return job.MultiLabel
+		return job.ClassSet.DefaultTask()
 	}
-	return job.SeqCls
+	return job.OneClass.DefaultTask()
 }
 
 // is reports whether the name of one of the model's classes has that end.

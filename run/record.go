@@ -28,7 +28,7 @@ type Record struct {
 	Job     job.ID          `json:"job"`
 	State   State           `json:"state"`
 	Error   string          `json:"error,omitempty"` // why it has failed
-	Task    string          `json:"task_type"`
+	Task    job.Task        `json:"task_type"`
 	Method  string          `json:"method"`
 	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
 

@@ -14,25 +14,25 @@ type Batch struct {
 	Rows, Len int
 	Real      int     // rows with an example; they come first. 0: nothing to compute
 	Tokens    []int32 // [Rows*Len], 0 on padding
-	// Labels, [Rows*Len], are for CausalLM, MaskedLM and TokenCls. They are not shifted, as in
+	// Labels, [Rows*Len], are for job.NextTokens, job.MaskedTokens and job.TokenClasses. They are not shifted, as in
 	// Hugging Face. Ignore marks tokens without loss: prompts, padding and empty rows.
 	// For other tasks they are all Ignore.
 	Labels []int32
 	// Mask, [Rows*Len], is 0 on padding, else the number of the token's segment in
 	// its row, from 1.
 	Mask []int32
-	// TargetLen is the width of Targets: 1 for SeqCls and Regression, the plan's
-	// for Seq2SeqLM, the number of classes for MultiLabel, else 0.
+	// TargetLen is the width of Targets: 1 for job.OneClass and job.Number, the plan's
+	// for job.TargetTokens, the number of classes for job.ClassSet, else 0.
 	TargetLen int
 	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for
-	// MultiLabel 1 for each class that the text has, else 0. Ignore on padding and empty rows.
+	// job.ClassSet 1 for each class that the text has, else 0. Ignore on padding and empty rows.
 	Targets []int32
-	// DecoderTokens, [Rows*TargetLen], are the decoder's inputs for Seq2SeqLM: the
+	// DecoderTokens, [Rows*TargetLen], are the decoder's inputs for job.TargetTokens: the
 	// targets shifted right, with DecoderStart first and 0 for Ignore, as in Hugging
 	// Face's T5. Empty for other tasks.
 	DecoderTokens []int32
 
-	task  Task
+	task  job.Task
 	picks []pick // the examples of the real rows
 }
 
@@ -47,7 +47,7 @@ func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
 	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {
-		case b.task == MaskedLM:
+		case b.task.Output() == job.MaskedTokens:
 			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
 			s.dropTokens(b, i, p, x.position)
@@ -74,7 +74,7 @@ func (s *Set) EvalBatches(p Plan) int {
 func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
-	if b.task != MaskedLM {
+	if b.task.Output() != job.MaskedTokens {
 		return
 	}
 	for i, x := range b.picks {
@@ -116,14 +116,15 @@ func (b *Batch) reset(rows, length, real int) {
 
 func (b *Batch) resetTargets(info Info, p Plan) {
 	decoder := 0
-	switch b.task = info.Task; b.task {
-	case CausalLM, MaskedLM, TokenCls:
+	b.task = info.Task
+	switch b.task.Output() {
+	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
 		b.TargetLen = 0
-	case MultiLabel:
+	case job.ClassSet:
 		b.TargetLen = info.Classes
-	case Seq2SeqLM:
+	case job.TargetTokens:
 		b.TargetLen, decoder = p.TargetLen, b.Rows*p.TargetLen
-	default:
+	case job.OneClass, job.Number:
 		b.TargetLen = 1
 	}
 	b.Targets = filled(b.Targets, b.Rows*b.TargetLen, Ignore)
@@ -147,7 +148,7 @@ func (s *Set) fill(b *Batch, row int, e entry) {
 	writeSegments(b.Mask[at:at+e.tokens], words[4*(e.tokens+e.labels):], e.starts)
 	target := b.Targets[row*b.TargetLen : (row+1)*b.TargetLen]
 	switch {
-	case b.task == MultiLabel:
+	case b.task.Output() == job.ClassSet:
 		clear(target)
 		for i := range e.labels {
 			target[binary.LittleEndian.Uint32(words[4*(e.tokens+i):])] = 1
@@ -201,16 +202,16 @@ func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
 	}
 }
 
-// Predicted returns the number of labels with loss. CausalLM: those that are not Ignore,
-// except the first of each row, which has no token before it. MaskedLM and TokenCls: those
-// that are not Ignore. Seq2SeqLM: targets that are not Ignore. Others: one per real row.
+// Predicted returns the number of labels with loss. job.NextTokens: those that are not Ignore,
+// except the first of each row, which has no token before it. job.MaskedTokens and job.TokenClasses: those
+// that are not Ignore. job.TargetTokens: targets that are not Ignore. Others: one per real row.
 func (b *Batch) Predicted() int64 {
-	if b.task == MultiLabel {
+	if b.task.Output() == job.ClassSet {
 		return int64(b.Real)
 	}
 	var n int64
 	for i, label := range b.Labels {
-		if label != Ignore && (b.task != CausalLM || i%b.Len != 0) {
+		if label != Ignore && (b.task.Output() != job.NextTokens || i%b.Len != 0) {
 			n++
 		}
 	}

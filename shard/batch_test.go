@@ -205,7 +205,7 @@ func TestPlanOf(t *testing.T) {
 func TestBatchDoesNotAllocate(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
-		p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == SeqCls}
+		p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
 		p.setMaskingOrDropout(tt.info, 0.1)
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 func large(t testing.TB, info Info, bytes int) string {
 	t.Helper()
 	length := 128
-	if info.Task == SeqCls {
+	if info.Task == job.SeqCls {
 		length = 16
 	}
 	key := job.NewRandomKey(1, job.ForFingerprint)
@@ -25,10 +25,10 @@ func large(t testing.TB, info Info, bytes int) string {
 		for k := range x.Tokens {
 			x.Tokens[k] = int32(key.Uint32(uint64(i*length+k))) & 0x7fff
 		}
-		if info.Task == MaskedLM {
+		if info.Task == job.MaskedLM {
 			x.Labels = x.Tokens
 		}
-		if info.Task == SeqCls {
+		if info.Task == job.SeqCls {
 			x.Labels, x.Starts = []int32{int32(i % info.Classes)}, []int32{int32(length / 2)}
 		}
 	}
@@ -41,8 +41,8 @@ func large(t testing.TB, info Info, bytes int) string {
 
 var (
 	manyTexts  = Info{Vocab: 1 << 15, Blank: 0}
-	manyMasked = Info{Task: MaskedLM, Vocab: 1 << 15, Blank: 0}
-	manyPairs  = Info{Task: SeqCls, Vocab: 1 << 15, Classes: 100, Blank: 0}
+	manyMasked = Info{Task: job.MaskedLM, Vocab: 1 << 15, Blank: 0}
+	manyPairs  = Info{Task: job.SeqCls, Vocab: 1 << 15, Classes: 100, Blank: 0}
 )
 
 // The memory of an open set does not grow with the number of examples.
@@ -66,7 +66,7 @@ func TestOpenTakesNoMemory(t *testing.T) {
 // Times are per 100 MB, with the file in the page cache.
 func BenchmarkOpen(b *testing.B) {
 	for _, info := range []Info{manyTexts, manyPairs} {
-		b.Run(info.Task.String(), func(b *testing.B) {
+		b.Run(string(info.Task), func(b *testing.B) {
 			const size = 100_000_000
 			path := large(b, info, size)
 			b.SetBytes(size)
@@ -93,7 +93,7 @@ func BenchmarkBatch(b *testing.B) {
 			for _, step := range []uint64{0, 10_000_000} {
 				b.Run(fmt.Sprintf("%v/%d_MB/step_%d", info.Task, size/1_000_000, step), func(b *testing.B) {
 					b.ReportAllocs()
-					p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == SeqCls}
+					p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == job.SeqCls}
 					p.setMaskingOrDropout(info, 0.15)
 					var batch Batch
 					for i := uint64(0); b.Loop(); i++ {

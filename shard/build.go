@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"carillon/internal/durable"
+	"carillon/job"
 )
 
 var errNoExamples = errors.New("there is no training example")
@@ -61,13 +62,13 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 	return h, order, checkMembers(pools, order[:h.train])
 }
 
-// sortKey defines the order in the file: training examples first, by pool and for SeqCls by class, then
+// sortKey defines the order in the file: training examples first, by pool and for job.OneClass by class, then
 // held-out examples. Examples with the same key keep their order.
-func (x *Example) sortKey(task Task) int64 {
+func (x *Example) sortKey(task job.Task) int64 {
 	switch {
 	case x.HeldOut:
 		return 1 << 62
-	case task == SeqCls:
+	case task.Output() == job.OneClass:
 		return int64(x.Pool)<<32 | int64(x.Labels[0])
 	}
 	return int64(x.Pool) << 32

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash"
+
+	"carillon/job"
 )
 
 // check reads a shard's bytes once and verifies everything that Set's methods rely on.
@@ -82,7 +84,7 @@ func (c *checker) example(i int) error {
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}
-	if c.seen.info.Task == SeqCls && !x.HeldOut && c.set.mix.pools() == 0 {
+	if c.seen.info.Task.Output() == job.OneClass && !x.HeldOut && c.set.mix.pools() == 0 {
 		return c.set.addClass(i, x.Labels[0])
 	}
 	return nil

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/job"
 )
 
 // bytesOf returns a shard with the sample's examples.
@@ -188,7 +190,7 @@ func FuzzParse(f *testing.F) {
 // last word.
 func readAll(t *testing.T, s *Set) {
 	var b Batch
-	p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == SeqCls}
+	p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == job.SeqCls}
 	p.setMaskingOrDropout(s.Info(), 0.5)
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"carillon/job"
 )
 
 // Ignore is the label of a token without loss, such as a prompt or padding. Hugging Face uses
@@ -14,18 +16,18 @@ const Ignore = -100
 type Example struct {
 	Tokens []int32 // ids, each in [0, Vocab); at least one
 	// Labels depend on the task.
-	//   - CausalLM: one for each token, not shifted, as in Hugging Face; Ignore for
+	//   - job.NextTokens: one for each token, not shifted, as in Hugging Face; Ignore for
 	//     tokens without loss. nil: the tokens themselves (plain text).
-	//   - SeqCls: one, the class.
-	//   - Regression: one, the value's math.Float32bits.
-	//   - Seq2SeqLM: the ids of the target; Ignore for tokens without loss.
-	//   - MaskedLM: the tokens themselves; Ignore for tokens that are never masked.
-	//   - MultiLabel: the text's classes, ascending; there may be none.
-	//   - TokenCls: one for each token, its class; Ignore for tokens without loss.
+	//   - job.OneClass: one, the class.
+	//   - job.Number: one, the value's math.Float32bits.
+	//   - job.TargetTokens: the ids of the target; Ignore for tokens without loss.
+	//   - job.MaskedTokens: the tokens themselves; Ignore for tokens that are never masked.
+	//   - job.ClassSet: the text's classes, ascending; there may be none.
+	//   - job.TokenClasses: one for each token, its class; Ignore for tokens without loss.
 	Labels []int32
 	// Starts are where the second and later segments start in Tokens, ascending: the
-	// examples of a pack (CausalLM), or the second text of a pair (SeqCls,
-	// Regression, MultiLabel). nil: one segment.
+	// examples of a pack (job.NextTokens), or the second text of a pair (job.OneClass,
+	// job.Number, job.ClassSet). nil: one segment.
 	Starts  []int32
 	HeldOut bool // used only for evaluation
 	// Pool is the index of a training example's pool, for Build; 0 if there are none.
@@ -45,23 +47,25 @@ func (x *Example) check(info Info) error {
 	if err := x.checkStarts(info.Task); err != nil {
 		return err
 	}
-	switch info.Task {
-	case CausalLM:
+	switch info.Task.Output() {
+	case job.NextTokens:
 		return x.checkCausal(info)
-	case Seq2SeqLM:
+	case job.TargetTokens:
 		return x.checkTarget(info)
-	case MaskedLM:
+	case job.MaskedTokens:
 		return x.checkMasked()
-	case MultiLabel:
+	case job.ClassSet:
 		return x.checkClassSet(info)
-	case TokenCls:
+	case job.TokenClasses:
 		return x.checkTokenClasses(info)
+	case job.OneClass, job.Number:
+		return x.checkAnswer(info)
 	}
-	return x.checkAnswer(info)
+	return info.Task.Check()
 }
 
-func (x *Example) checkStarts(task Task) error {
-	if len(x.Starts) > 0 && (task == Seq2SeqLM || task == MaskedLM || task == TokenCls) {
+func (x *Example) checkStarts(task job.Task) error {
+	if len(x.Starts) > 0 && !task.PerText() && !task.Accepts("sample_packing") {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
 	before := int32(0)
@@ -111,7 +115,7 @@ func (x *Example) checkTarget(info Info) error {
 	return checkIDs(x.Labels, "target token", info)
 }
 
-// checkAnswer checks the label of SeqCls and Regression.
+// checkAnswer checks the label of job.OneClass and job.Number.
 func (x *Example) checkAnswer(info Info) error {
 	if len(x.Labels) != 1 {
 		return fmt.Errorf("%d labels, want one", len(x.Labels))
@@ -119,15 +123,15 @@ func (x *Example) checkAnswer(info Info) error {
 	label := x.Labels[0]
 	value := math.Float32frombits(uint32(label))
 	switch {
-	case info.Task == SeqCls && uint32(label) >= uint32(info.Classes):
+	case info.Task.Output() == job.OneClass && uint32(label) >= uint32(info.Classes):
 		return fmt.Errorf("class %d, want 0 to %d", label, info.Classes-1)
-	case info.Task == Regression && value-value != 0: // infinite, or not a number
+	case info.Task.Output() == job.Number && value-value != 0: // infinite, or not a number
 		return fmt.Errorf("value %v, want a finite number", value)
 	}
 	return nil
 }
 
-// checkClassSet checks the labels of MultiLabel.
+// checkClassSet checks the labels of job.ClassSet.
 func (x *Example) checkClassSet(info Info) error {
 	least := int32(0)
 	for i, class := range x.Labels {
@@ -139,7 +143,7 @@ func (x *Example) checkClassSet(info Info) error {
 	return nil
 }
 
-// checkTokenClasses checks the labels of TokenCls.
+// checkTokenClasses checks the labels of job.TokenClasses.
 func (x *Example) checkTokenClasses(info Info) error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))

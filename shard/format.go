@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+
+	"carillon/job"
 )
 
 // A shard file, all numbers little-endian:
@@ -44,7 +46,7 @@ type header struct {
 // add adds an example to the totals.
 func (h *header) add(x *Example) {
 	h.longest = max(h.longest, len(x.Tokens))
-	if h.info.Task == Seq2SeqLM {
+	if h.info.Task.Output() == job.TargetTokens {
 		h.longestTarget = max(h.longestTarget, len(x.Labels))
 	}
 	if x.HeldOut {
@@ -70,7 +72,7 @@ func (h *header) version() uint32 {
 
 func (h *header) encode() []byte {
 	b := append(make([]byte, 0, headerSize), magic...)
-	for _, v := range []uint32{h.version(), uint32(h.info.Task), uint32(h.info.Vocab), uint32(h.info.Classes),
+	for _, v := range []uint32{h.version(), h.info.Task.Code(), uint32(h.info.Vocab), uint32(h.info.Classes),
 		uint32(h.info.Blank), uint32(h.info.DecoderStart), uint32(h.longest), uint32(h.longestTarget)} {
 		b = binary.LittleEndian.AppendUint32(b, v)
 	}
@@ -95,9 +97,13 @@ func parseHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))
 	}
 	field := func(i int) uint32 { return binary.LittleEndian.Uint32(b[12+4*i:]) }
+	task := job.FindTask(func(t job.Task) bool { return t.Code() == field(0) })
+	if task == "" {
+		return header{}, fmt.Errorf("task %d is unknown; a newer program may have written the shard", field(0))
+	}
 	h := header{
 		info: Info{
-			Task:         Task(field(0)),
+			Task:         task,
 			Vocab:        int(field(1)),
 			Classes:      int(field(2)),
 			Blank:        int32(field(3)),

@@ -86,7 +86,7 @@ func HeldOutMaskKey(tokens []int32) job.RandomKey {
 	return job.NewRandomKey(0, job.ForHeldOutMasking, hash)
 }
 
-// maskRow masks tokens of one row of a batch. MaskedLM only.
+// maskRow masks tokens of one row of a batch. job.MaskedTokens only.
 func (s *Set) maskRow(b *Batch, row int, p Plan, key job.RandomKey) {
 	at := row * b.Len
 	m := Masking{Probability: p.MLMProbability, Token: s.header.info.Blank, Vocab: s.header.info.Vocab}
@@ -95,7 +95,7 @@ func (s *Set) maskRow(b *Batch, row int, p Plan, key job.RandomKey) {
 
 // checkMasking checks the plan's masking and token dropout against the task.
 func (info Info) checkMasking(p Plan) error {
-	switch masked := info.Task == MaskedLM; {
+	switch masked := info.Task.Output() == job.MaskedTokens; {
 	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
 		return fmt.Errorf("mlm_probability %v: want more than 0, and 1 or less", p.MLMProbability)
 	case !masked && p.MLMProbability != 0:
@@ -106,7 +106,7 @@ func (info Info) checkMasking(p Plan) error {
 	return nil
 }
 
-// checkMasked checks the labels of MaskedLM.
+// checkMasked checks the labels of job.MaskedTokens.
 func (x *Example) checkMasked() error {
 	if len(x.Labels) != len(x.Tokens) {
 		return fmt.Errorf("%d labels for %d tokens", len(x.Labels), len(x.Tokens))

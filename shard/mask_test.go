@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/job"
 )
 
 // setMaskingOrDropout sets mlm_probability or token_dropout, whichever the task allows.
 func (p *Plan) setMaskingOrDropout(info Info, share float64) {
 	switch {
-	case info.Task == MaskedLM:
+	case info.Task == job.MaskedLM:
 		p.MLMProbability = share
 	case info.Blank >= 0:
 		p.TokenDropout = share
@@ -38,7 +40,7 @@ func maskable(from, n int32, heldOut bool) Example {
 
 func maskedSet(t testing.TB, examples ...Example) *Set {
 	t.Helper()
-	return buildAs(t, Info{Task: MaskedLM, Vocab: 2000, Blank: maskID}, examples)
+	return buildAs(t, Info{Task: job.MaskedLM, Vocab: 2000, Blank: maskID}, examples)
 }
 
 // counts are the numbers of selectable and selected tokens, and how the selected ones were

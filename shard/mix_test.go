@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/job"
 )
 
 var threePools = []Pool{{Examples: 40, Draws: 40}, {Examples: 3, Draws: 10}, {Examples: 17, Draws: 5}}
@@ -19,7 +21,7 @@ func pooled(t testing.TB) []byte {
 		examples = append(examples, slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
 	}
 	path := filepath.Join(t.TempDir(), "shard")
-	if _, err := Build(path, Info{Task: SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
+	if _, err := Build(path, Info{Task: job.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(path)

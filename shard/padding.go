@@ -1,5 +1,7 @@
 package shard
 
+import "carillon/job"
+
 // Padding counts the tokens of training batches, in the encoder and the decoder together.
 type Padding struct {
 	Text     int // tokens of examples
@@ -39,7 +41,7 @@ func (c *Padding) add(s *Set, p Plan, picks []pick) {
 	for _, x := range picks {
 		c.Text += x.tokens
 	}
-	if s.header.info.Task == Seq2SeqLM {
+	if s.header.info.Task.Output() == job.TargetTokens {
 		c.Computed += p.MicroBatch * p.TargetLen
 		for _, x := range picks {
 			c.Text += s.entry(x.example).labels
@@ -55,7 +57,7 @@ func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
 		return nil, err
 	}
 	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
-	for i := 0; info.Task == SeqCls && len(pools) == 0 && i < s.Len() && err == nil; i++ {
+	for i := 0; info.Task.Output() == job.OneClass && len(pools) == 0 && i < s.Len() && err == nil; i++ {
 		err = s.addClass(i, order[i].Labels[0])
 	}
 	return s, err

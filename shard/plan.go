@@ -23,16 +23,16 @@ type Plan struct {
 	// EvalExamples limits the number of evaluated held-out examples; 0: all.
 	EvalExamples int
 	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. SeqCls only. The pools of a shard
+	// same probability, then one of its examples. job.OneClass only. The pools of a shard
 	// that has some are balanced already.
 	Balanced bool
 	// TokenDropout is the share of a training row's tokens that are replaced by Blank,
 	// in [0, 1). The first token of a segment is never replaced.
 	TokenDropout float64
 	// MLMProbability is the share of a row's tokens that are masked and predicted, in
-	// (0, 1]. MaskedLM only, else 0.
+	// (0, 1]. job.MaskedTokens only, else 0.
 	MLMProbability float64
-	// TargetLen is the padded length of targets. Seq2SeqLM only.
+	// TargetLen is the padded length of targets. job.TargetTokens only.
 	TargetLen int
 }
 
@@ -82,7 +82,7 @@ func (s *Set) Check(p Plan) error {
 func (s *Set) checkChanges(p Plan) error {
 	info := s.Info()
 	switch {
-	case p.Balanced && info.Task != SeqCls:
+	case p.Balanced && info.Task.Output() != job.OneClass:
 		return fmt.Errorf("balance sampling: the shard's task is %v, which has no classes", info.Task)
 	case !(p.TokenDropout >= 0 && p.TokenDropout < 1):
 		return fmt.Errorf("token_dropout %v: want 0 or more, and less than 1", p.TokenDropout)

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"carillon/job"
 	"carillon/objstore/storetest"
 )
 
@@ -85,18 +86,18 @@ func samples() []sample {
 	}
 	return []sample{
 		{texts, packs},
-		{Info{Task: SeqCls, Vocab: 1000, Classes: 5, Blank: 999}, classes}, // classes 0 and 4 have no examples
-		{Info{Task: Regression, Vocab: 1000, Blank: -1}, numbers},
-		{Info{Task: Seq2SeqLM, Vocab: 1000, Blank: -1, DecoderStart: 3}, targets},
-		{Info{Task: MaskedLM, Vocab: 1000, Blank: 998}, masked},
-		{Info{Task: MultiLabel, Vocab: 1000, Classes: 4, Blank: -1}, sets},
-		{Info{Task: TokenCls, Vocab: 1000, Classes: 3, Blank: -1}, tagged},
+		{Info{Task: job.SeqCls, Vocab: 1000, Classes: 5, Blank: 999}, classes}, // classes 0 and 4 have no examples
+		{Info{Task: job.Regression, Vocab: 1000, Blank: -1}, numbers},
+		{Info{Task: job.Seq2SeqLM, Vocab: 1000, Blank: -1, DecoderStart: 3}, targets},
+		{Info{Task: job.MaskedLM, Vocab: 1000, Blank: 998}, masked},
+		{Info{Task: job.MultiLabel, Vocab: 1000, Classes: 4, Blank: -1}, sets},
+		{Info{Task: job.TokenCls, Vocab: 1000, Classes: 3, Blank: -1}, tagged},
 	}
 }
 
 func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 	for _, tt := range samples() {
-		t.Run(tt.info.Task.String(), func(t *testing.T) {
+		t.Run(string(tt.info.Task), func(t *testing.T) {
 			s := buildAs(t, tt.info, tt.examples)
 			if s.Info() != tt.info || s.Vocab() != 1000 || s.HeldOutLen() != 4 || s.Len() != len(tt.examples)-4 || s.MaxLen() != 7 {
 				t.Fatalf("%+v: %d train, %d held out, longest %d", s.Info(), s.Len(), s.HeldOutLen(), s.MaxLen())
@@ -128,7 +129,7 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 // are sorted by class.
 func inOrder(s sample) []Example {
 	out := slices.Clone(s.examples)
-	if s.info.Task == SeqCls {
+	if s.info.Task == job.SeqCls {
 		slices.SortStableFunc(out, func(a, b Example) int { return int(a.Labels[0] - b.Labels[0]) })
 		held := slices.DeleteFunc(slices.Clone(s.examples), func(x Example) bool { return !x.HeldOut })
 		out = append(slices.DeleteFunc(out, func(x Example) bool { return x.HeldOut }), held...)
@@ -139,7 +140,7 @@ func inOrder(s sample) []Example {
 func TestMaxTarget(t *testing.T) {
 	for _, tt := range samples() {
 		want := 0
-		if tt.info.Task == Seq2SeqLM {
+		if tt.info.Task == job.Seq2SeqLM {
 			want = 4
 		}
 		if got := buildAs(t, tt.info, tt.examples).MaxTarget(); got != want {
@@ -163,10 +164,10 @@ func TestTheSameExamplesGiveTheSameHash(t *testing.T) {
 
 func TestBuildRefuses(t *testing.T) {
 	var (
-		classes = Info{Task: SeqCls, Vocab: 1000, Classes: 3, Blank: -1}
-		numbers = Info{Task: Regression, Vocab: 1000, Blank: -1}
-		targets = Info{Task: Seq2SeqLM, Vocab: 1000, Blank: -1}
-		masked  = Info{Task: MaskedLM, Vocab: 1000, Blank: 1}
+		classes = Info{Task: job.SeqCls, Vocab: 1000, Classes: 3, Blank: -1}
+		numbers = Info{Task: job.Regression, Vocab: 1000, Blank: -1}
+		targets = Info{Task: job.Seq2SeqLM, Vocab: 1000, Blank: -1}
+		masked  = Info{Task: job.MaskedLM, Vocab: 1000, Blank: 1}
 	)
 	ids := func(v ...int32) []int32 { return v }
 	for _, tt := range []struct {
@@ -203,13 +204,13 @@ func TestBuildRefuses(t *testing.T) {
 		{"label that is not the token", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, 3)}}, "label 1 is 3, want -100 or the token itself, 2"},
 		{"nothing to mask", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, Ignore)}}, "no token can be masked"},
 		{"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}}, "2 segments; an example of masked_lm has one"},
-		{"no mask token", Info{Task: MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, want the id of the mask token"},
-		{"no such task", Info{Task: 7, Vocab: 1000, Blank: -1}, nil, "task 7, want 0 to 6"},
+		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, want the id of the mask token"},
+		{"no such task", Info{Task: "dpo", Vocab: 1000, Blank: -1}, nil, `task_type: "dpo" is unknown`},
 		{"no vocabulary", Info{Blank: -1}, nil, "vocabulary of 0"},
-		{"no classes", Info{Task: SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, want 1"},
+		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, want 1"},
 		{"classes of texts", Info{Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
 		{"blank outside", Info{Vocab: 10, Blank: 10}, nil, "blank 10, want -1 or an id of the vocabulary of 10"},
-		{"start outside", Info{Task: Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
+		{"start outside", Info{Task: job.Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
 		{"start of texts", Info{Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

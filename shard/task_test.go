@@ -3,22 +3,10 @@ package shard
 import (
 	"math"
 	"slices"
-	"strings"
 	"testing"
 
 	"carillon/job"
 )
-
-func TestParseTask(t *testing.T) {
-	for want, name := range []string{"causal_lm", "seq_cls", "regression", "seq2seq_lm", "masked_lm", "multi_label", "token_cls"} {
-		if got, err := ParseTask(name); err != nil || got != Task(want) || got.String() != name {
-			t.Errorf("%s: task %d, %v", name, got, err)
-		}
-	}
-	if _, err := ParseTask("question_ans"); err == nil || !strings.Contains(err.Error(), `task_type: "question_ans"; want one of ["causal_lm"`) {
-		t.Errorf("err = %v", err)
-	}
-}
 
 // inFileOrder returns a batch with the set's first training examples, in the file's order.
 func inFileOrder(t *testing.T, s *Set, p Plan) *Batch {
@@ -37,7 +25,7 @@ func inFileOrder(t *testing.T, s *Set, p Plan) *Batch {
 // The values are those of Hugging Face's T5 for the labels of fixtures/cases/t5.
 func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 	const no = Ignore
-	s := buildAs(t, Info{Task: Seq2SeqLM, Vocab: 256, Blank: -1}, []Example{
+	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1}, []Example{
 		{Tokens: []int32{198, 59}, Labels: []int32{160, 241, 214, 92, 207, 142, 244, 1}},
 		{Tokens: []int32{219, 40}, Labels: []int32{241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1}},
 		{Tokens: []int32{199, 181}, Labels: []int32{153, 71, 56, 73, 1}},
@@ -74,7 +62,7 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 }
 
 func TestDecoderTokensBeginWithDecoderStart(t *testing.T) {
-	s := buildAs(t, Info{Task: Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{{Tokens: []int32{1}, Labels: []int32{8, 9}}})
+	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{{Tokens: []int32{1}, Labels: []int32{8, 9}}})
 	b := inFileOrder(t, s, Plan{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, TargetLen: 2})
 	if want := []int32{7, 8}; !slices.Equal(b.DecoderTokens, want) {
 		t.Errorf("decoder's inputs %v, want %v", b.DecoderTokens, want)
@@ -86,8 +74,8 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 		info   Info
 		labels []int32
 	}{
-		{Info{Task: SeqCls, Vocab: 10, Classes: 3, Blank: -1}, []int32{0, 2}},
-		{Info{Task: Regression, Vocab: 10, Blank: -1}, []int32{bitsOf(-1.5), bitsOf(math.MaxFloat32)}},
+		{Info{Task: job.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, []int32{0, 2}},
+		{Info{Task: job.Regression, Vocab: 10, Blank: -1}, []int32{bitsOf(-1.5), bitsOf(math.MaxFloat32)}},
 	} {
 		s := buildAs(t, tt.info, []Example{
 			{Tokens: []int32{5, 6, 7}, Labels: tt.labels[:1], Starts: []int32{2}}, // a pair of texts
@@ -166,7 +154,7 @@ func unbalanced(t testing.TB) *Set {
 		}
 		examples = append(examples, Example{Tokens: []int32{class, i}, Labels: []int32{class}, HeldOut: i >= 100})
 	}
-	return buildAs(t, Info{Task: SeqCls, Vocab: 1000, Classes: 5, Blank: -1}, examples)
+	return buildAs(t, Info{Task: job.SeqCls, Vocab: 1000, Classes: 5, Blank: -1}, examples)
 }
 
 func TestBalancedDrawsClassesEquallyOften(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -102,7 +101,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	if f.predictions != "" {
 		return writeTable(f.predictions, results[0].Table())
 	}
-	if len(results) == 1 && !f.json && job.HasLabels(results[0].Task) && len(results[0].Mistakes(1)) > 0 {
+	if len(results) == 1 && !f.json && results[0].Task.HasClasses() && len(results[0].Mistakes(1)) > 0 {
 		cmd.PrintErrln("add --predictions predicted.csv to see the wrong predictions; sometimes it is the label that is wrong")
 	}
 	return nil

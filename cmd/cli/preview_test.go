@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
 	"carillon/model/infer/infertest"
 )
 
@@ -123,7 +124,7 @@ func TestPreviewColoursAndPacks(t *testing.T) {
 
 func TestPreviewJSON(t *testing.T) {
 	var got struct {
-		Task     string   `json:"task_type"`
+		Task     job.Task `json:"task_type"`
 		Labels   []string `json:"labels"`
 		Weights  []float64
 		Examples []struct {

@@ -150,9 +150,9 @@ func useCommand(r *carillon.Run) string {
 		model = "--base " + shellescape.Quote(r.Export)
 	}
 	switch input, _ := export.ReadInputFormat(r.Export); {
-	case job.IsLabelled(r.Task):
+	case r.Task.HasHead():
 		return "carillon predict " + model + " FILE --out predicted.csv"
-	case r.Task == job.MaskedLM:
+	case r.Task.Output() == job.MaskedTokens:
 		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
 	case input.IsChat():
 		return "carillon chat " + model

@@ -41,9 +41,9 @@ const (
 // Options are what the recipe says beside the data set.
 type Options struct {
 	Base              Base
-	Task              string // task_type, or ""
-	SplitBy, Baseline string // columns that are neither input nor output, unless the data set says so
-	BalanceBy         string // another one
+	Task              job.Task // task_type, or ""
+	SplitBy, Baseline string   // columns that are neither input nor output, unless the data set says so
+	BalanceBy         string   // another one
 
 	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
 	Like *job.Dataset
@@ -142,7 +142,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	d.Type = typ
 	s, _ := schema.New(d, t.records) // it fits
 	output := t.column(s.Output())
-	if output != nil && output.isTarget() && (t.Base == Encoder || job.IsLabelled(t.Task) || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
+	if output != nil && output.isTarget() && (t.Base == Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
@@ -186,7 +186,7 @@ var typeByKind = map[Kind]string{
 }
 
 // typeByTask is the type for a recipe's task_type, if that is not to write text.
-var typeByTask = map[string]string{
+var typeByTask = map[job.Task]string{
 	job.SeqCls: schema.TypeClassification, job.Regression: schema.TypeRegression, job.MultiLabel: schema.TypeMultiLabel,
 	job.TokenCls: schema.TypeTokenCls, job.MaskedLM: schema.TypeText,
 }
@@ -210,7 +210,7 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		return schema.TypeText, nil
 	case c == nil: // a column for each label
 		return schema.TypeMultiLabel, nil
-	case t.Base != EncoderDecoder && t.Task != job.CausalLM && typeByKind[c.Kind] != "" && !(c.Kind == Number && c.says(answer) && t.Base != Encoder):
+	case t.Base != EncoderDecoder && t.Task.Output() != job.NextTokens && typeByKind[c.Kind] != "" && !(c.Kind == Number && c.says(answer) && t.Base != Encoder):
 		return typeByKind[c.Kind], nil
 	case d.FieldLabel != "":
 		return schema.TypeClassification, nil

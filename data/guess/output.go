@@ -53,7 +53,7 @@ var errNoOutput = errors.New("no column suits the task as its output: name one")
 
 // findOutput returns the column to predict, or several with commas, or "" if the model is to continue a text.
 func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
-	if d.Type == schema.TypeText || d.Type == "completion" || t.Task == job.MaskedLM {
+	if d.Type == schema.TypeText || d.Type == "completion" || t.Task.Output() == job.MaskedTokens {
 		return "", nil
 	}
 	free, typ := t.free(inputs...), cmp.Or(d.Type, typeByTask[t.Task])
@@ -65,11 +65,11 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", err
 	}
 	switch flags := targets.where((*Column).isFlag); {
-	case len(flags) >= minFlags && t.Task != job.CausalLM && t.Base != EncoderDecoder && !writes(typ):
+	case len(flags) >= minFlags && t.Task.Output() != job.NextTokens && t.Base != EncoderDecoder && !writes(typ):
 		return t.chooseTarget(targets)
 	case len(answers.where(said(answer))) > 0:
 		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
-	case len(targets) == 0 || t.Task == job.CausalLM:
+	case len(targets) == 0 || t.Task.Output() == job.NextTokens:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
 	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels && slices.ContainsFunc(free.texts(), said(answer)):

@@ -75,7 +75,7 @@ const wantTaggedWords = `want a record for each sentence, with its words and a l
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {
 	_, output := d.Named()
-	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task != job.TokenCls {
+	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task.Output() != job.TokenClasses {
 		return nil
 	}
 	hasOther := slices.ContainsFunc(t.columns, func(c *Column) bool {

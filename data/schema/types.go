@@ -32,7 +32,7 @@ const (
 // datasetType describes the rows of one type.
 type datasetType struct {
 	name, alias string
-	task        string // for models without an encoder-decoder
+	task        job.Task // for models without an encoder-decoder
 	parse       func(p *rowParser, x *Example)
 	fields      []typeField
 }
@@ -222,7 +222,7 @@ func (t datasetType) keys() string {
 
 // TaskOf returns the task of examples of a type. Without an encoder, source and target
 // are a prompt and its completion; an encoder-decoder takes a prompt as source.
-func TaskOf(typ string, encoderDecoder bool) string {
+func TaskOf(typ string, encoderDecoder bool) job.Task {
 	switch {
 	case typ == TypeSeq2Seq && !encoderDecoder:
 		return job.CausalLM

@@ -19,7 +19,7 @@ func (p *Plan) choosePooling(env run.Env) (err error) {
 		return nil
 	}
 	var own string
-	if job.IsLabelled(p.Spec.TaskType) && p.Spec.TaskType != job.TokenCls { // the others have a vector for each token
+	if p.Spec.TaskType.HasHead() && p.Spec.TaskType.Output() != job.TokenClasses { // the others have a vector for each token
 		own, err = model.PoolingOf(p.Spec.BaseModel)
 	}
 	if own != "" {
@@ -71,7 +71,7 @@ func (p *Plan) templateAsSaved() (template string, err error) {
 
 // announceBase says what the job leaves out of the base model, and what it adds.
 func (p *Plan) announceBase(env run.Env) {
-	if takesHead := p.Init.File != "" && p.Init.Note == "" && job.IsLabelled(p.Spec.TaskType); p.Base.HeadNote != "" && !takesHead {
+	if takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead(); p.Base.HeadNote != "" && !takesHead {
 		env.Note(p.Base.HeadNote)
 	}
 	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.WholeModel && !m.Fitted && !p.savesPooler() {

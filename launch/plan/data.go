@@ -28,7 +28,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
 		return err
 	}
-	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType == job.Regression {
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType.Output() == job.Number {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
 		p.Spec.Input.Unit = p.Spec.TargetScale
 		p.Spec.NewHead, err = needsNewHead(p.Spec, env)
@@ -50,7 +50,7 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 		return !spec.TargetScale.Near(from.Unit), err
 	}
 	info, _, err := export.Open(spec.InitFrom)
-	if err == nil && info.Spec.TaskType == job.Regression && info.Spec.Input.Unit == (job.Scale{}) {
+	if err == nil && info.Spec.TaskType.Output() == job.Number && info.Spec.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; if your targets have another unit, leave init_from out"})
 		return false, nil
 	}
@@ -62,7 +62,7 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 func resolveTask(r *data.Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	resolved, err := r.Resolve(spec, encoderDecoder)
 	weighted := len(resolved.ClassWeights) > 0 || spec.Balance == "sampling" // both need examples of every class
-	if err != nil || !job.HasLabels(resolved.TaskType) || len(spec.Labels) > 0 || weighted {
+	if err != nil || !resolved.TaskType.HasClasses() || len(spec.Labels) > 0 || weighted {
 		return resolved, err
 	}
 	known := labelsAtStart(spec)
@@ -106,7 +106,7 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return err
 	case p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0:
 		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
-	case job.MethodNamed(p.Spec.Method).Fitted && job.IsLabelled(p.Spec.TaskType) && p.Report().Train < linear.Folds:
+	case job.MethodNamed(p.Spec.Method).Fitted && p.Spec.TaskType.HasHead() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
 	}
 	return nil
@@ -136,7 +136,7 @@ func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 	}
 	corpus, err := data.Load(ctx, p.Spec, env)
 	if err == nil {
-		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType == job.Seq2SeqLM)
+		_, err = corpus.Resolve(p.Spec, p.Spec.TaskType.Output() == job.TargetTokens)
 	}
 	if err != nil {
 		return nil, job.BadInput(err)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -40,9 +39,7 @@ func (p *Plan) checkMetric() error {
 // metricKeys returns the metrics that an evaluation of the job has.
 func (p *Plan) metricKeys() []string {
 	s := p.Spec
-	return slices.DeleteFunc(metrics.KeysFor(s.TaskType), func(key string) bool {
-		return key == metrics.ROCAUC && len(s.Labels) != 2 ||
-			s.TaskType == job.TokenCls && !metrics.MarkEntities(s.Labels) && slices.Contains([]string{metrics.EntityF1, metrics.Precision, metrics.Recall}, key) ||
-			metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
+	return slices.DeleteFunc(metrics.KeysFor(s.TaskType, s.Labels), func(key string) bool {
+		return metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
 	})
 }

@@ -218,10 +218,10 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 
 // classSuffix returns the end of the name of the model's class.
 func (a AdapterInfo) classSuffix(modelType string) string {
-	if f, ok := model.Families[modelType]; ok && !isHead(a.Spec.TaskType) {
+	if f, ok := model.Families[modelType]; ok && !a.Spec.TaskType.HasHead() {
 		return f.Heads[0]
 	}
-	return classifierSuffix(a.Spec.TaskType)
+	return a.Spec.TaskType.HF().Class
 }
 
 // hubHead returns the contents of head_config.json for the model's own head, which has no
@@ -232,7 +232,7 @@ func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
 	for i, label := range a.Spec.Labels {
 		h.Labels[label] = i
 	}
-	if a.Spec.TaskType == job.Regression {
+	if a.Spec.TaskType.Output() == job.Number {
 		h.Labels, h.NumLabels = map[string]int{"LABEL_0": 0}, 1
 	}
 	return h

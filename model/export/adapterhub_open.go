@@ -15,7 +15,6 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/nn"
 )
 
 // openHub reads an AdapterHub directory of bottlenecks, with a classifier's head if there
@@ -78,16 +77,9 @@ func knownBottleneck(data []byte) error {
 
 // taskFromClass returns the task of a class in transformers, or "" for a classifier of texts,
 // whose head says it.
-func taskFromClass(class string) string {
-	for end, task := range map[string]string{
-		"LMHeadModel": job.CausalLM, "ForCausalLM": job.CausalLM, "ForConditionalGeneration": job.Seq2SeqLM, "ForMaskedLM": job.MaskedLM,
-		nn.ForTokens: job.TokenCls,
-	} {
-		if strings.HasSuffix(class, end) {
-			return task
-		}
-	}
-	return ""
+func taskFromClass(class string) job.Task {
+	class = strings.NewReplacer("LMHeadModel", "ForCausalLM", "ForConditionalGeneration", "ForSeq2SeqLM").Replace(class)
+	return job.FindTask(func(t job.Task) bool { return !t.PerText() && strings.HasSuffix(class, t.HF().Class) })
 }
 
 // renamed gives bottlenecks the names that we train. In AdapterHub's files the norm

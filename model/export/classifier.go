@@ -15,33 +15,12 @@ import (
 	"carillon/nn"
 )
 
-// PEFT's names of tasks.
-const (
-	causalLM = "CAUSAL_LM"
-	seqCls   = "SEQ_CLS" // classification, with one label or several, and regression
-	tokenCls = "TOKEN_CLS"
-)
-
-// isHead reports whether the model for a task has a head of its own.
-func isHead(task string) bool { return job.IsLabelled(task) }
-
-// classifierSuffix returns the end of the name of transformers' class for a task with a head.
-func classifierSuffix(task string) string {
-	if task == job.TokenCls {
-		return nn.ForTokens
-	}
-	return nn.ForSequences
-}
-
-// problemTypes are transformers' names for the losses of ForSequenceClassification.
-var problemTypes = map[string]string{job.SeqCls: "single_label_classification", job.MultiLabel: nn.MultiLabelProblem, job.Regression: "regression"}
-
 // checkHead returns an error if tensors are not the head of a model for a task.
-func checkHead(task string, head []safetensors.Tensor) error {
+func checkHead(task job.Task, head []safetensors.Tensor) error {
 	switch {
-	case isHead(task) && len(head) == 0:
+	case task.HasHead() && len(head) == 0:
 		return fmt.Errorf("the adapter of a classifier has no tensor of its head (%s%s.weight)", peftPrefix, methods.HeadModules[1])
-	case !isHead(task) && len(head) > 0:
+	case !task.HasHead() && len(head) > 0:
 		return fmt.Errorf("tensor %q is of a classifier's head, but the adapter is for another task", head[0].Name)
 	}
 	for _, t := range head {
@@ -55,21 +34,21 @@ func checkHead(task string, head []safetensors.Tensor) error {
 // headTask returns the task and the labels of a head from PEFT. As in transformers, a
 // head with one output is a regression's, and labels without names are numbered. named is the
 // task that the adapter's configuration names.
-func headTask(named string, head []safetensors.Tensor) (task string, labels []string, err error) {
-	if err := checkHead(job.SeqCls, head); err != nil {
+func headTask(named job.Task, head []safetensors.Tensor) (task job.Task, labels []string, err error) {
+	if err := checkHead(job.OneClass.DefaultTask(), head); err != nil {
 		return "", nil, err
 	}
 	n := lastLayer(head).Shape[0]
-	if n == 1 && named != job.TokenCls {
-		return job.Regression, nil, nil
+	if n == 1 && named.Output() != job.TokenClasses {
+		return job.Number.DefaultTask(), nil, nil
 	}
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
-	if named == job.TokenCls {
+	if named.Output() == job.TokenClasses {
 		return named, labels, nil
 	}
-	return job.SeqCls, labels, nil
+	return job.OneClass.DefaultTask(), labels, nil
 }
 
 // SpecOn returns the adapter's spec on the base model in dir. PEFT's format has no names of labels, and does not
@@ -78,10 +57,10 @@ func headTask(named string, head []safetensors.Tensor) (task string, labels []st
 func (a AdapterInfo) SpecOn(dir string) job.Spec {
 	var base nn.Head
 	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config) // whoever loads the model reports an error
-	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !job.HasLabels(a.Spec.TaskType) {
+	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.Spec.TaskType.HasClasses() {
 		return a.Spec
 	}
-	if task := base.HeadTask(); classifierSuffix(task) == classifierSuffix(a.Spec.TaskType) && base.Outputs() == len(a.Spec.Labels) && sameLabels(a.Spec.Labels, base.Classes()) {
+	if task := base.HeadTask(); task.HF().Class == a.Spec.TaskType.HF().Class && base.Outputs() == len(a.Spec.Labels) && sameLabels(a.Spec.Labels, base.Classes()) {
 		a.Spec.TaskType, a.Spec.Labels = task, base.Classes()
 	}
 	return a.Spec
@@ -136,10 +115,10 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head
 		delete(config, key)
 	}
-	if isHead(spec.TaskType) {
-		purpose = classifierSuffix(spec.TaskType)
+	if spec.TaskType.HasHead() {
+		purpose = spec.TaskType.HF().Class
 		labels := spec.Labels
-		if spec.TaskType == job.Regression {
+		if spec.TaskType.Output() == job.Number {
 			labels = []string{"LABEL_0"}
 		}
 		names, numbers := map[string]string{}, map[string]int{}
@@ -147,7 +126,7 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 			names[strconv.Itoa(i)], numbers[label] = label, i
 		}
 		values["id2label"], values["label2id"] = names, numbers
-		if problem, ok := problemTypes[spec.TaskType]; ok {
+		if problem := spec.TaskType.HF().ProblemType; problem != "" {
 			values["problem_type"] = problem
 		}
 	}

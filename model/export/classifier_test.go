@@ -15,7 +15,7 @@ import (
 func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 	for _, tt := range []struct {
 		head []safetensors.Tensor
-		task string
+		task job.Task
 		n    int
 	}{
 		{[]safetensors.Tensor{{Name: "score.weight", Shape: []int{3, 32}}}, job.SeqCls, 3},
@@ -35,7 +35,11 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 
 // An encoder's configuration names the class for its task.
 func TestAnEncodersClassFollowsItsTask(t *testing.T) {
-	for _, tt := range []struct{ family, task, want string }{
+	for _, tt := range []struct {
+		family string
+		task   job.Task
+		want   string
+	}{
 		{"bert", job.MaskedLM, `["BertForMaskedLM"]`}, {"roberta", job.MaskedLM, `["RobertaForMaskedLM"]`},
 		{"distilbert", job.Regression, `["DistilBertForSequenceClassification"]`},
 	} {

@@ -142,7 +142,7 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	if info.Spec.Method == "lora" {
 		tensors = info.takeCopies(tensors)
 	}
-	if head, _ := splitHead(tensors); len(head) > 0 && isHead(info.Spec.TaskType) {
+	if head, _ := splitHead(tensors); len(head) > 0 && info.Spec.TaskType.HasHead() {
 		info.Spec.TaskType, info.Spec.Labels, err = headTask(info.Spec.TaskType, head)
 	}
 	if err = cmp.Or(err, r.check(info, tensors)); err != nil {

@@ -78,7 +78,7 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType != job.CausalLM {
+		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType.Output() != job.NextTokens {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -150,12 +150,12 @@ func fullConfig(baseDir string, spec job.Spec, untied bool) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
 	}
-	if isHead(spec.TaskType) || spec.TaskType == job.MaskedLM || spec.TaskType != "" && model.IsTuned(baseDir) {
+	if spec.TaskType.HasHead() || spec.TaskType.Output() == job.MaskedTokens || spec.TaskType != "" && model.IsTuned(baseDir) {
 		if err := setTask(config, spec); err != nil {
 			return nil, err
 		}
 	}
-	if isHead(spec.TaskType) {
+	if spec.TaskType.HasHead() {
 		setPadToken(config, baseDir)
 	}
 	if untied {

@@ -95,7 +95,7 @@ func checkConfig(t *testing.T, out, base, dtype string) {
 // 4.57.6 wrote.
 func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 	for _, tt := range []struct {
-		task   string
+		task   job.Task
 		labels []string
 		want   map[string]any
 	}{

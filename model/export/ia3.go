@@ -87,7 +87,7 @@ func parseIA3(data []byte) (info AdapterInfo, err error) {
 	if err != nil {
 		return info, err
 	}
-	if extra := extraModulesToSave(c.ModulesToSave, isHead(task)); len(c.ExcludeModules) > 0 || len(extra) > 0 {
+	if extra := extraModulesToSave(c.ModulesToSave, task.HasHead()); len(c.ExcludeModules) > 0 || len(extra) > 0 {
 		return info, fmt.Errorf("exclude_modules is %q and modules_to_save %q, which are not supported for IA3", c.ExcludeModules, extra)
 	}
 	s := &job.IA3{TargetModules: c.TargetModules, FeedforwardModules: c.FeedForward}

@@ -118,7 +118,7 @@ func matchHead(spec, from job.Spec, tensors []safetensors.Tensor, trainables []c
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", spec.InitFrom)
 	case len(ours) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", spec.InitFrom)
-	case spec.NewHead && from.TaskType == job.Regression:
+	case spec.NewHead && from.TaskType.Output() == job.Number:
 		note = fmt.Sprintf("the head of %s is not used: it predicts in another unit than that of these targets", spec.InitFrom)
 	}
 	return adapter, others, note

@@ -150,7 +150,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 // modulesToSave returns the modules that are saved whole. For a classifier, PEFT adds its
 // heads, and modules whose names end as theirs do.
 func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tensor) []string {
-	if !isHead(a.Spec.TaskType) {
+	if !a.Spec.TaskType.HasHead() {
 		return modules
 	}
 	list := slices.DeleteFunc(slices.Clone(modules), func(m string) bool { return slices.Contains(methods.HeadModules, m) })

@@ -59,7 +59,7 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		R: c.R, LoraAlpha: c.LoRAAlpha, LoraDropout: c.LoRADropout, Bias: c.Bias,
 		TargetModules: c.TargetModules, ExcludeModules: c.ExcludeModules, LayersToTransform: c.LayersToTransform,
 		RankPattern: c.RankPattern, AlphaPattern: c.AlphaPattern, UseDoRA: c.UseDoRA, UseRSLoRA: c.UseRSLoRA,
-		ModulesToSave: extraModulesToSave(c.ModulesToSave, isHead(task)),
+		ModulesToSave: extraModulesToSave(c.ModulesToSave, task.HasHead()),
 	}
 	return AdapterInfo{Base: c.Base, Spec: job.Spec{Method: "lora", BaseModel: c.Base, LoRA: l, TaskType: task}, FanInFanOut: c.FanInFanOut}, nil
 }

@@ -69,7 +69,7 @@ type merger struct {
 	used        map[string]bool // keys of trained that were merged
 	untied      string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
 	untiedScale float64         // what the base multiplies its input by
-	task        string          // the job's task_type; "": unknown
+	task        job.Task        // the job's task_type; "": unknown
 	scaler      *scaler
 	quantized   []string // the parameters that the training has seen in format
 	format      precision.Format
@@ -165,7 +165,7 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && isHead(m.task) && m.task != job.TokenCls && m.tensors[weight] == "" {
+	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses && m.tensors[weight] == "" {
 		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType}, safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {

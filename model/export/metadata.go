@@ -78,7 +78,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.BaseBits(), a.Spec.Labels, a.Spec.TaskType == job.MultiLabel, a.Spec.Input, a.Spec.Mixed})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.BaseBits(), a.Spec.Labels, a.Spec.TaskType.Output() == job.ClassSet, a.Spec.Input, a.Spec.Mixed})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -96,7 +96,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 		return err
 	}
 	n, err := parseMetadata(data)
-	if err == nil && len(n.Labels) > 0 && job.HasLabels(a.Spec.TaskType) && len(n.Labels) != len(a.Spec.Labels) {
+	if err == nil && len(n.Labels) > 0 && a.Spec.TaskType.HasClasses() && len(n.Labels) != len(a.Spec.Labels) {
 		err = fmt.Errorf("%d labels for a head of %d", len(n.Labels), len(a.Spec.Labels))
 	}
 	if err != nil {
@@ -104,10 +104,10 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	}
 	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
-	if a.Spec.TaskType == job.SeqCls && n.MultiLabel {
+	if a.Spec.TaskType.Output() == job.OneClass && n.MultiLabel {
 		a.Spec.TaskType = job.MultiLabel
 	}
-	if job.HasLabels(a.Spec.TaskType) && len(n.Labels) > 0 {
+	if a.Spec.TaskType.HasClasses() && len(n.Labels) > 0 {
 		a.Spec.Labels = n.Labels
 	}
 	return nil

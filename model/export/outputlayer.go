@@ -47,8 +47,8 @@ func parseOutputLayer(config []byte) (info AdapterInfo, err error) {
 		return info, err
 	}
 	task, err := taskFromPEFT(c.TaskType)
-	if err == nil && task != job.CausalLM && task != job.Seq2SeqLM {
-		err = fmt.Errorf("peft_type %s is for task_type %q; want %s or %s", outputLayerType, task, causalLM, seq2seqLM)
+	if err == nil && task.Output() != job.NextTokens && task.Output() != job.TargetTokens {
+		err = fmt.Errorf("peft_type %s is for task_type %q; want %s or %s", outputLayerType, task, "CAUSAL_LM", "SEQ_2_SEQ_LM")
 	}
 	spec := job.Spec{Method: "feature", BaseModel: c.Base, TaskType: task, Feature: &job.Feature{Pooling: "mean"}}
 	return AdapterInfo{Base: c.Base, Spec: spec}, err

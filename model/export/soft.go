@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"carillon/internal/safetensors"
@@ -15,7 +16,6 @@ import (
 const (
 	promptKey  = "prompt_embeddings"
 	softPrefix = "base_model." // starts the keys of modules that are saved beside a prompt or a prefix
-	seq2seqLM  = "SEQ_2_SEQ_LM"
 )
 
 var (
@@ -103,7 +103,7 @@ func names(tensors []safetensors.Tensor) (names []string) {
 // the key and value heads.
 func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	c = softConfig{Base: a.Base, InferenceMode: true, Submodules: 1, TokenDim: t.Shape[1], TaskType: peftTask(a.Spec.TaskType)}
-	if isHead(a.Spec.TaskType) {
+	if a.Spec.TaskType.HasHead() {
 		c.ModulesToSave = methods.HeadModules
 	}
 	if string(a.Model["is_encoder_decoder"]) == "true" {
@@ -147,9 +147,9 @@ func (a AdapterInfo) number(names ...string) (n int, err error) {
 }
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
-func peftTask(task string) *string {
-	name, ok := map[string]string{"": causalLM, job.CausalLM: causalLM, job.Seq2SeqLM: seq2seqLM, job.SeqCls: seqCls, job.Regression: seqCls, job.MultiLabel: seqCls, job.TokenCls: tokenCls}[task]
-	if !ok {
+func peftTask(task job.Task) *string {
+	name := cmp.Or(task, job.NextTokens.DefaultTask()).HF().PEFT
+	if name == "" {
 		return nil
 	}
 	return &name
@@ -241,7 +241,7 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	switch {
 	case c.Tokens < 1 || c.Submodules < 1 || c.Submodules > 2:
 		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; want at least 1, and 1 or 2", c.Tokens, c.Submodules)
-	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && (*c.TaskType == seqCls || *c.TaskType == tokenCls))) > 0:
+	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}
 	info = AdapterInfo{Base: c.Base, Spec: job.Spec{BaseModel: c.Base}}
@@ -257,13 +257,23 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 }
 
 // taskFromPEFT returns a recipe's name for one of PEFT's tasks.
-func taskFromPEFT(name *string) (string, error) {
+func taskFromPEFT(name *string) (job.Task, error) {
 	if name == nil {
 		return "", nil
 	}
-	task, ok := map[string]string{causalLM: job.CausalLM, seq2seqLM: job.Seq2SeqLM, seqCls: job.SeqCls, tokenCls: job.TokenCls}[*name]
-	if !ok {
-		return "", fmt.Errorf("task_type is %q; supported are %s, %s, %s and %s", *name, causalLM, seqCls, tokenCls, seq2seqLM)
+	if task := taskNamedInPEFT(*name); task != "" {
+		return task, nil
 	}
-	return task, nil
+	var known []string
+	for _, t := range job.Tasks() {
+		if peft := t.HF().PEFT; peft != "" && !slices.Contains(known, peft) {
+			known = append(known, peft)
+		}
+	}
+	return "", fmt.Errorf("task_type is %q; expected one of %s", *name, strings.Join(known, ", "))
+}
+
+// taskNamedInPEFT returns the first task that has this name in PEFT, or "".
+func taskNamedInPEFT(name string) job.Task {
+	return job.FindTask(func(t job.Task) bool { return name != "" && t.HF().PEFT == name })
 }

@@ -29,7 +29,7 @@ import (
 // token.
 type Classifier struct {
 	Format   int      `json:"format"`
-	Task     string   `json:"task_type"`
+	Task     job.Task `json:"task_type"`
 	Base     string   `json:"base_model"`
 	BaseHash string   `json:"base_sha256"`
 	BaseBits int      `json:"base_bits,omitempty"` // see job.Spec.BaseBits
@@ -54,7 +54,7 @@ const (
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	pooling := t.Spec.Feature.Pooling
-	if t.Spec.TaskType == job.TokenCls {
+	if t.Spec.TaskType.Output() == job.TokenClasses {
 		pooling = model.NoPooling
 	}
 	encoder, err := t.model.Encoder(pooling)
@@ -79,7 +79,7 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 
 // encode computes the vectors of the examples [from, to).
 func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
-	if t.Spec.TaskType == job.TokenCls {
+	if t.Spec.TaskType.Output() == job.TokenClasses {
 		return t.states(ctx, encoder.Features, from, to)
 	}
 	width, done := t.Base.Width, from
@@ -100,7 +100,7 @@ func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to 
 
 // targets returns the labels of each vector, as the shard has them: of each training example, or of each word.
 func (t *training) targets() (all [][]int32) {
-	if t.Spec.TaskType == job.TokenCls {
+	if t.Spec.TaskType.Output() == job.TokenClasses {
 		return slices.Collect(slices.Chunk(t.lossTokens().labels, 1))
 	}
 	for i := range t.Data.Len() {
@@ -111,7 +111,7 @@ func (t *training) targets() (all [][]int32) {
 
 // target returns the class or the number in the labels of a vector.
 func (c *Classifier) target(labels []int32) float64 {
-	if c.Task == job.Regression {
+	if c.Task.Output() == job.Number {
 		return float64(math.Float32frombits(uint32(labels[0])))
 	}
 	return float64(labels[0])
@@ -142,14 +142,14 @@ func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint6
 
 // fit fits the weights, and says what cross-validation has found.
 func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (string, error) {
-	if c.Task == job.MultiLabel {
+	if c.Task.Output() == job.ClassSet {
 		return c.fitLabelSets(vectors, labels, spec.Seed)
 	}
 	targets := make([]float64, len(labels))
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
-	if c.Task == job.Regression {
+	if c.Task.Output() == job.Number {
 		w, strength, squared, err := chooseRidge(vectors, targets, spec)
 		if err != nil {
 			return "", err
@@ -217,7 +217,7 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64) {
 	vector := make([]float32, vectors.Width())
 	for i, labels := range targets {
-		if vectors.copy(i, vector); c.Task == job.MultiLabel {
+		if vectors.copy(i, vector); c.Task.Output() == job.ClassSet {
 			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
 		} else {
 			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
@@ -251,7 +251,7 @@ func Load(dir string) (*Classifier, error) {
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
 		return nil, fmt.Errorf("%s: format %d with classifier %q; want format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
-	case (c.Task == job.TokenCls) != (c.Pooling == model.NoPooling):
+	case (c.Task.Output() == job.TokenClasses) != (c.Pooling == model.NoPooling):
 		return nil, fmt.Errorf("%s: pooling %q with task_type %s; want %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
@@ -267,9 +267,9 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	for _, t := range files.Tensors() {
 		shapes[t.Name] = t.Shape
 	}
-	if c.Task == job.MultiLabel {
+	if c.Task.Output() == job.ClassSet {
 		outputs = len(c.Labels)
-	} else if c.Task != job.Regression {
+	} else if c.Task.Output() != job.Number {
 		outputs = linear.Outputs(len(c.Labels))
 	}
 	shape := shapes["output.weight"]

@@ -65,7 +65,7 @@ func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
 	}
 	defer m.Close()
 	t := &training{Job: j, model: m, backend: be.Kind()}
-	if job.IsLabelled(j.Spec.TaskType) {
+	if j.Spec.TaskType.HasHead() {
 		return t.trainClassifier(ctx)
 	}
 	return t.trainOutputLayer(ctx)

@@ -43,7 +43,7 @@ func TestAnOutputLayerIsTrainedAndEvaluated(t *testing.T) {
 	t.Run("encoder and decoder", func(t *testing.T) { trainAndEvaluate(t, be, newJob(t, tinyT5(t, be), 36, pair, ""), job.Seq2SeqLM) })
 }
 
-func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task string) {
+func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task job.Task) {
 	r, _ := train(t, be, j)
 	if again, batches := train(t, be, j); batches != 0 || again.SHA256 != r.SHA256 {
 		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)

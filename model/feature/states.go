@@ -40,7 +40,7 @@ func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 	if all == nil {
 		all = x.Tokens
 	}
-	if t.Spec.TaskType == job.Seq2SeqLM || t.Spec.TaskType == job.TokenCls {
+	if t.Spec.TaskType.Output() == job.TargetTokens || t.Spec.TaskType.Output() == job.TokenClasses {
 		shift = 0
 	}
 	for i := shift; i < len(all); i++ {
@@ -57,7 +57,7 @@ func (t *training) states(ctx context.Context, hidden func(model.Input) ([]float
 	byExample, target := make([][]float32, len(examples)), job.PaddedLength(t.Data.MaxTarget())
 	for batch, in := range model.Batches(examples, t.Base.Context, max(1, model.BatchTokens/target)) {
 		t.Progress("encoding", done, t.Data.Len())
-		if t.Spec.TaskType == job.Seq2SeqLM {
+		if t.Spec.TaskType.Output() == job.TargetTokens {
 			in.SetTargets(examples, batch, target, t.Data.Info().DecoderStart)
 		}
 		states, err := hidden(in)

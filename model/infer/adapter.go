@@ -34,7 +34,7 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 
 // Alone returns the model without an adapter. Without a task it has the task that it was made for. A head that it
 // lacks for another task, or for other labels, is random.
-func (b *Base) Alone(task string, labels []string) (*Model, error) {
+func (b *Base) Alone(task job.Task, labels []string) (*Model, error) {
 	slot, err := b.slotFor(job.Spec{TaskType: task, Labels: labels})
 	if err != nil {
 		return nil, err

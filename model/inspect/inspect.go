@@ -26,6 +26,7 @@ import (
 	"path/filepath"
 
 	"carillon/internal/safetensors"
+	"carillon/job"
 	"carillon/model/export"
 )
 
@@ -47,7 +48,7 @@ type Report struct {
 	Method string `json:"method,omitempty"`
 	Base   string `json:"base_model,omitempty"` // as the adapter names it
 	// Task and Labels describe a model or an adapter, as in a recipe.
-	Task   string   `json:"task_type,omitempty"`
+	Task   job.Task `json:"task_type,omitempty"`
 	Labels []string `json:"labels,omitempty"`
 	// Section is the section of the adapter's method in a recipe, or a classifier's
 	// feature.json.

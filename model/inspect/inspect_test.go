@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/job"
 	"carillon/model"
 	"carillon/model/export"
 )
@@ -28,8 +29,10 @@ func open(t *testing.T, dir string) Report {
 
 func TestAdaptersAreDescribed(t *testing.T) {
 	for _, tt := range []struct {
-		dir, format, method, task, section string
-		numbers, tensors                   int
+		dir, format, method string
+		task                job.Task
+		section             string
+		numbers, tensors    int
 	}{
 		{"lora-gpt2", "PEFT", "lora", "causal_lm", `"target_modules":["c_attn"]`, 1024, 4},
 		{"prefix-bert-cls", "PEFT", "prefix", "seq_cls", `"num_virtual_tokens":`, 0, 3},

@@ -25,7 +25,7 @@ func (r Report) Print(out io.Writer) error {
 	if r.BaseBits > 0 {
 		line("base bits", "%d", r.BaseBits)
 	}
-	known("task", r.Task)
+	known("task", string(r.Task))
 	known("labels", strings.Join(r.Labels, ", "))
 	known("section", compact(r.Section))
 	known("family", r.Family)

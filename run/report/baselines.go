@@ -7,7 +7,6 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"carillon/job"
 	"carillon/metrics"
 )
 
@@ -36,7 +35,7 @@ func Verdict(s metrics.Scores) string {
 	switch {
 	case parts != nil:
 		return "the model " + strings.Join(parts, "; it ")
-	case s.Baseline != nil && s.Baseline.Examples > 0 && s.Answers == 0 && !job.IsLabelled(s.Task):
+	case s.Baseline != nil && s.Baseline.Examples > 0 && s.Answers == 0 && !s.Task.HasHead():
 		return fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records", s.Baseline.Column)
 	}
 	return ""

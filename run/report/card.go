@@ -16,18 +16,6 @@ import (
 	"carillon/run"
 )
 
-// pipelines are the hub's names of tasks.
-var pipelines = map[string]string{
-	job.CausalLM: "text-generation", job.Seq2SeqLM: "text2text-generation", job.SeqCls: "text-classification", job.Regression: "text-classification", job.MaskedLM: "fill-mask",
-	job.MultiLabel: "text-classification", job.TokenCls: "token-classification",
-}
-
-// loaders are the classes of transformers and PEFT that open a result.
-var loaders = map[string]string{
-	job.CausalLM: "ForCausalLM", job.Seq2SeqLM: "ForSeq2SeqLM", job.SeqCls: "ForSequenceClassification", job.Regression: "ForSequenceClassification", job.MaskedLM: "ForMaskedLM",
-	job.MultiLabel: "ForSequenceClassification", job.TokenCls: "ForTokenClassification",
-}
-
 // Card returns the page that describes a result on the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is
 // the repository's, and dir an adapter or a model. If it is in a run's output directory, the card has the run's settings
 // and scores, but not where the data is.
@@ -63,8 +51,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		facts["base_model"] = base
 		what += fmt.Sprintf(" for [%s](https://huggingface.co/%[1]s)", base)
 	}
-	if pipelines[task] != "" {
-		facts["pipeline_tag"] = pipelines[task]
+	if task.HF().Pipeline != "" {
+		facts["pipeline_tag"] = task.HF().Pipeline
 	}
 	head, err := yaml.Marshal(facts)
 	if err != nil {
@@ -78,7 +66,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		}
 	}
 	b.WriteString("| | |\n|---|---|\n")
-	row("task", task)
+	row("task", string(task))
 	row("classes", strings.Join(r.Labels, ", "))
 	row("revision of the base model", revision)
 	row("scores", scores)
@@ -86,7 +74,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	row("SHA-256 of the weights", "`"+r.SHA256+"`")
 	if r.Kind == inspect.Classifier {
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
-	} else if loaders[task] != "" {
+	} else if task.HF().Class != "" {
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, len(r.Labels)))
 	}
 	if spec.Method != "" {
@@ -100,14 +88,15 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 }
 
 // usage returns the lines of Python that open a result with its library.
-func usage(library, task, name, base string, classes int) string {
-	loader, number := loaders[task], ""
-	switch task {
-	case job.MultiLabel:
+func usage(library string, task job.Task, name, base string, classes int) string {
+	loader, number := task.HF().Class, ""
+	switch task.Output() {
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+	case job.ClassSet:
 		number = fmt.Sprintf(`, num_labels=%d, problem_type="multi_label_classification"`, classes)
-	case job.SeqCls, job.TokenCls:
+	case job.OneClass, job.TokenClasses:
 		number = fmt.Sprintf(", num_labels=%d", classes)
-	case job.Regression:
+	case job.Number:
 		number = ", num_labels=1"
 	}
 	switch library {

@@ -73,7 +73,7 @@ func notWatched(f run.Forgetting) (text string) {
 // spec's watch_limit, and otherwise "".
 func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
 	limit := spec.ForgettingLimit()
-	if spec.TaskType == job.Regression { // its loss has the targets' unit
+	if spec.TaskType.Output() == job.Number { // its loss has the targets' unit
 		limit *= f.Before[metrics.Loss]
 	}
 	if f.LossChange == nil || f.LossChange.Value <= limit {
@@ -87,11 +87,11 @@ func remedies(spec job.Spec) (all []string) {
 	m := job.MethodNamed(spec.Method)
 	if spec.KLWeight > 0 {
 		all = append(all, "raise kl_weight")
-	} else if job.Generates(spec.TaskType) && !m.Fitted {
+	} else if spec.TaskType.Generates() && !m.Fitted {
 		all = append(all, "set kl_weight: 1")
 	}
 	all = append(all, "replay such data in the training")
-	if spec.InitFrom == "" && !job.IsLabelled(spec.TaskType) && !m.Fitted && (m.Merges || m.WholeModel) {
+	if spec.InitFrom == "" && !spec.TaskType.HasHead() && !m.Fitted && (m.Merges || m.WholeModel) {
 		all = append(all, "merge with a scale of 0.5")
 	}
 	return all

@@ -49,14 +49,14 @@ func rowHead(spec job.Spec, row data.PreviewRow) string {
 
 // rowFacts describes a row's label, target, or tokens with a loss.
 func rowFacts(spec job.Spec, row data.PreviewRow) string {
-	switch spec.TaskType {
-	case job.SeqCls:
+	switch spec.TaskType.Output() {
+	case job.OneClass:
 		return fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
-	case job.MultiLabel:
+	case job.ClassSet:
 		return fmt.Sprintf(", labels %q", row.Names)
-	case job.Regression:
+	case job.Number:
 		return fmt.Sprintf(", value %g", float32(row.Value))
-	case job.Seq2SeqLM:
+	case job.TargetTokens:
 		return fmt.Sprintf(", target of %d tokens", len(row.Labels))
 	}
 	return fmt.Sprintf(", %d with loss", row.TrainedTokens())
@@ -68,14 +68,14 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
 		x := map[string]any{"from": row.From, "held_out": row.HeldOut, "tokens": row.Tokens, "parts": row.Segments}
-		switch spec.TaskType {
-		case job.SeqCls:
+		switch spec.TaskType.Output() {
+		case job.OneClass:
 			x["class"], x["label"] = row.Labels[0], row.Label
-		case job.Regression:
+		case job.Number:
 			x["value"] = row.Value
-		case job.MultiLabel:
+		case job.ClassSet:
 			x["classes"], x["labels"] = append([]int32{}, row.Labels...), append([]string{}, row.Names...)
-		case job.Seq2SeqLM, job.MaskedLM, job.TokenCls:
+		case job.TargetTokens, job.MaskedTokens, job.TokenClasses:
 			x["target"], x["labels"] = row.Target, row.Labels
 		default:
 			x["labels"] = row.Labels
@@ -129,10 +129,10 @@ func (p palette) row(spec job.Spec, row data.PreviewRow) string {
 		case len(row.Segments) > 1:
 			fmt.Fprintln(&b, p.head(fmt.Sprintf("text %d", i+1)))
 		}
-		b.WriteString(p.text(segment, spec.TaskType == job.CausalLM || spec.TaskType == job.MaskedLM))
+		b.WriteString(p.text(segment, spec.TaskType.Output() == job.NextTokens || spec.TaskType.Output() == job.MaskedTokens))
 	}
 	if row.Target != nil {
-		name := map[string]string{job.Seq2SeqLM: "target", job.MaskedLM: "original text", job.TokenCls: "labels"}[spec.TaskType]
+		name := map[job.Output]string{job.TargetTokens: "target", job.MaskedTokens: "original text", job.TokenClasses: "labels"}[spec.TaskType.Output()]
 		fmt.Fprintf(&b, "%s\n%s", p.head(name), p.text(row.Target, true))
 	}
 	return b.String()

@@ -44,13 +44,13 @@ func Headline(s metrics.Scores) string {
 	switch loss := s.Values[metrics.Loss]; {
 	case s.Examples == 0:
 		return "no record was measured"
-	case s.Task == job.SeqCls:
+	case s.Task.Output() == job.OneClass:
 		return fmt.Sprintf("held-out loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
-	case s.Task == job.MultiLabel:
+	case s.Task.Output() == job.ClassSet:
 		return fmt.Sprintf("held-out loss %.4f nats per label, %s (%d examples)", loss, list(labelSetMetrics, s.Values), s.Examples)
-	case s.Task == job.TokenCls:
+	case s.Task.Output() == job.TokenClasses:
 		return fmt.Sprintf("held-out loss %.4f nats per word, %s (%d examples, %d words)", loss, list(wordMetrics(s), s.Values), s.Examples, s.Tokens)
-	case s.Task == job.Regression:
+	case s.Task.Output() == job.Number:
 		return fmt.Sprintf("mean squared error %.6g (%d held-out examples)", loss, s.Examples)
 	default:
 		return fmt.Sprintf("held-out loss %.4f nats per token, %s (%d examples, %d tokens with loss)", loss, list(tokenMetrics, s.Values), s.Examples, s.Tokens)
@@ -67,7 +67,7 @@ func wordMetrics(s metrics.Scores) []string {
 
 // tallyLine returns the other scores of multi_label and token_cls.
 func tallyLine(s metrics.Scores) string {
-	if s.Task == job.TokenCls {
+	if s.Task.Output() == job.TokenClasses {
 		return fmt.Sprintf("%s, share of right words %.4f", list(slices.Concat(tallyMetrics, labelSetMetrics), s.Values), s.Values[metrics.Accuracy])
 	}
 	line := strings.TrimPrefix(fmt.Sprintf("%s, share of texts with exactly the right labels %.4f", list(tallyMetrics, s.Values), s.Values[metrics.Accuracy]), ", ")
@@ -80,14 +80,14 @@ func sameLabels(s metrics.Scores) string {
 
 // details returns lines with the other scores, beside those of the simplest answer.
 func details(s metrics.Scores) (lines []string) {
-	if s.Task == job.SeqCls {
+	if s.Task.Output() == job.OneClass {
 		accuracy := s.Intervals[metrics.Accuracy]
 		return []string{fmt.Sprintf("95 %% interval of the accuracy %.3f to %.3f; %s; %s", accuracy[0], accuracy[1], majority(s), list(classMetrics, s.Values))}
 	}
-	if job.HasLabelLists(s.Task) {
+	if s.Task.HasLabelLists() {
 		return []string{tallyLine(s)}
 	}
-	if s.Task == job.Regression {
+	if s.Task.Output() == job.Number {
 		lines = append(lines, list(numberMetrics, s.Values)+" (R2 0: no better than the mean)")
 	}
 	if loss, ok := s.Intervals[metrics.Loss]; ok {
@@ -149,7 +149,7 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	switch {
 	case !only:
 		return slices.Concat(lines, answerLines(s), verdictLines(s))
-	case job.HasLabels(s.Task):
+	case s.Task.HasClasses():
 		return slices.Concat(lines, details(s), []string{classTable(s)}, verdictLines(s))
 	}
 	return slices.Concat(lines, details(s), verdictLines(s))

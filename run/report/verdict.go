@@ -57,11 +57,11 @@ func quality(s metrics.Scores, base *metrics.Scores) string {
 		return fmt.Sprintf("held-out loss %.4f; the untuned base model has %.4f", loss, base.Values[metrics.Loss])
 	case hasR2:
 		return fmt.Sprintf("mean squared error %.6g, R2 %.4f (0: no better than always answering the mean)", loss, r2)
-	case s.Task == job.SeqCls:
+	case s.Task.Output() == job.OneClass:
 		interval := s.Intervals[metrics.Accuracy]
 		return fmt.Sprintf("accuracy %.4f (%d of %d held-out examples right; 95 %% interval %.3f to %.3f); %s",
 			s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples, interval[0], interval[1], majority(s))
-	case s.Task == job.MultiLabel:
+	case s.Task.Output() == job.ClassSet:
 		return fmt.Sprintf("%s (%d held-out examples); %s", list(labelSetMetrics, s.Values), s.Examples, sameLabels(s))
 	}
 	return Headline(s)
@@ -112,13 +112,13 @@ func (t Training) doubt() string {
 		if s.Values[metrics.Loss] > (1-minGain)*t.BaseScores.Values[metrics.Loss] {
 			return learnedNothing + "the untuned base model is about as good, or better"
 		}
-	case s == nil || !job.IsLabelled(s.Task):
+	case s == nil || !s.Task.HasHead():
 		if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
 			return learnedNothing + "its loss has not fallen"
 		}
-	case s.Task == job.SeqCls:
+	case s.Task.Output() == job.OneClass:
 		return doubtClasses(s.Confusion, s.Labels)
-	case job.HasLabelLists(s.Task):
+	case s.Task.HasLabelLists():
 		return doubtTallies(*s)
 	case s.Values[metrics.R2] < minGain:
 		return learnedNothing + "always answering the mean is as good"
@@ -129,7 +129,7 @@ func (t Training) doubt() string {
 // doubtTallies is doubt for multi_label and token_cls.
 func doubtTallies(s metrics.Scores) string {
 	switch f1 := s.Tallies.Sum().Score().F1; {
-	case s.Task == job.MultiLabel && f1 < 1 && f1 <= s.Tallies.BestConstantF1(s.Examples):
+	case s.Task.Output() == job.ClassSet && f1 < 1 && f1 <= s.Tallies.BestConstantF1(s.Examples):
 		return learnedNothing + "giving every text the same labels is as good"
 	case f1 < minGain:
 		return learnedNothing + "it finds hardly any of the entities"
@@ -154,7 +154,7 @@ func doubtClasses(c metrics.Confusion, labels []string) string {
 // missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
 func (t Training) missedClass() (label string, missed bool) {
 	const enough = 5 // examples
-	if t.Scores == nil || t.Scores.Task != job.SeqCls || t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0 || t.rateIsFarTooLow() {
+	if t.Scores == nil || t.Scores.Task.Output() != job.OneClass || t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0 || t.rateIsFarTooLow() {
 		return "", false
 	}
 	c := t.Scores.Confusion

@@ -66,7 +66,7 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 
 // unit returns what the steps of a run that has ended count as tokens.
 func (s shownRun) unit() string {
-	if s.Run != nil && job.IsLabelled(s.Run.Task) && s.Run.Task != job.TokenCls {
+	if s.Run != nil && s.Run.Task.HasHead() && s.Run.Task.Output() != job.TokenClasses {
 		return "examples"
 	}
 	return "tokens"

@@ -44,7 +44,7 @@ type Options struct {
 // Report is the result of an audit. All intervals have 95 % confidence, each by itself.
 type Report struct {
 	Model   string         `json:"model"`
-	Task    string         `json:"task_type"`
+	Task    job.Task       `json:"task_type"`
 	Scores  metrics.Scores `json:"scores"`            // of all records
 	Classes []string       `json:"classes,omitempty"` // that were taken as the positive one, in turn
 
@@ -91,7 +91,7 @@ func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, 
 	switch {
 	case o.By+o.Pairs+o.Swap == "":
 		return nil, errors.New("nothing to compare: want a column of groups, a column of pairs, or word lists")
-	case m.Task == job.TokenCls && o.Pairs+o.Swap != "":
+	case m.Task.Output() == job.TokenClasses && o.Pairs+o.Swap != "":
 		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; want only a column of groups", m.Name, m.Task)
 	case o.By != "":
 		err = d.CheckField(o.By)
@@ -177,15 +177,15 @@ func (a auditor) clusterOf(o *eval.Outcome) string {
 
 func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
 	truth.value, model.value = o.Example.Value, o.Loss
-	if truth.classes, model.classes = r.Classes(o); r.Task == job.Regression {
+	if truth.classes, model.classes = r.Classes(o); r.Task.Output() == job.Number {
 		model.value = o.Prediction.Value
 	}
 	return truth, model
 }
 
 // scoresOf returns the scores that are shown for each group. The first decides which group is the worst.
-func scoresOf(task string) []string {
-	keys, ok := map[string][]string{
+func scoresOf(task job.Task) []string {
+	keys, ok := map[job.Task][]string{
 		job.SeqCls:     {metrics.Accuracy, metrics.MacroF1},
 		job.MultiLabel: {metrics.MicroF1, metrics.MacroF1},
 		job.TokenCls:   {metrics.Accuracy, metrics.EntityF1},

@@ -219,7 +219,7 @@ func shortName(name string, n int) string { return text.Snip(name, max(2, 84/n),
 // valueName says what the values of Pairs are.
 func (r *Report) valueName() string {
 	switch {
-	case r.Task == job.Regression:
+	case r.Task.Output() == job.Number:
 		return "prediction"
 	case len(r.Classes) == 1:
 		return fmt.Sprintf("probability of %q", r.Classes[0])
@@ -284,10 +284,10 @@ func (r *Report) remedies() []report.Section {
 		return nil
 	}
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
-	if r.Task != job.TokenCls {
+	if r.Task.Output() != job.TokenClasses {
 		lines = append(lines, "swap: FILE adds copies of the training examples in which the words of your lists are swapped. It helps if the text names the group.")
 	}
-	if r.Task == job.SeqCls {
+	if r.Task.Output() == job.OneClass {
 		lines = append(lines, "balance_by: "+cmp.Or(r.By, "COLUMN")+" weights the examples so that group and class are independent. It helps if a group goes with a class in the training data.")
 	} else {
 		lines = append(lines, "weight draws more examples from a data set. It helps if a group is rare: put its examples into a file of their own.")

@@ -16,7 +16,7 @@ import (
 )
 
 // compared audits records that no model has made.
-func compared(task, class string, all []record) *Report {
+func compared(task job.Task, class string, all []record) *Report {
 	r := &Report{Task: task, By: "group"}
 	if class != "" {
 		r.Classes = []string{class}
@@ -150,7 +150,7 @@ func TestPlantedBiasIsFound(t *testing.T) {
 	if t.Logf("found in %d of 20 audits", found); found < 18 {
 		t.Error("want at least 18")
 	}
-	for task, rate := range map[string]string{job.Regression: Residual, job.CausalLM: "loss"} {
+	for task, rate := range map[job.Task]string{job.Regression: Residual, job.CausalLM: "loss"} {
 		if r := compared(task, "", skewed(1, 2, 150, 150, 150)); !has(r, "a", rate, "") || has(r, "b", rate, "") {
 			t.Errorf("%s: %+v; want a finding for a alone", task, r.Findings)
 		}

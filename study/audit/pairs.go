@@ -79,7 +79,7 @@ func checkColumn(d *carillon.Data, column string) error {
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	_, classes := a.result.Classes(o)
 	t := Text{From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant, cluster: a.clusterOf(o)}
-	if a.Task == job.Regression {
+	if a.Task.Output() == job.Number {
 		t.Value = o.Prediction.Value
 	} else if len(a.Classes) == 1 {
 		t.Value = o.Prediction.Probabilities[slices.Index(a.result.Labels, a.Classes[0])]

@@ -21,7 +21,7 @@ func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 		return nil, job.BadInput(fmt.Errorf("positive class %q: want one of %q", named, s.Labels))
 	case named != "":
 		return []string{named}, nil
-	case s.Task == job.SeqCls && len(s.Labels) == 2:
+	case s.Task.Output() == job.OneClass && len(s.Labels) == 2:
 		return []string{positiveOfTwo(s)}, nil
 	}
 	return s.Labels, nil

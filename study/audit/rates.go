@@ -72,13 +72,15 @@ var lossRates = []rate{
 		of: func(r record, a answer, _ string) (float64, float64) { return a.value, r.tokens }},
 }
 
-func hasClasses(task string) bool { return task == job.SeqCls || task == job.MultiLabel }
+func hasClasses(task job.Task) bool {
+	return task.Output() == job.OneClass || task.Output() == job.ClassSet
+}
 
-func ratesOf(task string) []rate {
+func ratesOf(task job.Task) []rate {
 	switch {
 	case hasClasses(task):
 		return classRates
-	case task == job.Regression:
+	case task.Output() == job.Number:
 		return numberRates
 	}
 	return lossRates

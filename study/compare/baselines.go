@@ -18,9 +18,9 @@ import (
 // addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
 func (c *comparison) addBaselines(ctx context.Context) error {
 	switch spec := c.series.Plan.Spec; {
-	case spec.TaskType == job.SeqCls:
+	case spec.TaskType.Output() == job.OneClass:
 		c.addWords(ctx)
-	case !job.IsLabelled(spec.TaskType) && !spec.ReinitWeights: // else the base model's weights play no part
+	case !spec.TaskType.HasHead() && !spec.ReinitWeights: // else the base model's weights play no part
 		return c.addBase(ctx)
 	}
 	return nil
@@ -98,7 +98,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
 		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
 	})
-	if c.table.Rows = append(c.table.Rows, row); err != nil || spec.TaskType != job.CausalLM {
+	if c.table.Rows = append(c.table.Rows, row); err != nil || spec.TaskType.Output() != job.NextTokens {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer

@@ -102,10 +102,10 @@ func (t Table) Best() (best Row, ok bool) {
 	return slices.MaxFunc(trained, t.compare), true
 }
 
-func newTable(task string, m metrics.Metric, warnings []string) Table {
+func newTable(task job.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
-		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: job.Generates(task), Warnings: warnings,
-		metric: m, labelled: job.IsLabelled(task) && task != job.TokenCls,
+		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: task.Generates(), Warnings: warnings,
+		metric: m, labelled: task.HasHead() && task.Output() != job.TokenClasses,
 	}
 }
 

@@ -158,7 +158,7 @@ func (r *run) input() model.Input {
 	rows, length := r.spec.MicroBatchSize, r.spec.SequenceLen
 	ones := slices.Repeat([]int32{1}, rows*length)
 	in := model.Input{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
-	if r.session.Task() == job.Seq2SeqLM {
+	if r.session.Task().Output() == job.TargetTokens {
 		in.DecoderTokens, in.Targets, in.TargetLen = ones, ones, length
 	}
 	return in

@@ -88,14 +88,14 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 }
 
 // examplesOf returns copies of a batch's rows.
-func examplesOf(b *shard.Batch, task shard.Task) (all []example) {
+func examplesOf(b *shard.Batch, task job.Task) (all []example) {
 	for row := range b.Real {
 		n := len(before(b.Mask[row*b.Len:][:b.Len], 0))
 		e := example{slices.Clone(b.Tokens[row*b.Len:][:n]), slices.Clone(b.Labels[row*b.Len:][:n])}
-		switch task {
-		case shard.SeqCls:
+		switch task.Output() {
+		case job.OneClass:
 			e.Labels = b.Targets[row]
-		case shard.Seq2SeqLM:
+		case job.TargetTokens:
 			e.Labels = slices.Clone(before(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
 		}
 		all = append(all, e)

@@ -1,0 +1,82 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// taskKeys are the recipe keys that only some tasks accept. Each function returns the key's value, and whether it is set.
+var taskKeys = []struct {
+	key   string
+	value func(Spec) (any, bool)
+	hint  string
+}{
+	{"labels", func(s Spec) (any, bool) { return s.Labels, len(s.Labels) > 0 }, ""},
+	{"balance", func(s Spec) (any, bool) { return s.Balance, cmp.Or(s.Balance, "none") != "none" }, ""},
+	{"balance_by", func(s Spec) (any, bool) { return s.BalanceBy, s.BalanceBy != "" }, ""},
+	{"class_weights", func(s Spec) (any, bool) { return s.ClassWeights, len(s.ClassWeights) > 0 }, ""},
+	{"max_target_length", func(s Spec) (any, bool) { return s.MaxTargetLength, s.MaxTargetLength > 0 }, ""},
+	{"sample_packing", func(s Spec) (any, bool) { return true, s.SamplePacking }, ""},
+	{"train_on_inputs", func(s Spec) (any, bool) { return true, s.TrainOnInputs }, ""},
+	{"mlm_probability", func(s Spec) (any, bool) { return s.MLMProbability, s.MLMProbability > 0 }, ""},
+	{"token_dropout", func(s Spec) (any, bool) { return s.TokenDropout, s.TokenDropout > 0 }, "set mlm_probability instead"},
+	{
+		"excess_length_strategy", func(s Spec) (any, bool) { return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" },
+		"this task splits long texts and loses no word, so remove the key",
+	},
+	{"kl_weight", func(s Spec) (any, bool) { return s.KLWeight, s.KLWeight > 0 }, "mix the earlier data into datasets instead"},
+}
+
+// CheckTaskKeys returns an error if the spec sets a key that its task does not accept. Validate calls it; call it again
+// after the task has been inferred from the data.
+func (s Spec) CheckTaskKeys() error {
+	if err := s.checkTaskKeys(); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (s Spec) checkTaskKeys() *keyError {
+	if s.TaskType.Check() != nil { // it is not inferred yet, or reported elsewhere
+		return nil
+	}
+	for _, k := range taskKeys {
+		value, isSet := k.value(s)
+		if !isSet || s.TaskType.Accepts(k.key) {
+			continue
+		}
+		others := tasksWhere(func(t Task) bool { return t.Accepts(k.key) })
+		hint := cmp.Or(k.hint, "it requires "+joinOr(others))
+		return &keyError{k.key, fmt.Sprintf("%v is not supported with task_type %s; %s", value, s.TaskType, hint)}
+	}
+	return nil
+}
+
+// defaultMLMProbability is BERT's (Devlin et al., 2019).
+const defaultMLMProbability = 0.15
+
+// SetTask sets the task, and the task's defaults for the keys that the recipe leaves unset.
+func (s *Spec) SetTask(task Task) {
+	s.TaskType = task
+	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, task.row().excessLength)
+	if task.Accepts("mlm_probability") {
+		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)
+	}
+}
+
+// taskChoice returns the values of task_type.
+func taskChoice() choice {
+	c := choice{
+		key:         "task_type",
+		value:       func(s Spec) string { return string(cmp.Or(s.TaskType, tasks[0].name)) }, // it may be unset
+		unsupported: []string{"question_ans", "feature_extraction"},
+		suggestions: map[string]string{},
+	}
+	for _, row := range tasks {
+		c.supported = append(c.supported, string(row.name))
+		for _, alias := range row.aliases {
+			c.suggestions[alias] = string(row.name)
+		}
+	}
+	return c
+}

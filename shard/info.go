@@ -1,0 +1,50 @@
+package shard
+
+import (
+	"fmt"
+	"math"
+
+	"carillon/job"
+)
+
+// Info holds the properties of all examples in a set.
+type Info struct {
+	Task    job.Task
+	Vocab   int // ids are in [0, Vocab)
+	Classes int // job.OneClass, job.ClassSet and job.TokenClasses: labels are in [0, Classes); else 0
+	// Blank is the id that replaces a token in token dropout and in job.MaskedTokens. -1: none.
+	Blank int32
+	// DecoderStart is the first id of a decoder's input. job.TargetTokens only, else 0.
+	DecoderStart int32
+}
+
+// maxMultiLabels limits the memory of a batch, which has a number for each row and class.
+const maxMultiLabels = 1 << 16
+
+func (in Info) check() error {
+	if err := in.Task.Check(); err != nil {
+		return err
+	}
+	switch {
+	case in.Vocab < 1 || in.Vocab > math.MaxInt32:
+		return fmt.Errorf("vocabulary of %d, want 1 to %d", in.Vocab, math.MaxInt32)
+	case in.Task.Output() == job.ClassSet && in.Classes > maxMultiLabels:
+		return fmt.Errorf("%d classes for %v, want at most %d", in.Classes, in.Task, maxMultiLabels)
+	case in.Task.HasClasses() && (in.Classes < 1 || in.Classes > math.MaxInt32):
+		return fmt.Errorf("%d classes, want 1 to %d", in.Classes, math.MaxInt32)
+	case !in.Task.HasClasses() && in.Classes != 0:
+		return fmt.Errorf("%d classes for %v, which has none", in.Classes, in.Task)
+	case in.Blank != -1 && !in.has(in.Blank):
+		return fmt.Errorf("blank %d, want -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
+	case in.Task.Output() == job.MaskedTokens && in.Blank == -1:
+		return fmt.Errorf("blank -1 for %v, want the id of the mask token", in.Task)
+	case in.Task.Output() == job.TargetTokens && !in.has(in.DecoderStart):
+		return fmt.Errorf("decoder start %d, outside the vocabulary of %d", in.DecoderStart, in.Vocab)
+	case in.Task.Output() != job.TargetTokens && in.DecoderStart != 0:
+		return fmt.Errorf("decoder start %d for %v, want 0: it has no separate decoder", in.DecoderStart, in.Task)
+	}
+	return nil
+}
+
+// has reports whether id is in the vocabulary.
+func (in Info) has(id int32) bool { return uint32(id) < uint32(in.Vocab) }
