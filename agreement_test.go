@@ -90,7 +90,7 @@ func (k task) file(t *testing.T, from, n int, filler string) string {
 	return path
 }
 
-// recipe returns a recipe whose held-out examples are those of the file test.
+// recipe returns a recipe whose validation examples are those of the file test.
 func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 	base := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), base, k.config, 260, 1))
@@ -133,8 +133,8 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 // checkNodesAgree compares the run's scores with the nodes' last evaluation.
 func checkNodesAgree(t *testing.T, r *carillon.Run) {
 	if curve := must(r.Curve()); r.Method != "feature" && r.Task != job.MaskedLM { // these have no nodes, or other masks
-		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.HeldOutLoss) > 1e-4 {
-			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.HeldOutLoss)
+		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
+			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func formsOf(t *testing.T, r *carillon.Run) []string {
 	return forms
 }
 
-// checkModel checks a model on the run's held-out file, and on texts longer than any in training and than the model takes.
+// checkModel checks a model on the run's validation file, and on texts longer than any in training and than the model takes.
 func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 	m := must(env.Open(t.Context(), name))
 	defer m.Close()

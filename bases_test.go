@@ -61,8 +61,8 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 			must(export.Merge(merged, p.Spec.BaseModel, r.Export))
 			m := must(env.Open(t.Context(), merged))
 			defer m.Close()
-			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name || !(max(got-*r.HeldOutLoss, *r.HeldOutLoss-got) < 1e-4) {
-				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.HeldOutLoss)
+			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name || !(max(got-*r.ValidationLoss, *r.ValidationLoss-got) < 1e-4) {
+				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.ValidationLoss)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 	}
 }
 
-func TestAChatTemplateWithoutItsTokenIsMendedAlikeOnResume(t *testing.T) {
+func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	t.Parallel()
 	k := task{job.CausalLM, gpt2, func(_ int, text string) map[string]any {
 		return map[string]any{"messages": []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}}

@@ -57,7 +57,7 @@ func (e Env) Resume(ctx context.Context, recipe Recipe, runner Runner) (*Plan, e
 	return launch.Resume(ctx, run.Env(e), recipe, runner)
 }
 
-// Train trains a plan, evaluates the result on the held-out examples, and writes both to the recipe's output_dir.
+// Train trains a plan, evaluates the result on the validation examples, and writes both to the recipe's output_dir.
 //
 // When ctx ends, the last finished step is saved, and the error is ErrStopped. The run is nil if the job was refused
 // before it began.
@@ -83,7 +83,7 @@ func (e Env) WriteReference(ctx context.Context, dir, base string, probes Probes
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 
-// Open opens a model: the directory of a run, an adapter or a whole model, a GGUF file, or a name on the Hugging Face
+// Open opens a model: the directory of a run, an adapter or a full model, a GGUF file, or a name on the Hugging Face
 // Hub. Close it when you are done.
 func (e Env) Open(ctx context.Context, name string) (*Model, error) {
 	return eval.Open(ctx, run.Env(e), name)

@@ -16,7 +16,7 @@ import (
 type (
 	// Recipe is what a user has written; keys that were left out stay unset. Its method With changes keys.
 	Recipe = job.Recipe
-	// Dataset names a file or a data set on the hub, and the fields of its records.
+	// Dataset names a file or a dataset on the hub, and the fields of its records.
 	Dataset = job.Dataset
 	// Plan is a job that is ready to train.
 	Plan = plan.Plan
@@ -54,7 +54,7 @@ type (
 	Library = eval.Library
 	// Adapter names one of several models for OpenAll.
 	Adapter = eval.Adapter
-	// Data is records with known answers, as Model.ReadFile and Model.ReadHeldOut return them.
+	// Data is records with known answers, as Model.ReadFile and Model.ReadValidation return them.
 	Data = eval.Data
 	// EvalOptions say how many prompts a language model answers in an evaluation.
 	EvalOptions = eval.Options
@@ -107,7 +107,7 @@ var (
 	ErrNeedsNoNodes  = launch.ErrNeedsNoNodes  // only Local trains with this method
 	ErrNoStore       = launch.ErrNoStore       // Hosts needs a store
 	ErrBadStore      = launch.ErrBadStore      // the store cannot keep checkpoints
-	ErrDataChanged   = eval.ErrDataChanged     // the held-out examples are no longer the run's
+	ErrDataChanged   = eval.ErrDataChanged     // the validation examples are no longer the run's
 	ErrNoBase        = eval.ErrNoBase          // an adapter's base model is not where it says
 	ErrNoReference   = eval.ErrNoReference     // the model was stored without hashes and probes
 	ErrNoText        = eval.ErrNoText          // the model predicts classes or numbers

@@ -50,7 +50,7 @@ func SumCounters(ctx context.Context, m Mesh, counters Counters) (Counters, erro
 	total := counters
 	err := exchange(ctx, m, Hop{Phase: PhaseEval}, toAll(m, counters.append(nil)), others(m), countersSize, func(_ int, msg []byte) error {
 		if len(msg) != countersSize {
-			return fmt.Errorf("%d bytes, want %d for the counters", len(msg), countersSize)
+			return fmt.Errorf("%d bytes, expected %d for the counters", len(msg), countersSize)
 		}
 		total.Add(parseCounters(msg))
 		return nil
@@ -78,7 +78,7 @@ func maxMessage(n int) int { return countersSize + n + MaxDirective }
 func (a *agreement) addMessage(rank int, msg []byte, from, to int) error {
 	rest := len(msg) - countersSize - (to - from)
 	if rest < 0 || rest > MaxDirective || rest > 0 && rank != 0 {
-		return fmt.Errorf("%d bytes, want %d for the counters and %d exponents; only rank 0 may add a directive", len(msg), countersSize+to-from, to-from)
+		return fmt.Errorf("%d bytes, expected %d for the counters and %d exponents; only rank 0 may add a directive", len(msg), countersSize+to-from, to-from)
 	}
 	a.counters.Add(parseCounters(msg))
 	msg = msg[countersSize:]
@@ -130,7 +130,7 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 // setMaxima sets the exponents of blocks [from, to) to those that their owner sent.
 func (a *agreement) setMaxima(msg []byte, from, to int) error {
 	if len(msg) != to-from {
-		return fmt.Errorf("%d bytes, want %d exponents", len(msg), to-from)
+		return fmt.Errorf("%d bytes, expected %d exponents", len(msg), to-from)
 	}
 	for i, e := range msg {
 		if e < a.exps[from+i] {

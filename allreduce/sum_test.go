@@ -190,7 +190,7 @@ func TestAgree(t *testing.T) {
 				counters, directive, err := allreduce.Agree(t.Context(), m, exps, allreduce.Counters{1, r, -r}, fmt.Appendf(nil, "rank %d", r))
 				n := int64(ranks)
 				if wantCounters := (allreduce.Counters{n, n * (n - 1) / 2, -n * (n - 1) / 2}); err == nil && (counters != wantCounters || !bytes.Equal(exps, want) || string(directive) != "rank 0") {
-					err = fmt.Errorf("exponents %v, counters %v, directive %q; want %v, %v, rank 0", exps, counters, directive, want, wantCounters)
+					err = fmt.Errorf("exponents %v, counters %v, directive %q; expected %v, %v, rank 0", exps, counters, directive, want, wantCounters)
 				}
 				return err
 			})
@@ -212,7 +212,7 @@ func TestSumCounters(t *testing.T) {
 			got, err := allreduce.SumCounters(t.Context(), m, allreduce.Counters{3, 0, int64(-m.Rank())})
 			n := int64(ranks)
 			if want := (allreduce.Counters{3 * n, 0, -n * (n - 1) / 2}); err == nil && got != want {
-				err = fmt.Errorf("got %v, want %v", got, want)
+				err = fmt.Errorf("got %v, expected %v", got, want)
 			}
 			return err
 		})

@@ -6,7 +6,7 @@ import "carillon/allreduce"
 // only on the evaluations and their order, because it compares integers.
 type BestSoFar struct {
 	Step  uint64 `json:"step"`           // step of the newest evaluation that counts; 0: none yet
-	Best  Eval   `json:"best"`           // the lowest held-out loss; the earliest if several are equal
+	Best  Eval   `json:"best"`           // the lowest validation loss; the earliest if several are equal
 	Since int    `json:"since"`          // number of evaluations after the best one
 	Name  string `json:"name,omitempty"` // name of the checkpoint with the best state, once it is complete
 }

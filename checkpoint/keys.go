@@ -39,7 +39,7 @@ func ChunksOfRank(chunks, rank, size int) []int {
 // HeadKey returns the key of HEAD, the only object of a job that is ever replaced.
 func HeadKey(id job.ID) string { return string(id) + "/HEAD" }
 
-// ShardKey returns the key of the tokenized data set with a hash (hex).
+// ShardKey returns the key of the tokenized dataset with a hash (hex).
 func ShardKey(hash string) string { return "shards/" + hash + ".shard" }
 
 // InitKey returns the key of a job's initial parameters with a hash (hex), if its recipe

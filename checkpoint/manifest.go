@@ -47,7 +47,7 @@ type Param struct {
 	Shape []int  `json:"shape"`
 }
 
-// Eval is the evaluation of the state after Step on the held-out data.
+// Eval is the evaluation of the state after Step on the validation data.
 type Eval struct {
 	Step     uint64             `json:"step"`
 	Counters allreduce.Counters `json:"counters"` // summed over all lanes
@@ -74,7 +74,7 @@ func (m Manifest) CheckIdentity(identity string) error {
 	if m.Identity == identity {
 		return nil
 	}
-	return fmt.Errorf("%w: checkpoint %s of %s has another recipe, base model or data (identity %.16s, want %.16s); give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
+	return fmt.Errorf("%w: checkpoint %s of %s has another recipe, base model or data (identity %.16s, expected %.16s); give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
 }
 
 // Validate returns an error if the manifest is invalid.
@@ -97,7 +97,7 @@ func (m Manifest) checkChunks() error {
 	}
 	for i, r := range Ranges(m.Size) {
 		if c := m.Chunks[i]; c.Index != i || c.Size != r.To-r.From || !job.IsSHA256(c.SHA256) {
-			return fmt.Errorf("manifest: chunk %d is {index %d, size %d, sha256 %q}; want index %d, size %d and a SHA-256 in hex", i, c.Index, c.Size, c.SHA256, i, r.To-r.From)
+			return fmt.Errorf("manifest: chunk %d is {index %d, size %d, sha256 %q}; expected index %d, size %d and a SHA-256 in hex", i, c.Index, c.Size, c.SHA256, i, r.To-r.From)
 		}
 	}
 	return nil

@@ -177,7 +177,7 @@ func readChunk(ctx context.Context, store objstore.Store, m Manifest, i int, dst
 	}
 	defer r.Close()
 	if info.Size != int64(len(dst)) {
-		return damagef("chunk %d (%s) is damaged: it has %d bytes, want %d", i, key, info.Size, len(dst))
+		return damagef("chunk %d (%s) is damaged: it has %d bytes, expected %d", i, key, info.Size, len(dst))
 	}
 	if _, err := io.ReadFull(r, dst); err != nil {
 		return fmt.Errorf("chunk %d (%s): %w", i, key, err)
@@ -201,7 +201,7 @@ func checkStored(ctx context.Context, store objstore.Store, m Manifest) error {
 				return missing.collect(i, err)
 			}
 			if err := r.Close(); err != nil || info.Size != c.Size {
-				return errors.Join(fmt.Errorf("chunk %d has %d bytes in the store, want %d", i, info.Size, c.Size), err)
+				return errors.Join(fmt.Errorf("chunk %d has %d bytes in the store, expected %d", i, info.Size, c.Size), err)
 			}
 			return nil
 		})

@@ -9,7 +9,7 @@ import (
 	"carillon/data/schema"
 )
 
-// CheckBaseline returns an error unless a column has predictions of the kind that the examples need: for the held-out
+// CheckBaseline returns an error unless a column has predictions of the kind that the examples need: for the validation
 // ones, or for all. column may be "".
 func (c *Corpus) CheckBaseline(column string, all bool) error {
 	if column == "" {
@@ -22,7 +22,7 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	var scored []records.Record
 	classes := map[string]bool{}
 	for _, x := range examples {
-		if classes[fold(x.Label)] = true; all || x.HeldOut {
+		if classes[fold(x.Label)] = true; all || x.Validation {
 			scored = append(scored, x.Record)
 		}
 	}
@@ -38,10 +38,10 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	}
 	if !slices.ContainsFunc(examples, func(x schema.Example) bool {
 		other, ok := x.AnsweredBy(column)
-		return ok && (all || x.HeldOut) && classes[fold(other.Label)]
+		return ok && (all || x.Validation) && classes[fold(other.Label)]
 	}) {
 		value, _ := records.LookUp(scored[0].Fields, column)
-		return fmt.Errorf("baseline: column %q has values such as %q; want predictions that look like the output", column, records.Text(value))
+		return fmt.Errorf("baseline: column %q has values such as %q; expected predictions that look like the output", column, records.Text(value))
 	}
 	return nil
 }

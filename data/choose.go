@@ -11,21 +11,21 @@ import (
 )
 
 // Choose fills in a resolved recipe's unset keys: learning rate, batch, steps and lengths. The same data and
-// base model give the same settings. It also mends a chat template whose answers would not end (chat.Template.WithEnd).
+// base model give the same settings. It also fixes a chat template whose answers would not end (chat.Template.WithEnd).
 func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env) (job.Spec, error) {
 	spec, err := c.endTurns(spec, base.Tokenizer)
 	if err != nil {
 		return spec, err
 	}
-	heldOut := countHeldOut(c.examples)
+	validation := countValidation(c.examples)
 	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec)}
 	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
-		facts.HeldOut = heldOut
+		facts.Validation = validation
 	}
 	if spec.Auto.Lengths && base.ContextLength > 0 {
 		room := base.ContextLength - spec.VirtualTokens()
 		if spec.VirtualTokens() > 0 && room < minSequenceLen(base.Tokenizer) {
-			return spec, fmt.Errorf("num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; want fewer", spec.VirtualTokens(), base.ContextLength)
+			return spec, fmt.Errorf("num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; expected fewer", spec.VirtualTokens(), base.ContextLength)
 		}
 		spec.SequenceLen = min(spec.SequenceLen, room)
 		spec.LengthBuckets = []int{spec.SequenceLen}

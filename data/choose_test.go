@@ -14,8 +14,8 @@ import (
 
 func TestChosenSplit(t *testing.T) {
 	for _, tt := range []struct {
-		keys              string
-		examples, heldOut int
+		keys                 string
+		examples, validation int
 	}{
 		{"", 19, 0}, {"", 300, 60}, {"", 2000, 200}, {"", 20000, 1000},
 		{"val_set_size: 0", 300, 0}, {"val_set_size: 7", 300, 7},
@@ -35,8 +35,8 @@ func TestChosenSplit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := countHeldOut(c.examples); got != tt.heldOut {
-			t.Errorf("%d examples, %q: %d are held out, want %d", tt.examples, tt.keys, got, tt.heldOut)
+		if got := countValidation(c.examples); got != tt.validation {
+			t.Errorf("%d examples, %q: %d are held out, want %d", tt.examples, tt.keys, got, tt.validation)
 		}
 		if spec, err = c.Resolve(spec, false); err != nil {
 			t.Fatal(err)
@@ -54,8 +54,8 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 		for i := range 100 {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
-		if c.chooseSplit(Split, job.Spec{Seed: 42}); countHeldOut(c.examples) > 0 || c.valSetSize != 0 {
-			t.Errorf("%d groups: %d of 100 examples are held out", groups, countHeldOut(c.examples))
+		if c.chooseSplit(Split, job.Spec{Seed: 42}); countValidation(c.examples) > 0 || c.valSetSize != 0 {
+			t.Errorf("%d groups: %d of 100 examples are held out", groups, countValidation(c.examples))
 		}
 	}
 }

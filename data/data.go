@@ -33,12 +33,12 @@ func orQuiet(env Env) Env {
 	return env
 }
 
-// readAll reads the data sets of a recipe in order, first datasets, then test_datasets.
-// It follows on_bad_row and split_by. Test data is read like the first data set.
+// readAll reads the datasets of a recipe in order, first datasets, then test_datasets.
+// It follows on_bad_row and split_by. Test data is read like the first dataset.
 func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]schema.Example, Report, error) {
 	var report Report
 	if len(spec.Datasets) == 0 {
-		return nil, report, errors.New("datasets: missing; want at least one")
+		return nil, report, errors.New("datasets: missing; expected at least one")
 	}
 	var all []schema.Example
 	for _, set := range recipeDatasets(spec) {
@@ -47,7 +47,7 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 			return nil, report, set.wrap(err)
 		}
 		report.Sources = append(report.Sources, source)
-		if all != nil { // one data set needs no copy
+		if all != nil { // one dataset needs no copy
 			examples = append(all, examples...)
 		}
 		all = examples
@@ -55,13 +55,13 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 	return all, report, nil
 }
 
-// read reads a data set as its place in the recipe demands. before are the sources of the data sets before it.
+// read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
 func (s recipeDataset) read(ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env) ([]schema.Example, Source, error) {
 	o := guess.Options{Base: base, Task: spec.TaskType, SplitBy: spec.SplitBy, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: spec.Input.Dataset}
 	switch {
 	case s.Replay && len(before) > 0:
 		return readReplayed(ctx, s, spec, base, before[0], env)
-	case s.heldOut:
+	case s.validation:
 		o.Like = &before[0].Dataset
 		return readDataset(ctx, s, spec, o, env)
 	}
@@ -69,12 +69,12 @@ func (s recipeDataset) read(ctx context.Context, spec job.Spec, base guess.Base,
 	return examples, source, cmp.Or(err, checkBalanceBy(source, spec.BalanceBy))
 }
 
-// recipeDataset is a data set of a recipe, with its place there.
+// recipeDataset is a dataset of a recipe, with its place there.
 type recipeDataset struct {
 	job.Dataset
-	key     string // such as datasets[0]
-	heldOut bool   // from test_datasets
-	set     int    // as in schema.Example
+	key        string // such as datasets[0]
+	validation bool   // from test_datasets
+	set        int    // as in schema.Example
 }
 
 // recipeDatasets returns datasets, then test_datasets.
@@ -86,18 +86,18 @@ func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 		}
 	}
 	for i, d := range spec.TestDatasets {
-		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), heldOut: true})
+		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), validation: true})
 	}
 	return sets
 }
 
-// wrap adds the data set to an error. An error in a single file already starts with its
+// wrap adds the dataset to an error. An error in a single file already starts with its
 // name.
 func (s recipeDataset) wrap(err error) error {
 	return fmt.Errorf("%s %w", s.key, records.InFile(s.Path, err))
 }
 
-// readDataset reads one data set. It is an error if it has no examples.
+// readDataset reads one dataset. It is an error if it has no examples.
 func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
 	examples, source, err := readFiles(ctx, d.Dataset, spec, o, orQuiet(env))
 	switch {
@@ -111,17 +111,17 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 		return nil, source, errors.New("no examples")
 	}
 	for i := range examples {
-		examples[i].HeldOut = examples[i].HeldOut || d.heldOut
+		examples[i].Validation = examples[i].Validation || d.validation
 		examples[i].Set, examples[i].Stratum = d.set, stratumOf(examples[i].Record, spec.BalanceBy)
 	}
 	source.Path, source.Replay = d.Path, d.Replay
-	source.Examples, source.HeldOut = len(examples), countHeldOut(examples)
+	source.Examples, source.Validation = len(examples), countValidation(examples)
 	return examples, source, nil
 }
 
-func countHeldOut(examples []schema.Example) (n int) {
+func countValidation(examples []schema.Example) (n int) {
 	for _, x := range examples {
-		if x.HeldOut {
+		if x.Validation {
 			n++
 		}
 	}

@@ -28,7 +28,7 @@ func file(t *testing.T, name, text string) string {
 	return path
 }
 
-// read returns the examples of some data sets.
+// read returns the examples of some datasets.
 func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
 	return readAll(ctx, job.Spec{Datasets: sets}, guess.Decoder, nil)
 }
@@ -80,7 +80,7 @@ func TestReadErrors(t *testing.T) {
 	for _, tt := range []struct{ name, kind, text, want string }{
 		{"x.jsonl", "", "\n \n", ": no examples"},
 		{"x.jsonl", "", good + good + `{"prompt":"a"}`, `:3: no field "completion", which type prompt_completion needs; the fields are "prompt"`},
-		{"x.jsonl", "", `{"prompt":null,"completion":"b"}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "prompt" is null, want a string`},
+		{"x.jsonl", "", `{"prompt":null,"completion":"b"}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "prompt" is null, expected a string`},
 		{"x.jsonl", "", good + `{"prompt":3,"completion":"b"}`, `:2: field "prompt" is the number 3`},
 		{"x.jsonl", "", good + `{"prompt":"a","completion":["b"]}`, `:2: field "prompt" is a string, but the other one is a list`},
 		{"x.jsonl", "", `{"prompt":"a","completion":""}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "completion" is empty`},
@@ -164,10 +164,10 @@ func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 		}
 		held := map[string]bool{}
 		for _, x := range examples {
-			if was, ok := held[x.Completion]; ok && was != x.HeldOut {
+			if was, ok := held[x.Completion]; ok && was != x.Validation {
 				t.Fatalf("one of two equal records is held out: %q", x.Completion)
 			}
-			held[x.Completion] = x.HeldOut
+			held[x.Completion] = x.Validation
 		}
 		return held
 	}
@@ -188,12 +188,12 @@ func TestSplitHoldsWholeGroupsOut(t *testing.T) {
 			}
 			state := map[string]bool{}
 			for i, e := range x {
-				if was, ok := state[e.Group]; ok && was != e.HeldOut {
+				if was, ok := state[e.Group]; ok && was != e.Validation {
 					t.Fatalf("size %v, seed %d: group %s is cut at %d", tt.size, seed, e.Group, i)
 				}
-				state[e.Group] = e.HeldOut
+				state[e.Group] = e.Validation
 			}
-			if n := countHeldOut(x); n > tt.max || n < min(tt.min, tt.max) {
+			if n := countValidation(x); n > tt.max || n < min(tt.min, tt.max) {
 				t.Errorf("size %v, seed %d: %d held out, want %d to %d", tt.size, seed, n, tt.min, tt.max)
 			}
 		}
@@ -214,7 +214,7 @@ func TestSplitDoesNotDependOnGroupOrder(t *testing.T) {
 
 func TestSplitRefuses(t *testing.T) {
 	held := groups(2, 2)
-	held[0].HeldOut = true
+	held[0].Validation = true
 	for _, tt := range []struct {
 		examples []schema.Example
 		size     float64

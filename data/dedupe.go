@@ -25,7 +25,7 @@ func (f contentHash) String() string { return hex.EncodeToString(f[:]) }
 func (c *Corpus) dropDuplicates(drop bool) {
 	type content struct {
 		contentHash
-		heldOut bool
+		validation bool
 	}
 	seen := map[content]bool{}
 	inText := false // the previous example continues in this one
@@ -35,7 +35,7 @@ func (c *Corpus) dropDuplicates(drop bool) {
 		if isChunk {
 			return false
 		}
-		key := content{contentOf(x), x.HeldOut}
+		key := content{contentOf(x), x.Validation}
 		duplicate := seen[key]
 		seen[key] = true
 		return duplicate
@@ -44,23 +44,23 @@ func (c *Corpus) dropDuplicates(drop bool) {
 }
 
 // dropOverlap counts the training examples whose normalized input also occurs in a
-// held-out example, and removes them if drop is set.
+// validation example, and removes them if drop is set.
 func (c *Corpus) dropOverlap(drop bool) {
-	heldOut := c.heldOutInputs()
+	validation := c.validationInputs()
 	c.report.OverlapDropped = drop
-	if len(heldOut) > 0 {
-		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.HeldOut && heldOut[inputOf(x)] })
+	if len(validation) > 0 {
+		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.Validation && validation[inputOf(x)] })
 	}
 }
 
-func (c *Corpus) heldOutInputs() map[contentHash]bool {
-	heldOut := map[contentHash]bool{}
+func (c *Corpus) validationInputs() map[contentHash]bool {
+	validation := map[contentHash]bool{}
 	for _, x := range c.examples {
-		if x.HeldOut {
-			heldOut[inputOf(x)] = true
+		if x.Validation {
+			validation[inputOf(x)] = true
 		}
 	}
-	return heldOut
+	return validation
 }
 
 // countAndDrop counts the matching examples, and removes them if drop is set.

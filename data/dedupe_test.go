@@ -14,7 +14,7 @@ func TestDropDuplicates(t *testing.T) {
 		return schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: answer}}}
 	}
 	examples := []schema.Example{
-		completion("a", "b"), completion("a", "b"), completion("ab", ""), completion("", "ab"), asHeldOut(completion("a", "b")),
+		completion("a", "b"), completion("a", "b"), completion("ab", ""), completion("", "ab"), asValidation(completion("a", "b")),
 		chat("x"), chat("y"), chat("x"),
 		{Type: schema.TypeRegression, Text: "a", Value: 1}, {Type: schema.TypeRegression, Text: "a", Value: 2},
 		text("t"), continued(text("t")), text("t"), text("t"), // the second and third are chunks of one text
@@ -34,8 +34,8 @@ func TestDropDuplicates(t *testing.T) {
 
 func TestDropOverlap(t *testing.T) {
 	for _, tt := range []struct {
-		train, heldOut schema.Example
-		want           int
+		train, validation schema.Example
+		want              int
 	}{
 		{completion("A  ﬁne\nday", "x"), completion("a fine DAY ", "y"), 1},
 		{completion("a", "x"), completion("b", "x"), 0},
@@ -47,14 +47,14 @@ func TestDropOverlap(t *testing.T) {
 		{schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, schema.Example{Messages: []chat.Message{{Role: "user", Content: "ho"}, {Role: "assistant", Content: "x"}}}, 0},
 	} {
 		for _, drop := range []bool{false, true} {
-			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asHeldOut(tt.heldOut)}}
+			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asValidation(tt.validation)}}
 			r.dropOverlap(drop)
 			left := 3
 			if drop {
 				left -= tt.want
 			}
-			if r.report.Overlap != tt.want || len(r.examples) != left || !r.examples[left-1].HeldOut {
-				t.Errorf("%+v and %+v: overlap %d, %d left; want %d and %d", tt.train, tt.heldOut, r.report.Overlap, len(r.examples), tt.want, left)
+			if r.report.Overlap != tt.want || len(r.examples) != left || !r.examples[left-1].Validation {
+				t.Errorf("%+v and %+v: overlap %d, %d left; want %d and %d", tt.train, tt.validation, r.report.Overlap, len(r.examples), tt.want, left)
 			}
 		}
 	}
@@ -96,12 +96,12 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 		}
 		left := map[string]int{}
 		for _, x := range examples {
-			if !x.HeldOut {
+			if !x.Validation {
 				left[x.Label]++
 			}
 		}
-		if len(left) != 3 || countHeldOut(examples) != 4 {
-			t.Errorf("seed %d: %v left, %d held out", seed, left, countHeldOut(examples))
+		if len(left) != 3 || countValidation(examples) != 4 {
+			t.Errorf("seed %d: %v left, %d held out", seed, left, countValidation(examples))
 		}
 	}
 	examples := labelled("a", "b")

@@ -51,18 +51,18 @@ func (c *Corpus) firstOfEachDate() (map[string]schema.Example, error) {
 		case dateOf(x.Group).IsZero():
 			return nil, errNoDates
 		case outputOf(x) == nil:
-			return nil, fmt.Errorf("the records are of type %s; want classes or numbers, or name a column", x.Type)
+			return nil, fmt.Errorf("the records are of type %s; expected classes or numbers, or name a column", x.Type)
 		case !known:
 			byDate[x.Group] = x
 		case outputOf(first) != outputOf(x):
-			return nil, fmt.Errorf("%s and %s have one date, but the outputs %v and %v; for several series want a column with the earlier output of each",
+			return nil, fmt.Errorf("%s and %s have one date, but the outputs %v and %v; for several series expected a column with the earlier output of each",
 				first.From, x.From, outputOf(first), outputOf(x))
 		}
 	}
 	return byDate, nil
 }
 
-var errNoDates = errors.New("it needs the held-out examples of a recipe whose split_by has dates; otherwise name a column")
+var errNoDates = errors.New("it needs the validation examples of a recipe whose split_by has dates; otherwise name a column")
 
 // outputOf returns an example's class or number as a field, or nil.
 func outputOf(x schema.Example) any {

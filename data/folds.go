@@ -21,15 +21,15 @@ func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
 		divide, parts = foldsInTime, parts+1
 	}
 	if len(groups.members) < parts {
-		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: want fewer folds", spec.NumFolds, plural(len(groups.members), "group"), parts)
+		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: expected fewer folds", spec.NumFolds, plural(len(groups.members), "group"), parts)
 	}
 	foldOf := divide(groups, spec)
 	for i, x := range c.examples {
-		c.examples[i].HeldOut = foldOf[foldGroup(x)] == spec.Fold
+		c.examples[i].Validation = foldOf[foldGroup(x)] == spec.Fold
 	}
 	c.countAndDrop(true, &c.report.Later, func(x schema.Example) bool { return byDate && foldOf[foldGroup(x)] > spec.Fold })
 	c.describeSplit(spec.SplitBy, byDate)
-	c.report.HeldOutHow = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, c.report.HeldOutHow), ", ")
+	c.report.ValidationHow = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, c.report.ValidationHow), ", ")
 	return nil
 }
 
@@ -45,7 +45,7 @@ func foldGroup(x schema.Example) string { return cmp.Or(x.Group, inputOf(x).Stri
 func (c *Corpus) trainingGroups() grouping {
 	g := grouping{c.examples, map[string][]int{}}
 	for i, x := range c.examples {
-		if !x.HeldOut {
+		if !x.Validation {
 			g.members[foldGroup(x)] = append(g.members[foldGroup(x)], i)
 		}
 	}
@@ -145,5 +145,5 @@ func (c *Corpus) keepShare(spec job.Spec) {
 			earlier[class] += n
 		}
 	}
-	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.HeldOut && !kept[foldGroup(x)] })
+	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.Validation && !kept[foldGroup(x)] })
 }

@@ -20,20 +20,20 @@ func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 
 func noGroup(int) string { return "" }
 
-func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (train, heldOut []schema.Example, later int) {
+func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (train, validation []schema.Example, later int) {
 	t.Helper()
 	c := &Corpus{examples: slices.Clone(all)}
 	if err := c.holdOutFold(job.Spec{NumFolds: folds, Fold: fold, Seed: 1}, byDate); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range c.examples {
-		if x.HeldOut {
-			heldOut = append(heldOut, x)
+		if x.Validation {
+			validation = append(validation, x)
 		} else {
 			train = append(train, x)
 		}
 	}
-	return train, heldOut, c.report.Later
+	return train, validation, c.report.Later
 }
 
 func countRare(all []schema.Example) int {
@@ -44,11 +44,11 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 	for name, group := range map[string]func(int) string{"alone": noGroup, "in groups": func(i int) string { return fmt.Sprint("g", i/4) }} {
 		seen := map[string]int{}
 		for fold := 1; fold <= 5; fold++ {
-			train, heldOut, _ := foldOf(t, withRareClass(200, group), fold, 5, false)
-			if len(heldOut) != 40 || countRare(heldOut) != 4 {
-				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(heldOut), countRare(heldOut))
+			train, validation, _ := foldOf(t, withRareClass(200, group), fold, 5, false)
+			if len(validation) != 40 || countRare(validation) != 4 {
+				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(validation), countRare(validation))
 			}
-			for _, x := range heldOut {
+			for _, x := range validation {
 				if seen[x.Text]++; slices.ContainsFunc(train, func(y schema.Example) bool { return groupName(x) == groupName(y) }) {
 					t.Errorf("%s: fold %d divides the group of example %s", name, fold, x.Text)
 				}
@@ -68,16 +68,16 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 	} {
 		before := 0
 		for fold := 1; fold <= 3; fold++ {
-			train, heldOut, later := foldOf(t, withRareClass(120, date), fold, 3, true)
+			train, validation, later := foldOf(t, withRareClass(120, date), fold, 3, true)
 			switch {
-			case len(train) == 0 || len(heldOut) == 0 || train[len(train)-1].Group >= heldOut[0].Group:
-				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, heldOut)
-			case len(train)+len(heldOut)+later != 120 || fold > 1 && len(train) != before || fold == 3 && later > 0:
-				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d", name, fold, len(train), len(heldOut), later, before)
-			case name == "even" && len(heldOut) != 30:
-				t.Errorf("fold %d has %d examples, want 30", fold, len(heldOut))
+			case len(train) == 0 || len(validation) == 0 || train[len(train)-1].Group >= validation[0].Group:
+				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, validation)
+			case len(train)+len(validation)+later != 120 || fold > 1 && len(train) != before || fold == 3 && later > 0:
+				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d", name, fold, len(train), len(validation), later, before)
+			case name == "even" && len(validation) != 30:
+				t.Errorf("fold %d has %d examples, want 30", fold, len(validation))
 			}
-			before = len(train) + len(heldOut)
+			before = len(train) + len(validation)
 		}
 	}
 }
@@ -95,9 +95,9 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		share       float64
 		train, rare int
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
-		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", HeldOut: true})}
+		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
 		c.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
-		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countHeldOut(c.examples) != 1 || c.report.NotInShare != 200-got {
+		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || c.report.NotInShare != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
 		}
 		for _, x := range smaller {
@@ -110,7 +110,7 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 }
 
 func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
-	c := &Corpus{examples: []schema.Example{{Text: "a", Group: "2020-01-01"}, {Text: "b", Group: "2020-02-01", HeldOut: true}}}
+	c := &Corpus{examples: []schema.Example{{Text: "a", Group: "2020-01-01"}, {Text: "b", Group: "2020-02-01", Validation: true}}}
 	for _, tt := range []struct {
 		text, group  string
 		byDate, want bool
@@ -127,9 +127,9 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 		x.Text += " "
 		all = append(all, x)
 	}
-	train, heldOut, _ := foldOf(t, all, 1, 4, false)
-	if n := (&Corpus{examples: train}).CountTrained(heldOut); n > 0 || len(heldOut) != 10 {
-		t.Errorf("%d of %d held-out examples are trained on", n, len(heldOut))
+	train, validation, _ := foldOf(t, all, 1, 4, false)
+	if n := (&Corpus{examples: train}).CountTrained(validation); n > 0 || len(validation) != 10 {
+		t.Errorf("%d of %d validation examples are trained on", n, len(validation))
 	}
 }
 

@@ -41,7 +41,7 @@ func appendExample(b []byte, x *schema.Example) []byte {
 		b = appendText(appendText(b, m.Role), m.Content)
 	}
 	b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x.Value))
-	return append(append(b, boolByte(x.Continued), boolByte(x.HeldOut)), chatDetails(x)...)
+	return append(append(b, boolByte(x.Continued), boolByte(x.Validation)), chatDetails(x)...)
 }
 
 // appendLists appends an example's lists of words and labels, if it has any.

@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// inputFormat returns how the examples become a model's input. The first data set names the fields.
+// inputFormat returns how the examples become a model's input. The first dataset names the fields.
 func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
@@ -32,7 +32,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	return f
 }
 
-// template returns job.InputFormat.Template. d is the first data set. Examples of different types share no template.
+// template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template.
 func (c *Corpus) template(d job.Dataset) string {
 	switch {
 	case c.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca }):

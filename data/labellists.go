@@ -10,7 +10,7 @@ import (
 	"carillon/job"
 )
 
-// resolveLabelLists fills in the labels of multi_label and token_cls. Those that only held-out examples have count
+// resolveLabelLists fills in the labels of multi_label and token_cls. Those that only validation examples have count
 // too, because a split cannot keep every rare label for the training.
 func (c *Corpus) resolveLabelLists(spec job.Spec) (job.Spec, error) {
 	if spec.Balance != "" && spec.Balance != "none" || len(spec.ClassWeights) > 0 {
@@ -24,11 +24,11 @@ func (c *Corpus) resolveLabelLists(spec job.Spec) (job.Spec, error) {
 	}
 	for _, label := range sortedLabels(found) {
 		if !slices.Contains(spec.Labels, label) {
-			return spec, fmt.Errorf("labels: %s; want %q too, a label of %s", quoteNames(spec.Labels), label, found[label])
+			return spec, fmt.Errorf("labels: %s; expected %q too, a label of %s", quoteNames(spec.Labels), label, found[label])
 		}
 	}
 	if len(spec.Labels) < 2 {
-		return spec, errors.New("the examples have the labels " + quoteNames(spec.Labels) + ": want two or more")
+		return spec, errors.New("the examples have the labels " + quoteNames(spec.Labels) + ": expected two or more")
 	}
 	return spec, nil
 }

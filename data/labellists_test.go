@@ -10,10 +10,10 @@ import (
 	"carillon/job"
 )
 
-// listSpec returns a recipe for files of training and held-out records of a type.
-func listSpec(t *testing.T, typ, train, heldOut string, labels ...string) job.Spec {
+// listSpec returns a recipe for files of training and validation records of a type.
+func listSpec(t *testing.T, typ, train, validation string, labels ...string) job.Spec {
 	return job.Spec{
-		Datasets: []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}}, TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", heldOut), Type: typ}},
+		Datasets: []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}}, TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", validation), Type: typ}},
 		SequenceLen: 6, Labels: labels,
 	}
 }
@@ -31,7 +31,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 	}
 	spec.Labels = []string{"a", "c"}
 	c, _ := Load(t.Context(), spec, nil)
-	if _, err := c.Resolve(spec, false); err == nil || !strings.Contains(err.Error(), `want "b" too, a label of b.jsonl:1`) {
+	if _, err := c.Resolve(spec, false); err == nil || !strings.Contains(err.Error(), `expected "b" too, a label of b.jsonl:1`) {
 		t.Errorf("labels without b: %v", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"carillon/data/schema"
 )
 
-// unlabelled is the number with which many data sets, such as SNLI, mark examples without a label.
+// unlabelled is the number with which many datasets, such as SNLI, mark examples without a label.
 const unlabelled = "-1"
 
 // dropUnlabelled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
@@ -68,7 +68,7 @@ func (c *Corpus) renameFileClasses(labels []string) (renamed bool) {
 	return renamed
 }
 
-// fileClasses returns the names that the first data set's file has for its classes, by number, or nil.
+// fileClasses returns the names that the first dataset's file has for its classes, by number, or nil.
 func (c *Corpus) fileClasses() []string {
 	if len(c.report.Sources) == 0 {
 		return nil

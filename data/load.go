@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// Corpus holds the examples of a recipe's data sets, after the validation split and the
+// Corpus holds the examples of a recipe's datasets, after the validation split and the
 // removal of duplicates.
 type Corpus struct {
 	examples   []schema.Example
@@ -30,10 +30,10 @@ func (c *Corpus) Len() int { return len(c.examples) }
 // Examples returns all examples but the replayed ones, in the order of the data. Do not change them.
 func (c *Corpus) Examples() []schema.Example { return c.examples }
 
-// Sources describes the data sets.
+// Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// Load is LoadFor a decoder. The base model plays no part if the data sets have their types, as those of a resolved
+// Load is LoadFor a decoder. The base model plays no part if the datasets have their types, as those of a resolved
 // spec do.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 	return LoadFor(ctx, spec, guess.Decoder, env)
@@ -58,7 +58,7 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 		return nil, err
 	}
 	c.keepShare(spec)
-	env.Progress("looking for overlap with the held-out examples", 0, 0)
+	env.Progress("looking for overlap with the validation examples", 0, 0)
 	c.dropOverlap(spec.RemoveOverlap)
 	return c, c.addSwapped(spec)
 }
@@ -75,7 +75,7 @@ func (c *Corpus) split(spec job.Spec) (err error) {
 	if byDate {
 		split = splitByDate
 	}
-	if spec.Auto.HeldOut && spec.ValSetSize == 0 {
+	if spec.Auto.Validation && spec.ValSetSize == 0 {
 		c.chooseSplit(split, spec)
 	} else {
 		err = split(c.examples, spec.ValSetSize, spec.SeedOfSplit())
@@ -89,14 +89,14 @@ func (c *Corpus) split(spec job.Spec) (err error) {
 func (c *Corpus) describeSplit(by string, byDate bool) {
 	c.report.AtRandom = by == ""
 	if by != "" {
-		c.report.HeldOutHow = fmt.Sprintf("whole groups by %q", by)
+		c.report.ValidationHow = fmt.Sprintf("whole groups by %q", by)
 	}
 	if !byDate {
 		return
 	}
-	if heldOut := slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !x.HeldOut }); len(heldOut) > 0 {
-		first := slices.MinFunc(heldOut, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
-		c.report.HeldOutHow = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
+	if validation := slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !x.Validation }); len(validation) > 0 {
+		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
+		c.report.ValidationHow = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
 	}
 }
 
@@ -104,8 +104,8 @@ func (c *Corpus) describeSplit(by string, byDate bool) {
 // split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
 // third would be missing from the training.
 func (c *Corpus) chooseSplit(split func([]schema.Example, float64, uint64) error, spec job.Spec) {
-	size, all := job.ChooseHeldOut(c.Len()), slices.Clone(c.examples)
-	if split(all, size, spec.SeedOfSplit()) == nil && (spec.SplitBy != "" || 3*countHeldOut(all) <= len(all)) {
+	size, all := job.ChooseValidation(c.Len()), slices.Clone(c.examples)
+	if split(all, size, spec.SeedOfSplit()) == nil && (spec.SplitBy != "" || 3*countValidation(all) <= len(all)) {
 		c.examples, c.valSetSize = all, size
 	}
 }

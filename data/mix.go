@@ -14,16 +14,16 @@ import (
 	"carillon/shard"
 )
 
-// Part is what some data contributes to an epoch: a data set with a weight, or all those without one.
+// Part is what some data contributes to an epoch: a dataset with a weight, or all those without one.
 type Part struct {
 	Name     string  `json:"name"` // the paths
 	Replayed bool    `json:"replayed"`
-	Rows     int     `json:"rows"`            // that it has for the training
-	Draws    int     `json:"rows_per_epoch"`  // that an epoch takes from it
-	Trained  float64 `json:"trained_tokens"`  // with loss, in an epoch
-	Cut      int     `json:"truncated"`       // this and the following count replayed examples; the Report has the others
-	Dropped  int     `json:"dropped"`         // unusable, or too long even to be cut
-	Overlap  int     `json:"held_out_inputs"` // left out, because the task holds out the same input, group or date
+	Rows     int     `json:"rows"`              // that it has for the training
+	Draws    int     `json:"rows_per_epoch"`    // that an epoch takes from it
+	Trained  float64 `json:"trained_tokens"`    // with loss, in an epoch
+	Cut      int     `json:"truncated"`         // this and the following count replayed examples; the Report has the others
+	Dropped  int     `json:"dropped"`           // unusable, or too long even to be cut
+	Overlap  int     `json:"validation_inputs"` // left out, because the task holds out the same input, group or date
 }
 
 // cell names a pool of the shard. Its class and group are set only if they decide how often a row is drawn.
@@ -41,15 +41,15 @@ func (a cell) compare(b cell) int {
 func setSizes(spec job.Spec, examples []schema.Example) []int {
 	sizes := make([]int, len(spec.Datasets)+1)
 	for _, x := range examples {
-		if !x.HeldOut {
+		if !x.Validation {
 			sizes[x.Set]++
 		}
 	}
 	return sizes
 }
 
-// drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the data sets without a
-// weight. If there are none, the data sets that are not replayed give as many rows as they have together.
+// drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the datasets without a
+// weight. If there are none, the datasets that are not replayed give as many rows as they have together.
 func drawsOfSets(spec job.Spec, sizes []int) []float64 {
 	draws := spec.Shares()
 	rows, share := sizes[0], draws[0]
@@ -142,7 +142,7 @@ func (t *Tokenized) cells() map[cell][]*shardRow {
 	members := map[cell][]*shardRow{}
 	for i := range t.rows {
 		row := &t.rows[i]
-		if row.HeldOut {
+		if row.Validation {
 			continue
 		}
 		c := cell{set: row.set, group: row.group}
@@ -196,7 +196,7 @@ func (r Report) mixLines() (lines [][2]string) {
 // maxRepeats is how often an epoch may draw a row before the model is likely to learn it by heart.
 const maxRepeats = 10
 
-// mixWarnings warns of data sets that are too small for their weights.
+// mixWarnings warns of datasets that are too small for their weights.
 func (r Report) mixWarnings() (out []string) {
 	for _, p := range r.Parts {
 		if p.Draws > maxRepeats*p.Rows {

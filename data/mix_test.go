@@ -57,8 +57,8 @@ func recipeFor(t *testing.T, name, text string) job.Recipe {
 	return job.NewRecipe("base", job.Dataset{Path: file(t, name, text)})
 }
 
-func heldOutRows(t *Tokenized) []shardRow {
-	return slices.DeleteFunc(slices.Clone(t.rows), func(r shardRow) bool { return !r.HeldOut })
+func validationRows(t *Tokenized) []shardRow {
+	return slices.DeleteFunc(slices.Clone(t.rows), func(r shardRow) bool { return !r.Validation })
 }
 
 func TestReplayLeavesTheTaskAsItIs(t *testing.T) {
@@ -66,13 +66,13 @@ func TestReplayLeavesTheTaskAsItIs(t *testing.T) {
 	task := recipeFor(t, "task.jsonl", pairs)
 	alone := mustMix(t, task)
 	with := mustMix(t, task.WithReplay(file(t, "general.txt", strings.Repeat("word ", 199)+"last"), 0.1).WithReplay(file(t, "old.jsonl", pairs), 0.1))
-	if !reflect.DeepEqual(heldOutRows(alone), heldOutRows(with)) || !reflect.DeepEqual(alone.spec.Input, with.spec.Input) ||
+	if !reflect.DeepEqual(validationRows(alone), validationRows(with)) || !reflect.DeepEqual(alone.spec.Input, with.spec.Input) ||
 		alone.Report.LongestAnswer != with.Report.LongestAnswer || alone.spec.NumEpochs != with.spec.NumEpochs || alone.spec.SequenceLen != with.spec.SequenceLen {
 		t.Errorf("replay has changed the task:\n%+v\n%+v", alone.spec, with.spec)
 	}
 	want := []shard.Pool{{Examples: 80, Draws: 80}, {Examples: 1000 / with.spec.SequenceLen, Draws: 10}, {Examples: 80, Draws: 10}}
 	if !slices.Equal(with.pools, want) || with.Report.Parts[2].Overlap != 20 || with.Report.EpochRows() != 100 {
-		t.Errorf("pools %v, parts %+v; want %v, and the 20 held-out records left out", with.pools, with.Report.Parts, want)
+		t.Errorf("pools %v, parts %+v; want %v, and the 20 validation records left out", with.pools, with.Report.Parts, want)
 	}
 }
 

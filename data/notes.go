@@ -35,7 +35,7 @@ func (r Report) incomplete() (n, all int) {
 	return n, all
 }
 
-// tally counts what a collector does with the cells of one data set.
+// tally counts what a collector does with the cells of one dataset.
 type tally struct {
 	files                      []records.Record // the first record of each file
 	firstIncomplete, firstForm string
@@ -90,7 +90,7 @@ func (c *collector) finish() error {
 	return nil
 }
 
-// Columns returns the columns of each data set, by its path.
+// Columns returns the columns of each dataset, by its path.
 func (r Report) Columns() map[string][]*guess.Column {
 	all := map[string][]*guess.Column{}
 	for _, s := range r.Sources {

@@ -41,11 +41,11 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 	}{
 		{"x.csv", "text;label\na;1.234,5\nb;NA\n;2\nNA;3\n", nil, "1234.5|3", []string{
 			"x.csv: the columns are separated by semicolons",
-			`2 records with a missing value left out; the first: x.csv:3: field "label" is NA, want a number`,
+			`2 records with a missing value left out; the first: x.csv:3: field "label" is NA, expected a number`,
 			`1 number with a decimal comma or separators of thousands; the first: x.csv:2: "1.234,5" is 1234.5`,
 		}},
 		{"x.jsonl", `{"text":"a","label":null}` + "\n" + `{"text":"b","label":"None"}`, nil, "None", []string{
-			`1 record with a missing value left out; the first: x.jsonl:1: field "label" is null, want the name or the number of a class`,
+			`1 record with a missing value left out; the first: x.jsonl:1: field "label" is null, expected the name or the number of a class`,
 		}},
 		{"x.csv", "text,label\na,EU\nb,NA\n", []string{"EU", "NA"}, "EU|NA", nil},
 		{"x.csv", "text,label\na,Good\nb,good \nc,Good\nd, very  bad\n", nil, "Good|Good|Good|very bad", []string{

@@ -22,7 +22,7 @@ func (c *Corpus) FileHashes() map[string]string {
 		if hashes[file] == nil {
 			hashes[file] = sha256.New()
 		}
-		x.HeldOut = false
+		x.Validation = false
 		b = appendExample(b[:0], &x)
 		hashes[file].Write(b)
 	}

@@ -31,7 +31,7 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 		{"loss: false", "qwen2", "x.jsonl", talk(ask, five+`,"loss":false}`, ask, answer), job.Dataset{}, right},
 		{"train: false", "qwen2", "x.jsonl", talk(ask, five+`,"train":false}`, ask, answer), job.Dataset{}, right},
 		{"marks in a table", "qwen2", "x.csv", "messages\n" + `"[` + strings.ReplaceAll(ask+","+five+`,"weight":"0.0"},`+ask+","+answer, `"`, `""`) + `]"`, job.Dataset{}, right},
-		{"another name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":"no"}`), job.Dataset{FieldTraining: "keep"}, `field "keep": "no"; want true or false, or 1 or 0`},
+		{"another name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":"no"}`), job.Dataset{FieldTraining: "keep"}, `field "keep": "no"; expected true or false, or 1 or 0`},
 		{"the recipe's name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":0}`, ask, answer), job.Dataset{FieldTraining: "keep"}, right},
 		{"roles_to_train", "qwen2", "x.jsonl", talk(ask, answer), job.Dataset{RolesToTrain: []string{"human"}}, "<|im_start|>user\n⟦2+2?<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n"},
 		{"an unknown mark", "qwen2", "x.jsonl", talk(ask, five+`,"is_label":0}`), job.Dataset{}, `field "is_label": it may say what to train on`},
@@ -75,9 +75,9 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 		{"-1 beside 0 and 1 may be a class", `[0, 1, -1]`, "", "-1 1, 0 1, 1 1; if it means that there is no label"},
 		{"-1 and 1 are classes", `[1, -1]`, "", "-1 1, 1 1"},
 		{"-1 beside the recipe's labels", `[0, 1, -1]`, "0,1", "0 1, 1 1; 1 example with the label -1 dropped"},
-		{"numbers from 1", `[1, 2, 1]`, "bad,fair,good", `labels: ["bad" "fair" "good"]; want "1" too`},
+		{"numbers from 1", `[1, 2, 1]`, "bad,fair,good", `labels: ["bad" "fair" "good"]; expected "1" too`},
 		{"names for numbers", `[0, 1, 1]`, "bad,good", "bad 1, good 2"},
-		{"too few names for numbers", `[0, 1, 2]`, "bad,good", `labels: ["bad" "good"]; want "0" too`},
+		{"too few names for numbers", `[0, 1, 2]`, "bad,good", `labels: ["bad" "good"]; expected "0" too`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			spec := job.Spec{SequenceLen: 8, Method: "lora", Datasets: []job.Dataset{{Type: schema.TypeClassification}}}
@@ -226,7 +226,7 @@ func TestEachClassGivesItsShare(t *testing.T) {
 		}
 		err, held := Split(examples, 0.1, seed), map[string]int{}
 		for _, x := range examples {
-			if x.HeldOut {
+			if x.Validation {
 				held[x.Label]++
 			}
 		}

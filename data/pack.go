@@ -14,12 +14,12 @@ import (
 // fill the packs better, take longer, and mix up the order of the data.
 const packWindow = 1024
 
-// packer joins whole examples into rows of at most maxLen tokens. Training and held-out
-// examples stay separate, and so do the training examples of data sets with a weight.
+// packer joins whole examples into rows of at most maxLen tokens. Training and validation
+// examples stay separate, and so do the training examples of datasets with a weight.
 type packer struct {
 	maxLen         int
 	tokens         *spill.Keeper
-	windows, packs map[int][]shardRow // by data set; the held-out ones come last
+	windows, packs map[int][]shardRow // by dataset; the validation examples come last
 }
 
 func newPacker(maxLen int, tokens *spill.Keeper) *packer {
@@ -29,7 +29,7 @@ func newPacker(maxLen int, tokens *spill.Keeper) *packer {
 // add adds the row of an example.
 func (p *packer) add(row shardRow) {
 	key := row.set
-	if row.HeldOut {
+	if row.Validation {
 		key = math.MaxInt
 	}
 	if p.windows[key] = append(p.windows[key], row); len(p.windows[key]) == packWindow {
@@ -92,7 +92,7 @@ func joinRows(rows []shardRow, members []int) shardRow {
 	if len(members) == 1 {
 		return rows[members[0]]
 	}
-	out := shardRow{Example: shard.Example{HeldOut: rows[members[0]].HeldOut}, set: rows[members[0]].set}
+	out := shardRow{Example: shard.Example{Validation: rows[members[0]].Validation}, set: rows[members[0]].set}
 	for _, i := range members {
 		at := len(out.Tokens)
 		if at > 0 {

@@ -15,7 +15,7 @@ func randomRows(n, maxLen int) []shardRow {
 	r := rand.New(rand.NewPCG(1, 2))
 	rows := make([]shardRow, n)
 	for i := range rows {
-		x := shard.Example{HeldOut: i%10 == 0, Tokens: make([]int32, 1+r.IntN(maxLen))}
+		x := shard.Example{Validation: i%10 == 0, Tokens: make([]int32, 1+r.IntN(maxLen))}
 		for k := range x.Tokens {
 			x.Tokens[k] = int32(i)
 		}
@@ -38,8 +38,8 @@ func TestPacksContainWholeExamples(t *testing.T) {
 		for i, start := range append([]int32{0}, p.Starts...) {
 			row := p.Tokens[start]
 			seen[row]++
-			if want := rows[row]; p.from[i] != want.from[0] || p.HeldOut != want.HeldOut {
-				t.Errorf("row %d is from %s, held out %v", row, p.from[i], p.HeldOut)
+			if want := rows[row]; p.from[i] != want.from[0] || p.Validation != want.Validation {
+				t.Errorf("row %d is from %s, held out %v", row, p.from[i], p.Validation)
 			}
 			if len(p.Starts) > 0 && p.Labels[start] != shard.Ignore {
 				t.Errorf("the first token of row %d has a label", row)
@@ -69,7 +69,7 @@ func TestPacksAreFullAndInOrder(t *testing.T) {
 	for _, p := range pack(rows, maxLen) {
 		tokens, slots = tokens+len(p.Tokens), slots+maxLen
 		split, first := 0, int(p.Tokens[0])
-		if p.HeldOut {
+		if p.Validation {
 			split = 1
 		}
 		if first/packWindow == last[split]/packWindow && first < last[split] && split == 0 {

@@ -35,16 +35,16 @@ type Span struct {
 }
 
 // Preview returns the first n rows as the model will see them. If anything is held out,
-// the last row is. Before it comes the first row of each data set with a weight, as far as n allows.
+// the last row is. Before it comes the first row of each dataset with a weight, as far as n allows.
 // For masked_lm, a row shows the masks of its first use.
 func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	trainRows := n
-	if n > 1 && t.Report.HeldOut > 0 {
+	if n > 1 && t.Report.Validation > 0 {
 		trainRows--
 	}
 	shown := t.firstRows(trainRows)
 	for i := 0; i < len(t.rows) && len(shown) < n; i++ {
-		if t.rows[i].HeldOut {
+		if t.rows[i].Validation {
 			shown = append(shown, i)
 		}
 	}
@@ -60,7 +60,7 @@ func (t *Tokenized) firstRows(n int) []int {
 	seen := map[int]bool{}
 	for i, row := range t.rows {
 		switch {
-		case row.HeldOut:
+		case row.Validation:
 		case !seen[row.set]:
 			firsts, seen[row.set] = append(firsts, i), true
 		case len(others) < n:
@@ -74,11 +74,11 @@ func (t *Tokenized) firstRows(n int) []int {
 // maskKey returns the key for the masks of a row of masked_lm. For a training row it is the key of its first use.
 func (t *Tokenized) maskKey(i int) job.RandomKey {
 	row, seed, before := t.rows[i], t.spec.Seed, 0
-	if row.HeldOut || t.spec.TaskType.Output() != job.MaskedTokens {
-		return shard.HeldOutMaskKey(row.Tokens)
+	if row.Validation || t.spec.TaskType.Output() != job.MaskedTokens {
+		return shard.ValidationMaskKey(row.Tokens)
 	}
 	for _, other := range t.rows[:i] {
-		if !other.HeldOut && other.Pool == row.Pool {
+		if !other.Validation && other.Pool == row.Pool {
 			before++
 		}
 	}

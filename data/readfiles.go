@@ -19,7 +19,7 @@ import (
 // maxBadRowErrors is the maximum number of bad records in a report. All are counted.
 const maxBadRowErrors = 3
 
-// readFiles reads the files of a data set. What their columns mean follows from all records, also from those beyond the
+// readFiles reads the files of a dataset. What their columns mean follows from all records, also from those beyond the
 // limit.
 func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {
 	c := &collector{skipBadRows: spec.OnBadRow == "skip"}
@@ -45,7 +45,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 	return c.examples, c.source, err
 }
 
-// collector turns the records of one data set into examples.
+// collector turns the records of one dataset into examples.
 type collector struct {
 	skipBadRows bool // count bad records and continue
 	schema      schema.Schema
@@ -102,7 +102,7 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 	}
 	c.schema.Classes = slices.Concat(labels, c.source.Classes)
 	if c.splitBy = reading.Column(o.SplitBy); o.SplitBy != "" && c.splitBy == nil {
-		return fmt.Errorf("split_by: %s; it is an object: want a column of texts, numbers or dates", o.SplitBy)
+		return fmt.Errorf("split_by: %s; it is an object: expected a column of texts, numbers or dates", o.SplitBy)
 	}
 	return nil
 }
@@ -148,13 +148,13 @@ func groupOf(r records.Record, by *guess.Column) (string, error) {
 	case !ok:
 		return "", records.Errorf(r.From, "no field %q, which split_by names", by.Name)
 	case value == "":
-		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: want a string or a number", by.Name)
+		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: expected a string or a number", by.Name)
 	case group == "":
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: want a string or a number", by.Name, records.Describe(value))
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: expected a string or a number", by.Name, records.Describe(value))
 	case by.Kind != guess.Date:
 		return fold(group), nil
 	case !isDate:
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: want a date, as in the other records", by.Name, group)
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: expected a date, as in the other records", by.Name, group)
 	default:
 		return strings.TrimSuffix(date.UTC().Format(time.DateTime), " 00:00:00"), nil
 	}

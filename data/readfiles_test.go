@@ -72,11 +72,11 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range examples {
-		if x.HeldOut != (x.Text == "c") {
-			t.Errorf("%q: held out %v", x.Text, x.HeldOut)
+		if x.Validation != (x.Text == "c") {
+			t.Errorf("%q: held out %v", x.Text, x.Validation)
 		}
 	}
-	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].HeldOut != 1 || !report.Sources[0].Reading.Guessed {
+	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].Validation != 1 || !report.Sources[0].Reading.Guessed {
 		t.Errorf("%d examples, sources %+v", len(examples), report.Sources)
 	}
 	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
@@ -93,8 +93,8 @@ func TestSplitBy(t *testing.T) {
 		{`{"text":"a","who":"x"}` + "\n" + `{"text":"b","who":7}` + "\n" + `{"text":"c","who":true}`, "", "x 7 true"},
 		{`{"text":"a"}`, "", `split_by: no column "who"`},
 		{`{"text":"a","who":null}`, "", `field "who", which split_by names, is null`},
-		{`{"text":"a","who":""}`, "", `field "who", which split_by names, is empty: want a string or a number`},
-		{`{"text":"a","who":[]}`, "", `is a list: want a string or a number`},
+		{`{"text":"a","who":""}`, "", `field "who", which split_by names, is empty: expected a string or a number`},
+		{`{"text":"a","who":[]}`, "", `is a list: expected a string or a number`},
 		{`{"text":"a"}` + "\n" + `{"text":"b","who":"x"}`, "skip", "x"},
 	} {
 		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip}
@@ -126,7 +126,7 @@ func TestReadProgress(t *testing.T) {
 		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
 	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
-		"holding examples out 0/0", "looking for overlap with the held-out examples 0/0"}
+		"holding examples out 0/0", "looking for overlap with the validation examples 0/0"}
 	if err != nil || !slices.Equal(reported, want) {
 		t.Errorf("progress %q, err = %v; want %q", reported, err, want)
 	}

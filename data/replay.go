@@ -16,7 +16,7 @@ import (
 	"carillon/shard"
 )
 
-// readReplayed reads a replayed data set: as the task's first one if it has those columns, else as what it is.
+// readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
 // ReadSelf reads the one that the base model writes.
 func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env) ([]schema.Example, Source, error) {
 	if d.IsSelf() {
@@ -38,12 +38,12 @@ func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base gues
 	return examples, source, err
 }
 
-// givesAway returns a function that reports whether an example has the input or the group of a held-out one, or with
+// givesAway returns a function that reports whether an example has the input or the group of a validation example, or with
 // dates is as new as one.
 func (c *Corpus) givesAway() func(schema.Example) bool {
-	inputs, groups, oldest := c.heldOutInputs(), map[string]bool{}, ""
+	inputs, groups, oldest := c.validationInputs(), map[string]bool{}, ""
 	for _, x := range c.examples {
-		if x.HeldOut && x.Group != "" {
+		if x.Validation && x.Group != "" {
 			groups[x.Group], oldest = true, min(x.Group, cmp.Or(oldest, x.Group))
 		}
 	}
@@ -56,7 +56,7 @@ func (c *Corpus) givesAway() func(schema.Example) bool {
 func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	trained := map[contentHash]bool{}
 	for _, x := range slices.Concat(c.examples, c.replayed()) {
-		trained[inputOf(x)] = trained[inputOf(x)] || !x.HeldOut
+		trained[inputOf(x)] = trained[inputOf(x)] || !x.Validation
 	}
 	for _, x := range examples {
 		if trained[inputOf(x)] {
@@ -92,10 +92,10 @@ func (c *Corpus) tidyReplayed(spec job.Spec) {
 	c.report.Duplicates += c.replay.report.Duplicates
 }
 
-// CutField is true in a record of the data set self if the base model had not finished its text.
+// CutField is true in a record of the dataset self if the base model had not finished its text.
 const CutField = "cut"
 
-// ReadSelf reads the examples of the data set self from a file: texts or conversations, with CutField. They follow from the
+// ReadSelf reads the examples of the dataset self from a file: texts or conversations, with CutField. They follow from the
 // base model and the seed, so Hash leaves them out, and only Choose and Tokenize need them.
 func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, file job.Dataset, env Env) (err error) {
 	at := slices.IndexFunc(spec.Datasets, job.Dataset.IsSelf)
@@ -111,7 +111,7 @@ func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, file job.Dataset, 
 	return nil
 }
 
-// replayed returns the examples of all replayed data sets.
+// replayed returns the examples of all replayed datasets.
 func (c *Corpus) replayed() []schema.Example {
 	if c.replay == nil {
 		return nil
@@ -126,7 +126,7 @@ func (c *Corpus) checkReplayed(spec job.Spec, task job.Task, encoderDecoder bool
 	}
 	for _, x := range c.replayed() {
 		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task.Output() == job.MaskedTokens && x.Type == schema.TypeText) {
-			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; want records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
+			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; expected records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
 		}
 	}
 	return nil
@@ -162,7 +162,7 @@ func (c *Corpus) replayedLabels(names []string) map[string]string {
 	return c.replay.listedLabels()
 }
 
-// replayRows returns the rows of a replayed data set, and a report on it alone. It leaves out what is held out in the task,
+// replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is held out in the task,
 // because that would flatter the score. Nothing is dropped for its length if it can be cut.
 func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
 	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType.Output() == job.MaskedTokens || spec.TaskType.Output() == job.TokenClasses {
@@ -170,7 +170,7 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 	}
 	own := &Corpus{examples: slices.DeleteFunc(c.replayed(), func(x schema.Example) bool { return x.Set != set })}
 	if own.Len() == 0 && spec.Datasets[set-1].IsSelf() {
-		return nil, Report{}, errors.New("the base model has not written the data set self yet")
+		return nil, Report{}, errors.New("the base model has not written the dataset self yet")
 	}
 	own.countAndDrop(true, &own.report.Overlap, c.givesAway())
 	own.report.OverlapDropped, own.written = true, spec.Datasets[set-1].IsSelf()

@@ -29,30 +29,30 @@ type Report struct {
 	MaxTargetLength int     // max_target_length, for seq2seq_lm
 	MLMProbability  float64 // mlm_probability, for masked_lm
 
-	Train, HeldOut   int // rows in the shard: examples, or packs of them
-	Examples         int // training examples; more than Train if they are packed
-	HeldOutExamples  int
-	Tokens           int // tokens in the training examples
-	HeldOutTokens    int
-	TrainedTokens    int    // training tokens with loss; all that may be masked (masked_lm), or the target tokens (seq2seq_lm)
-	P50, P95         int    // percentiles of the training examples' lengths, in tokens
-	Longest          int    // length of the longest training example
-	LongestTarget    int    // length of the longest target, for seq2seq_lm
-	LongestAnswer    int    // tokens with loss of the longest answer, held-out ones included; 0 for plain texts
-	Dropped          int    // examples longer than sequence_len or max_target_length, and removed
-	Truncated        int    // the same, but cut to that length
-	LongTargets      int    // of the dropped and truncated, those of which only the target is too long
-	LongestLeftOut   int    // length of the longest example that was dropped or truncated
-	Unusable         int    // examples without a token to train on, or refused by the chat template
-	FirstUnusable    string // error of the first of them
-	EmptyCompletions int    // training examples with an empty completion or answer
-	SplitChats       int    // conversations that became several examples
-	Divided          int    // token_cls: texts longer than sequence_len, which became several examples
-	WithoutLabels    int    // multi_label: training examples that have none of the labels
-	Unlabelled       int    // examples with the label -1, dropped
-	MaybeUnlabelled  bool   // the labels are -1, 0 and 1
-	TextBytes        int    // bytes of the training text, for bits per byte
-	HeldOutTextBytes int
+	Train, Validation   int // rows in the shard: examples, or packs of them
+	Examples            int // training examples; more than Train if they are packed
+	ValidationExamples  int
+	Tokens              int // tokens in the training examples
+	ValidationTokens    int
+	TrainedTokens       int    // training tokens with loss; all that may be masked (masked_lm), or the target tokens (seq2seq_lm)
+	P50, P95            int    // percentiles of the training examples' lengths, in tokens
+	Longest             int    // length of the longest training example
+	LongestTarget       int    // length of the longest target, for seq2seq_lm
+	LongestAnswer       int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
+	Dropped             int    // examples longer than sequence_len or max_target_length, and removed
+	Truncated           int    // the same, but cut to that length
+	LongTargets         int    // of the dropped and truncated, those of which only the target is too long
+	LongestLeftOut      int    // length of the longest example that was dropped or truncated
+	Unusable            int    // examples without a token to train on, or refused by the chat template
+	FirstUnusable       string // error of the first of them
+	EmptyCompletions    int    // training examples with an empty completion or answer
+	SplitChats          int    // conversations that became several examples
+	Divided             int    // token_cls: texts longer than sequence_len, which became several examples
+	WithoutLabels       int    // multi_label: training examples that have none of the labels
+	Unlabelled          int    // examples with the label -1, dropped
+	MaybeUnlabelled     bool   // the labels are -1, 0 and 1
+	TextBytes           int    // bytes of the training text, for bits per byte
+	ValidationTextBytes int
 
 	Swapped Swapped
 
@@ -61,10 +61,10 @@ type Report struct {
 
 	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
-	AtRandom   bool   // val_set_size has drawn the held-out examples without split_by
-	HeldOutHow string // what split_by or num_folds has done
-	Later      int    // examples that are newer than the held-out fold, and not used
-	NotInShare int    // training examples beyond train_share
+	AtRandom      bool   // val_set_size has drawn the validation examples without split_by
+	ValidationHow string // what split_by or num_folds has done
+	Later         int    // examples that are newer than the validation fold, and not used
+	NotInShare    int    // training examples beyond train_share
 
 	Duplicates                   int // examples that repeat an earlier one of the same split
 	DuplicatesDropped            bool
@@ -80,8 +80,8 @@ type Report struct {
 
 // LabelCount is the number of examples of a class, or for token_cls of its words.
 type LabelCount struct {
-	Name           string
-	Train, HeldOut int
+	Name              string
+	Train, Validation int
 }
 
 // Overlapping returns the number of training and replayed examples whose input is held out, dropped or not.
@@ -99,13 +99,13 @@ func (r Report) RareClass() (name string, ok bool) {
 	return few.Name, r.Task.Output() == job.OneClass && job.IsRare(few.Train, many.Train)
 }
 
-// Source is one data set of the recipe.
+// Source is one dataset of the recipe.
 type Source struct {
 	job.Dataset                   // with its type, and the fields that are used
 	Reading      guess.Reading    // its keys with those that are guessed, and its columns
 	NotSelected  int              // records outside the slice of split, or beyond limit
 	Examples     int              // all examples read
-	HeldOut      int              // examples of test_datasets
+	Validation   int              // examples of test_datasets
 	BadRows      int              // skipped
 	BadRowErrors []string         // the first few errors
 	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
@@ -142,8 +142,8 @@ func (r Report) String() string {
 func (r Report) lines() [][2]string {
 	return [][2]string{
 		{"training", r.trainingLine()},
-		{"held out", strings.TrimSuffix(r.heldOutLine()+"; "+r.HeldOutHow, "; ")},
-		{"later", countedIfAny(r.Later, "example", "newer than the held-out fold, and not used")},
+		{"held out", strings.TrimSuffix(r.validationLine()+"; "+r.ValidationHow, "; ")},
+		{"later", countedIfAny(r.Later, "example", "newer than the validation fold, and not used")},
 		{"share", countedIfAny(r.NotInShare, "training example", "beyond train_share, and not used")},
 		{"labels", r.labelsLine()},
 		{"balance_by", r.Reweighed},
@@ -175,19 +175,19 @@ func (r Report) trainingLine() string {
 	return text + fmt.Sprintf("; lengths: median %d, 95 %% up to %d, longest %d", r.P50, r.P95, r.Longest)
 }
 
-func (r Report) heldOutLine() string {
+func (r Report) validationLine() string {
 	switch {
-	case r.HeldOut == 0:
+	case r.Validation == 0:
 		return "none"
-	case r.HeldOut != r.HeldOutExamples:
-		return fmt.Sprintf("%s of %s%s", plural(r.HeldOut, "pack"), plural(r.HeldOutExamples, "example"), andTokens(r.HeldOutTokens))
+	case r.Validation != r.ValidationExamples:
+		return fmt.Sprintf("%s of %s%s", plural(r.Validation, "pack"), plural(r.ValidationExamples, "example"), andTokens(r.ValidationTokens))
 	}
-	return plural(r.HeldOutExamples, "example") + andTokens(r.HeldOutTokens)
+	return plural(r.ValidationExamples, "example") + andTokens(r.ValidationTokens)
 }
 
 // whyEmpty explains why no training example is left, and what to do.
 func (r Report) whyEmpty() string {
-	reasons := []string{plural(r.HeldOutExamples, "example") + " held out"}
+	reasons := []string{plural(r.ValidationExamples, "example") + " held out"}
 	add := func(n int, format string, args ...any) {
 		if n > 0 {
 			reasons = append(reasons, fmt.Sprintf("%d ", n)+fmt.Sprintf(format, args...))
@@ -273,8 +273,8 @@ func (s Source) String() string {
 	if s.Replay {
 		text += ", only replayed"
 	}
-	if s.HeldOut > 0 {
-		text += fmt.Sprintf(", %d held out", s.HeldOut)
+	if s.Validation > 0 {
+		text += fmt.Sprintf(", %d held out", s.Validation)
 	}
 	if s.BadRows > 0 {
 		text += fmt.Sprintf(", %d bad, skipped", s.BadRows)

@@ -18,10 +18,10 @@ func TestReport(t *testing.T) {
 	r := Report{
 		Sources: []Source{
 			{Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true}, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
-			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, HeldOut: 1},
+			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, Validation: 1},
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
-		Train: 50, Examples: 50, HeldOut: 10, HeldOutExamples: 10, Tokens: 400, HeldOutTokens: 90, P50: 7, P95: 20, Longest: 32,
+		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,
 		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600}, Duplicates: 4, Overlap: 1,
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
@@ -35,7 +35,7 @@ too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had
 duplicates  4 examples equal to an earlier one, kept
 overlap     1 training example with an input that is held out too, kept
 rows        25.0 % of the computed tokens are text, the rest is padding
-warning: only 50 examples; method lora should have 100 or more: watch the held-out loss
+warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
 warning: 20.0 % of the examples are longer than sequence_len 32, and are cut: raise it, or set excess_length_strategy
 warning: more than half of the computed tokens are padding: consider length_buckets`
@@ -60,7 +60,7 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 		{4, 0, 1024, "4.0 % of the examples are longer than sequence_len 512, and are dropped: raise it"},
 		{1, 9, 512, "dropped or cut: the base model takes no more"},
 	} {
-		r := Report{Examples: 90 - tt.dropped, HeldOut: 10, HeldOutExamples: 10, SequenceLen: 512, ContextLength: tt.context, Dropped: tt.dropped, Truncated: tt.truncated}
+		r := Report{Examples: 90 - tt.dropped, Validation: 10, ValidationExamples: 10, SequenceLen: 512, ContextLength: tt.context, Dropped: tt.dropped, Truncated: tt.truncated}
 		if got := strings.Join(r.Warnings(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %q", tt, got)
 		}
@@ -73,7 +73,7 @@ func TestReportOfTexts(t *testing.T) {
 held out  none
 unusable  2 examples dropped; the first: x:1: why
 rows      2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
-warning: only 5 examples; method full should have 1000 or more: watch the held-out loss
+warning: only 5 examples; method full should have 1000 or more: watch the validation loss
 warning: 1 completion without text: the model learns to answer nothing
 warning: nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets
 warning: 28.6 % of the records are left out for other reasons than their length: the report on the data says which`

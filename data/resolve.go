@@ -15,7 +15,7 @@ import (
 	"carillon/job"
 )
 
-// Resolve fills in the guessed keys of the data sets, and val_set_size, task_type, labels, class_weights and excess_length_strategy if the
+// Resolve fills in the guessed keys of the datasets, and val_set_size, task_type, labels, class_weights and excess_length_strategy if the
 // spec does not set them, and checks that the data fits the spec. Resolving the result
 // again changes nothing.
 func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
@@ -36,7 +36,7 @@ func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	return spec, nil
 }
 
-// withGuessed returns the spec with its data sets as they were read.
+// withGuessed returns the spec with its datasets as they were read.
 func (c *Corpus) withGuessed(spec job.Spec) job.Spec {
 	spec.Datasets, spec.TestDatasets = slices.Clone(spec.Datasets), slices.Clone(spec.TestDatasets)
 	for i, s := range c.report.Sources {
@@ -59,7 +59,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 	case err != nil:
 		return spec, err
 	case spec.TaskType != "" && spec.TaskType != task:
-		return spec, fmt.Errorf("task_type: %s; the data is for %s: change one of the two, or the type of the data set", spec.TaskType, task)
+		return spec, fmt.Errorf("task_type: %s; the data is for %s: change one of the two, or the type of the dataset", spec.TaskType, task)
 	case spec.SamplePacking && task.Output() != job.NextTokens:
 		return spec, fmt.Errorf("sample_packing: true; only examples of task_type %s are packed, and the data is for %s", job.CausalLM, task)
 	case spec.MaxTargetLength > 0 && task.Output() != job.TargetTokens:
@@ -129,7 +129,7 @@ func (c *Corpus) detectTask(encoderDecoder bool) (job.Task, error) {
 		}
 	}
 	if encoderDecoder && task.Output() != job.TargetTokens {
-		return "", fmt.Errorf("the base model is an encoder-decoder: want records with source and target, or prompt and completion; %s is of type %s", first.From, first.Type)
+		return "", fmt.Errorf("the base model is an encoder-decoder: expected records with source and target, or prompt and completion; %s is of type %s", first.From, first.Type)
 	}
 	return task, nil
 }
@@ -149,19 +149,19 @@ func (c *Corpus) checkMaskedLM() (job.Task, error) {
 func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 	c.dropUnlabelled(spec.Labels)
 	c.NameClasses(spec.Labels)
-	counts, heldOut := c.replayedClasses(spec), map[string]string{}
+	counts, validation := c.replayedClasses(spec), map[string]string{}
 	for _, x := range c.examples {
-		if !x.HeldOut {
+		if !x.Validation {
 			counts[x.Label]++
-		} else if heldOut[x.Label] == "" {
-			heldOut[x.Label] = x.From
+		} else if validation[x.Label] == "" {
+			validation[x.Label] = x.From
 		}
 	}
-	for _, label := range sortedLabels(heldOut) {
+	for _, label := range sortedLabels(validation) {
 		if counts[label] == 0 && spec.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
 			counts[label] = 0
 		} else if counts[label] == 0 {
-			return spec, fmt.Errorf("%s: label %q is only in the held-out data; the training examples have %s", heldOut[label], label, quoteNames(sortedLabels(counts)))
+			return spec, fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s", validation[label], label, quoteNames(sortedLabels(counts)))
 		}
 	}
 	if len(spec.Labels) == 0 {
@@ -169,11 +169,11 @@ func (c *Corpus) resolveClasses(spec job.Spec) (job.Spec, error) {
 	}
 	for _, label := range sortedLabels(counts) {
 		if !slices.Contains(spec.Labels, label) {
-			return spec, fmt.Errorf("labels: %s; want %q too, the label of %s", quoteNames(spec.Labels), label, plural(counts[label], "training example"))
+			return spec, fmt.Errorf("labels: %s; expected %q too, the label of %s", quoteNames(spec.Labels), label, plural(counts[label], "training example"))
 		}
 	}
 	if len(spec.Labels) < 2 {
-		return spec, fmt.Errorf("every training example has the label %s: want two classes or more%s", quoteNames(sortedLabels(counts)), c.selectionHint())
+		return spec, fmt.Errorf("every training example has the label %s: expected two classes or more%s", quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
 	return resolveClassWeights(spec, counts)
 }
@@ -201,7 +201,7 @@ func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
 func resolveClassWeights(spec job.Spec, counts map[string]int) (job.Spec, error) {
 	if n := len(spec.ClassWeights); n > 0 {
 		if n != len(spec.Labels) {
-			return spec, fmt.Errorf("class_weights: %d weights for the %d labels %s; want one for each", n, len(spec.Labels), quoteNames(spec.Labels))
+			return spec, fmt.Errorf("class_weights: %d weights for the %d labels %s; expected one for each", n, len(spec.Labels), quoteNames(spec.Labels))
 		}
 		return spec, nil
 	}

@@ -20,7 +20,7 @@ func labelled(labels ...string) []schema.Example {
 			held = true
 			continue
 		}
-		out = append(out, schema.Example{Type: schema.TypeClassification, Text: "x", Label: l, From: "x.csv:" + l, HeldOut: held})
+		out = append(out, schema.Example{Type: schema.TypeClassification, Text: "x", Label: l, From: "x.csv:" + l, Validation: held})
 	}
 	return out
 }
@@ -99,9 +99,9 @@ func TestResolveRefuses(t *testing.T) {
 		{[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false, "sample_packing: true; only examples of task_type causal_lm are packed, and the data is for masked_lm"},
 		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
 		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
-		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: want two`},
-		{labelled("a", "b", "|", "c"), job.Spec{}, false, `x.csv:c: label "c" is only in the held-out data; the training examples have ["a" "b"]`},
-		{labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false, `labels: ["a" "c"]; want "b" too, the label of 2 training examples`},
+		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
+		{labelled("a", "b", "|", "c"), job.Spec{}, false, `x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`},
+		{labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false, `labels: ["a" "c"]; expected "b" too, the label of 2 training examples`},
 		{labelled("a", "b"), job.Spec{Labels: []string{"a", "b", "c"}, Balance: "weights"}, false, `no training example has the label "c"`},
 		{labelled("a", "b"), job.Spec{ClassWeights: []float64{1}}, false, `1 weights for the 2 labels ["a" "b"]`},
 	} {
@@ -128,7 +128,7 @@ func TestClassesAndNumbers(t *testing.T) {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
 	out, report, err := tokenize(t, tok, job.Spec{SequenceLen: 6},
-		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"), asHeldOut(pair("x", "", "a")))
+		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"), asValidation(pair("x", "", "a")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func TestSourcesAndTargets(t *testing.T) {
 		return schema.Example{Type: schema.TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
 	}
 	spec := job.Spec{TaskType: job.Seq2SeqLM, SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"}
-	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asHeldOut(pair("x", "yz")))
+	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asValidation(pair("x", "yz")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestSourcesAndTargets(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want[i])
 		}
 	}
-	if report.Truncated != 1 || report.Tokens != 8 || report.TrainedTokens != 5 || report.LongestTarget != 3 || report.HeldOutTokens != 3 {
+	if report.Truncated != 1 || report.Tokens != 8 || report.TrainedTokens != 5 || report.LongestTarget != 3 || report.ValidationTokens != 3 {
 		t.Errorf("report %+v", report)
 	}
 	spec.ExcessLengthStrategy = "error"

@@ -24,7 +24,7 @@ func checkBalanceBy(s Source, name string) error {
 	case c == nil:
 		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, records.ListNames(present, name))
 	case c.Role == guess.Output:
-		return fmt.Errorf("balance_by: %s; it is the output: want a column of groups (the key balance evens out the classes)", name)
+		return fmt.Errorf("balance_by: %s; it is the output: expected a column of groups (the key balance evens out the classes)", name)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error
 		return shares, nil
 	}
 	if n := len(done.groups); n < 2 || 2*n > done.grouped {
-		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: want two groups or more, with several examples each", t.spec.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
+		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each", t.spec.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
 	}
 	t.Report.Reweighed = done.line(t.spec.BalanceBy)
 	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)

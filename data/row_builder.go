@@ -25,7 +25,7 @@ type rowBuilder struct {
 	spec    job.Spec
 	report  Report
 	rows    []shardRow
-	streams [2]stream // concatenated training texts, and held-out texts
+	streams [2]stream // concatenated training texts, and validation texts
 	packer  *packer   // nil: a row has one example
 	tokens  spill.Keeper
 	lengths []int // the training examples' lengths
@@ -109,8 +109,8 @@ func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 	r := &b.report
 	switch {
 	case r.Task.HasClasses():
-		r.countClasses(labels, x.HeldOut)
-	case x.HeldOut:
+		r.countClasses(labels, x.Validation)
+	case x.Validation:
 	case x.Type == schema.TypeRegression:
 		if r.Examples == 0 {
 			r.MinValue, r.MaxValue = x.Value, x.Value
@@ -124,15 +124,15 @@ func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
 }
 
 // countClasses counts the labels of a row.
-func (r *Report) countClasses(labels []int32, heldOut bool) {
-	if len(labels) == 0 && !heldOut {
+func (r *Report) countClasses(labels []int32, validation bool) {
+	if len(labels) == 0 && !validation {
 		r.WithoutLabels++
 	}
 	for _, class := range labels {
 		switch {
 		case class == shard.Ignore:
-		case heldOut:
-			r.Labels[class].HeldOut++
+		case validation:
+			r.Labels[class].Validation++
 		default:
 			r.Labels[class].Train++
 		}
@@ -140,12 +140,12 @@ func (r *Report) countClasses(labels []int32, heldOut bool) {
 }
 
 // addText appends a text to the stream of its split. A complete text becomes an example at
-// once, unless packing_strategy joins all texts. So does the text before or after a held-out piece.
+// once, unless packing_strategy joins all texts. So does the text before or after a validation piece.
 func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	split := 0
-	if x.HeldOut {
+	if x.Validation {
 		split = 1
-		b.report.HeldOutTextBytes += len(x.Text)
+		b.report.ValidationTextBytes += len(x.Text)
 	} else {
 		b.report.TextBytes += len(x.Text)
 	}
@@ -175,7 +175,7 @@ func (b *rowBuilder) addChunks(x schema.Example, chunks []shard.Example) {
 func (b *rowBuilder) flush(split int, from string) {
 	for _, row := range append(b.streams[split].full, b.streams[split].rest) {
 		if len(row) > 1 {
-			b.addRow(shard.Example{Tokens: row, HeldOut: split == 1}, from)
+			b.addRow(shard.Example{Tokens: row, Validation: split == 1}, from)
 		}
 	}
 	b.streams[split] = stream{}
@@ -201,9 +201,9 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 	if r.Task.Output() == job.TargetTokens || r.Task.Output() == job.NextTokens {
 		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(x.Labels))
 	}
-	if x.HeldOut {
-		r.HeldOutExamples++
-		r.HeldOutTokens += len(x.Tokens)
+	if x.Validation {
+		r.ValidationExamples++
+		r.ValidationTokens += len(x.Tokens)
 		return
 	}
 	r.Examples++
@@ -220,8 +220,8 @@ func (b *rowBuilder) finish() ([]shardRow, Report) {
 	}
 	r := &b.report
 	for _, row := range b.rows {
-		if row.HeldOut {
-			r.HeldOut++
+		if row.Validation {
+			r.Validation++
 			continue
 		}
 		r.Train++

@@ -14,13 +14,13 @@ import (
 // The pieces of a long text may belong to both splits. What does not follow in the text is never joined.
 func TestTextsThatAreHeldOutInPart(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
-	for i, x := range []schema.Example{{Continued: true}, {Continued: true}, {Continued: true, HeldOut: true}, {}, {Continued: true}, {HeldOut: true}, {}} {
+	for i, x := range []schema.Example{{Continued: true}, {Continued: true}, {Continued: true, Validation: true}, {}, {Continued: true}, {Validation: true}, {}} {
 		b.addText(x, []int32{int32(i), int32(i)})
 	}
 	rows, _ := b.finish()
 	var got []string
 	for _, r := range rows {
-		got = append(got, fmt.Sprint(r.Tokens, r.HeldOut))
+		got = append(got, fmt.Sprint(r.Tokens, r.Validation))
 	}
 	if want := "[0 0 1 1] false [2 2] true [3 3] false [4 4] false [5 5] true [6 6] false"; strings.Join(got, " ") != want {
 		t.Errorf("got %s; want %s", strings.Join(got, " "), want)

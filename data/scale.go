@@ -22,11 +22,11 @@ func (c *Corpus) TargetScale(headHasBias bool) (s job.Scale) {
 func (c *Corpus) meanOfTargets(f func(y float64) float64) float64 {
 	sum := 0.0
 	for _, x := range c.examples {
-		if !x.HeldOut {
+		if !x.Validation {
 			sum += float64(f(float64(float32(x.Value)))) // the outer conversion keeps Go from fusing f's product with the sum
 		}
 	}
-	return sum / float64(max(1, c.Len()-countHeldOut(c.examples)))
+	return sum / float64(max(1, c.Len()-countValidation(c.examples)))
 }
 
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly

@@ -27,13 +27,13 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 	for _, stratified := range []bool{true, false} {
 		for _, g := range groups {
 			members := s.members[g]
-			if first := examples[members[0]]; s.held < s.target && !first.HeldOut && (!stratified || quotas[first.Label] > 0) && !takesLastOfClass(examples, members, s.remaining) {
+			if first := examples[members[0]]; s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0) && !takesLastOfClass(examples, members, s.remaining) {
 				s.holdOut(members, quotas)
 			}
 		}
 	}
 	if s.held == 0 {
-		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; want more examples", size, len(groups))
+		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; expected more examples", size, len(groups))
 	}
 	return nil
 }
@@ -65,15 +65,15 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 	if size == 0 {
 		return nil, nil
 	}
-	if n := countHeldOut(examples); n > 0 {
-		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; want only one of these keys", size, plural(n, "example"))
+	if n := countValidation(examples); n > 0 {
+		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; expected only one of these keys", size, plural(n, "example"))
 	}
 	s := &splitter{examples: examples, members: map[string][]int{}, remaining: map[string]int{}, target: int(size)}
 	if size < 1 {
 		s.target = int(math.Ceil(size * float64(len(examples))))
 	}
 	if size < 0 || math.IsNaN(size) || s.target >= len(examples) {
-		return nil, fmt.Errorf("val_set_size %v of %s: want a share below 1 or a number of examples, with some left to train on", size, plural(len(examples), "example"))
+		return nil, fmt.Errorf("val_set_size %v of %s: expected a share below 1 or a number of examples, with some left to train on", size, plural(len(examples), "example"))
 	}
 	for i, x := range examples {
 		group := groupName(x)
@@ -105,7 +105,7 @@ func (s *splitter) quotas() map[string]int {
 func (s *splitter) holdOut(members []int, quotas map[string]int) {
 	for _, i := range members {
 		x := &s.examples[i]
-		x.HeldOut = true
+		x.Validation = true
 		s.remaining[x.Label]--
 		quotas[x.Label]--
 	}

@@ -14,7 +14,7 @@ type Swapped struct {
 	Copies     int // added to the training examples
 	Originals  int // training examples with a listed word
 	Without    int // the other training examples
-	HeldOut    int // copies that were dropped, because their input is held out
+	Validation int // copies that were dropped, because their input is held out
 	Duplicates int // copies that dataset_exact_deduplication has dropped
 }
 
@@ -42,7 +42,7 @@ func (c *Corpus) addSwapped(spec job.Spec) error {
 		c.addCopies(c.copies(lists), spec.DatasetExactDeduplication)
 	}
 	if err == nil && c.report.Swapped.Originals == 0 {
-		err = errors.New("no training example has a listed word; want whole words of the texts")
+		err = errors.New("no training example has a listed word; expected whole words of the texts")
 	}
 	if err != nil {
 		return fmt.Errorf("swap: %w", err)
@@ -52,7 +52,7 @@ func (c *Corpus) addSwapped(spec job.Spec) error {
 
 func (c *Corpus) copies(lists *swap.Lists) (all []swap.Copy) {
 	for _, x := range c.examples {
-		if x.HeldOut {
+		if x.Validation {
 			continue
 		}
 		if copies := lists.Copies(x); copies == nil {
@@ -64,16 +64,16 @@ func (c *Corpus) copies(lists *swap.Lists) (all []swap.Copy) {
 	return all
 }
 
-// addCopies leaves out the copies that would give away a held-out example.
+// addCopies leaves out the copies that would give away a validation example.
 func (c *Corpus) addCopies(copies []swap.Copy, once bool) {
-	heldOut, trained, count := c.heldOutInputs(), map[contentHash]bool{}, &c.report.Swapped
+	validation, trained, count := c.validationInputs(), map[contentHash]bool{}, &c.report.Swapped
 	for _, x := range c.examples {
 		trained[contentOf(x)] = true
 	}
 	for _, x := range copies {
 		switch {
-		case heldOut[inputOf(x.Example)]:
-			count.HeldOut++
+		case validation[inputOf(x.Example)]:
+			count.Validation++
 		case once && trained[contentOf(x.Example)]:
 			count.Duplicates++
 		default:
@@ -89,8 +89,8 @@ func (s Swapped) line() string {
 		return ""
 	}
 	text := fmt.Sprintf("%s of %s added; %d without a listed word", plural(s.Copies, "swapped example"), plural(s.Originals, "training example"), s.Without)
-	if s.HeldOut > 0 {
-		text += fmt.Sprintf("; %d dropped, because their input is held out", s.HeldOut)
+	if s.Validation > 0 {
+		text += fmt.Sprintf("; %d dropped, because their input is held out", s.Validation)
 	}
 	if s.Duplicates > 0 {
 		text += fmt.Sprintf("; %d dropped as duplicates", s.Duplicates)

@@ -10,11 +10,11 @@ import (
 
 func TestOnlyTrainingExamplesAreSwappedAndNoneIsGivenAway(t *testing.T) {
 	for once, want := range map[bool]Swapped{
-		false: {Copies: 3, Originals: 4, Without: 1, HeldOut: 1},
-		true:  {Copies: 1, Originals: 4, Without: 1, HeldOut: 1, Duplicates: 2},
+		false: {Copies: 3, Originals: 4, Without: 1, Validation: 1},
+		true:  {Copies: 1, Originals: 4, Without: 1, Validation: 1, Duplicates: 2},
 	} {
 		c := &Corpus{examples: []schema.Example{
-			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"), asHeldOut(text("She sings")), asHeldOut(text("he reads")),
+			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"), asValidation(text("She sings")), asValidation(text("he reads")),
 		}}
 		err := c.addSwapped(job.Spec{Swap: "he, she\n", DatasetExactDeduplication: once})
 		if err != nil || c.report.Swapped != want || c.Len() != 7+want.Copies || c.examples[7].Completion != "she is" {

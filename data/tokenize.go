@@ -125,7 +125,7 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	case masked && t.tok.SpecialText("mask_token") == "":
 		return fmt.Errorf("task_type: %s; the base model has no mask token: add mask_token to its tokenizer_config.json", job.MaskedLM)
 	case n < minLen:
-		return fmt.Errorf("sequence_len %d: want at least %d", n, minLen)
+		return fmt.Errorf("sequence_len %d: expected at least %d", n, minLen)
 	case limit > 0 && n > limit:
 		return fmt.Errorf("sequence_len %d exceeds the %d tokens that the base model supports", n, limit)
 	}

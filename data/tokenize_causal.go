@@ -111,7 +111,7 @@ func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
 // an example that has no token with a loss after the cut.
 func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (tokenizedExample, error) {
 	maxLen := t.spec.SequenceLen
-	out := tokenizedExample{Example: shard.Example{Tokens: tokens, Labels: labels, HeldOut: x.HeldOut}, fullLen: len(tokens)}
+	out := tokenizedExample{Example: shard.Example{Tokens: tokens, Labels: labels, Validation: x.Validation}, fullLen: len(tokens)}
 	var err error
 	if out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len"); out.outcome == dropped {
 		return out, err
@@ -152,7 +152,7 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 	case "error":
 		return dropped, fmt.Errorf("%s: %d tokens, more than %s %d", x.From, n, key, maxLen)
 	}
-	return dropped, fmt.Errorf("excess_length_strategy %q: want drop, truncate or error", t.spec.ExcessLengthStrategy)
+	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.spec.ExcessLengthStrategy)
 }
 
 // skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.

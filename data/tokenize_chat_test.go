@@ -60,13 +60,13 @@ func TestConversations(t *testing.T) {
 			if tt.spec.ChatTemplate == "" {
 				tt.spec.ChatTemplate = "chatml"
 			}
-			out, report, err := tokenize(t, tok, tt.spec, asHeldOut(tt.x), talk("", "x"))
+			out, report, err := tokenize(t, tok, tt.spec, asValidation(tt.x), talk("", "x"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			got := ""
 			for _, x := range out {
-				if x.HeldOut {
+				if x.Validation {
 					got = trainedText(tok, x)
 				}
 			}

@@ -42,7 +42,7 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
 		for k := 0; spec.TaskType.Output() == job.MaskedTokens && k < len(x.Rows); k++ {
-			x.Rows[k] = masked(x.Rows[k], spec.MLMProbability, tok, shard.HeldOutMaskKey(x.Rows[k].Tokens))
+			x.Rows[k] = masked(x.Rows[k], spec.MLMProbability, tok, shard.ValidationMaskKey(x.Rows[k].Tokens))
 		}
 		all = append(all, x)
 		return nil

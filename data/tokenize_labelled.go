@@ -15,7 +15,7 @@ import (
 func (t *exampleTokenizer) tokenizeLabelled(x schema.Example) (tokenizedExample, error) {
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
-	out.HeldOut = x.HeldOut
+	out.Validation = x.Validation
 	var err error
 	if out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
 		return out, err

@@ -26,7 +26,7 @@ func (t *exampleTokenizer) tokenizeMasked(x schema.Example, continues bool) (tok
 	for chunk := range slices.Chunk(tokens, room) {
 		// A last chunk of a single token has no context to predict it from.
 		if example, ok := t.maskableExample(chunk); ok && (len(chunk) > 1 || len(out.chunks) == 0) {
-			example.HeldOut = x.HeldOut
+			example.Validation = x.Validation
 			out.chunks = append(out.chunks, example)
 		}
 	}

@@ -20,7 +20,7 @@ func maskedRows(t *testing.T, spec job.Spec, examples ...schema.Example) ([]stri
 	var out []string
 	for _, x := range rows {
 		row := showTokens(tok, x)
-		if x.HeldOut {
+		if x.Validation {
 			row += " held out"
 		}
 		out = append(out, row)
@@ -37,7 +37,7 @@ func TestMaskedLM(t *testing.T) {
 		dropped  int
 		cut      int
 	}{
-		{"special tokens around each text", job.Spec{SequenceLen: 8}, []schema.Example{text("the of"), asHeldOut(text("a"))},
+		{"special tokens around each text", job.Spec{SequenceLen: 8}, []schema.Example{text("the of"), asValidation(text("a"))},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP]) held out"}, 0, 0},
 		{"special tokens have no label", job.Spec{SequenceLen: 8}, []schema.Example{text("the [MASK] of \u4e2d")},
 			[]string{"([CLS]) the ([MASK]) of ([UNK]) ([SEP])"}, 0, 0},
@@ -87,7 +87,7 @@ func TestMaskedLMErrors(t *testing.T) {
 	}{
 		{schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on: none can be masked"},
 		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on"},
-		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: want at least 5"},
+		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: expected at least 5"},
 		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"}, job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5"},
 	} {
 		if _, _, err := maskedRows(t, tt.spec, tt.x); err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -100,7 +100,7 @@ func TestMaskedLMErrors(t *testing.T) {
 	}
 }
 
-// Preview shows each training row as in its first batch, and the held-out row as in
+// Preview shows each training row as in its first batch, and the validation row as in
 // evaluation.
 func TestPreviewMasksLikeBatches(t *testing.T) {
 	tok := fixture(t, "bert-uncased")
@@ -108,7 +108,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	for _, words := range []string{"the of a in", "of a in the and to", "a in the of", "in the of a and", "and the of a"} {
 		r.examples = append(r.examples, text(words))
 	}
-	r.examples[4].HeldOut = true
+	r.examples[4].Validation = true
 	spec, err := r.Resolve(job.Spec{TaskType: job.MaskedLM, SequenceLen: 8, Seed: 5, Lanes: 1, MicroBatchSize: 1, MaxSteps: 4}, false)
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +135,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	}
 	for i, row := range rows {
 		var b shard.Batch // of one row, so that the step is the position
-		if row.HeldOut {
+		if row.Validation {
 			s.EvalBatch(&b, shard.PlanOf(spec), 0)
 		} else {
 			s.Batch(&b, shard.PlanOf(spec), shard.FirstPosition(5, uint64(i), 4), 0)

@@ -58,7 +58,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 		{"small-llama2", []schema.Example{completion("", "It is")}, "(<s>) ▁It ▁is </s>"},
 		{"small-llama2", []schema.Example{continued(text("The node")), text(" is")}, "<s> ▁The ▁node ▁is </s>"},
 		{"small-gpt2", []schema.Example{completion("The node", " is a job")}, "(The) (Ġnode) Ġis Ġa Ġjob <|endoftext|>"},
-		{"bert-uncased", []schema.Example{class("the", "of"), class("the", ""), asHeldOut(class("a", "b"))}, "[CLS] the [SEP] | of [SEP]"},
+		{"bert-uncased", []schema.Example{class("the", "of"), class("the", ""), asValidation(class("a", "b"))}, "[CLS] the [SEP] | of [SEP]"},
 	} {
 		tok := fixture(t, tt.tokenizer)
 		r := &Corpus{examples: append(tt.examples, otherClass(tt.examples)...)}

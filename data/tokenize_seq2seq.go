@@ -12,7 +12,7 @@ func (t *exampleTokenizer) tokenizeSeq2Seq(x schema.Example) (tokenizedExample, 
 	source := t.tok.Encode(t.spec.SourcePrefix+x.Prompt, nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
-	out.HeldOut = x.HeldOut
+	out.Validation = x.Validation
 	var err error
 	if out.Tokens, out.outcome, err = t.truncateText(x, source, t.single, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
 		return out, err

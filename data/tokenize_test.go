@@ -45,7 +45,7 @@ func show(tok *tokenizer.Tokenizer, x shard.Example) string {
 		}
 		b.WriteString(text)
 	}
-	if x.HeldOut {
+	if x.Validation {
 		b.WriteString(" held out")
 	}
 	return b.String()
@@ -88,8 +88,8 @@ func completion(prompt, completion string) schema.Example {
 
 func text(s string) schema.Example { return schema.Example{Type: schema.TypeText, Text: s} }
 
-func asHeldOut(x schema.Example) schema.Example {
-	x.HeldOut = true
+func asValidation(x schema.Example) schema.Example {
+	x.Validation = true
 	return x
 }
 
@@ -108,9 +108,9 @@ func TestTokenize(t *testing.T) {
 		want     []string
 		report   Report
 	}{
-		{"a pair learns its completion", []schema.Example{completion("ab", "cd"), asHeldOut(completion("", "e"))}, job.Spec{SequenceLen: 8},
+		{"a pair learns its completion", []schema.Example{completion("ab", "cd"), asValidation(completion("", "e"))}, job.Spec{SequenceLen: 8},
 			[]string{"[a][b]cd<end>", "e<end> held out"},
-			Report{Train: 1, HeldOut: 1, Examples: 1, HeldOutExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3, HeldOutTokens: 2, Longest: 5, P50: 5, P95: 5}},
+			Report{Train: 1, Validation: 1, Examples: 1, ValidationExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3, ValidationTokens: 2, Longest: 5, P50: 5, P95: 5}},
 		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{SequenceLen: 8, TrainOnInputs: true},
 			[]string{"abcd<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5}},
 		{"an end of text is not put twice", []schema.Example{completion("a", "b"+end)}, job.Spec{SequenceLen: 8},
@@ -124,16 +124,16 @@ func TestTokenize(t *testing.T) {
 		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5, TextBytes: 13}},
-		{"texts are joined and cut", []schema.Example{text("abcd"), asHeldOut(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
+		{"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
-			Report{Train: 3, HeldOut: 1, Examples: 3, HeldOutExamples: 1, Tokens: 12, TrainedTokens: 12, HeldOutTokens: 3, Longest: 5, P50: 5, P95: 5, TextBytes: 9, HeldOutTextBytes: 2}},
+			Report{Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3, Longest: 5, P50: 5, P95: 5, TextBytes: 9, ValidationTextBytes: 2}},
 		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4, TextBytes: 4}},
 		{"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}}, job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
 			[]string{"[x][:][a]b<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5}},
-		{"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asHeldOut(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
+		{"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
 			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
-			Report{Train: 2, HeldOut: 1, Examples: 3, HeldOutExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, HeldOutTokens: 3, Longest: 5, P50: 4, P95: 5, TextBytes: 3}},
+			Report{Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, ValidationTokens: 3, Longest: 5, P50: 4, P95: 5, TextBytes: 3}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			out, report, err := tokenize(t, tok, tt.spec, tt.examples...)
@@ -170,7 +170,7 @@ func TestTokenizeRefuses(t *testing.T) {
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "error"}, 0, "x.jsonl:7: 8 tokens, more than sequence_len 4"},
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "wrap"}, 0, `excess_length_strategy "wrap"`},
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0, "no training example is left: 0 examples held out, 1 longer than sequence_len 4 (the longest has 8 tokens): raise it"},
-		{byteTokenizer(t, end), asHeldOut(text("abcd")), job.Spec{SequenceLen: 4}, 0, "no training example is left: 1 example held out"},
+		{byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0, "no training example is left: 1 example held out"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4}, 0, "x.jsonl:7: no token to train on"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4, OnBadRow: "skip"}, 0, "1 unusable"},
 	} {
@@ -183,7 +183,7 @@ func TestTokenizeRefuses(t *testing.T) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
-	r := &Corpus{examples: []schema.Example{asHeldOut(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
+	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
 	if _, _, err := rowsOf(t, r, job.Spec{SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
@@ -209,8 +209,8 @@ func TestBuildAndReadAShard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if report.Train != 30 || report.HeldOut != 10 {
-		t.Errorf("%d to train on, %d held out; want 30 and 10", report.Train, report.HeldOut)
+	if report.Train != 30 || report.Validation != 10 {
+		t.Errorf("%d to train on, %d held out; want 30 and 10", report.Train, report.Validation)
 	}
 	path := filepath.Join(t.TempDir(), "x.shard")
 	if _, err := shard.Build(path, shard.Info{Vocab: tok.VocabSize(), Blank: -1}, examples); err != nil {

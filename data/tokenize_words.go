@@ -16,7 +16,7 @@ func (t *exampleTokenizer) tokenizeWords(x schema.Example) (tokenizedExample, er
 	}
 	rows := t.wordRows(x.Words, classes, t.spec.SequenceLen)
 	for i := range rows {
-		rows[i].HeldOut = x.HeldOut
+		rows[i].Validation = x.Validation
 	}
 	return tokenizedExample{chunks: rows}, nil
 }

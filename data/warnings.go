@@ -18,7 +18,7 @@ func (r Report) Warnings() []string {
 		}
 	}
 	enough := job.MethodNamed(r.Method).Examples
-	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the held-out loss",
+	warn(r.Examples < enough, "only %s; method %s should have %d or more: watch the validation loss",
 		plural(r.Examples, "example"), r.Method, enough)
 	for _, s := range r.Sources {
 		out = append(out, s.Reading.Warnings...)
@@ -37,8 +37,8 @@ func (r Report) Warnings() []string {
 	warn(r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) && r.Task.Output() == job.MaskedTokens, "texts are very short: at least one token of each is masked, which is more than mlm_probability %v",
 		r.MLMProbability)
 	warn(r.needsBias(), "the values differ little beside their size, and the head of a decoder has no bias that could add their mean: take an encoder such as BERT, or method feature, or subtract the mean yourself")
-	warn(r.HeldOut == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
-	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.HeldOutExamples+r.Dropped
+	warn(r.Validation == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
+	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
 	others := r.Removed() - r.Dropped
 	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which", percent(others, all+others))

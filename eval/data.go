@@ -28,28 +28,28 @@ type Data struct {
 	spec job.Spec
 }
 
-// ErrNothingHeldOut is returned if a recipe has no examples to evaluate on.
-var ErrNothingHeldOut = errors.New("nothing is held out: set val_set_size or test_datasets")
+// ErrNoValidationSet is returned if a recipe has no examples to evaluate on.
+var ErrNoValidationSet = errors.New("nothing is held out: set val_set_size or test_datasets")
 
-// HeldOut returns the held-out examples of a corpus. spec must be resolved.
-func HeldOut(c *data.Corpus, spec job.Spec) (*Data, error) {
+// Validation returns the validation examples of a corpus. spec must be resolved.
+func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	examples, err := c.WithBaseline(spec.Baseline)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.HeldOut })}
+	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.Validation })}
 	for _, s := range c.Sources()[len(spec.Datasets):] {
 		d.Skipped, d.Incomplete = append(d.Skipped, s.Skipped...), append(d.Incomplete, s.Incomplete...)
 	}
 	if len(d.Examples) == 0 {
-		return nil, job.BadInput(ErrNothingHeldOut)
+		return nil, job.BadInput(ErrNoValidationSet)
 	}
 	return d, nil
 }
 
-// ReadHeldOut reads the held-out examples of a recipe. If hash is not "", it is the examples_sha256 of a run, and other
+// ReadValidation reads the validation examples of a recipe. If hash is not "", it is the examples_sha256 of a run, and other
 // examples are an error.
-func (m *Model) ReadHeldOut(ctx context.Context, recipe job.Recipe, hash string) (*Data, error) {
+func (m *Model) ReadValidation(ctx context.Context, recipe job.Recipe, hash string) (*Data, error) {
 	spec := recipe.Spec()
 	c, err := m.load(ctx, spec)
 	if err == nil {
@@ -61,7 +61,7 @@ func (m *Model) ReadHeldOut(ctx context.Context, recipe job.Recipe, hash string)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	return HeldOut(c, spec)
+	return Validation(c, spec)
 }
 
 // load reads a recipe's data as its training does. That needs the base model if the recipe leaves types to be guessed.
@@ -140,7 +140,7 @@ func numberedLabels(labels []string) string {
 	return strings.Join(all, ", ")
 }
 
-// readAsTrained reads a spec's only data set for the model's task, if possible with the columns of its training data.
+// readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
 func (m *Model) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
 	spec.Labels, spec.TaskType, spec.Input = m.Labels, m.Task, m.Input
 	c, err := data.LoadFor(ctx, spec, m.kind(), m.loader.env)

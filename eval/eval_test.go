@@ -81,8 +81,8 @@ func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	m := open(t)
 	recipe := must(job.NewRecipe(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
-	_, nothing := m.ReadHeldOut(t.Context(), recipe, "")
-	_, changed := m.ReadHeldOut(t.Context(), recipe, "0123")
+	_, nothing := m.ReadValidation(t.Context(), recipe, "")
+	_, changed := m.ReadValidation(t.Context(), recipe, "0123")
 	_, otherTask := m.EvaluateData(t.Context(), must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})), eval.Options{})
 	_, noBase := m.Base(t.Context())
 	for want, err := range map[string]error{"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask, "which model it was trained from": noBase} {

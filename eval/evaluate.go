@@ -92,7 +92,7 @@ func newOutcomes(d *Data) []Outcome {
 	return all
 }
 
-// dropCut leaves out the held-out examples that were cut, if their recipe drops long examples: the nodes have not
+// dropCut leaves out the validation examples that were cut, if their recipe drops long examples: the nodes have not
 // measured them either.
 func (d *Data) dropCut(r *Result) {
 	for _, o := range r.measured() {

@@ -20,7 +20,7 @@ func Pool(folds []*Result) *Result {
 	return &all
 }
 
-// InOrderOf returns the pooled folds of a recipe's first data sets in the order of the data, and with the records that
+// InOrderOf returns the pooled folds of a recipe's first datasets in the order of the data, and with the records that
 // no fold has held out.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	byPlace, ordered := map[string][]Outcome{}, *r
@@ -32,7 +32,7 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 		o := Outcome{Example: x, LeftOut: "only trained on"}
 		if own := byPlace[x.From]; len(own) > 0 {
 			o, byPlace[x.From] = own[0], own[1:]
-		} else if isTest := x.HeldOut && datasets < len(c.Sources()); isTest || x.Copied {
+		} else if isTest := x.Validation && datasets < len(c.Sources()); isTest || x.Copied {
 			continue
 		}
 		ordered.Outcomes = append(ordered.Outcomes, o)

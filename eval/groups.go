@@ -41,7 +41,7 @@ func (r *Result) By(field string) (groups []Group, err error) {
 	case len(byValue["(none)"]) == len(all):
 		return nil, job.BadInput(fmt.Errorf("no record has a field %q; the fields are %s", field, records.ListNames(records.FieldNames(all), field)))
 	case len(byValue) > maxGroups:
-		return nil, job.BadInput(fmt.Errorf("field %q has %d values; want a field with at most %d", field, len(byValue), maxGroups))
+		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", field, len(byValue), maxGroups))
 	}
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
 		groups = append(groups, Group{spellings(byValue[value], field), &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric}})

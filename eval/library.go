@@ -23,7 +23,7 @@ func (l *Library) Open(ctx context.Context, a Adapter) (*Model, error) {
 	return l.loader.open(ctx, a)
 }
 
-// Bases returns how many whole models are in memory.
+// Bases returns how many full models are in memory.
 func (l *Library) Bases() int { return len(l.loader.bases) }
 
 // Close frees all models.

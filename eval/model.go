@@ -21,7 +21,7 @@ import (
 type Model struct {
 	Name     string          // as the user has named it
 	Dir      string          // its files
-	Whole    bool            // it is a whole model, not an adapter or a classifier
+	Whole    bool            // it is a full model, not an adapter or a classifier
 	BaseName string          // the model that it was trained from; "": none, or unknown
 	BaseBits int             // the bits to which that model is quantized here; 0: it is not
 	Task     job.Task        // a recipe's task_type
@@ -34,7 +34,7 @@ type Model struct {
 	network  *infer.Model // nil for method feature's classifiers and a bag of words
 	head     head         // for classes and numbers
 	embedder *tokenHead   // nil before the first Embed
-	weights  *infer.Base  // nil unless it is a whole model
+	weights  *infer.Base  // nil unless it is a full model
 	noHead   error        // why it can only Embed; nil: it has a head
 }
 
@@ -151,7 +151,7 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	}
 	for i, x := range examples {
 		if most := env.MaxPromptTokens; most > 0 && len(x.Tokens) > most {
-			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; want at most %d", i+1, len(x.Tokens), most))
+			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; expected at most %d", i+1, len(x.Tokens), most))
 		}
 	}
 	all, done := make([][]float64, len(inputs)), 0

@@ -3,7 +3,7 @@
 //
 // # How
 //
-// Open finds out what a name is: a run, an adapter, a whole model, a GGUF file, a classifier of method feature, a bag
+// Open finds out what a name is: a run, an adapter, a full model, a GGUF file, a classifier of method feature, a bag
 // of words, or one of these on the Hugging Face Hub. Evaluate predicts as Predict does, and returns one Outcome for each
 // record. Scores, groups and comparisons are functions of the outcomes.
 //
@@ -140,7 +140,7 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 	return dir, job.BadInput(err)
 }
 
-// openBase loads a whole model, once.
+// openBase loads a full model, once.
 func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
 	absolute, _ := filepath.Abs(dir) // it fails only without a working directory

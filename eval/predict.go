@@ -105,7 +105,7 @@ func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
 	case d.Input == nil:
 		d.Input = trained
 	case len(d.Input) != len(trained):
-		return d, fmt.Errorf("input: %q; the model was trained on %q: want as many columns", d.Input, trained)
+		return d, fmt.Errorf("input: %q; the model was trained on %q: expected as many columns", d.Input, trained)
 	}
 	d.Input = job.InPlaceOf(trained, d.Input)
 	d.Template = m.Input.ColumnTemplate().Renamed(d.Input)
@@ -196,7 +196,7 @@ func (m *Model) classify(ctx context.Context, inputs []schema.Input) ([]Predicti
 	all := make([]Prediction, len(outputs))
 	for i, row := range outputs {
 		if sum := floats.Sum(row); sum-sum != 0 {
-			return nil, fmt.Errorf("%s: the outputs of %s are %v; want finite numbers", inputs[i].From, m.Name, row)
+			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
 		}
 		all[i] = m.prediction(inputs[i], row)
 		all[i].TextCut = cut[i]

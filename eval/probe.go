@@ -34,7 +34,7 @@ type Turn struct {
 	Content string `json:"content"`
 }
 
-// ownTexts are the probes unless the user has others. They come from no data set, so a model can be published with them.
+// ownTexts are the probes unless the user has others. They come from no dataset, so a model can be published with them.
 var ownTexts = []string{
 	"Who are you?",
 	"What is a bell for?",
@@ -61,7 +61,7 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task job.Task, fo
 		return nil, fmt.Errorf("probes: %w", err)
 	}
 	if len(inputs) > maxProbes {
-		return nil, job.BadInput(fmt.Errorf("probes: %s has %d records; want at most %d", file, len(inputs), maxProbes))
+		return nil, job.BadInput(fmt.Errorf("probes: %s has %d records; expected at most %d", file, len(inputs), maxProbes))
 	}
 	for _, in := range inputs {
 		if in = in.As(format); in.Problem != "" || in.Text == "" {
@@ -119,7 +119,7 @@ func (m *Model) Probe(ctx context.Context, probes []Probe) ([]Probe, error) {
 	probes = slices.Clone(probes)
 	for i, row := range outputs {
 		if probes[i].Outputs = row; slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
-			return nil, fmt.Errorf("the outputs for probe %d are %v; want finite numbers", i+1, row)
+			return nil, fmt.Errorf("the outputs for probe %d are %v; expected finite numbers", i+1, row)
 		}
 	}
 	return probes, err

@@ -28,7 +28,7 @@ const referenceVersion = 1
 type Reference struct {
 	Version int               `json:"version"`
 	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes
-	Base    string            `json:"base_sha256,omitempty"` // the base hash; a whole model has none
+	Base    string            `json:"base_sha256,omitempty"` // the base hash; a full model has none
 
 	Backend  string  `json:"backend,omitempty"` // that computed the outputs, as Model.Backend names it
 	Program  string  `json:"program,omitempty"` // its version
@@ -60,9 +60,9 @@ func parseReference(text []byte) (r Reference, err error) {
 	case r.Version != referenceVersion:
 		return r, fmt.Errorf("version %d; this program reads %d", r.Version, referenceVersion)
 	case len(r.Files) == 0:
-		return r, errors.New("files is empty; want the hash of each file")
+		return r, errors.New("files is empty; expected the hash of each file")
 	case len(r.Probes) > maxProbes || (len(r.Probes) == 0) == (r.NoProbes == ""):
-		return r, fmt.Errorf("%d probes; want 1 to %d, or else no_probes", len(r.Probes), maxProbes)
+		return r, fmt.Errorf("%d probes; expected 1 to %d, or else no_probes", len(r.Probes), maxProbes)
 	}
 	if i := slices.IndexFunc(r.Probes, func(p Probe) bool { return p.Input() == "" || len(p.Outputs) == 0 }); i >= 0 {
 		return r, fmt.Errorf("probe %d lacks its input or its outputs", i+1)
@@ -92,7 +92,7 @@ func (r Reference) write(dir string) (err error) {
 	}
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err == nil && len(text) >= bounded.Config {
-		err = fmt.Errorf("the probes take %d bytes; want fewer than %d", len(text), bounded.Config)
+		err = fmt.Errorf("the probes take %d bytes; expected fewer than %d", len(text), bounded.Config)
 	}
 	if err != nil {
 		return err

@@ -78,7 +78,7 @@ func (b bound) check() *keyError {
 	if b.contains() {
 		return nil
 	}
-	return &keyError{b.key, fmt.Sprintf("%v; want %s", b.value, b)}
+	return &keyError{b.key, fmt.Sprintf("%v; expected %s", b.value, b)}
 }
 
 // inBounds returns an error for the first number that is out of its range.

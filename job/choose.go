@@ -10,7 +10,7 @@ import (
 
 // Auto marks the unset keys of a recipe that Choose decides.
 type Auto struct {
-	Rate, Warmup, Epochs, Lengths, Batch, HeldOut, EvalSteps, Balance bool
+	Rate, Warmup, Epochs, Lengths, Batch, Validation, EvalSteps, Balance bool
 	// Target is true only after max_target_length was chosen. Until then its value 0 says that it is unset.
 	Target bool
 }
@@ -29,7 +29,7 @@ func (o *Auto) close(key string) {
 	case "lanes", "micro_batch_size":
 		o.Batch = false
 	case "val_set_size", "test_datasets", "num_folds":
-		o.HeldOut = false
+		o.Validation = false
 	case "balance", "class_weights":
 		o.Balance = false
 	case "eval_steps":
@@ -44,11 +44,11 @@ func (o *Auto) close(key string) {
 // Facts are the inputs for automatic settings. The number of machines is not
 // among them, so that the same job gives the same bits on any.
 type Facts struct {
-	Width    int   // the base model's hidden size; 0: not known
-	Examples int   // for training
-	Lengths  []int // every example's length, in tokens; not needed if the recipe sets the lengths
-	HeldOut  int   // examples for evaluation; 0: none, or examples are not rows
-	Target   int   // the longest target's length, in tokens; only for seq2seq_lm
+	Width      int   // the base model's hidden size; 0: not known
+	Examples   int   // for training
+	Lengths    []int // every example's length, in tokens; not needed if the recipe sets the lengths
+	Validation int   // examples for evaluation; 0: none, or examples are not rows
+	Target     int   // the longest target's length, in tokens; only for seq2seq_lm
 }
 
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
@@ -87,7 +87,7 @@ func (s Spec) Choose(f Facts) Spec {
 			s.LearningRate = s.rateForSteps(s.TotalSteps(f.Examples))
 		}
 	}
-	if s.Auto.EvalSteps && f.Examples > 0 && f.HeldOut > 0 {
+	if s.Auto.EvalSteps && f.Examples > 0 && f.Validation > 0 {
 		s.EvalSteps = s.chooseEvalSteps(f)
 	}
 	return s
@@ -114,17 +114,17 @@ func (s Spec) rateForSteps(steps uint64) float64 {
 	return twoDigits(min(MethodNamed(s.Method).MaxRate, s.LearningRate*min(2, MinSteps/float64(steps))))
 }
 
-// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many held-out
+// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many validation
 // examples that evaluations would take much of the time.
 func (s Spec) chooseEvalSteps(f Facts) int {
-	between := max(f.Examples, 3*f.HeldOut, int(s.NumEpochs*float64(f.Examples))/maxEvaluations)
+	between := max(f.Examples, 3*f.Validation, int(s.NumEpochs*float64(f.Examples))/maxEvaluations)
 	batch := s.Lanes * s.MicroBatchSize
 	return (between + batch - 1) / batch
 }
 
-// ChooseHeldOut returns val_set_size for a number of examples. It comes before Choose, whose facts describe
+// ChooseValidation returns val_set_size for a number of examples. It comes before Choose, whose facts describe
 // the split data.
-func ChooseHeldOut(examples int) float64 {
+func ChooseValidation(examples int) float64 {
 	switch {
 	case examples < 20: // a fifth of them would measure nothing
 		return 0
@@ -153,7 +153,7 @@ func (s Spec) Chosen() string {
 	why := map[float64]string{usualEpochs: "as usual", maxEpochs: "the data is small"}[s.NumEpochs]
 	add(s.Auto.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", MinSteps, " steps or more")))
 	add(s.Auto.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)", s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
-	add(s.Auto.HeldOut && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
+	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
 	add(s.Auto.Balance && s.Balance != "none", "balance %s (a class is rare; none turns it off)", s.Balance)
 	add(s.Auto.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)
@@ -192,7 +192,7 @@ func (s Spec) withChosen(saved Spec) Spec {
 	if s.Auto.Batch {
 		s.MicroBatchSize = saved.MicroBatchSize
 	}
-	if s.Auto.HeldOut {
+	if s.Auto.Validation {
 		s.ValSetSize = saved.ValSetSize
 	}
 	if s.Auto.Balance {

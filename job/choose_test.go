@@ -69,7 +69,7 @@ func TestBestModelNeedsAChosenSplit(t *testing.T) {
 		t.Error("nothing is held out, and there is no error")
 	}
 	s.ValSetSize = 0.2
-	if err := s.Choose(Facts{Examples: 80, HeldOut: 20}).CheckChosen(); err != nil {
+	if err := s.Choose(Facts{Examples: 80, Validation: 20}).CheckChosen(); err != nil {
 		t.Error(err)
 	}
 }

@@ -56,21 +56,21 @@ func sliceIndex(text string, unset, n int) int {
 	return min(n, max(0, i))
 }
 
-// check returns the first mistake in the keys of a data set. Its key is relative to the data set.
+// check returns the first mistake in the keys of a dataset. Its key is relative to the dataset.
 func (d Dataset) check() *keyError {
 	switch {
 	case d.Path == "":
-		return &keyError{"", "path missing; want a file, a folder or the name of a data set"}
+		return &keyError{"", "path missing; expected a file, a folder or the name of a dataset"}
 	case d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType):
-		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; want %s", d.DsType, joinOr(FileTypes))}
+		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; expected %s", d.DsType, joinOr(FileTypes))}
 	case !splitSyntax.MatchString(d.Split):
-		return &keyError{".split", fmt.Sprintf("%q; want one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]", d.Split)}
+		return &keyError{".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]", d.Split)}
 	case d.Limit < 0:
-		return &keyError{".limit", fmt.Sprintf("%d; want a number of records", d.Limit)}
+		return &keyError{".limit", fmt.Sprintf("%d; expected a number of records", d.Limit)}
 	case !(d.Weight >= 0 && d.Weight <= 1):
-		return &keyError{".weight", fmt.Sprintf("%v; want a share of the training examples, up to 1, such as 0.1", d.Weight)}
+		return &keyError{".weight", fmt.Sprintf("%v; expected a share of the training examples, up to 1, such as 0.1", d.Weight)}
 	case d.Output != "" && slices.Contains(slices.Concat(d.Input, d.Template.Columns()), d.Output):
-		return &keyError{".output", fmt.Sprintf("%q is an input, too; want another column", d.Output)}
+		return &keyError{".output", fmt.Sprintf("%q is an input, too; expected another column", d.Output)}
 	}
 	return d.checkTemplate()
 }
@@ -83,12 +83,12 @@ func (d Dataset) checkTemplate() *keyError {
 		return &keyError{".template", err.Error()}
 	}
 	if columns := d.Template.Columns(); d.Input != nil && !slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
-		return &keyError{".template", fmt.Sprintf("it has the columns %q, and input has %q; want the same, or no input", columns, d.Input)}
+		return &keyError{".template", fmt.Sprintf("it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input)}
 	}
 	return nil
 }
 
-// withGuessed fills in what a job's first run has guessed about its data sets.
+// withGuessed fills in what a job's first run has guessed about its datasets.
 func withGuessed(datasets, saved []Dataset) []Dataset {
 	datasets = slices.Clone(datasets)
 	for i, s := range saved[:min(len(saved), len(datasets))] {
@@ -104,7 +104,7 @@ func withGuessed(datasets, saved []Dataset) []Dataset {
 	return datasets
 }
 
-// IsBare reports whether a data set only says where its records are, and not what their fields mean.
+// IsBare reports whether a dataset only says where its records are, and not what their fields mean.
 func (d Dataset) IsBare() bool { return reflect.DeepEqual(d, Dataset{}.InFileOf(d)) }
 
 // Lines returns a line of YAML for each key that is set.
@@ -117,7 +117,7 @@ func (d Dataset) Lines() (lines []string) {
 	return lines
 }
 
-// Named returns the inputs and the output that a data set names with any of its keys.
+// Named returns the inputs and the output that a dataset names with any of its keys.
 func (d Dataset) Named() (inputs []string, output string) {
 	if inputs = d.Template.Columns(); inputs == nil {
 		inputs = d.Input

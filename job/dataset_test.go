@@ -36,10 +36,10 @@ func TestSetReachesIntoDatasets(t *testing.T) {
 		t.Errorf("the first recipe has changed: %q", old.Lines())
 	}
 	for change, want := range map[string]string{
-		"datasets.2.output=z":       "datasets has 2 data sets",
-		"test_datasets.output=z":    "test_datasets has 0 data sets",
+		"datasets.2.output=z":       "datasets has 2 datasets",
+		"test_datasets.output=z":    "test_datasets has 0 datasets",
 		"datasets.outpt=z":          "the nearest key is datasets.output",
-		"datasets.split=train+test": "want one name",
+		"datasets.split=train+test": "expected one name",
 		"datasets.template=Q: {a":   "has a single {",
 		"datasets.template={{a}}":   "has no column",
 	} {

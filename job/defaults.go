@@ -23,7 +23,7 @@ func defaults(file string) Spec {
 		SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/" + name,
 		Nodes:     1, MinNodes: 1,
-		Auto: Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, HeldOut: true, EvalSteps: true, Balance: true},
+		Auto: Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, Validation: true, EvalSteps: true, Balance: true},
 	}
 }
 

@@ -43,17 +43,17 @@ func parseDrill(s string) (Drill, error) {
 	kind, rest, _ := strings.Cut(s, "=")
 	target, step, ok := strings.Cut(rest, "@")
 	if !ok || (kind != DrillKill && kind != DrillJoin) {
-		return Drill{}, fmt.Errorf("want kill=NODE@STEP, kill=coordinator@STEP or join=NODE@STEP, for instance kill=n2@7")
+		return Drill{}, fmt.Errorf("expected kill=NODE@STEP, kill=coordinator@STEP or join=NODE@STEP, for instance kill=n2@7")
 	}
 	n, err := strconv.ParseUint(step, 10, 32)
 	if err != nil || n == 0 {
-		return Drill{}, fmt.Errorf("step %q: want a number from 1", step)
+		return Drill{}, fmt.Errorf("step %q: expected a number from 1", step)
 	}
 	if target == DrillCoordinator && kind == DrillJoin {
 		return Drill{}, fmt.Errorf("only nodes join")
 	}
 	if target != DrillCoordinator && !isNodeName(target) {
-		return Drill{}, fmt.Errorf("target %q: want coordinator, or a node such as n2", target)
+		return Drill{}, fmt.Errorf("target %q: expected coordinator, or a node such as n2", target)
 	}
 	return Drill{Kind: kind, Target: target, Step: n}, nil
 }

@@ -63,7 +63,7 @@ func DecodeSpec(b []byte) (Spec, error) {
 		return Spec{}, err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return Spec{}, errors.New("spec: data after the JSON object; want one object")
+		return Spec{}, errors.New("spec: data after the JSON object; expected one object")
 	}
 	if err := s.Validate(); err != nil {
 		return Spec{}, fmt.Errorf("spec: %w", err)

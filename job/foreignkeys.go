@@ -43,7 +43,7 @@ var foreignKeys = []Foreign{
 	{NoEffect, "save_steps, a number of steps, decides", "save_strategy"},
 	{NoEffect, "evaluation takes micro_batch_size examples at a time", "per_device_eval_batch_size eval_batch_size"},
 	{NoEffect, "XLA chooses how to compute", "tf32 torch_compile flash_attn flash_optimum xformers_attention sdp_attention attn_implementation enable_liger_kernel use_unsloth plugins"},
-	{NoEffect, "every node has the whole model; the key nodes, or a cluster, adds machines", "deepspeed fsdp fsdp_config"},
+	{NoEffect, "every node has the full model; the key nodes, or a cluster, adds machines", "deepspeed fsdp fsdp_config"},
 	{NoEffect, "machines may leave and join, and need no numbers", "ddp_timeout local_rank"},
 	{NoEffect, "the base model's files say it", "model_type tokenizer_type tokenizer_config base_model_config is_llama_derived_model is_mistral_derived_model"},
 	{NoEffect, "no code of a model is ever run", "trust_remote_code"},

@@ -44,7 +44,7 @@ const curvePoints, curveSteps = 4, 40
 // WatchesState reports whether forgetting is measured after a step that is not the last of all steps.
 func (s Spec) WatchesState(step, steps uint64) bool {
 	points := uint64(s.WatchPoints)
-	if points == 0 && steps >= curveSteps && !MethodNamed(s.Method).WholeModel {
+	if points == 0 && steps >= curveSteps && !MethodNamed(s.Method).FullModel {
 		points = curvePoints
 	}
 	return step > 0 && step < steps && step*points/steps > (step-1)*points/steps && len(s.Watched()) > 0
@@ -54,11 +54,11 @@ func (s Spec) WatchesState(step, steps uint64) bool {
 func (s Spec) checkWatch() *keyError {
 	switch files := s.Watched(); {
 	case slices.Contains(files, "") || slices.Contains(files, WatchNone):
-		return &keyError{"watch", fmt.Sprintf("%q; want files or %s, joined by commas, or only %s", s.Watch, WatchGeneral, WatchNone)}
+		return &keyError{"watch", fmt.Sprintf("%q; expected files or %s, joined by commas, or only %s", s.Watch, WatchGeneral, WatchNone)}
 	case len(files) > 0 && s.ReinitWeights:
 		return &keyError{"watch", s.Watch + " with reinit_weights; random weights have nothing to forget"}
 	case slices.Contains(files, WatchGeneral) && s.TaskType.HasHead():
-		return &keyError{"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, want a file with labels", WatchGeneral, s.TaskType)}
+		return &keyError{"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, expected a file with labels", WatchGeneral, s.TaskType)}
 	}
 	return nil
 }
@@ -67,11 +67,11 @@ func (s Spec) checkWatch() *keyError {
 func (s Spec) checkKL() *keyError {
 	switch {
 	case s.KLWeight == 0 && s.KLTexts > 0:
-		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; want kl_weight too", s.KLTexts)}
+		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; expected kl_weight too", s.KLTexts)}
 	case s.KLWeight == 0:
 		return nil
 	case MethodNamed(s.Method).Fitted:
-		return &keyError{"kl_weight", fmt.Sprintf("%v with method %s, which has no steps; want another method", s.KLWeight, s.Method)}
+		return &keyError{"kl_weight", fmt.Sprintf("%v with method %s, which has no steps; expected another method", s.KLWeight, s.Method)}
 	case s.ReinitWeights:
 		return &keyError{"kl_weight", fmt.Sprintf("%v with reinit_weights; random weights have nothing to forget", s.KLWeight)}
 	}

@@ -38,7 +38,7 @@ func TestForgettingKeysThatCannotApply(t *testing.T) {
 		"kl_weight: 1 with method feature":      {KLWeight: 1, Method: "feature"},
 		"kl_weight: 1 with reinit_weights":      {KLWeight: 1, ReinitWeights: true},
 		"kl_texts: 8 without the KL term":       {KLTexts: 8},
-		`watch: "a.txt,none"; want files`:       {Watch: "a.txt,none"},
+		`watch: "a.txt,none"; expected files`:   {Watch: "a.txt,none"},
 		"watch: a.txt with reinit_weights":      {Watch: "a.txt", ReinitWeights: true},
 		"watch: general with task_type seq_cls": {Watch: WatchGeneral, TaskType: SeqCls},
 	} {

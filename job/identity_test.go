@@ -133,7 +133,7 @@ func TestDecodeSpecRefuses(t *testing.T) {
 		{strings.Replace(good, `"version":2,`, "", 1), "version 0"},
 		{strings.Replace(good, `"lanes"`, `"lames"`, 1), `unknown field "lames"`},
 		{strings.Replace(good, `"lanes":16`, `"lanes":"16"`, 1), "lanes"},
-		{strings.Replace(good, `"lanes":16`, `"lanes":0`, 1), "spec: lanes: 0; want"},
+		{strings.Replace(good, `"lanes":16`, `"lanes":0`, 1), "spec: lanes: 0; expected"},
 	} {
 		if _, err := DecodeSpec([]byte(tt.text)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("DecodeSpec(%.40q...): %v; want %s", tt.text, err, tt.want)

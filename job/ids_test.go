@@ -81,14 +81,14 @@ func TestParseDrills(t *testing.T) {
 		t.Errorf("ParseDrills(\"\") = %v, %v", got, err)
 	}
 	for text, want := range map[string]string{
-		"kill":               "want kill=NODE@STEP",
-		"kill=n2":            "want kill=NODE@STEP",
-		"stop=n2@7":          "want kill=NODE@STEP",
-		"kill=n2@":           `step "": want a number from 1`,
-		"kill=n2@0":          `step "0": want a number from 1`,
-		"kill=n2@-1":         "want a number from 1",
+		"kill":               "expected kill=NODE@STEP",
+		"kill=n2":            "expected kill=NODE@STEP",
+		"stop=n2@7":          "expected kill=NODE@STEP",
+		"kill=n2@":           `step "": expected a number from 1`,
+		"kill=n2@0":          `step "0": expected a number from 1`,
+		"kill=n2@-1":         "expected a number from 1",
 		"join=coordinator@9": "only nodes join",
-		"kill=x2@7":          `target "x2": want coordinator, or a node`,
+		"kill=x2@7":          `target "x2": expected coordinator, or a node`,
 		"kill=n0@7":          `target "n0"`,
 		"kill=@7":            `target ""`,
 	} {

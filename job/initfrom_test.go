@@ -66,8 +66,8 @@ func TestWithSectionOfSetsTheLearningRate(t *testing.T) {
 func TestParseRefusesInitFrom(t *testing.T) {
 	for _, tt := range []struct{ more, want string }{
 		{"init_sha256: " + adapterHash, "init_sha256: "},
-		{"init_from: a\ninit_sha256: " + strings.ToUpper(adapterHash), "want a SHA-256 in lower-case hex"},
-		{"init_from: a\ninit_sha256: abc", "want a SHA-256 in lower-case hex"},
+		{"init_from: a\ninit_sha256: " + strings.ToUpper(adapterHash), "expected a SHA-256 in lower-case hex"},
+		{"init_from: a\ninit_sha256: abc", "expected a SHA-256 in lower-case hex"},
 	} {
 		if _, err := Parse("r.yaml", []byte(small+tt.more+"\n")); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v; want %s", tt.more, err, tt.want)

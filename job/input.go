@@ -33,7 +33,7 @@ type InputFormat struct {
 // Limit returns the length at which texts are cut, for a model that takes context tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
-// InFileOf returns d with the keys of another data set that say where the records are, how their file is read, and how
+// InFileOf returns d with the keys of another dataset that say where the records are, how their file is read, and how
 // often they are drawn.
 func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.Path, d.DsType, d.Split, d.Name = o.Path, o.DsType, o.Split, o.Name

@@ -27,7 +27,7 @@ type Method struct {
 	otherRate *otherRate // nil: LearningRate is always the default
 
 	Fitted        bool // it is fitted to convergence in one process: it has no steps, nodes or checkpoints
-	WholeModel    bool // its export is a whole model, not an adapter
+	FullModel     bool // its export is a full model, not an adapter
 	Merges        bool // its adapter can be merged into the base model
 	InitFrom      bool // it can continue from an adapter
 	ChangesOutput bool // its initial values change what the model computes
@@ -54,7 +54,7 @@ type otherRate struct {
 var Methods = []Method{
 	{
 		Name: "full", Summary: "all weights", Use: "large changes of domain",
-		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, WholeModel: true,
+		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, FullModel: true,
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
@@ -85,7 +85,7 @@ var Methods = []Method{
 	},
 	{
 		Name: "bitfit", Summary: "only biases", Use: "a cheap strong baseline", aliases: []string{"bias-only"},
-		LearningRate: 5e-4, WholeModel: true,
+		LearningRate: 5e-4, FullModel: true,
 	},
 	{
 		Name: "feature", Summary: "the model stays frozen; a small classifier is trained on its embeddings", Use: "quick tasks, few resources",

@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// Self is the path of a replayed data set that the base model writes.
+	// Self is the path of a replayed dataset that the base model writes.
 	Self = "self"
-	// ReplayWeight is the weight of a replayed data set that has none.
+	// ReplayWeight is the weight of a replayed dataset that has none.
 	ReplayWeight = 0.1
 )
 
-// IsSelf reports whether the base model writes the data set.
+// IsSelf reports whether the base model writes the dataset.
 func (d Dataset) IsSelf() bool { return d.Replay && d.Path == Self }
 
-// Share returns the data set's weight with its default; 0: it has none.
+// Share returns the dataset's weight with its default; 0: it has none.
 func (d Dataset) Share() float64 {
 	if d.Replay {
 		return cmp.Or(d.Weight, ReplayWeight)
@@ -25,18 +25,18 @@ func (d Dataset) Share() float64 {
 	return d.Weight
 }
 
-// HasWeights reports whether any data set has a share of its own.
+// HasWeights reports whether any dataset has a share of its own.
 func (s Spec) HasWeights() bool {
 	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Share() > 0 })
 }
 
-// ReplayShare returns the share of all replayed data sets.
+// ReplayShare returns the share of all replayed datasets.
 func (s Spec) ReplayShare() float64 {
 	replayed, _, _ := s.sumWeights()
 	return replayed
 }
 
-// sumWeights adds the weights of the replayed data sets and those of the others, and reports whether one has none.
+// sumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
 func (s Spec) sumWeights() (replayed, others float64, open bool) {
 	for _, d := range s.Datasets {
 		if open = open || d.Share() == 0; d.Replay {
@@ -48,7 +48,7 @@ func (s Spec) sumWeights() (replayed, others float64, open bool) {
 	return replayed, others, open
 }
 
-// Shares returns the shares of the training examples, which add up to 1: first that of all data sets without a
+// Shares returns the shares of the training examples, which add up to 1: first that of all datasets without a
 // weight, then one for each of Datasets, which is 0 without a weight.
 func (s Spec) Shares() []float64 {
 	replayed, others, open := s.sumWeights()
@@ -66,7 +66,7 @@ func (s Spec) Shares() []float64 {
 	return shares
 }
 
-// maxWeights is the most that weights may take from other data sets. Beyond it an epoch would have no end in sight.
+// maxWeights is the most that weights may take from other datasets. Beyond it an epoch would have no end in sight.
 const maxWeights = 0.999
 
 // checkMix checks weight, replay and balance_by.
@@ -77,20 +77,20 @@ func (s Spec) checkMix() *keyError {
 	case tested >= 0:
 		return &keyError{fmt.Sprintf("test_datasets[%d]", tested), "weight and replay are for training data; leave them out"}
 	case len(s.Datasets) > 0 && s.Datasets[0].Replay:
-		return &keyError{"datasets[0].replay", "true; want the data of the task first, and what is replayed after it"}
+		return &keyError{"datasets[0].replay", "true; expected the data of the task first, and what is replayed after it"}
 	case replayed > maxWeights:
-		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; want less than 1, so that a share is left for the task", replayed)}
+		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task", replayed)}
 	case open && replayed+others > maxWeights:
-		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; want less than 1, so that a share is left for the data sets without a weight", replayed+others)}
+		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight", replayed+others)}
 	case len(selves) > 1 || len(selves) == 1 && len(selves[0].Lines()) > len(Dataset{Path: Self, Replay: true, Weight: selves[0].Weight}.Lines()):
-		return &keyError{"datasets", "the base model writes the data set self; want it once, and with no other keys than weight and replay"}
+		return &keyError{"datasets", "the base model writes the dataset self; expected it once, and with no other keys than weight and replay"}
 	case MethodNamed(s.Method).Fitted && (s.BalanceBy != "" || s.HasWeights()):
-		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; want another method, such as lora"}
+		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; expected another method, such as lora"}
 	}
 	return nil
 }
 
-// WithReplay returns the recipe with a data set that is only replayed, with a weight. If it replays that file already,
+// WithReplay returns the recipe with a dataset that is only replayed, with a weight. If it replays that file already,
 // only the weight changes.
 func (r Recipe) WithReplay(path string, weight float64) Recipe {
 	r = r.orEmpty()

@@ -30,12 +30,12 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	var doc, more yaml.Node
 	switch err := d.Decode(&doc); {
 	case errors.Is(err, io.EOF) || err == nil && len(doc.Content) == 0:
-		return nil, errors.New("empty; want keys such as base_model, datasets and method")
+		return nil, errors.New("empty; expected keys such as base_model, datasets and method")
 	case err != nil:
 		return nil, fmt.Errorf("not YAML: %w", err)
 	}
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
-		return nil, errors.New("more than one YAML document; want one")
+		return nil, errors.New("more than one YAML document; expected one")
 	}
 	return followAlias(doc.Content[0]), nil
 }
@@ -46,7 +46,7 @@ type parser struct {
 	spec    reflect.Value
 	lines   map[string]int  // full key -> line
 	wrong   map[string]bool // full keys with an error
-	written map[string]bool // full keys with a value, but no sections and no keys of data sets
+	written map[string]bool // full keys with a value, but no sections and no keys of datasets
 	errs    []*lineError
 }
 
@@ -79,7 +79,7 @@ func (p *parser) error(file string) error {
 // "datasets[0]".
 func (p *parser) setSection(into reflect.Value, key string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
-		p.fail(n.Line, key, fmt.Errorf("%s%s; want keys with values", keyPrefix(key), describeNode(n)))
+		p.fail(n.Line, key, fmt.Errorf("%s%s; expected keys with values", keyPrefix(key), describeNode(n)))
 		return
 	}
 	section, _, _ := strings.Cut(key, "[")
@@ -180,7 +180,7 @@ func (p *parser) setList(v reflect.Value, key string, n *yaml.Node) {
 // setMap reads a map from names to numbers.
 func (p *parser) setMap(v reflect.Value, key string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
-		p.fail(n.Line, key, fmt.Errorf("%s%s; want names with numbers, such as {q_proj: 16}", keyPrefix(key), describeNode(n)))
+		p.fail(n.Line, key, fmt.Errorf("%s%s; expected names with numbers, such as {q_proj: 16}", keyPrefix(key), describeNode(n)))
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))

@@ -22,7 +22,7 @@ func (s Spec) WithBaseBits(bits int) Spec {
 // CheckBaseBits returns an error unless a file's base_bits is a value of BaseBits.
 func CheckBaseBits(bits int) error {
 	if (Spec{}).WithBaseBits(bits).BaseBits() != bits {
-		return fmt.Errorf("base_bits is %d; want 4, 8, or none", bits)
+		return fmt.Errorf("base_bits is %d; expected 4, 8, or none", bits)
 	}
 	return nil
 }
@@ -30,11 +30,11 @@ func CheckBaseBits(bits int) error {
 func (s Spec) checkPrecision() *keyError {
 	switch {
 	case s.LoadIn4Bit && s.LoadIn8Bit:
-		return &keyError{"load_in_8bit", "true, and so is load_in_4bit; want one of them"}
+		return &keyError{"load_in_8bit", "true, and so is load_in_4bit; expected one of them"}
 	case s.BaseBits() > 0 && s.Method == "full":
-		return &keyError{fmt.Sprintf("load_in_%dbit", s.BaseBits()), "true with method full; only frozen weights can be quantized: want another method, such as lora"}
+		return &keyError{fmt.Sprintf("load_in_%dbit", s.BaseBits()), "true with method full; only frozen weights can be quantized: expected another method, such as lora"}
 	case s.FlashAttention && !s.BF16:
-		return &keyError{"flash_attention", "true without bf16; want bf16: true too, and an NVIDIA GPU, or else flash_attention: false"}
+		return &keyError{"flash_attention", "true without bf16; expected bf16: true too, and an NVIDIA GPU, or else flash_attention: false"}
 	}
 	return nil
 }

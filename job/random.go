@@ -30,8 +30,8 @@ const (
 
 	ForSampling Purpose = 10 // text generation, which token comes next: (prompt)
 
-	ForMasking        Purpose = 11 // which tokens are masked, and what replaces them: (position)
-	ForHeldOutMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
+	ForMasking           Purpose = 11 // which tokens are masked, and what replaces them: (position)
+	ForValidationMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
 
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 

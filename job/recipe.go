@@ -49,7 +49,7 @@ func ParseRecipe(file string, text []byte) (Recipe, error) {
 	return r, BadInput(p.error(file))
 }
 
-// NewRecipe returns a recipe that trains a base model on one data set, with LoRA. It is named after the data.
+// NewRecipe returns a recipe that trains a base model on one dataset, with LoRA. It is named after the data.
 func NewRecipe(base string, data Dataset) Recipe {
 	name, _, _ := strings.Cut(filepath.Base(data.Path), ".")
 	r := emptyRecipe(name + ".yaml")
@@ -100,7 +100,7 @@ func (r Recipe) With(changes ...string) (Recipe, error) {
 	for _, change := range changes {
 		key, value, ok := strings.Cut(change, "=")
 		if !ok {
-			return r, BadInput(fmt.Errorf("%s: want key=value", change))
+			return r, BadInput(fmt.Errorf("%s: expected key=value", change))
 		}
 		if err := r.spec.Set(key, value); err != nil {
 			return r, BadInput(fmt.Errorf("%s: %w", change, err))

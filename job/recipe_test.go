@@ -66,7 +66,7 @@ func TestWithChangesACopy(t *testing.T) {
 }
 
 func TestWithRefuses(t *testing.T) {
-	for change, want := range map[string]string{"lanes": "lanes: want key=value", "lane=2": "the nearest key is lanes", "lanes=many": "want a whole number"} {
+	for change, want := range map[string]string{"lanes": "lanes: expected key=value", "lane=2": "the nearest key is lanes", "lanes=many": "expected a whole number"} {
 		_, err := Recipe{}.With(change)
 		if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: err = %v; want an InputError with %q", change, err, want)

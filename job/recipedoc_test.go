@@ -160,7 +160,7 @@ func replaceTable(page, name, table string) (string, error) {
 	before, rest, found := strings.Cut(page, begin)
 	_, after, closed := strings.Cut(rest, end)
 	if !found || !closed {
-		return "", fmt.Errorf("%s: no place for the table %q: want %q and %q", recipePage, name, begin, end)
+		return "", fmt.Errorf("%s: no place for the table %q: expected %q and %q", recipePage, name, begin, end)
 	}
 	return before + begin + table + end + after, nil
 }

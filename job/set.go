@@ -18,7 +18,7 @@ var exclusiveKeys = map[string]string{
 	"warmup_steps": "warmup_ratio", "warmup_ratio": "warmup_steps",
 }
 
-// Set changes one key, such as lora.r, to a value as in a recipe. datasets.output changes all data sets that are not replayed, and
+// Set changes one key, such as lora.r, to a value as in a recipe. datasets.output changes all datasets that are not replayed, and
 // datasets.0.output the first. A list may be written with
 // commas alone: a,b. Defaults that depend on the key follow it, and a new method removes the
 // section of the old one. After an error the spec is unchanged. Set does not call Validate.
@@ -52,7 +52,7 @@ func (s *Spec) Set(key, value string) error {
 // datasetKey matches datasets.KEY, datasets.0.KEY and datasets[0].KEY, and the same for test_datasets.
 var datasetKey = regexp.MustCompile(`^((?:test_)?datasets)(?:\.(\d+)|\[(\d+)\])?\.(.+)$`)
 
-// setInDatasets changes a key of the data set with an index, or with "" of all in the list.
+// setInDatasets changes a key of the dataset with an index, or with "" of all in the list.
 func (s *Spec) setInDatasets(list, index, name, value string) error {
 	full, skip, err := resolveKey("datasets", name, value)
 	if err != nil || skip {
@@ -62,7 +62,7 @@ func (s *Spec) setInDatasets(list, index, name, value string) error {
 	datasets := slices.Clone(target.Interface().([]Dataset))
 	first, _ := strconv.Atoi(index) // 0 for ""
 	if first >= len(datasets) {
-		return fmt.Errorf("%s has %d data sets, which count from 0", list, len(datasets))
+		return fmt.Errorf("%s has %d datasets, which count from 0", list, len(datasets))
 	}
 	for i := first; i < len(datasets) && (index == "" || i == first); i++ {
 		if index == "" && datasets[i].Replay {
@@ -76,7 +76,7 @@ func (s *Spec) setInDatasets(list, index, name, value string) error {
 	return nil
 }
 
-// setField stores a value from the command line in a data set's field. "" unsets it.
+// setField stores a value from the command line in a dataset's field. "" unsets it.
 func setField(v reflect.Value, key, value string) error {
 	if v.SetZero(); value == "" {
 		return nil

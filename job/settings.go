@@ -28,7 +28,7 @@ func (s Spec) checkSettings() *keyError {
 	}
 	section := s.settingsOf(m)
 	if section.IsNil() {
-		return &keyError{m.section, "missing; want the section that configures method " + m.Name}
+		return &keyError{m.section, "missing; expected the section that configures method " + m.Name}
 	}
 	return section.Interface().(settings).check(s)
 }
@@ -89,18 +89,18 @@ type LoRA struct {
 func (l *LoRA) check(Spec) *keyError {
 	switch {
 	case len(l.TargetModules) == 0 || slices.Contains(l.TargetModules, ""):
-		return &keyError{"lora.target_modules", "a name is missing; want module names such as c_attn, or all-linear"}
+		return &keyError{"lora.target_modules", "a name is missing; expected module names such as c_attn, or all-linear"}
 	case len(l.TargetModules) > 1 && slices.Contains(l.TargetModules, "all-linear"):
-		return &keyError{"lora.target_modules", "all-linear together with other names; want all-linear alone, or only module names"}
+		return &keyError{"lora.target_modules", "all-linear together with other names; expected all-linear alone, or only module names"}
 	}
 	for name, r := range l.RankPattern {
 		if r < 1 {
-			return &keyError{"lora.rank_pattern", fmt.Sprintf("%s: %d; want a rank of at least 1", name, r)}
+			return &keyError{"lora.rank_pattern", fmt.Sprintf("%s: %d; expected a rank of at least 1", name, r)}
 		}
 	}
 	for name, alpha := range l.AlphaPattern {
 		if !(alpha > 0) {
-			return &keyError{"lora.alpha_pattern", fmt.Sprintf("%s: %v; want a number above 0", name, alpha)}
+			return &keyError{"lora.alpha_pattern", fmt.Sprintf("%s: %v; expected a number above 0", name, alpha)}
 		}
 	}
 	return cmp.Or(oneOf("lora.bias", cmp.Or(l.Bias, "none"), "none", "all", "lora_only"),
@@ -161,15 +161,15 @@ type Bottleneck struct {
 func (b *Bottleneck) check(Spec) *keyError {
 	switch {
 	case b.BottleneckSize > 0 && b.ReductionFactor > 0:
-		return &keyError{"bottleneck.bottleneck_size", fmt.Sprintf("%d together with reduction_factor %v; want one of the two", b.BottleneckSize, b.ReductionFactor)}
+		return &keyError{"bottleneck.bottleneck_size", fmt.Sprintf("%d together with reduction_factor %v; expected one of the two", b.BottleneckSize, b.ReductionFactor)}
 	case b.LearnScaling != "" && b.Scaling > 0:
-		return &keyError{"bottleneck.scaling", fmt.Sprintf("%v together with learn_scaling: %s; want one of the two", b.Scaling, b.LearnScaling)}
+		return &keyError{"bottleneck.scaling", fmt.Sprintf("%v together with learn_scaling: %s; expected one of the two", b.Scaling, b.LearnScaling)}
 	case b.OriginalLNAfter != nil && !*b.OriginalLNAfter:
 		return &keyError{"bottleneck.original_ln_after", "false; only true is supported"}
 	}
 	for layer, factor := range b.ReductionFactors {
 		if _, err := strconv.Atoi(layer); err != nil || !(factor > 0) {
-			return &keyError{"bottleneck.reduction_factors", fmt.Sprintf("%s: %v; want layer numbers and factors above 0", layer, factor)}
+			return &keyError{"bottleneck.reduction_factors", fmt.Sprintf("%s: %v; expected layer numbers and factors above 0", layer, factor)}
 		}
 	}
 	activations := []string{"relu", "swish", "gelu", "tanh"}
@@ -203,11 +203,11 @@ type Prompt struct {
 func (p *Prompt) check(s Spec) *keyError {
 	switch {
 	case s.SamplePacking:
-		return &keyError{"sample_packing", "true with method prompt; want false: only the first example of a row would see the prompt"}
+		return &keyError{"sample_packing", "true with method prompt; expected false: only the first example of a row would see the prompt"}
 	case p.PromptTuningInit == "text" && p.PromptTuningInitText == "":
-		return &keyError{"prompt.prompt_tuning_init_text", "missing; want the text to initialize the prompt with"}
+		return &keyError{"prompt.prompt_tuning_init_text", "missing; expected the text to initialize the prompt with"}
 	case p.PromptTuningInit != "text" && p.PromptTuningInitText != "":
-		return &keyError{"prompt.prompt_tuning_init_text", fmt.Sprintf("set with prompt_tuning_init: %s; want prompt_tuning_init: text", p.PromptTuningInit)}
+		return &keyError{"prompt.prompt_tuning_init_text", fmt.Sprintf("set with prompt_tuning_init: %s; expected prompt_tuning_init: text", p.PromptTuningInit)}
 	}
 	return cmp.Or(oneOf("prompt.prompt_tuning_init", cmp.Or(p.PromptTuningInit, "sample_vocab"), "sample_vocab", "random", "text", "class_labels"),
 		inBounds(bound{"prompt.num_virtual_tokens", float64(p.NumVirtualTokens), 1, 1 << 16, false, false}))
@@ -237,9 +237,9 @@ func (p *Prefix) check(Spec) *keyError {
 	case p.PrefixProjection && (p.PrefixInit != "" || p.PrefixInitText != ""):
 		return &keyError{"prefix.prefix_init", "set with prefix_projection: true, which has its own initialization; leave it out"}
 	case p.PrefixInit == "text" && p.PrefixInitText == "":
-		return &keyError{"prefix.prefix_init_text", "missing; want the text to initialize the prefix with"}
+		return &keyError{"prefix.prefix_init_text", "missing; expected the text to initialize the prefix with"}
 	case p.PrefixInit != "" && p.PrefixInit != "text" && p.PrefixInitText != "":
-		return &keyError{"prefix.prefix_init_text", fmt.Sprintf("set with prefix_init: %s; want prefix_init: text", p.PrefixInit)}
+		return &keyError{"prefix.prefix_init_text", fmt.Sprintf("set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)}
 	case !p.PrefixProjection && p.EncoderHiddenSize > 0:
 		return &keyError{"prefix.encoder_hidden_size", "set without prefix_projection: true; only then there is a network"}
 	}
@@ -274,7 +274,7 @@ func (f *Feature) check(s Spec) *keyError {
 	case s.TaskType.Output() == MaskedTokens:
 		return &keyError{"method", fmt.Sprintf("feature does not support task_type %s; use method lora or prefix", s.TaskType)}
 	case s.Balance == "sampling":
-		return &keyError{"balance", "sampling; method feature uses all examples in each step: want balance: weights"}
+		return &keyError{"balance", "sampling; method feature uses all examples in each step: expected balance: weights"}
 	case f.Pooling == "": // the base model decides
 		return nil
 	}

@@ -50,7 +50,7 @@ func TestBadSettingsAreRefused(t *testing.T) {
 		{bottleneck(Bottleneck{Scaling: -1}), "bottleneck.scaling: -1"},
 		{bottleneck(Bottleneck{LearnScaling: "gate"}), "bottleneck.learn_scaling: "},
 		{bottleneck(Bottleneck{NonLinearity: "gelu_new"}), ""}, // AdapterHub's
-		{bottleneck(Bottleneck{NonLinearity: "swash"}), `bottleneck.non_linearity: "swash" is unknown; want relu, swish, gelu or tanh`},
+		{bottleneck(Bottleneck{NonLinearity: "swash"}), `bottleneck.non_linearity: "swash" is unknown; expected relu, swish, gelu or tanh`},
 		{bottleneck(Bottleneck{InitWeights: "zero"}), "bottleneck.init_weights: "},
 		{bottleneck(Bottleneck{OriginalLNAfter: new(bool)}), "bottleneck.original_ln_after: false"},
 	} {
@@ -78,7 +78,7 @@ func TestFormatPageDescribesEveryAdapter(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range Methods {
-		if !m.WholeModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
+		if !m.FullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
 			t.Errorf("docs/format.md does not say what method %s saves", m.Name)
 		}
 	}

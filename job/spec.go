@@ -24,9 +24,9 @@ type Spec struct {
 	// BaseModel are used. Requires method full. Default: false.
 	ReinitWeights bool `json:"reinit_weights" yaml:"reinit_weights"`
 
-	// Datasets are the training data sets, read in order.
+	// Datasets are the training datasets, read in order.
 	Datasets []Dataset `json:"datasets" yaml:"datasets"`
-	// TestDatasets are extra data sets that are used only for evaluation. Default: none.
+	// TestDatasets are extra datasets that are used only for evaluation. Default: none.
 	TestDatasets []Dataset `json:"test_datasets,omitempty" yaml:"test_datasets"`
 	// ValSetSize is the size of the validation split: a share of the examples if below 1,
 	// else a number of examples. 0 trains on all. Default: [chosen](settings.md) from the
@@ -37,7 +37,7 @@ type Spec struct {
 	// records are drawn at random, from each class its share.
 	SplitBy string `json:"split_by,omitempty" yaml:"split_by"`
 	// SplitSeed is the random seed of the split, the folds and TrainShare. Set it to change Seed, and keep the same
-	// held-out examples. Default: Seed.
+	// validation examples. Default: Seed.
 	SplitSeed *uint64 `json:"split_seed,omitempty" yaml:"split_seed"`
 	// NumFolds divides the examples into so many [folds](difficulties/little-data.md), instead of ValSetSize. It follows SplitBy. The flag
 	// `--folds` sets it, and trains a job for each Fold. Default: 0, none.
@@ -175,7 +175,7 @@ type Spec struct {
 	Seed uint64 `json:"seed" yaml:"seed"`
 
 	// TokenDropout is the share of input tokens that a blank token replaces while training,
-	// in [0, 1). It augments small data sets. The targets do not change. Default: 0.
+	// in [0, 1). It augments small datasets. The targets do not change. Default: 0.
 	TokenDropout float64 `json:"token_dropout" yaml:"token_dropout"`
 	// MLMProbability is the share of tokens to predict with masked_lm, in (0, 1]. Of these,
 	// 80 % are replaced by the mask token and 10 % by random tokens, and 10 % stay. They are
@@ -241,14 +241,14 @@ type Spec struct {
 	// speed, never the result. Default: auto, which is fanout for a tiny gradient, and else twoshot.
 	Algorithm string `json:"algorithm" yaml:"algorithm"`
 
-	// EvalSteps is the number of steps between two evaluations. The held-out loss is always
+	// EvalSteps is the number of steps between two evaluations. The validation loss is always
 	// computed after the last step. 0 computes it only then. Default: about once in each
 	// epoch, or 0 if you set MaxSteps.
 	EvalSteps int `json:"eval_steps" yaml:"eval_steps"`
-	// EvalExamples is the number of held-out examples to evaluate. Default: 0, all.
+	// EvalExamples is the number of validation examples to evaluate. Default: 0, all.
 	EvalExamples int `json:"eval_examples" yaml:"eval_examples"`
 	// EarlyStoppingPatience ends the job after this many evaluations in a row without a
-	// lower held-out loss. Requires `load_best_model_at_end`. Default: 0, never.
+	// lower validation loss. Requires `load_best_model_at_end`. Default: 0, never.
 	EarlyStoppingPatience int `json:"early_stopping_patience" yaml:"early_stopping_patience"`
 	// LoadBestModelAtEnd exports the state with the best `metric_for_best_model`, not the last one.
 	// Each evaluation then saves a checkpoint. Requires `eval_steps`. Default: false.
@@ -313,7 +313,7 @@ type Spec struct {
 
 // Dataset is one source of examples.
 type Dataset struct {
-	// Path is a file, a pattern with * and ?, a folder, or the name of a data set on the Hugging
+	// Path is a file, a pattern with * and ?, a folder, or the name of a dataset on the Hugging
 	// Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
@@ -331,19 +331,19 @@ type Dataset struct {
 	Template Template `json:"template,omitempty" yaml:"template"`
 	// Limit is the number of records to take, from the first. Default: 0, all.
 	Limit int `json:"limit,omitempty" yaml:"limit"`
-	// Weight is the [share of the training examples](data.md#mixing-data-sets) that is drawn from this data set, up to 1. The
-	// data sets without one take the rest, and an epoch is one pass over them. Default: none, or 0.1 with Replay.
+	// Weight is the [share of the training examples](data.md#mixing-data-sets) that is drawn from this dataset, up to 1. The
+	// datasets without one take the rest, and an epoch is one pass over them. Default: none, or 0.1 with Replay.
 	Weight float64 `json:"weight,omitempty" yaml:"weight"`
-	// Replay marks a data set that only keeps the model from forgetting. It is never held out, and does not change how the
+	// Replay marks a dataset that only keeps the model from forgetting. It is never held out, and does not change how the
 	// result reads its input. With the path self the base model writes it. Default: false.
 	Replay bool `json:"replay,omitempty" yaml:"replay"`
 	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
 	// from the file name's extension; a .txt or any other file is text, unless it looks like a table.
 	DsType string `json:"ds_type,omitempty" yaml:"ds_type"`
-	// Split is the part of a data set of the hub. A slice of its records works for files, too:
+	// Split is the part of a dataset of the hub. A slice of its records works for files, too:
 	// `train[:500]`, `train[10%:20%]`. Default: train.
 	Split string `json:"split,omitempty" yaml:"split"`
-	// Name is the configuration of a data set of the hub that has several. Default: its
+	// Name is the configuration of a dataset of the hub that has several. Default: its
 	// default.
 	Name string `json:"name,omitempty" yaml:"name"`
 	// Columns are the column names of a table without a header line. Default:

@@ -9,7 +9,7 @@ func (s Spec) checkBest() *keyError {
 	switch {
 	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
 		return &keyError{"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best"}
-	case s.LoadBestModelAtEnd && !s.hasHeldOut() && !s.Auto.HeldOut:
+	case s.LoadBestModelAtEnd && !s.hasValidation() && !s.Auto.Validation:
 		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
 	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Auto.EvalSteps:
 		return &keyError{"load_best_model_at_end", "needs eval_steps, the number of steps between two evaluations"}
@@ -26,8 +26,8 @@ func (s Spec) CheckChosen() error {
 	return nil
 }
 
-// hasHeldOut reports whether the recipe asks for validation data.
-func (s Spec) hasHeldOut() bool {
+// hasValidation reports whether the recipe asks for validation data.
+func (s Spec) hasValidation() bool {
 	return s.ValSetSize > 0 || len(s.TestDatasets) > 0 || s.NumFolds > 0
 }
 

@@ -50,7 +50,7 @@ func (t Template) check() error {
 		}
 	}
 	if t.Columns() == nil {
-		return fmt.Errorf(`%q has no column; want a text such as "Q: {question}"`, t)
+		return fmt.Errorf(`%q has no column; expected a text such as "Q: {question}"`, t)
 	}
 	return nil
 }

@@ -48,10 +48,10 @@ func (s Spec) problems() (all []*keyError) {
 
 func (s Spec) checkData() *keyError {
 	if s.BaseModel == "" {
-		return &keyError{"base_model", "missing; want the name or the directory of a model"}
+		return &keyError{"base_model", "missing; expected the name or the directory of a model"}
 	}
 	if len(s.Datasets) == 0 {
-		return &keyError{"datasets", "missing; want a list of data sets, each with a path"}
+		return &keyError{"datasets", "missing; expected a list of datasets, each with a path"}
 	}
 	if err := checkDatasets("datasets", s.Datasets); err != nil {
 		return err
@@ -61,11 +61,11 @@ func (s Spec) checkData() *keyError {
 	}
 	for i, name := range s.Labels {
 		if slices.Contains(s.Labels[:i], name) {
-			return &keyError{"labels", fmt.Sprintf("%q is listed twice; want each class once", name)}
+			return &keyError{"labels", fmt.Sprintf("%q is listed twice; expected each class once", name)}
 		}
 	}
 	if s.OutputDir == "" {
-		return &keyError{"output_dir", "empty; want a directory, such as runs/mine"}
+		return &keyError{"output_dir", "empty; expected a directory, such as runs/mine"}
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func checkDatasets(key string, list []Dataset) *keyError {
 	return nil
 }
 
-// FileTypes are the values of ds_type. Package data sets them from its table of formats; a
+// FileTypes are the values of ds_type. Package datasets them from its table of formats; a
 // program without that package does not check ds_type.
 var FileTypes []string
 
@@ -128,7 +128,7 @@ func (c choice) check(s Spec) *keyError {
 }
 
 func (c choice) problem(value string) string {
-	want := "want " + joinOr(c.supported)
+	want := "expected " + joinOr(c.supported)
 	here, isOther := c.suggestions[value]
 	switch {
 	case slices.Contains(c.supported, value):
@@ -175,9 +175,9 @@ func (s Spec) checkMethod() *keyError {
 		others := slices.Sorted(slices.Values(namesOf(func(m Method) bool { return m.InitFrom })))
 		return &keyError{"init_from", fmt.Sprintf("method %s cannot continue from an adapter, only %s; to continue from a model, set base_model", s.Method, joinOr(others))}
 	case s.InitSHA256 != "" && (s.InitFrom == "" || !IsSHA256(s.InitSHA256)):
-		return &keyError{"init_sha256", fmt.Sprintf("%q with init_from %q; want a SHA-256 in lower-case hex, and the directory of an adapter in init_from", s.InitSHA256, s.InitFrom)}
+		return &keyError{"init_sha256", fmt.Sprintf("%q with init_from %q; expected a SHA-256 in lower-case hex, and the directory of an adapter in init_from", s.InitSHA256, s.InitFrom)}
 	case s.Method != "full" && s.ReinitWeights:
-		return &keyError{"reinit_weights", fmt.Sprintf("most weights would stay random with method %s; want method full", s.Method)}
+		return &keyError{"reinit_weights", fmt.Sprintf("most weights would stay random with method %s; expected method full", s.Method)}
 	case s.Method != "full" && s.SaveDtype != "float32":
 		return &keyError{"save_dtype", s.SaveDtype + "; adapters are always saved as float32"}
 	case s.Method != "full" && len(s.UnfrozenParameters) > 0:
@@ -194,29 +194,29 @@ func (s Spec) checkMethod() *keyError {
 func (s Spec) checkTogether() *keyError {
 	switch {
 	case s.MaxSteps > 0 && s.NumEpochs > 0:
-		return &keyError{"num_epochs", fmt.Sprintf("%v together with max_steps %d; want one of the two", s.NumEpochs, s.MaxSteps)}
+		return &keyError{"num_epochs", fmt.Sprintf("%v together with max_steps %d; expected one of the two", s.NumEpochs, s.MaxSteps)}
 	case s.MaxSteps == 0 && s.NumEpochs == 0:
-		return &keyError{"max_steps", "0, and num_epochs is 0 too; want one of the two above 0"}
+		return &keyError{"max_steps", "0, and num_epochs is 0 too; expected one of the two above 0"}
 	case s.WarmupSteps > 0 && s.WarmupRatio > 0:
-		return &keyError{"warmup_ratio", fmt.Sprintf("%v together with warmup_steps %d; want one of the two", s.WarmupRatio, s.WarmupSteps)}
+		return &keyError{"warmup_ratio", fmt.Sprintf("%v together with warmup_steps %d; expected one of the two", s.WarmupRatio, s.WarmupSteps)}
 	case s.MaxSteps > 0 && s.WarmupSteps >= s.MaxSteps:
-		return &keyError{"warmup_steps", fmt.Sprintf("%d with max_steps %d; want the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps)}
+		return &keyError{"warmup_steps", fmt.Sprintf("%d with max_steps %d; expected the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps)}
 	case s.ValSetSize >= 1 && s.ValSetSize != math.Trunc(s.ValSetSize):
-		return &keyError{"val_set_size", fmt.Sprintf("%v; want a share below 1 or a whole number of examples", s.ValSetSize)}
+		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a share below 1 or a whole number of examples", s.ValSetSize)}
 	case s.NumFolds == 1 || s.Fold > s.NumFolds || s.NumFolds > 0 && s.Fold == 0:
-		return &keyError{"fold", fmt.Sprintf("%d with num_folds %d; want two folds or more, and the number of one of them, from 1", s.Fold, s.NumFolds)}
+		return &keyError{"fold", fmt.Sprintf("%d with num_folds %d; expected two folds or more, and the number of one of them, from 1", s.Fold, s.NumFolds)}
 	case s.NumFolds > 0 && (s.ValSetSize > 0 || len(s.TestDatasets) > 0):
-		return &keyError{"num_folds", fmt.Sprintf("%d together with val_set_size or test_datasets; want only one way to hold out examples", s.NumFolds)}
+		return &keyError{"num_folds", fmt.Sprintf("%d together with val_set_size or test_datasets; expected only one way to hold out examples", s.NumFolds)}
 	case s.PackingStrategy == Wrapped && !s.SamplePacking:
-		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; want sample_packing: true"}
+		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; expected sample_packing: true"}
 	case len(s.ClassWeights) > 0 && len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
-		return &keyError{"class_weights", fmt.Sprintf("%d weights for %d labels; want one for each", len(s.ClassWeights), len(s.Labels))}
+		return &keyError{"class_weights", fmt.Sprintf("%d weights for %d labels; expected one for each", len(s.ClassWeights), len(s.Labels))}
 	case len(s.ClassWeights) > 0 && s.Balance == "sampling":
-		return &keyError{"class_weights", "set with balance: sampling; want one of the two"}
+		return &keyError{"class_weights", "set with balance: sampling; expected one of the two"}
 	case s.MinNodes > s.Nodes:
 		return &keyError{"min_nodes", fmt.Sprintf("%d is above nodes %d", s.MinNodes, s.Nodes)}
 	case s.MaxNodes > 0 && s.MaxNodes < s.Nodes:
-		return &keyError{"max_nodes", fmt.Sprintf("%d is below nodes %d; want at least as many, or 0 for no limit", s.MaxNodes, s.Nodes)}
+		return &keyError{"max_nodes", fmt.Sprintf("%d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes)}
 	}
 	return s.checkBuckets()
 }
@@ -225,7 +225,7 @@ func (s Spec) checkBuckets() *keyError {
 	n := len(s.LengthBuckets)
 	ascending := slices.IsSorted(s.LengthBuckets) && len(slices.Compact(slices.Clone(s.LengthBuckets))) == n
 	if n < 1 || n > maxBuckets || !ascending || s.LengthBuckets[0] < 2 || s.LengthBuckets[n-1] != s.SequenceLen {
-		return &keyError{"length_buckets", fmt.Sprintf("%v; want one to %d lengths from 2, ascending, the last one sequence_len (%d)", s.LengthBuckets, maxBuckets, s.SequenceLen)}
+		return &keyError{"length_buckets", fmt.Sprintf("%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", s.LengthBuckets, maxBuckets, s.SequenceLen)}
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 // number in quotes is text, and text where a number belongs is an error.
 func setScalar(v reflect.Value, n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode {
-		return fmt.Errorf("%s; want %s", describeNode(n), describeKind(v.Kind()))
+		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	isText := n.ShortTag() == "!!str"
@@ -42,7 +42,7 @@ func setScalar(v reflect.Value, n *yaml.Node) error {
 		ok = plain && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
 	}
 	if !ok {
-		return fmt.Errorf("%s; want %s", describeNode(n), describeKind(v.Kind()))
+		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
 	return nil
 }

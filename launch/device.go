@@ -21,12 +21,12 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	env.Note("backend: " + c.Why)
 	switch n := j.processes(); {
 	case c.Kind == backend.TPU && n > 1:
-		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; want 1, because only one process can open its TPU", n))
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; expected 1, because only one process can open its TPU", n))
 	case c.Kind == backend.CUDA:
 		c.Memory /= int64(n)
 	}
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
-		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; want lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
+		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; expected lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
 	}
 	if advice := SpeedAdvice(c.Kind, j.Spec, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)

@@ -41,7 +41,7 @@ func checkDrills(spec job.Spec, drills []job.Drill) error {
 		case d.Kind == job.DrillKill && d.Target != job.DrillCoordinator && !slices.Contains(all, d.Target):
 			return fmt.Errorf("drill %v: there is no node %s, only %s", d, d.Target, strings.Join(all, ", "))
 		case spec.MaxSteps > 0 && d.Step > last:
-			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; want a step up to %d", d, spec.MaxSteps, last)
+			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; expected a step up to %d", d, spec.MaxSteps, last)
 		}
 		if d.Kind == job.DrillJoin {
 			joined = append(joined, d.Target)

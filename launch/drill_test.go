@@ -13,9 +13,9 @@ func TestDrillsThatCannotFireAreRefused(t *testing.T) {
 		{"kill=n2@7,kill=coordinator@10,join=n4@9", ""},
 		{"join=n4@5,kill=n4@8", ""},
 		{"kill=n4@7", "drill kill=n4@7: there is no node n4, only n1, n2, n3"},
-		{"kill=n1@11", "drill kill=n1@11: it would never fire: the job has 10 steps; want a step up to 10"},
-		{"kill=coordinator@11", "want a step up to 10"},
-		{"join=n4@10", "want a step up to 9"},
+		{"kill=n1@11", "drill kill=n1@11: it would never fire: the job has 10 steps; expected a step up to 10"},
+		{"kill=coordinator@11", "expected a step up to 10"},
+		{"join=n4@10", "expected a step up to 9"},
 		{"join=n3@2", "n3 is in the job from the start; name a new node, such as n4"},
 		{"join=n4@2,join=n4@3", "drill join=n4@3: another drill already adds n4"},
 	} {

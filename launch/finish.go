@@ -47,9 +47,9 @@ func (t *training) evalContext(ctx context.Context) context.Context {
 	return ctx
 }
 
-// evaluate evaluates the export on the held-out examples, if there are any, and measures what it has forgotten.
+// evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
 func (t *training) evaluate(ctx context.Context) error {
-	if t.data.heldOut == 0 {
+	if t.data.validation == 0 {
 		_ = t.readSource(ctx) // without it, the record only lacks the counts of examples
 		t.watchAlone(ctx)
 		return nil
@@ -58,7 +58,7 @@ func (t *training) evaluate(ctx context.Context) error {
 		return err
 	}
 	t.env.Progress("evaluating the result", 0, 0)
-	d, err := t.heldOut(ctx)
+	d, err := t.validation(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (t *training) checkRoom(copies int64) error {
 	return checkFits(copies * t.plan.Base.TotalBytes)
 }
 
-func (t *training) heldOut(ctx context.Context) (*eval.Data, error) {
+func (t *training) validation(ctx context.Context) (*eval.Data, error) {
 	if err := t.readSource(ctx); err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (t *training) heldOut(ctx context.Context) (*eval.Data, error) {
 	if err != nil {
 		return nil, err
 	}
-	return eval.HeldOut(corpus, t.spec)
+	return eval.Validation(corpus, t.spec)
 }
 
 // readSource reads the data of a resumed job, which has trained on the store's copy. It must give the same tokens.
@@ -134,7 +134,7 @@ func (t *training) score(ctx context.Context, m *eval.Model, d *eval.Data) error
 	}
 	r := t.run
 	r.Scores, r.Mistakes, r.Samples = t.scoresOf(result), result.Mistakes(keptMistakes), result.Samples(keptSamples)
-	r.HeldOutLoss = new(t.spec.TargetScale.Loss(r.Scores.Values[metrics.Loss]))
+	r.ValidationLoss = new(t.spec.TargetScale.Loss(r.Scores.Values[metrics.Loss]))
 	switch {
 	case t.OnResult != nil:
 		return t.OnResult(m, result)

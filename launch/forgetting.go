@@ -21,7 +21,7 @@ import (
 func (t *training) readWatched(ctx context.Context) error {
 	for _, file := range t.spec.Watched() {
 		d, err := eval.ReadWatched(ctx, t.env, t.spec, file)
-		if err != nil { // it was read as the only data set of a recipe
+		if err != nil { // it was read as the only dataset of a recipe
 			return cmp.Or(ctx.Err(), job.BadInput(errors.New("watch: "+strings.TrimPrefix(err.Error(), "datasets[0] "))))
 		}
 		t.watched = append(t.watched, d)
@@ -177,9 +177,9 @@ func (t *training) setCurve(f *run.Forgetting, states []run.Drift) {
 
 // watchedStates returns the checkpoints of the curve, without the result's.
 func (t *training) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
-	const anyway = 3 // of the checkpoints that a whole model has anyway
+	const anyway = 3 // of the checkpoints that a full model has anyway
 	r, steps := t.run, t.spec.TotalSteps(t.data.train)
-	takesAny := job.MethodNamed(t.spec.Method).WholeModel && t.spec.WatchPoints == 0
+	takesAny := job.MethodNamed(t.spec.Method).FullModel && t.spec.WatchPoints == 0
 	states, err := t.storedStates(ctx, func(step uint64) bool {
 		return step > 0 && step != cmp.Or(r.BestStep, r.Steps) && (takesAny || t.spec.WatchesState(step, steps) || step == r.Steps)
 	})

@@ -20,8 +20,8 @@ import (
 
 // dataShard is a job's tokenized data, in a file.
 type dataShard struct {
-	hash           shard.Hash
-	train, heldOut int // rows of an epoch, and held-out rows
+	hash              shard.Hash
+	train, validation int // rows of an epoch, and validation rows
 }
 
 func (t *training) writeShard(ctx context.Context, path string) (*dataShard, error) {
@@ -29,7 +29,7 @@ func (t *training) writeShard(ctx context.Context, path string) (*dataShard, err
 	if err != nil {
 		return nil, err
 	}
-	return &dataShard{hash, t.plan.Report().EpochRows(), t.plan.Report().HeldOut}, nil
+	return &dataShard{hash, t.plan.Report().EpochRows(), t.plan.Report().Validation}, nil
 }
 
 // fetchShard downloads a shard from the store into the run's directory.
@@ -47,7 +47,7 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 		return nil, err
 	}
 	defer s.Close()
-	return &dataShard{s.Hash(), s.EpochLen(), s.HeldOutLen()}, nil
+	return &dataShard{s.Hash(), s.EpochLen(), s.ValidationLen()}, nil
 }
 
 // describeData records what the plan knows about the data that it has read.
@@ -56,7 +56,7 @@ func (t *training) describeData(ctx context.Context) {
 	t.run.Origin.DataFiles = corpus.FileHashes()
 	d := t.plan.Report()
 	t.run.ExamplesSHA256, t.run.Warnings = fmt.Sprintf("%x", corpus.Hash()), append(d.Warnings(), t.run.Warnings...)
-	t.run.Examples = &run.Examples{Train: d.Examples, HeldOut: d.HeldOutExamples, Dropped: d.Removed(), Truncated: d.Truncated}
+	t.run.Examples = &run.Examples{Train: d.Examples, Validation: d.ValidationExamples, Dropped: d.Removed(), Truncated: d.Truncated}
 }
 
 // putInputs uploads the data and the initial adapter, each under its hash, and returns the submission.

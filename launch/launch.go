@@ -49,7 +49,7 @@ type Runner interface {
 // Options say where a plan is trained, and how its result is evaluated. The zero value trains on this machine.
 type Options struct {
 	Runner Runner
-	// Answers is the number of held-out prompts that a language model and its base answer; the answers are scored. With
+	// Answers is the number of validation prompts that a language model and its base answer; the answers are scored. With
 	// 0 they give three short answers to look at, and with a negative number none.
 	Answers int
 	// OnResult, unless it is nil, gets the trained model and its evaluation. It replaces the answers and the comparison

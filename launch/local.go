@@ -90,7 +90,7 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 // check refuses what is known to be wrong before anything is written or started. It returns the flags of the nodes.
 func (l Local) check(ctx context.Context, t *training) (flags []string, err error) {
 	if n := l.coordinators(); n != 1 && n != 3 {
-		return nil, job.BadInput(fmt.Errorf("%d coordinators; want 1 or 3", n))
+		return nil, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
 	}
 	if err := checkDrills(t.spec, l.Drills); err != nil {
 		return nil, job.BadInput(err)

@@ -45,7 +45,7 @@ func checkFormat(s job.Spec, m checkpoint.Manifest) error {
 	base, err1 := hex.DecodeString(m.BaseHash)
 	data, err2 := hex.DecodeString(m.DataHash)
 	if err := errors.Join(err1, err2); err != nil || len(base) != 32 || len(data) != 32 {
-		return fmt.Errorf("the manifest has hashes %q and %q; want 64 hex digits each", m.BaseHash, m.DataHash)
+		return fmt.Errorf("the manifest has hashes %q and %q; expected 64 hex digits each", m.BaseHash, m.DataHash)
 	}
 	if id := s.Identity([32]byte(base), [32]byte(data)); hex.EncodeToString(id[:]) != m.Identity {
 		return errors.New("this job was begun by another version of carillon, which computes other bits: finish it with that version")
@@ -79,7 +79,7 @@ func (t *training) withLongerAdvice(diff []string, err error) error {
 			e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
 		}
 	}
-	s, whole, result := t.spec, job.MethodNamed(t.spec.Method).WholeModel, t.run.Path(run.ExportDir(t.spec.Method))
+	s, whole, result := t.spec, job.MethodNamed(t.spec.Method).FullModel, t.run.Path(run.ExportDir(t.spec.Method))
 	set(whole, "base_model", result)
 	set(!whole, "init_from", result)
 	set(s.MaxSteps > 0, "max_steps", s.MaxSteps)

@@ -38,13 +38,13 @@ func (w *watcher) export(ctx context.Context) error {
 	r.SetExport(name)
 	r.AdapterSHA256, r.Digest, r.Seconds = e.SHA256, e.Newest.Digest, time.Since(w.began).Seconds()
 	if eval := e.Newest.Eval; eval != nil {
-		r.HeldOutLoss = new(train.MeanLoss(eval.Counters))
+		r.ValidationLoss = new(train.MeanLoss(eval.Counters))
 	}
 	if v := e.Newest.BestSoFar; v != nil {
-		r.BestStep, r.HeldOutLoss, r.EarlyStopped = e.Step, new(train.MeanLoss(v.Best.Counters)), w.spec.StopsEarly(v.Since)
+		r.BestStep, r.ValidationLoss, r.EarlyStopped = e.Step, new(train.MeanLoss(v.Best.Counters)), w.spec.StopsEarly(v.Since)
 	}
 	if r.Choice != nil {
-		r.BestStep, r.HeldOutLoss = e.Step, nil // the evaluation sets it
+		r.BestStep, r.ValidationLoss = e.Step, nil // the evaluation sets it
 	}
 	return nil
 }

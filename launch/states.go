@@ -63,7 +63,7 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	d, err := t.heldOut(ctx)
+	d, err := t.validation(ctx)
 	if err != nil {
 		return "", err
 	}

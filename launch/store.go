@@ -180,16 +180,16 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	t.data, err = t.fetchShard(ctx, m.DataHash)
 	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
 		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(m.DataHash), err) // so that it is replaced; else a node reports it
-		t.env.Note(fmt.Sprintf("the store has lost the job's data set (%v): reading its source again, which must not have changed", err))
+		t.env.Note(fmt.Sprintf("the store has lost the job's dataset (%v): reading its source again, which must not have changed", err))
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("load the job's data set from the store: %w", err)
+		return fmt.Errorf("load the job's dataset from the store: %w", err)
 	}
 	t.run.Steps, t.resumedStep = m.Step, m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
-		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; want a larger number", t.location(), m.Step, steps))
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; expected a larger number", t.location(), m.Step, steps))
 	case m.Step > t.spec.LastStep(steps):
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d", t.location(), m.Step, t.PauseAfter))
 	case m.Step == steps && !m.EvalDue:

@@ -219,8 +219,8 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 	}
 	if s.Evaluated != nil {
 		m := train.NewMetrics(*s.Evaluated)
-		e.HeldOutLoss = m.EvalLoss
-		w.warn(w.health.SeeHeldOut(m))
+		e.ValidationLoss = m.EvalLoss
+		w.warn(w.health.SeeValidation(m))
 	}
 	return e
 }

@@ -171,7 +171,7 @@ func (l LoRA) checkedRank(path string, in, out int) int {
 		key = "lora.rank_pattern"
 	}
 	if largest := min(in, out); r > largest {
-		panic(fmt.Errorf("%s is %d for %s with %d inputs and %d outputs; want at most %d", key, r, path, in, out, largest))
+		panic(fmt.Errorf("%s is %d for %s with %d inputs and %d outputs; expected at most %d", key, r, path, in, out, largest))
 	}
 	return r
 }
@@ -187,7 +187,7 @@ func (l LoRA) Embedding(p nn.Params, e nn.Lookup) *Node {
 	dims := e.Table.Shape().Dimensions
 	r, key := l.checkedRank(path, dims[0], dims[1]), peftPrefix+path
 	if l.UseDoRA {
-		panic(fmt.Errorf("lora.use_dora does not support the embedding %s in target_modules; want only linear layers", path))
+		panic(fmt.Errorf("lora.use_dora does not support the embedding %s in target_modules; expected only linear layers", path))
 	}
 	a := p.Trainable(key+".lora_embedding_A", nn.Zero, r, dims[0])
 	b := p.Trainable(key+".lora_embedding_B", nn.Normal(1), dims[1], r)

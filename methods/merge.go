@@ -36,7 +36,7 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 	used = []string{a.Name, b.Name}
 	if m := trained[key+magnitudeSuffix]; m.Name != "" {
 		if len(m.Data) != b.Shape[0] {
-			return nil, fmt.Errorf("tensor %s has shape %v; want [%d]", m.Name, m.Shape, b.Shape[0])
+			return nil, fmt.Errorf("tensor %s has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])
 		}
 		setRowNorms(sum, m.Data, a.Shape[1], inOut)
 		used = append(used, m.Name)

@@ -84,7 +84,7 @@ func (m Prefix) tensor(p nn.Params, slots, d int, decoder bool) *Node {
 	case init == "zero" || decoder && m.Init == "":
 		return p.Trainable(promptKey, nn.Zero, m.N, slots*d)
 	case decoder:
-		panic(fmt.Errorf("prefix.prefix_init is %s; want zero or random: this model's decoder layers share prefix slots, which cannot start as the keys of each", init))
+		panic(fmt.Errorf("prefix.prefix_init is %s; expected zero or random: this model's decoder layers share prefix slots, which cannot start as the keys of each", init))
 	}
 	return p.TrainableFrom(promptKey, m.initValues, m.N, slots*d)
 }
@@ -116,7 +116,7 @@ func (m Prefix) initValues(b nn.Base, key job.RandomKey, dst []float32) (err err
 	}
 	values, err := b.KeysValues(ids)
 	if err == nil && len(values) != len(dst) {
-		err = fmt.Errorf("the base model has %d numbers of keys and values; want %d", len(values), len(dst))
+		err = fmt.Errorf("the base model has %d numbers of keys and values; expected %d", len(values), len(dst))
 	}
 	copy(dst, values)
 	return err

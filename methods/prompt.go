@@ -37,7 +37,7 @@ var _ = register("prompt", newPrompt)
 func newPrompt(spec job.Spec) (nn.Method, error) {
 	p := spec.Prompt
 	if p.PromptTuningInit == "class_labels" && len(spec.Labels) == 0 {
-		return nil, fmt.Errorf("prompt.prompt_tuning_init is class_labels, but the job has no labels; want sample_vocab or text")
+		return nil, fmt.Errorf("prompt.prompt_tuning_init is class_labels, but the job has no labels; expected sample_vocab or text")
 	}
 	return Prompt{p.NumVirtualTokens, p.PromptTuningInit, p.PromptTuningInitText, spec.Labels}, nil
 }

@@ -43,7 +43,7 @@ func newSelection(key string, list []string) (selection, error) {
 		return selection{names: list}, nil
 	}
 	if len(list) > 1 {
-		return selection{}, fmt.Errorf("%s: %q is a regular expression in a list; want it as the only entry, or only module names", key, list[i])
+		return selection{}, fmt.Errorf("%s: %q is a regular expression in a list; expected it as the only entry, or only module names", key, list[i])
 	}
 	e, err := compile(key, "^(?:"+list[0]+")$", new(atomic.Bool))
 	return selection{list, e}, err
@@ -91,7 +91,7 @@ func (e *expression) err() error {
 	if e == nil || !e.tooSlow.Load() {
 		return nil
 	}
-	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; want a simpler one", e.key, e, matchTimeout)
+	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; expected a simpler one", e.key, e, matchTimeout)
 }
 
 // has reports whether a path is selected.

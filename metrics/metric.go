@@ -33,7 +33,7 @@ var all = []Metric{
 	{Key: R2, Name: "R2"},
 	{Key: Pearson, Name: "Pearson"},
 	{Key: Spearman, Name: "Spearman"},
-	{Key: Loss, Name: "held-out loss", Lower: true},
+	{Key: Loss, Name: "validation loss", Lower: true},
 	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f"},
 	{Key: BitsPerByte, Name: "bits per byte", Lower: true},
 	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isShare: true},

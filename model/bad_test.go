@@ -155,7 +155,7 @@ func TestHugeSizesAreRefused(t *testing.T) {
 		t.Errorf("a tiny reduction factor: %v", err)
 	}
 	lora := job.LoRA{R: 1, LoraAlpha: 4, TargetModules: []string{"c_attn"}, RankPattern: map[string]int{"h.1.attn.c_attn": 1 << 30}}
-	if _, err := m.NewSession(job.Spec{Method: "lora", LoRA: &lora, LearningRate: 1}); err == nil || !strings.Contains(err.Error(), "want at most 32") {
+	if _, err := m.NewSession(job.Spec{Method: "lora", LoRA: &lora, LearningRate: 1}); err == nil || !strings.Contains(err.Error(), "expected at most 32") {
 		t.Errorf("a huge rank: %v", err)
 	}
 }

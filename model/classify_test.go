@@ -158,7 +158,7 @@ func TestClassifierHeadMustFitTheConfig(t *testing.T) {
 	for config, want := range map[string]string{
 		`"2": "positive"`:     "", // as it is
 		`"7": "positive"`:     "", // the third label has no name: LABEL_2
-		`"num_labels": 2`:     "score.weight has shape [3 32], want [2 32]",
+		`"num_labels": 2`:     "score.weight has shape [3 32], expected [2 32]",
 		`"problem_type": "x"`: `"x" with 3 labels`,
 	} {
 		data := strings.Replace(readFile(t, "testdata/gpt2-cls/config.json"), `"2": "positive"`, config, 1)
@@ -193,7 +193,7 @@ func TestKindOf(t *testing.T) {
 		}
 	}
 	for config, want := range map[string]string{
-		"[]": "config.json: a JSON array, want an object", `{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, want true or false",
+		"[]": "config.json: a JSON array, expected an object", `{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, expected true or false",
 		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: model_type "bart" is not known`,
 		`{"model_type": "t5", "architectures": ["T5EncoderModel"]}`: "T5EncoderModel has no decoder",
 	} {

@@ -17,9 +17,9 @@ func ConfigError(path string, err error) error {
 	case !errors.As(err, &typeError):
 		return fmt.Errorf("%s: %w", path, err)
 	case typeError.Field == "":
-		return fmt.Errorf("%s: a JSON %s, want an object", path, typeError.Value)
+		return fmt.Errorf("%s: a JSON %s, expected an object", path, typeError.Value)
 	}
-	return fmt.Errorf("%s: %s is a JSON %s, want %s", path, typeError.Field, typeError.Value, inWords(typeError.Type))
+	return fmt.Errorf("%s: %s is a JSON %s, expected %s", path, typeError.Field, typeError.Value, inWords(typeError.Type))
 }
 
 // inWords describes a Go type as a JSON value.

@@ -109,9 +109,9 @@ func (m *Model) checkDevice(t task, o outline) error {
 		return fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle)
 	case m.backendKind == "": // not chosen yet
 	case t.bf16 && !backend.IsDevice(m.backendKind):
-		return fmt.Errorf("bf16 is true, and the backend is %s; want %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
+		return fmt.Errorf("bf16 is true, and the backend is %s; expected %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
 	case t.flash && m.backendKind == backend.TPU:
-		return fmt.Errorf("flash_attention is true, and the backend is %s; want %s, or set it to false", m.backendKind, backend.CUDA)
+		return fmt.Errorf("flash_attention is true, and the backend is %s; expected %s, or set it to false", m.backendKind, backend.CUDA)
 	}
 	return nil
 }

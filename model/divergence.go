@@ -25,7 +25,7 @@ const driftTokens = 32
 func (s *Session) DriftFrom(other *Session, states, otherStates []float32, labels []int32) (d Drift, err error) {
 	width := s.model.config.Width
 	if len(states) != len(labels)*width || len(otherStates) != len(states) || other.model.config.Vocab != s.model.config.Vocab {
-		return d, fmt.Errorf("%d labels with states of %d and %d numbers, and vocabularies of %d and %d; want %d numbers, and one vocabulary",
+		return d, fmt.Errorf("%d labels with states of %d and %d numbers, and vocabularies of %d and %d; expected %d numbers, and one vocabulary",
 			len(labels), len(states), len(otherStates), s.model.config.Vocab, other.model.config.Vocab, len(labels)*width)
 	}
 	for at := 0; at < len(labels); at += driftTokens {

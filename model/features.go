@@ -22,7 +22,7 @@ type Encoder struct {
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
 	kind, ok := poolingNames[pooling]
 	if !ok {
-		return nil, fmt.Errorf("pooling %q is unknown; want one of %q", pooling, slices.Sorted(maps.Keys(poolingNames)))
+		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(poolingNames)))
 	}
 	s, err := m.frozenSession()
 	return &Encoder{s, kind}, err

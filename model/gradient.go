@@ -17,7 +17,7 @@ import (
 // sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
 func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (loss float32, err error) {
 	if len(grad) != s.size {
-		return 0, fmt.Errorf("gradient into %d numbers, want %d", len(grad), s.size)
+		return 0, fmt.Errorf("gradient into %d numbers, expected %d", len(grad), s.size)
 	}
 	b, err := s.Start(in, dropout)
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Session) HiddenStates(in Input) ([]float32, error) {
 func (s *Session) HeadGradient(states []float32, labels []int32, grad []float32) (loss float32, err error) {
 	width := s.model.config.Width
 	if len(states) != len(labels)*width || len(grad) != s.size {
-		return 0, fmt.Errorf("%d labels with states of %d numbers and a gradient of %d; want %d and %d", len(labels), len(states), len(grad), len(labels)*width, s.size)
+		return 0, fmt.Errorf("%d labels with states of %d numbers and a gradient of %d; expected %d and %d", len(labels), len(states), len(grad), len(labels)*width, s.size)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -76,7 +76,7 @@ func HashFile(path string) ([]byte, error) {
 	return h.Sum(nil), nil
 }
 
-// ParametersIn returns how many numbers the weights of the whole model in dir have; 0 if there is no such model.
+// ParametersIn returns how many numbers the weights of the full model in dir have; 0 if there is no such model.
 func ParametersIn(dir string) (n int) {
 	weights, err := safetensors.OpenDir(dir)
 	if err != nil {

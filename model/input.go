@@ -112,7 +112,7 @@ func (t task) checkTargets(in Input) error {
 		switch value := math.Float32frombits(uint32(target)); {
 		case target == nn.IgnoreIndex:
 		case t.name.Output() == job.Number && value-value != 0:
-			return fmt.Errorf("the target of row %d is %v; want a finite number", r, value)
+			return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
 		case t.name.Output() == job.OneClass && (target < 0 || int(target) >= t.outputs):
 			return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
 		}
@@ -126,7 +126,7 @@ func (t task) checkLabelSets(in Input) error {
 		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
 	}
 	if i := indexOutside(in.Targets, 2); i >= 0 {
-		return fmt.Errorf("target %d of row %d is %d; want 0, 1 or %d", i%t.outputs, i/t.outputs, in.Targets[i], nn.IgnoreIndex)
+		return fmt.Errorf("target %d of row %d is %d; expected 0, 1 or %d", i%t.outputs, i/t.outputs, in.Targets[i], nn.IgnoreIndex)
 	}
 	return nil
 }

@@ -93,7 +93,7 @@ func parsePooling(text []byte) (string, error) {
 	}
 	pooling := modeNames.Replace(strings.Join(modes, " "))
 	if _, ok := poolingNames[pooling]; !ok {
-		return "", fmt.Errorf("the pooling modes are %q; want one of %q", modes, slices.Sorted(maps.Keys(poolingNames)))
+		return "", fmt.Errorf("the pooling modes are %q; expected one of %q", modes, slices.Sorted(maps.Keys(poolingNames)))
 	}
 	return pooling, nil
 }

@@ -44,21 +44,21 @@ type Decoding struct {
 func (p Decoding) Check() error {
 	switch {
 	case p.NumBeams < 0:
-		return fmt.Errorf("num_beams %d: want 1 (none) or more", p.NumBeams)
+		return fmt.Errorf("num_beams %d: expected 1 (none) or more", p.NumBeams)
 	case math.IsNaN(p.LengthPenalty) || math.IsInf(p.LengthPenalty, 0):
-		return fmt.Errorf("length penalty %v: want a number", p.LengthPenalty)
+		return fmt.Errorf("length penalty %v: expected a number", p.LengthPenalty)
 	case !slices.Contains([]string{"", "true", "false", "never"}, p.EarlyStopping):
-		return fmt.Errorf("early stopping %q: want true, false or never", p.EarlyStopping)
+		return fmt.Errorf("early stopping %q: expected true, false or never", p.EarlyStopping)
 	case p.NumBeams > 1 && p.Temperature > 0:
-		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; want temperature 0 or one beam", p.Temperature, p.NumBeams)
+		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; expected temperature 0 or one beam", p.Temperature, p.NumBeams)
 	case !(p.Temperature >= 0) || math.IsInf(p.Temperature, 0):
-		return fmt.Errorf("temperature %v: want 0 (always the most probable token) or more", p.Temperature)
+		return fmt.Errorf("temperature %v: expected 0 (always the most probable token) or more", p.Temperature)
 	case p.TopK < 0:
-		return fmt.Errorf("top-k %d: want 0 (all) or more", p.TopK)
+		return fmt.Errorf("top-k %d: expected 0 (all) or more", p.TopK)
 	case !(p.TopP >= 0 && p.TopP <= 1):
-		return fmt.Errorf("top-p %v: want 0 to 1", p.TopP)
+		return fmt.Errorf("top-p %v: expected 0 to 1", p.TopP)
 	case !(p.RepetitionPenalty >= 0) || math.IsInf(p.RepetitionPenalty, 0):
-		return fmt.Errorf("repetition penalty %v: want a number above 0; 1 is no penalty", p.RepetitionPenalty)
+		return fmt.Errorf("repetition penalty %v: expected a number above 0; 1 is no penalty", p.RepetitionPenalty)
 	case p.Temperature == 0 && (p.TopK > 0 || p.TopP > 0 && p.TopP < 1):
 		return errors.New("top-k and top-p need a temperature above 0; temperature 0 always takes the most probable token")
 	}

@@ -45,7 +45,7 @@ type Input struct {
 	TargetLen     int // length of the decoder's rows; unused without a decoder
 }
 
-// InputOf returns a batch of a data set. The slices are the batch's own.
+// InputOf returns a batch of a dataset. The slices are the batch's own.
 func InputOf(b *shard.Batch) Input {
 	return Input{
 		Rows: b.Rows, Len: b.Len, Tokens: b.Tokens, Labels: b.Labels, Mask: b.Mask,

@@ -99,7 +99,7 @@ func (t task) check(arch architecture) error {
 	case t.name.HasClasses() && t.outputs < 2:
 		return fmt.Errorf("task_type %s needs at least two labels; there are %d", t.name, t.outputs)
 	case len(t.weights) > 0 && len(t.weights) != len(t.labels):
-		return fmt.Errorf("class_weights: %d weights for %d labels; want one for each", len(t.weights), len(t.labels))
+		return fmt.Errorf("class_weights: %d weights for %d labels; expected one for each", len(t.weights), len(t.labels))
 	case t.packed && t.name.Output() != job.NextTokens:
 		return fmt.Errorf("sample_packing is true with task_type %s; only %s examples are packed", t.name, job.CausalLM)
 	}

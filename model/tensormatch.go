@@ -114,10 +114,10 @@ func (m *tensorMatch) assign(t safetensors.Info) {
 
 func (m *tensorMatch) check(t safetensors.Info, d nn.Decl) {
 	if !slices.Equal(d.Shape, t.Shape) {
-		m.refuse("tensor %s has shape %v, want %v", t.Name, t.Shape, d.Shape)
+		m.refuse("tensor %s has shape %v, expected %v", t.Name, t.Shape, d.Shape)
 	}
 	if !t.DType.Float() {
-		m.refuse("tensor %s is of type %s, want F32, F16 or BF16", t.Name, t.DType)
+		m.refuse("tensor %s is of type %s, expected F32, F16 or BF16", t.Name, t.DType)
 	}
 }
 

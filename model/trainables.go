@@ -69,7 +69,7 @@ func (s *Session) readInitial(flat []float32) error {
 // After an error they are undefined.
 func (s *Session) Upload(flat []float32) error {
 	if len(flat) != s.size {
-		return fmt.Errorf("upload %d trainables, want %d", len(flat), s.size)
+		return fmt.Errorf("upload %d trainables, expected %d", len(flat), s.size)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -124,5 +124,5 @@ func (h Head) Check(wrong *ConfigCheck) {
 	}
 	n := h.count()
 	wrong.Size("the number of labels", n, 1, 1<<16)
-	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType), "problem_type is %q with %d labels; want one of %q", h.ProblemType, n, problemTypes)
+	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType), "problem_type is %q with %d labels; expected one of %q", h.ProblemType, n, problemTypes)
 }

@@ -53,7 +53,7 @@ type builder struct {
 	unit   *UnitBuilder      // set where only one unit is built
 	at     Unit              // else: the one that is being built
 	users  map[string][]Unit // the units that use a parameter, by its name
-	layer  int               // index of the current block in the whole model
+	layer  int               // index of the current block in the full model
 	added  []*Node           // the keys and values that the method adds in it
 }
 

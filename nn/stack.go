@@ -9,7 +9,7 @@ import (
 
 // Layers describes a stack of blocks of equal shape that follow each other.
 type Layers struct {
-	First, Count     int // number of the first block in the whole model, and how many there are
+	First, Count     int // number of the first block in the full model, and how many there are
 	KVHeads, HeadDim int // shape of the keys and values, which a method may extend; 0: it may not
 }
 
@@ -61,7 +61,7 @@ func (p Params) layerNode(layer int) *Node {
 	return ConvertDType(element(p.b.unit.Number, 0), dtypes.Int32)
 }
 
-// Layer returns the number of the block that is being built, counted through the whole model.
+// Layer returns the number of the block that is being built, counted through the full model.
 func (p Params) Layer() int { return p.b.layer }
 
 // Stacks returns the stacks of the graph so far.

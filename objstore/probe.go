@@ -192,7 +192,7 @@ func oneWins(want error, call func(i int) error) error {
 		}
 	}
 	if winners != 1 {
-		return fmt.Errorf("%d of %d calls succeeded, want 1", winners, len(errs))
+		return fmt.Errorf("%d of %d calls succeeded, expected 1", winners, len(errs))
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (p prober) ranged(ctx context.Context) error {
 	}
 	b, err := io.ReadAll(r)
 	if err = errors.Join(err, r.Close()); err == nil && (string(b) != "irs" || info.Size != 5) {
-		err = fmt.Errorf("read %q of an object of %d bytes, want \"irs\" of 5", b, info.Size)
+		err = fmt.Errorf("read %q of an object of %d bytes, expected \"irs\" of 5", b, info.Size)
 	}
 	return err
 }

@@ -4,7 +4,7 @@
 base_model: demo/base # a small GPT that knows a little Go
 datasets:
   - path: recipes/data/comments.jsonl # Carillon's own declarations, as prompt and completion
-val_set_size: 128 # held-out examples, on which the loss is computed
+val_set_size: 128 # validation examples, on which the loss is computed
 sequence_len: 64 # tokens in an example; nearly all are shorter
 excess_length_strategy: drop # leave out longer ones
 method: lora

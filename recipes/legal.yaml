@@ -12,5 +12,5 @@ remove_overlap: true # nor is a clause that several contracts share
 method: lora
 num_epochs: 3
 eval_steps: 0 # only at the end
-metric_for_best_model: rougeL # so train writes the held-out summaries, and compares with simple answers
+metric_for_best_model: rougeL # so train writes the validation summaries, and compares with simple answers
 output_dir: "runs/legal"

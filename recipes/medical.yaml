@@ -6,9 +6,9 @@ datasets:
     type: seq2seq
     template: "question: {question} context: {leaflet}"
     output: answer
-split_by: disease # the held-out diseases are new to the model
+split_by: disease # the validation diseases are new to the model
 method: lora
 num_epochs: 3
 eval_steps: 0 # only at the end
-metric_for_best_model: rougeL # so train answers the held-out questions, and compares with simple answers
+metric_for_best_model: rougeL # so train answers the validation questions, and compares with simple answers
 output_dir: "runs/medical"

@@ -6,6 +6,6 @@ datasets:
     type: classification
     input: [request]
     output: priority
-val_set_size: 0.4 # an audit needs many held-out examples
+val_set_size: 0.4 # an audit needs many validation examples
 method: feature
 output_dir: "runs/repairs"

@@ -13,5 +13,5 @@ learning_rate: 0.0011 # of all settings this one matters most; it suits the meth
 warmup_ratio: 0.1
 num_epochs: 9 # more for little data
 micro_batch_size: 1 # a step has 8 times as many examples
-eval_steps: 12 # steps between two measurements of the held-out loss
+eval_steps: 12 # steps between two measurements of the validation loss
 output_dir: "runs/summaries"

@@ -47,7 +47,7 @@ func (c Curve) IsStillFalling() bool {
 func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
 		if all = append(all, h.SeeStep(m, steps)); m.EvalLoss != nil {
-			all = append(all, h.SeeHeldOut(m))
+			all = append(all, h.SeeValidation(m))
 		}
 	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
@@ -63,7 +63,7 @@ type Health struct {
 	jumped, checkedFlat bool
 
 	evaluated uint64  // step of the last evaluation seen
-	best      float64 // lowest held-out loss
+	best      float64 // lowest validation loss
 	bestStep  uint64  // 0: there was none
 	rising    int     // evaluations since then that were clearly worse
 }
@@ -73,7 +73,7 @@ const (
 	muchHigher    = 1.3  // times the first loss: the model is worse than at its start
 	jump          = 0.6  // times the first loss, above the lowest: most of what was learned is lost
 	hardlyLower   = 0.95 // times the first loss
-	clearlyWorse  = 1.1  // times the lowest held-out loss
+	clearlyWorse  = 1.1  // times the lowest validation loss
 	risingTooLong = 3    // evaluations
 )
 
@@ -116,8 +116,8 @@ func (h *Health) judge(mean float64, steps uint64) string {
 	return ""
 }
 
-// SeeHeldOut is SeeStep for a step with an evaluation.
-func (h *Health) SeeHeldOut(m train.Metrics) string {
+// SeeValidation is SeeStep for a step with an evaluation.
+func (h *Health) SeeValidation(m train.Metrics) string {
 	if m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
@@ -130,5 +130,5 @@ func (h *Health) SeeHeldOut(m train.Metrics) string {
 	if h.rising < risingTooLong {
 		return ""
 	}
-	return fmt.Sprintf("the held-out loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
+	return fmt.Sprintf("the validation loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
 }

@@ -10,8 +10,8 @@ import (
 
 func TestHealth(t *testing.T) {
 	for name, tt := range map[string]struct {
-		loss, heldOut func(step float64) float64
-		want          string
+		loss, validation func(step float64) float64
+		want             string
 	}{
 		"learns":           {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return 3 / step }, ""},
 		"diverges":         {func(step float64) float64 { return 1 + step/20 }, nil, "the loss has risen from 1.5250 to"},
@@ -25,13 +25,13 @@ func TestHealth(t *testing.T) {
 			var got []string
 			for step := uint64(1); step <= 60; step++ {
 				m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: tt.loss(float64(step))}
-				if tt.heldOut != nil && step%10 == 0 {
-					m.EvalLoss = new(tt.heldOut(float64(step)))
+				if tt.validation != nil && step%10 == 0 {
+					m.EvalLoss = new(tt.validation(float64(step)))
 				}
 				for range 2 { // a status may be seen twice
 					got = append(got, h.SeeStep(m, 60))
 					if m.EvalLoss != nil {
-						got = append(got, h.SeeHeldOut(m))
+						got = append(got, h.SeeValidation(m))
 					}
 				}
 			}

@@ -14,14 +14,14 @@ import (
 type Env struct {
 	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. "" takes the best one that works.
 	Backend string
-	// Offline uses only the models, data sets and XLA plugins that are on this machine.
+	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
 	// WeightsOptional makes it a warning, not an error, if the base model of a new plan has no weights. Such a plan shows
 	// the data and the settings, but cannot be trained.
 	WeightsOptional bool
 	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
 	Unquantized bool
-	// BaseBits quantizes a whole model that is opened, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
+	// BaseBits quantizes a full model that is opened, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
 	BaseBits int
 	// MaxPromptTokens is the longest text that an opened model predicts for, whatever its context; 0: no such limit.
 	MaxPromptTokens int

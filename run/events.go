@@ -28,13 +28,13 @@ type Started struct {
 
 // Status is the state of a run on nodes. It comes several times a second, also if nothing has changed.
 type Status struct {
-	Steps       uint64         // of the whole job
-	Step        *train.Metrics // the newest step; nil before the first
-	HeldOutLoss *float64       // of the newest evaluation
-	Unit        string         // what Step counts as tokens: "tokens", or "examples" if each has one label
-	Members     []string       // the nodes that train
-	Nodes       []string       // all nodes, each with its state
-	Tasks       []string       // the nodes that evaluate, save, or fetch the state, each with its progress
+	Steps          uint64         // of the whole job
+	Step           *train.Metrics // the newest step; nil before the first
+	ValidationLoss *float64       // of the newest evaluation
+	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label
+	Members        []string       // the nodes that train
+	Nodes          []string       // all nodes, each with its state
+	Tasks          []string       // the nodes that evaluate, save, or fetch the state, each with its progress
 }
 
 // Saved says that a checkpoint is complete.

@@ -46,16 +46,16 @@ type Record struct {
 	Parameters int       `json:"parameters"` // trained or not
 
 	Steps        uint64   `json:"steps"`                   // done and saved
-	EarlyStopped bool     `json:"early_stopped,omitempty"` // the held-out loss stopped improving
+	EarlyStopped bool     `json:"early_stopped,omitempty"` // the validation loss stopped improving
 	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
 	Choice       *Choice  `json:"choice,omitempty"`        // if another score than the loss has chosen it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
-	// HeldOutLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
-	HeldOutLoss *float64 `json:"held_out_loss,omitempty"`
+	// ValidationLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
+	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 
-	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the held-out examples
+	Scores       *metrics.Scores `json:"scores,omitempty"`        // the result on the validation examples
 	BaseScores   *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base of a language model
-	NotEvaluated string          `json:"not_evaluated,omitempty"` // why held-out examples have no Scores
+	NotEvaluated string          `json:"not_evaluated,omitempty"` // why validation examples have no Scores
 	Forgetting   []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
 	Samples      []Sample        `json:"samples,omitempty"`       // a language model's answers
 	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
@@ -85,10 +85,10 @@ type Origin struct {
 
 // Examples counts the data of a run.
 type Examples struct {
-	Train     int `json:"train"`
-	HeldOut   int `json:"held_out"`
-	Dropped   int `json:"dropped"`   // for whatever reason
-	Truncated int `json:"truncated"` // among Train and HeldOut
+	Train      int `json:"train"`
+	Validation int `json:"validation"`
+	Dropped    int `json:"dropped"`   // for whatever reason
+	Truncated  int `json:"truncated"` // among Train and Validation
 }
 
 // Choice is the states among which metric_for_best_model has chosen.
@@ -109,7 +109,7 @@ func (c *Choice) Best() ScoredState {
 	return slices.MaxFunc(c.States, func(a, b ScoredState) int { return metrics.Named(c.Metric).Compare(a.Values, b.Values) })
 }
 
-// Sample is a held-out example, and what the model makes of it.
+// Sample is a validation example, and what the model makes of it.
 type Sample struct {
 	From     string `json:"from"` // file and line
 	Input    string `json:"input"`

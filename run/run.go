@@ -53,7 +53,7 @@ type Run struct {
 
 // ExportDir returns the name of the folder for a method's result.
 func ExportDir(method string) string {
-	if job.MethodNamed(method).WholeModel {
+	if job.MethodNamed(method).FullModel {
 		return "model"
 	}
 	return "adapter"
@@ -90,7 +90,7 @@ func (r *Run) parse(text []byte) error {
 	case r.Choice != nil && len(r.Choice.States) == 0:
 		return errors.New("choice: it has no states")
 	case !filepath.IsLocal(r.Files.Recipe) || !filepath.IsLocal(cmp.Or(r.Files.Export, ".")):
-		return fmt.Errorf("files: %q and %q; want names inside the directory", r.Files.Recipe, r.Files.Export)
+		return fmt.Errorf("files: %q and %q; expected names inside the directory", r.Files.Recipe, r.Files.Export)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func RecordExport(dir, sha256 string) error {
 		return err
 	}
 	if r.SetExport(filepath.Base(dir)); r.AdapterSHA256 != sha256 {
-		r.AdapterSHA256, r.Digest, r.HeldOutLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = sha256, "", nil, nil, nil, nil, nil
+		r.AdapterSHA256, r.Digest, r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = sha256, "", nil, nil, nil, nil, nil
 	}
 	return r.Save()
 }
@@ -240,7 +240,7 @@ func Around(dir string) *Run {
 
 // TrainedOn reports whether a file is one of the run's datasets.
 func (r *Run) TrainedOn(file string) bool {
-	recipe, _ := r.Settings() // one that cannot be read has no data sets
+	recipe, _ := r.Settings() // one that cannot be read has no datasets
 	info, err := os.Stat(file)
 	return err == nil && slices.ContainsFunc(recipe.Spec().Datasets, func(d job.Dataset) bool {
 		its, err := os.Stat(d.Path)

@@ -29,7 +29,7 @@ func (s *Server) admit(r *http.Request, needed keys.Role) error {
 	case role == "":
 		return httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
 	case !role.Allows(needed):
-		return httperr.New(http.StatusForbidden, "insufficient_permissions", "this key may only %s: want one that may %s", role, needed)
+		return httperr.New(http.StatusForbidden, "insufficient_permissions", "this key may only %s: expected one that may %s", role, needed)
 	}
 	return nil
 }

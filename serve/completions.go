@@ -50,15 +50,15 @@ func (g generation) config() (c carillon.GenerationConfig, err error) {
 		c.TopK = 1
 	}
 	if g.MaxCompletion != nil && g.MaxTokens != nil && *g.MaxCompletion != *g.MaxTokens {
-		return c, httperr.Invalid("max_tokens", "it differs from max_completion_tokens; want only one of them")
+		return c, httperr.Invalid("max_tokens", "it differs from max_completion_tokens; expected only one of them")
 	}
 	if n := cmp.Or(g.MaxCompletion, g.MaxTokens); n != nil {
 		if c.MaxNewTokens = *n; *n < 1 || *n > maxTokens {
-			return c, httperr.Invalid("max_tokens", "%d; want 1 to %d", *n, maxTokens)
+			return c, httperr.Invalid("max_tokens", "%d; expected 1 to %d", *n, maxTokens)
 		}
 	}
 	if len(g.Stop) > maxStops || slices.ContainsFunc(g.Stop, func(s string) bool { return s == "" || len(s) > maxStopLength }) {
-		return c, httperr.Invalid("stop", "want at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
+		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
 	}
 	return c, job.BadInput(c.Check())
 }
@@ -83,7 +83,7 @@ func (p *part) UnmarshalJSON(text []byte) error {
 	if json.Unmarshal(text, &typed) == nil && typed.Type == "text" {
 		*p = part(typed.Text)
 	} else if json.Unmarshal(text, (*string)(p)) != nil {
-		return httperr.Invalid("messages", "a content is %.60s; want a string, or parts of type text", text)
+		return httperr.Invalid("messages", "a content is %.60s; expected a string, or parts of type text", text)
 	}
 	return nil
 }
@@ -94,10 +94,10 @@ var roles = map[string]string{"system": "system", "developer": "system", "user":
 func conversationOf(messages []message) (all []carillon.Message, err error) {
 	for _, m := range messages {
 		if roles[m.Role] == "" {
-			return nil, httperr.Invalid("messages", "role %.40q; want one of %q", m.Role, slices.Sorted(maps.Keys(roles)))
+			return nil, httperr.Invalid("messages", "role %.40q; expected one of %q", m.Role, slices.Sorted(maps.Keys(roles)))
 		}
 		if len(m.Calls) > 0 || m.Function != nil || m.Audio != nil {
-			return nil, httperr.Invalid("messages", "this server supports neither tool_calls nor audio: want only role and content")
+			return nil, httperr.Invalid("messages", "this server supports neither tool_calls nor audio: expected only role and content")
 		}
 		var text strings.Builder
 		for _, p := range m.Content {
@@ -106,7 +106,7 @@ func conversationOf(messages []message) (all []carillon.Message, err error) {
 		all = append(all, carillon.Message{Role: roles[m.Role], Content: text.String()})
 	}
 	if all == nil {
-		return nil, httperr.Invalid("messages", "missing; want at least one")
+		return nil, httperr.Invalid("messages", "missing; expected at least one")
 	}
 	return all, nil
 }
@@ -137,7 +137,7 @@ func (s *Server) complete(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(request.Prompt) != 1 {
-		return httperr.Invalid("prompt", "%d texts; want one, or use /v1/predict", len(request.Prompt))
+		return httperr.Invalid("prompt", "%d texts; expected one, or use /v1/predict", len(request.Prompt))
 	}
 	return s.generate(newReply(w, request.generation, false), r, func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
 		return m.Complete(ctx, request.Prompt[0], c)

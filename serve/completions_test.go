@@ -107,7 +107,7 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 			}
 		}
 		s.refuses(s.do("POST /v1/completions", `{"model": "run", "prompt": "a"}`), 400, "does not generate text")
-		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "want a whole model")
+		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "expected a full model")
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"body": "a", "title": "b"}]}`), 400, `"text"`)
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"review": "a", "title": "b"}]}`), 400, `"text"`)
 	}
@@ -145,12 +145,12 @@ var badRequests = []struct {
 	status        int
 	want          string
 }{
-	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; want 1"},
-	{"completions", `"prompt": "a", "n": 2`, 400, "n: this server cannot do that: want 1"},
+	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; expected 1"},
+	{"completions", `"prompt": "a", "n": 2`, 400, "n: this server cannot do that: expected 1"},
 	{"completions", `"prompt": "a", "suffix": "b"`, 400, `does not support "suffix"`},
 	{"completions", `"prompt": [1, 2]`, 400, "prompt: number is of the wrong type"},
 	{"completions", `"prompt": "a", "temperature": -1`, 400, "temperature"},
-	{"completions", `"prompt": "a", "stop": [""]`, 400, "stop: want at most"},
+	{"completions", `"prompt": "a", "stop": [""]`, 400, "stop: expected at most"},
 	{"completions", `"prompt": "` + strings.Repeat("é ", 300) + `"`, 400, "256"},
 	{"completions", `"prompt": "` + strings.Repeat("a", maxBody) + `"`, 413, "at most 1.0 MiB"},
 	{"completions", `"prompt": "a", "model": "../tiny"`, 404, `no model "../tiny"`},
@@ -159,7 +159,7 @@ var badRequests = []struct {
 	{"chat/completions", `"messages": [{"role": "tool", "content": "a"}]`, 400, `role "tool"`},
 	{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "image_url"}]}]`, 400, "parts of type text"},
 	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": "b", "tool_calls": [{}]}]`, 400, "tool_calls"},
-	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400, "want one message"},
+	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400, "expected one message"},
 	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
 	{"embeddings", `"input": "a", "dimensions": 3`, 400, `does not support "dimensions"`},
 	{"predict", `"input": ["a", {"text": "b"}]`, 400, "item 2"},
@@ -280,7 +280,7 @@ func TestLongPromptsAreRefused(t *testing.T) {
 	s := startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
 	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
 		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
-		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400, "has 11 tokens; want at most 10")
+		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400, "has 11 tokens; expected at most 10")
 	}
 }
 

@@ -150,17 +150,17 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
 	for params, want := range map[string]string{
-		`"method": {"type": "dpo"}`:                                         "want supervised",
+		`"method": {"type": "dpo"}`:                                         "expected supervised",
 		`"integrations": [{"type": "wandb"}]`:                               "integrations: this server cannot",
 		`"hyperparameters": {"beta": 1}`:                                    `"beta"`,
-		`"hyperparameters": {"batch_size": 1.5}`:                            "want a whole number",
+		`"hyperparameters": {"batch_size": 1.5}`:                            "expected a whole number",
 		`"hyperparameters": {"n_epochs": 0}`:                                "above 0",
 		`"hyperparameters": {"n_epochs": 1}, "carillon": {"num_epochs": 2}`: "another parameter sets it",
 		`"suffix": "../x"`:                                                  "suffix",
 		`"model": "openai-community/gpt2"`:                                  "there is no model",
 		`"model": "ft:tiny:carillon::x:ckpt-step-2"`:                        "not tuned",
 		`"carillon": {"lora_rank": 4}`:                                      "lora_rank",
-		`"carillon": {"nodes": 100}`:                                        "want at most",
+		`"carillon": {"nodes": 100}`:                                        "expected at most",
 		`"carillon": {"base_model": "/etc"}`:                                "carillon.base_model",
 		`"carillon": {"dataset": {"path": "/etc/passwd"}}`:                  "without path",
 		`"carillon": {"test_datasets": [{"path": "/etc/passwd"}]}`:          "path of the server",
@@ -178,7 +178,7 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "batch", answers), 400, "want fine-tune")
+	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "batch", answers), 400, "expected fine-tune")
 	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "fine-tune", ""), 400, "empty")
 	var ids []string
 	for _, name := range []string{"../../keys.json", "..", `c:\a b*[1].csv`, strings.Repeat("語", 300)} {

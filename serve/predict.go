@@ -40,7 +40,7 @@ const maxInputs = 256
 
 func checkInputs(n int) error {
 	if n < 1 || n > maxInputs {
-		return httperr.Invalid("input", "%d texts; want 1 to %d", n, maxInputs)
+		return httperr.Invalid("input", "%d texts; expected 1 to %d", n, maxInputs)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 	if f := request.Format; f != "" && f != "float" && f != "base64" {
-		return nil, httperr.Invalid("encoding_format", "%.40q; want float or base64", f)
+		return nil, httperr.Invalid("encoding_format", "%.40q; expected float or base64", f)
 	}
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func inputsOf(m *carillon.Model, items []json.RawMessage) ([]schema.Input, error
 			rows[i].Fields, err = records.ParseObject(item)
 		}
 		if err != nil {
-			return nil, httperr.Invalid("input", "item %d is %.40s; want only strings, or only objects with the model's columns", i+1, item)
+			return nil, httperr.Invalid("input", "item %d is %.40s; expected only strings, or only objects with the model's columns", i+1, item)
 		}
 	}
 	if areTexts {

@@ -44,7 +44,7 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 	if values, isLacking := neutral[name]; string(text) == "null" || slices.Contains(values, canonical(text)) {
 		return nil
 	} else if isLacking {
-		return httperr.Invalid(name, "this server cannot do that: want %s, or leave it out", strings.Join(values, " or "))
+		return httperr.Invalid(name, "this server cannot do that: expected %s, or leave it out", strings.Join(values, " or "))
 	}
 	one, _ := json.Marshal(map[string]json.RawMessage{name: text}) // it was JSON before
 	d := json.NewDecoder(bytes.NewReader(one))
@@ -94,12 +94,12 @@ func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (a
 	}
 	if text := query.Get("limit"); query.Has("limit") {
 		if limit, _ = strconv.Atoi(text); limit < 1 || limit > maxPage {
-			return nil, httperr.Invalid("limit", "%q; want 1 to %d", text, maxPage)
+			return nil, httperr.Invalid("limit", "%q; expected 1 to %d", text, maxPage)
 		}
 	}
 	direction, ok := map[string]int{"": -1, "desc": -1, "asc": 1}[query.Get("order")]
 	if !ok {
-		return nil, httperr.Invalid("order", "%q; want asc or desc", query.Get("order"))
+		return nil, httperr.Invalid("order", "%q; expected asc or desc", query.Get("order"))
 	} else if direction < 0 {
 		slices.Reverse(items)
 	}
@@ -113,7 +113,7 @@ func itemsAfter(items []object, after string, direction int) ([]object, error) {
 		return items, nil
 	}
 	if first := items[0]["id"].(string); !strings.HasPrefix(after, first[:strings.LastIndex(first, "-")+1]) {
-		return nil, httperr.Invalid("after", "%.80q; want an id of this list", after)
+		return nil, httperr.Invalid("after", "%.80q; expected an id of this list", after)
 	}
 	return slices.DeleteFunc(items, func(item object) bool {
 		id := item["id"].(string)

@@ -101,7 +101,7 @@ func Listen(ctx context.Context, env carillon.Env, c Config) (s *Server, err err
 func (s *Server) listen(c Config) error {
 	address, err := net.ResolveTCPAddr("tcp", c.Listen)
 	if err != nil {
-		return job.BadInput(fmt.Errorf("%w; want host:port, such as 127.0.0.1:8000", err))
+		return job.BadInput(fmt.Errorf("%w; expected host:port, such as 127.0.0.1:8000", err))
 	}
 	all, err := s.keys.List()
 	switch s.loopback = address.IP.IsLoopback(); {
@@ -128,7 +128,7 @@ func (s *Server) open(ctx context.Context, c Config) error {
 	}
 	locked, err := s.lock.TryLock()
 	if !locked {
-		return cmp.Or(err, job.BadInput(fmt.Errorf("another server is using %s; want a folder for each", c.Dir)))
+		return cmp.Or(err, job.BadInput(fmt.Errorf("another server is using %s; expected a folder for each", c.Dir)))
 	}
 	answering := s.env
 	answering.MaxPromptTokens = cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)

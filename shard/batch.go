@@ -55,12 +55,12 @@ func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
 	}
 }
 
-// EvalLen returns how many held-out examples the plan evaluates.
+// EvalLen returns how many validation examples the plan evaluates.
 func (s *Set) EvalLen(p Plan) int {
 	if p.EvalExamples > 0 {
-		return min(p.EvalExamples, s.HeldOutLen())
+		return min(p.EvalExamples, s.ValidationLen())
 	}
-	return s.HeldOutLen()
+	return s.ValidationLen()
 }
 
 // EvalBatches returns the number of evaluation batches: batch j, in
@@ -78,7 +78,7 @@ func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 		return
 	}
 	for i, x := range b.picks {
-		s.maskRow(b, i, p, HeldOutMaskKey(b.Tokens[i*b.Len:][:x.tokens]))
+		s.maskRow(b, i, p, ValidationMaskKey(b.Tokens[i*b.Len:][:x.tokens]))
 	}
 }
 

@@ -118,7 +118,7 @@ func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 	}
 }
 
-func TestEvalBatchesHoldEveryHeldOutExampleOnce(t *testing.T) {
+func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 	s := build(t, pairs(53)) // 10 held out
 	for _, tt := range []struct{ limit, want, batches int }{{0, 10, 4}, {7, 7, 3}, {100, 10, 4}} {
 		p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, EvalExamples: tt.limit}
@@ -133,7 +133,7 @@ func TestEvalBatchesHoldEveryHeldOutExampleOnce(t *testing.T) {
 		}
 		var want []int32
 		for k := range tt.want {
-			want = append(want, s.HeldOut(EvalOrder(k, 10)).Tokens[0])
+			want = append(want, s.Validation(EvalOrder(k, 10)).Tokens[0])
 		}
 		if slices.SortStableFunc(want, byLength); !slices.Equal(all, want) {
 			t.Errorf("eval_examples %d: examples %v, want %v", tt.limit, all, want)

@@ -63,10 +63,10 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 }
 
 // sortKey defines the order in the file: training examples first, by pool and for job.OneClass by class, then
-// held-out examples. Examples with the same key keep their order.
+// validation examples. Examples with the same key keep their order.
 func (x *Example) sortKey(task job.Task) int64 {
 	switch {
-	case x.HeldOut:
+	case x.Validation:
 		return 1 << 62
 	case task.Output() == job.OneClass:
 		return int64(x.Pool)<<32 | int64(x.Labels[0])

@@ -61,7 +61,7 @@ func (c *checker) hash(end int) {
 func (c *checker) examples() error {
 	h := &c.set.header
 	c.hash(int(h.wordsAt()))
-	for i := range int(h.train + h.heldOut) {
+	for i := range int(h.train + h.validation) {
 		if err := c.example(i); err != nil {
 			return fmt.Errorf("example %d: %w", i, err)
 		}
@@ -76,7 +76,7 @@ func (c *checker) example(i int) error {
 	var x Example
 	e := c.set.entry(i)
 	x, c.words = c.set.read(e, c.words)
-	x.HeldOut = uint64(i) >= c.set.header.train
+	x.Validation = uint64(i) >= c.set.header.train
 	if err := x.check(c.seen.info); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (c *checker) example(i int) error {
 	if end := e.at + 4*len(c.words); end-c.hashed >= hashStep {
 		c.hash(end)
 	}
-	if c.seen.info.Task.Output() == job.OneClass && !x.HeldOut && c.set.mix.pools() == 0 {
+	if c.seen.info.Task.Output() == job.OneClass && !x.Validation && c.set.mix.pools() == 0 {
 		return c.set.addClass(i, x.Labels[0])
 	}
 	return nil
@@ -95,7 +95,7 @@ func (s *Set) checkRow(i int) error {
 	begin, row := s.row(i)
 	end := binary.LittleEndian.Uint64(row)
 	if end < begin || end > s.header.words {
-		return fmt.Errorf("ends at word %d, want %d to %d", end, begin, s.header.words)
+		return fmt.Errorf("ends at word %d, expected %d to %d", end, begin, s.header.words)
 	}
 	tokens, labels := binary.LittleEndian.Uint32(row[8:]), binary.LittleEndian.Uint32(row[12:])
 	if uint64(tokens)+uint64(labels) > end-begin {

@@ -95,11 +95,11 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		{"magic", texts, at(0), 'X', "not a shard"},
 		{"version", texts, at(8), 9, "format version 9; this program reads version 2"},
 		{"version 1", texts, at(8), 1, "format version 1; this program reads version 2"},
-		{"task", texts, at(12), 7, "task 7, want 0 to 6"},
+		{"task", texts, at(12), 7, "task 7, expected 0 to 6"},
 		{"vocabulary", texts, at(16), 0, "vocabulary of 0"},
 		{"too small a vocabulary", texts, at(16), 5, "example 4: token 0 is 5, outside the vocabulary of 5"},
 		{"classes", texts, at(20), 2, "2 classes for causal_lm"},
-		{"too few classes", classes, at(20), 3, "class 3, want 0 to 2"},
+		{"too few classes", classes, at(20), 3, "class 3, expected 0 to 2"},
 		{"blank", texts, at(24), 1000, "blank 1000"},
 		{"decoder start", targets, at(28), 1000, "decoder start 1000"},
 		{"longest example", texts, at(32), 8, "longest example: 8 in the header, 7 in the examples"},
@@ -108,22 +108,22 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		{"count", texts, at(40), 77, "but the header says"},
 		{"count beyond bounds", texts, at(44), math.MaxUint32, "the limit is 1099511627776"},
 		{"no training example", texts, at(40), 0, "but the header says"},
-		{"held-out count", texts, at(48), 3, "but the header says"},
+		{"validation count", texts, at(48), 3, "but the header says"},
 		{"tokens", texts, at(56), 1, "tokens: 1 in the header, 82 in the examples"},
 		{"words", texts, at(64), 1, "but the header says"},
-		{"end of an example", texts, at(index), math.MaxUint32, "example 0: ends at word 4294967295, want 0 to"},
-		{"end before the beginning", texts, at(index + entrySize), 0, "example 1: ends at word 0, want 2 to"},
+		{"end of an example", texts, at(index), math.MaxUint32, "example 0: ends at word 4294967295, expected 0 to"},
+		{"end before the beginning", texts, at(index + entrySize), 0, "example 1: ends at word 0, expected 2 to"},
 		{"no tokens", texts, at(index + 8), 0, "example 0: no tokens"},
 		{"more tokens than words", texts, at(index + 8), 3, "example 0: 3 tokens and 1 labels in 2 words"},
-		{"labels", texts, at(index + entrySize + 12), 1, "example 1: segment 2 starts at token 0, want 1 to 1"},
+		{"labels", texts, at(index + entrySize + 12), 1, "example 1: segment 2 starts at token 0, expected 1 to 1"},
 		{"end before all words", classes, func(data []byte) int { return wordAt(data, 0) - entrySize }, 107, "words: 108 in the header, 107 in the examples"},
 		{"token", texts, word(0), 1000, "example 0: token 0 is 1000"},
-		{"label", texts, word(1), 1000, "example 0: label 0 is 1000, want -100 or an id"},
-		{"start", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-1) }, 2, "segment 3 starts at token 2, want 3 to 4"},
+		{"label", texts, word(1), 1000, "example 0: label 0 is 1000, expected -100 or an id"},
+		{"start", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-1) }, 2, "segment 3 starts at token 2, expected 3 to 4"},
 		{"first label of a segment", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-2-3) }, 7, "label 2 is 7 at the start of segment 2"},
-		{"class", classes, word(1), 5, "class 5, want 0 to 4"},
+		{"class", classes, word(1), 5, "class 5, expected 0 to 4"},
 		{"class out of order", classes, word(1), 4, "example 1: class 1 after class 4; classes must ascend"},
-		{"value", numbers, word(1), math.Float32bits(float32(math.Inf(1))), "value +Inf, want a finite number"},
+		{"value", numbers, word(1), math.Float32bits(float32(math.Inf(1))), "value +Inf, expected a finite number"},
 		{"target", targets, word(1), 1000, "target token 0 is 1000"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func word(i int) func(data []byte) int { return func(data []byte) int { return w
 // wordsOf counts the words of a sample's first n training examples.
 func wordsOf(s sample, n int) (words int) {
 	for _, x := range s.examples {
-		if n > 0 && !x.HeldOut {
+		if n > 0 && !x.Validation {
 			words, n = words+len(x.Tokens)+len(x.Labels)+len(x.Starts), n-1
 		}
 	}

@@ -28,8 +28,8 @@ type Example struct {
 	// Starts are where the second and later segments start in Tokens, ascending: the
 	// examples of a pack (job.NextTokens), or the second text of a pair (job.OneClass,
 	// job.Number, job.ClassSet). nil: one segment.
-	Starts  []int32
-	HeldOut bool // used only for evaluation
+	Starts     []int32
+	Validation bool // used only for evaluation
 	// Pool is the index of a training example's pool, for Build; 0 if there are none.
 	Pool int
 }
@@ -71,7 +71,7 @@ func (x *Example) checkStarts(task job.Task) error {
 	before := int32(0)
 	for i, at := range x.Starts {
 		if at <= before || int(at) >= len(x.Tokens) {
-			return fmt.Errorf("segment %d starts at token %d, want %d to %d", i+2, at, before+1, len(x.Tokens)-1)
+			return fmt.Errorf("segment %d starts at token %d, expected %d to %d", i+2, at, before+1, len(x.Tokens)-1)
 		}
 		before = at
 	}
@@ -98,11 +98,11 @@ func (x *Example) checkPack() error {
 		return fmt.Errorf("%d segments without labels; the first token of each needs the label %d", len(x.Starts)+1, Ignore)
 	}
 	if x.Labels[0] != Ignore {
-		return fmt.Errorf("label 0 is %d at the start of segment 1, want %d", x.Labels[0], Ignore)
+		return fmt.Errorf("label 0 is %d at the start of segment 1, expected %d", x.Labels[0], Ignore)
 	}
 	for i, at := range x.Starts {
 		if x.Labels[at] != Ignore {
-			return fmt.Errorf("label %d is %d at the start of segment %d, want %d", at, x.Labels[at], i+2, Ignore)
+			return fmt.Errorf("label %d is %d at the start of segment %d, expected %d", at, x.Labels[at], i+2, Ignore)
 		}
 	}
 	return nil
@@ -118,15 +118,15 @@ func (x *Example) checkTarget(info Info) error {
 // checkAnswer checks the label of job.OneClass and job.Number.
 func (x *Example) checkAnswer(info Info) error {
 	if len(x.Labels) != 1 {
-		return fmt.Errorf("%d labels, want one", len(x.Labels))
+		return fmt.Errorf("%d labels, expected one", len(x.Labels))
 	}
 	label := x.Labels[0]
 	value := math.Float32frombits(uint32(label))
 	switch {
 	case info.Task.Output() == job.OneClass && uint32(label) >= uint32(info.Classes):
-		return fmt.Errorf("class %d, want 0 to %d", label, info.Classes-1)
+		return fmt.Errorf("class %d, expected 0 to %d", label, info.Classes-1)
 	case info.Task.Output() == job.Number && value-value != 0: // infinite, or not a number
-		return fmt.Errorf("value %v, want a finite number", value)
+		return fmt.Errorf("value %v, expected a finite number", value)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (x *Example) checkClassSet(info Info) error {
 	least := int32(0)
 	for i, class := range x.Labels {
 		if class < least || int(class) >= info.Classes {
-			return fmt.Errorf("label %d is class %d, want ascending classes from 0 to %d", i, class, info.Classes-1)
+			return fmt.Errorf("label %d is class %d, expected ascending classes from 0 to %d", i, class, info.Classes-1)
 		}
 		least = class + 1
 	}
@@ -150,7 +150,7 @@ func (x *Example) checkTokenClasses(info Info) error {
 	}
 	for i, class := range x.Labels {
 		if class != Ignore && uint32(class) >= uint32(info.Classes) {
-			return fmt.Errorf("label %d is class %d, want %d or 0 to %d", i, class, Ignore, info.Classes-1)
+			return fmt.Errorf("label %d is class %d, expected %d or 0 to %d", i, class, Ignore, info.Classes-1)
 		}
 	}
 	if slices.Max(x.Labels) == Ignore {
@@ -162,7 +162,7 @@ func (x *Example) checkTokenClasses(info Info) error {
 func checkIDs(ids []int32, what string, info Info) error {
 	for i, id := range ids {
 		if id != Ignore && !info.has(id) {
-			return fmt.Errorf("%s %d is %d, want %d or an id of the vocabulary of %d", what, i, id, Ignore, info.Vocab)
+			return fmt.Errorf("%s %d is %d, expected %d or an id of the vocabulary of %d", what, i, id, Ignore, info.Vocab)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 //
 //	header   72 bytes: magic; uint32 version, task, vocabulary, classes, blank,
 //	         decoder start, longest example, longest target; uint64 training
-//	         examples, held-out examples, tokens, words of the examples
+//	         examples, validation examples, tokens, words of the examples
 //	index    16 bytes per example: uint64 word at which it ends, uint32 tokens,
 //	         uint32 labels; its other words are starts
 //	words    4 bytes each: tokens, labels and starts of one example after another
@@ -38,7 +38,7 @@ const maxItems = 1 << 40
 type header struct {
 	info                   Info
 	longest, longestTarget int
-	train, heldOut         uint64
+	train, validation      uint64
 	tokens, words          uint64
 	pools                  []Pool
 }
@@ -49,8 +49,8 @@ func (h *header) add(x *Example) {
 	if h.info.Task.Output() == job.TargetTokens {
 		h.longestTarget = max(h.longestTarget, len(x.Labels))
 	}
-	if x.HeldOut {
-		h.heldOut++
+	if x.Validation {
+		h.validation++
 	} else {
 		h.train++
 	}
@@ -59,7 +59,7 @@ func (h *header) add(x *Example) {
 }
 
 // wordsAt, poolsAt and hashAt return the byte offsets of the words, the pools and the hash.
-func (h *header) wordsAt() uint64 { return headerSize + entrySize*(h.train+h.heldOut) }
+func (h *header) wordsAt() uint64 { return headerSize + entrySize*(h.train+h.validation) }
 func (h *header) poolsAt() uint64 { return h.wordsAt() + 4*h.words }
 func (h *header) hashAt() uint64  { return h.poolsAt() + poolSize*uint64(len(h.pools)) }
 
@@ -76,7 +76,7 @@ func (h *header) encode() []byte {
 		uint32(h.info.Blank), uint32(h.info.DecoderStart), uint32(h.longest), uint32(h.longestTarget)} {
 		b = binary.LittleEndian.AppendUint32(b, v)
 	}
-	for _, v := range []uint64{h.train, h.heldOut, h.tokens, h.words} {
+	for _, v := range []uint64{h.train, h.validation, h.tokens, h.words} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	return b
@@ -112,7 +112,7 @@ func parseHeader(b []byte) (header, error) {
 		longest:       int(field(5)),
 		longestTarget: int(field(6)),
 	}
-	for i, v := range []*uint64{&h.train, &h.heldOut, &h.tokens, &h.words} {
+	for i, v := range []*uint64{&h.train, &h.validation, &h.tokens, &h.words} {
 		if *v = binary.LittleEndian.Uint64(b[40+8*i:]); *v > maxItems {
 			return h, fmt.Errorf("the header has a count of %d; the limit is %d", *v, uint64(maxItems))
 		}
@@ -128,7 +128,7 @@ func parseHeader(b []byte) (header, error) {
 // of its tokens, labels and starts.
 type entry struct{ at, tokens, labels, starts int }
 
-// entry returns row i of the index: training examples first, then held-out ones.
+// entry returns row i of the index: training examples first, then validation examples.
 func (s *Set) entry(i int) entry {
 	begin, row := s.row(i)
 	e := entry{

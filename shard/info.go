@@ -27,21 +27,21 @@ func (in Info) check() error {
 	}
 	switch {
 	case in.Vocab < 1 || in.Vocab > math.MaxInt32:
-		return fmt.Errorf("vocabulary of %d, want 1 to %d", in.Vocab, math.MaxInt32)
+		return fmt.Errorf("vocabulary of %d, expected 1 to %d", in.Vocab, math.MaxInt32)
 	case in.Task.Output() == job.ClassSet && in.Classes > maxMultiLabels:
-		return fmt.Errorf("%d classes for %v, want at most %d", in.Classes, in.Task, maxMultiLabels)
+		return fmt.Errorf("%d classes for %v, expected at most %d", in.Classes, in.Task, maxMultiLabels)
 	case in.Task.HasClasses() && (in.Classes < 1 || in.Classes > math.MaxInt32):
-		return fmt.Errorf("%d classes, want 1 to %d", in.Classes, math.MaxInt32)
+		return fmt.Errorf("%d classes, expected 1 to %d", in.Classes, math.MaxInt32)
 	case !in.Task.HasClasses() && in.Classes != 0:
 		return fmt.Errorf("%d classes for %v, which has none", in.Classes, in.Task)
 	case in.Blank != -1 && !in.has(in.Blank):
-		return fmt.Errorf("blank %d, want -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
+		return fmt.Errorf("blank %d, expected -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
 	case in.Task.Output() == job.MaskedTokens && in.Blank == -1:
-		return fmt.Errorf("blank -1 for %v, want the id of the mask token", in.Task)
+		return fmt.Errorf("blank -1 for %v, expected the id of the mask token", in.Task)
 	case in.Task.Output() == job.TargetTokens && !in.has(in.DecoderStart):
 		return fmt.Errorf("decoder start %d, outside the vocabulary of %d", in.DecoderStart, in.Vocab)
 	case in.Task.Output() != job.TargetTokens && in.DecoderStart != 0:
-		return fmt.Errorf("decoder start %d for %v, want 0: it has no separate decoder", in.DecoderStart, in.Task)
+		return fmt.Errorf("decoder start %d for %v, expected 0: it has no separate decoder", in.DecoderStart, in.Task)
 	}
 	return nil
 }

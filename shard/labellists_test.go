@@ -28,7 +28,7 @@ func TestBadListsOfLabelsAreRefused(t *testing.T) {
 		labels []int32
 		want   string
 	}{
-		{job.MultiLabel, []int32{1, 1}, "label 1 is class 1, want ascending"},
+		{job.MultiLabel, []int32{1, 1}, "label 1 is class 1, expected ascending"},
 		{job.MultiLabel, []int32{-1}, "label 0 is class -1"},
 		{job.MultiLabel, []int32{3}, "from 0 to 2"},
 		{job.TokenCls, []int32{1}, "1 labels for 2 tokens"},

@@ -76,14 +76,14 @@ func MaskKey(seed, position uint64) job.RandomKey {
 	return job.NewRandomKey(seed, job.ForMasking, position)
 }
 
-// HeldOutMaskKey returns the key for a held-out example. It depends only on the tokens
+// ValidationMaskKey returns the key for a validation example. It depends only on the tokens
 // (FNV-1a, 64 bits), so all jobs are evaluated on the same masked tokens.
-func HeldOutMaskKey(tokens []int32) job.RandomKey {
+func ValidationMaskKey(tokens []int32) job.RandomKey {
 	hash := uint64(0xcbf29ce484222325)
 	for _, id := range tokens {
 		hash = (hash ^ uint64(uint32(id))) * 0x100000001b3
 	}
-	return job.NewRandomKey(0, job.ForHeldOutMasking, hash)
+	return job.NewRandomKey(0, job.ForValidationMasking, hash)
 }
 
 // maskRow masks tokens of one row of a batch. job.MaskedTokens only.
@@ -97,7 +97,7 @@ func (s *Set) maskRow(b *Batch, row int, p Plan, key job.RandomKey) {
 func (info Info) checkMasking(p Plan) error {
 	switch masked := info.Task.Output() == job.MaskedTokens; {
 	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
-		return fmt.Errorf("mlm_probability %v: want more than 0, and 1 or less", p.MLMProbability)
+		return fmt.Errorf("mlm_probability %v: expected more than 0, and 1 or less", p.MLMProbability)
 	case !masked && p.MLMProbability != 0:
 		return fmt.Errorf("mlm_probability %v: the shard's task is %v, which masks no tokens", p.MLMProbability, info.Task)
 	case masked && p.TokenDropout > 0:
@@ -114,7 +114,7 @@ func (x *Example) checkMasked() error {
 	selectable := false
 	for i, label := range x.Labels {
 		if label != Ignore && label != x.Tokens[i] {
-			return fmt.Errorf("label %d is %d, want %d or the token itself, %d", i, label, Ignore, x.Tokens[i])
+			return fmt.Errorf("label %d is %d, expected %d or the token itself, %d", i, label, Ignore, x.Tokens[i])
 		}
 		selectable = selectable || label != Ignore
 	}

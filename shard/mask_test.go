@@ -29,8 +29,8 @@ const (
 )
 
 // maskable returns a text of n consecutive tokens between clsID and sepID.
-func maskable(from, n int32, heldOut bool) Example {
-	x := Example{Tokens: []int32{clsID}, Labels: []int32{Ignore}, HeldOut: heldOut}
+func maskable(from, n int32, validation bool) Example {
+	x := Example{Tokens: []int32{clsID}, Labels: []int32{Ignore}, Validation: validation}
 	for i := range n {
 		x.Tokens, x.Labels = append(x.Tokens, firstWord+from+i), append(x.Labels, firstWord+from+i)
 	}
@@ -155,9 +155,9 @@ func text(row []int32) string {
 	return b.String()
 }
 
-// The masked tokens of a held-out example do not depend on the seed, the batches, the buckets
+// The masked tokens of a validation example do not depend on the seed, the batches, the buckets
 // or the other examples.
-func TestHeldOutMasksAreAlwaysTheSame(t *testing.T) {
+func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 	held := []Example{maskable(0, 60, true), maskable(100, 50, true), maskable(200, 40, true)}
 	masks := func(p Plan, examples ...Example) map[string]string {
 		s := maskedSet(t, append(examples, maskable(0, 60, false))...)
@@ -218,7 +218,7 @@ func TestCheckRefusesMasking(t *testing.T) {
 		share, dropout float64
 		want           string
 	}{
-		{0, 0, "mlm_probability 0: want more than 0"},
+		{0, 0, "mlm_probability 0: expected more than 0"},
 		{1.1, 0, "mlm_probability 1.1"},
 		{math.NaN(), 0, "mlm_probability NaN"},
 		{0.15, 0.1, "token_dropout 0.1: the shard's task is masked_lm, which already masks tokens"},
@@ -244,7 +244,7 @@ func TestMasksNeverChange(t *testing.T) {
 	s.Batch(&b, p, 10_000_000, 1)
 	training := hash()
 	s.EvalBatch(&b, p, 0)
-	if heldOut := hash(); training != "0a4ac869d6c32a9d" || heldOut != "638d3a2450410a1c" {
-		t.Errorf("rows hash to %s, and %s held out", training, heldOut)
+	if validation := hash(); training != "0a4ac869d6c32a9d" || validation != "638d3a2450410a1c" {
+		t.Errorf("rows hash to %s, and %s held out", training, validation)
 	}
 }

@@ -16,7 +16,7 @@ var threePools = []Pool{{Examples: 40, Draws: 40}, {Examples: 3, Draws: 10}, {Ex
 
 // pooled returns the bytes of a shard with threePools. An example's token is its pool, and its class descends.
 func pooled(t testing.TB) []byte {
-	examples := []Example{{Tokens: []int32{9}, Labels: []int32{0}, HeldOut: true}}
+	examples := []Example{{Tokens: []int32{9}, Labels: []int32{0}, Validation: true}}
 	for i, p := range slices.Backward(threePools) {
 		examples = append(examples, slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
 	}
@@ -83,7 +83,7 @@ func TestBadPoolsAreRefused(t *testing.T) {
 		fromEnd int
 		value   uint64
 		want    string
-	}{{8, 0, "0 draws"}, {8, math.MaxUint64, "want at least 1"}, {16, 18, "the pools have 61 examples"}} {
+	}{{8, 0, "0 draws"}, {8, math.MaxUint64, "expected at least 1"}, {16, 18, "the pools have 61 examples"}} {
 		data := pooled(t)
 		binary.LittleEndian.PutUint64(data[len(data)-hashSize-tt.fromEnd:], tt.value)
 		if _, err := Parse(withHash(data)); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -15,13 +15,13 @@ import (
 	"carillon/train/roster"
 )
 
-// numberedSet returns a set of n training examples and five held-out ones. The first token of
+// numberedSet returns a set of n training examples and five validation examples. The first token of
 // each is its number.
 func numberedSet(t testing.TB, n int) *shard.Set {
 	t.Helper()
 	var examples []shard.Example
 	for i := range n + 5 {
-		examples = append(examples, shard.Example{Tokens: slices.Repeat([]int32{int32(i)}, 1+i%3), HeldOut: i >= n})
+		examples = append(examples, shard.Example{Tokens: slices.Repeat([]int32{int32(i)}, 1+i%3), Validation: i >= n})
 	}
 	path := filepath.Join(t.TempDir(), "data.shard")
 	if _, err := shard.Build(path, shard.Info{Vocab: n + 5, Blank: -1}, examples); err != nil {
@@ -135,7 +135,7 @@ func (s *simulation) steps() uint64 {
 // parts of several epochs, in any order. So after each step no example may be two uses ahead of another.
 func epochError(steps [][]int32, n int, epochs float64) string {
 	if got, want := len(slices.Concat(steps...)), int(math.Ceil(float64(n)*epochs)); got != want {
-		return fmt.Sprintf("%d examples in %v epochs of %d, want %d", got, epochs, n, want)
+		return fmt.Sprintf("%d examples in %v epochs of %d, expected %d", got, epochs, n, want)
 	}
 	uses := make([]int, n)
 	for step, examples := range steps {

@@ -20,7 +20,7 @@ type Plan struct {
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
 	// smallest that fits the lane's examples.
 	Buckets []int
-	// EvalExamples limits the number of evaluated held-out examples; 0: all.
+	// EvalExamples limits the number of evaluated validation examples; 0: all.
 	EvalExamples int
 	// Balanced draws each training row with replacement: first a class, each with the
 	// same probability, then one of its examples. job.OneClass only. The pools of a shard
@@ -65,13 +65,13 @@ func PlanOf(spec job.Spec) Plan {
 func (s *Set) Check(p Plan) error {
 	switch {
 	case p.Lanes < 1 || p.MicroBatch < 1:
-		return fmt.Errorf("lanes %d, micro_batch_size %d: want at least 1 for both", p.Lanes, p.MicroBatch)
+		return fmt.Errorf("lanes %d, micro_batch_size %d: expected at least 1 for both", p.Lanes, p.MicroBatch)
 	case len(p.Buckets) == 0 || p.Buckets[0] < 1 || !slices.IsSorted(p.Buckets):
-		return fmt.Errorf("length_buckets %v: want ascending lengths of at least 1", p.Buckets)
+		return fmt.Errorf("length_buckets %v: expected ascending lengths of at least 1", p.Buckets)
 	case p.Buckets[len(p.Buckets)-1] < s.MaxLen():
 		return fmt.Errorf("length_buckets %v: the longest example has %d tokens and fits into none", p.Buckets, s.MaxLen())
 	case math.IsNaN(p.Epochs) || p.Epochs < 0 || p.EvalExamples < 0:
-		return fmt.Errorf("num_epochs %v, eval_examples %d: want 0 or more for both", p.Epochs, p.EvalExamples)
+		return fmt.Errorf("num_epochs %v, eval_examples %d: expected 0 or more for both", p.Epochs, p.EvalExamples)
 	case s.MaxTarget() > p.TargetLen:
 		return fmt.Errorf("max_target_length %d: the longest target has %d tokens", p.TargetLen, s.MaxTarget())
 	}
@@ -85,7 +85,7 @@ func (s *Set) checkChanges(p Plan) error {
 	case p.Balanced && info.Task.Output() != job.OneClass:
 		return fmt.Errorf("balance sampling: the shard's task is %v, which has no classes", info.Task)
 	case !(p.TokenDropout >= 0 && p.TokenDropout < 1):
-		return fmt.Errorf("token_dropout %v: want 0 or more, and less than 1", p.TokenDropout)
+		return fmt.Errorf("token_dropout %v: expected 0 or more, and less than 1", p.TokenDropout)
 	case p.TokenDropout > 0 && info.Blank < 0:
 		return fmt.Errorf("token_dropout %v: the tokenizer has no token that can replace others", p.TokenDropout)
 	}

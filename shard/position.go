@@ -71,14 +71,14 @@ func intN(n int, high, low uint32) int {
 	return int(at)
 }
 
-// evalExample returns the k-th held-out example to evaluate. The order is shuffled, so that
+// evalExample returns the k-th validation example to evaluate. The order is shuffled, so that
 // the first ones are a fair sample, but does not depend on the seed, so that jobs can be
 // compared.
 func (s *Set) evalExample(k int) int {
-	return s.Len() + EvalOrder(k, s.HeldOutLen())
+	return s.Len() + EvalOrder(k, s.ValidationLen())
 }
 
-// EvalOrder returns which of n held-out examples is evaluated at place k. With eval_examples, only the first places are.
+// EvalOrder returns which of n validation examples is evaluated at place k. With eval_examples, only the first places are.
 func EvalOrder(k, n int) int {
 	return int(Permute(job.NewRandomKey(0, job.ForSplit), uint64(k), uint64(n)))
 }

@@ -44,7 +44,7 @@ func TestReceiveRefusesAndLeavesNothing(t *testing.T) {
 		{"damaged", "damaged", bytes.NewReader(broken)},
 		{"cut short", "cut short", bytes.NewReader(set.data[:200])},
 		{"empty", "empty file", bytes.NewReader(nil)},
-		{"another shard", "the hash is " + other.Hash().String() + ", want " + set.Hash().String(), bytes.NewReader(other.data)},
+		{"another shard", "the hash is " + other.Hash().String() + ", expected " + set.Hash().String(), bytes.NewReader(other.data)},
 		{"a read error", lost.Error(), io.MultiReader(bytes.NewReader(set.data[:50]), iotest.ErrReader(lost))},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

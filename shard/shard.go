@@ -69,7 +69,7 @@ func mapped(f *os.File, hash string) (*Set, error) {
 	}
 	s, err := Parse(m)
 	if err == nil && hash != "" && s.hash.String() != hash {
-		err = fmt.Errorf("the hash is %v, want %s", s.hash, hash)
+		err = fmt.Errorf("the hash is %v, expected %s", s.hash, hash)
 	}
 	if err != nil {
 		m.Unmap()
@@ -104,14 +104,14 @@ func (s *Set) Vocab() int { return s.header.info.Vocab }
 // Len returns the number of training examples.
 func (s *Set) Len() int { return int(s.header.train) }
 
-// HeldOutLen returns the number of held-out examples.
-func (s *Set) HeldOutLen() int { return int(s.header.heldOut) }
+// ValidationLen returns the number of validation examples.
+func (s *Set) ValidationLen() int { return int(s.header.validation) }
 
-// MaxLen returns the number of tokens of the longest example, held-out ones
+// MaxLen returns the number of tokens of the longest example, validation examples
 // included.
 func (s *Set) MaxLen() int { return s.header.longest }
 
-// MaxTarget returns the number of tokens of the longest target, held-out ones
+// MaxTarget returns the number of tokens of the longest target, validation examples
 // included. job.TargetTokens only, else 0.
 func (s *Set) MaxTarget() int { return s.header.longestTarget }
 
@@ -122,12 +122,12 @@ func (s *Set) Tokens() int { return int(s.header.tokens) }
 // pool and for job.OneClass by class.
 func (s *Set) Example(i int) Example { return s.copyOf(i, false) }
 
-// HeldOut returns a copy of held-out example i, in [0, HeldOutLen), in Build's order.
-func (s *Set) HeldOut(i int) Example { return s.copyOf(s.Len()+i, true) }
+// Validation returns a copy of validation example i, in [0, ValidationLen), in Build's order.
+func (s *Set) Validation(i int) Example { return s.copyOf(s.Len()+i, true) }
 
-func (s *Set) copyOf(i int, heldOut bool) Example {
+func (s *Set) copyOf(i int, validation bool) Example {
 	x, _ := s.read(s.entry(i), nil)
-	x.HeldOut = heldOut
+	x.Validation = validation
 	if x.Labels == nil && s.header.info.Task.Output() == job.NextTokens {
 		x.Labels = slices.Clone(x.Tokens)
 	}

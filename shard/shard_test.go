@@ -26,7 +26,7 @@ func pairs(n int) []Example {
 		for k := range i % 7 {
 			tokens, labels = append(tokens, int32(k)), append(labels, int32(k))
 		}
-		out = append(out, Example{Tokens: tokens, Labels: labels, HeldOut: i%5 == 4})
+		out = append(out, Example{Tokens: tokens, Labels: labels, Validation: i%5 == 4})
 	}
 	return out
 }
@@ -77,12 +77,12 @@ func samples() []sample {
 		if len(x.Tokens) > 3 {
 			starts = []int32{2}
 		}
-		classes = append(classes, Example{Tokens: x.Tokens, Labels: []int32{int32(i*5%3) + 1}, Starts: starts, HeldOut: x.HeldOut})
-		numbers = append(numbers, Example{Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, HeldOut: x.HeldOut})
-		sets = append(sets, Example{Tokens: x.Tokens, Labels: []int32{0, 2, 3}[i%4:], Starts: starts, HeldOut: x.HeldOut})
-		tagged = append(tagged, Example{Tokens: x.Tokens, Labels: append([]int32{int32(i % 3)}, slices.Repeat([]int32{Ignore}, len(x.Tokens)-1)...), HeldOut: x.HeldOut})
-		masked = append(masked, Example{Tokens: x.Tokens, Labels: x.Tokens, HeldOut: x.HeldOut})
-		targets = append(targets, Example{Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), HeldOut: x.HeldOut})
+		classes = append(classes, Example{Tokens: x.Tokens, Labels: []int32{int32(i*5%3) + 1}, Starts: starts, Validation: x.Validation})
+		numbers = append(numbers, Example{Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, Validation: x.Validation})
+		sets = append(sets, Example{Tokens: x.Tokens, Labels: []int32{0, 2, 3}[i%4:], Starts: starts, Validation: x.Validation})
+		tagged = append(tagged, Example{Tokens: x.Tokens, Labels: append([]int32{int32(i % 3)}, slices.Repeat([]int32{Ignore}, len(x.Tokens)-1)...), Validation: x.Validation})
+		masked = append(masked, Example{Tokens: x.Tokens, Labels: x.Tokens, Validation: x.Validation})
+		targets = append(targets, Example{Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), Validation: x.Validation})
 	}
 	return []sample{
 		{texts, packs},
@@ -99,21 +99,21 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 	for _, tt := range samples() {
 		t.Run(string(tt.info.Task), func(t *testing.T) {
 			s := buildAs(t, tt.info, tt.examples)
-			if s.Info() != tt.info || s.Vocab() != 1000 || s.HeldOutLen() != 4 || s.Len() != len(tt.examples)-4 || s.MaxLen() != 7 {
-				t.Fatalf("%+v: %d train, %d held out, longest %d", s.Info(), s.Len(), s.HeldOutLen(), s.MaxLen())
+			if s.Info() != tt.info || s.Vocab() != 1000 || s.ValidationLen() != 4 || s.Len() != len(tt.examples)-4 || s.MaxLen() != 7 {
+				t.Fatalf("%+v: %d train, %d held out, longest %d", s.Info(), s.Len(), s.ValidationLen(), s.MaxLen())
 			}
 			tokens, train, held := 0, 0, 0
 			for i, want := range inOrder(tt) {
 				var got Example
-				if want.HeldOut {
-					got, held = s.HeldOut(held), held+1
+				if want.Validation {
+					got, held = s.Validation(held), held+1
 				} else {
 					got, train = s.Example(train), train+1
 				}
 				if want.Labels == nil {
 					want.Labels = want.Tokens
 				}
-				if !slices.Equal(got.Tokens, want.Tokens) || !slices.Equal(got.Labels, want.Labels) || !slices.Equal(got.Starts, want.Starts) || got.HeldOut != want.HeldOut {
+				if !slices.Equal(got.Tokens, want.Tokens) || !slices.Equal(got.Labels, want.Labels) || !slices.Equal(got.Starts, want.Starts) || got.Validation != want.Validation {
 					t.Errorf("example %d: got %+v, want %+v", i, got, want)
 				}
 				tokens += len(want.Tokens)
@@ -131,8 +131,8 @@ func inOrder(s sample) []Example {
 	out := slices.Clone(s.examples)
 	if s.info.Task == job.SeqCls {
 		slices.SortStableFunc(out, func(a, b Example) int { return int(a.Labels[0] - b.Labels[0]) })
-		held := slices.DeleteFunc(slices.Clone(s.examples), func(x Example) bool { return !x.HeldOut })
-		out = append(slices.DeleteFunc(out, func(x Example) bool { return x.HeldOut }), held...)
+		held := slices.DeleteFunc(slices.Clone(s.examples), func(x Example) bool { return !x.Validation })
+		out = append(slices.DeleteFunc(out, func(x Example) bool { return x.Validation }), held...)
 	}
 	return out
 }
@@ -155,7 +155,7 @@ func TestTheSameExamplesGiveTheSameHash(t *testing.T) {
 		t.Errorf("hashes %v and %v", a.Hash(), b.Hash())
 	}
 	if c := build(t, pairs(21)); a.Hash() == c.Hash() {
-		t.Error("another data set has the same hash")
+		t.Error("another dataset has the same hash")
 	}
 	if c := buildAs(t, Info{Vocab: 1000, Blank: 5}, pairs(20)); a.Hash() == c.Hash() {
 		t.Error("another blank has the same hash")
@@ -177,39 +177,39 @@ func TestBuildRefuses(t *testing.T) {
 		want     string
 	}{
 		{"nothing", texts, nil, "no training example"},
-		{"only held out", texts, []Example{{Tokens: ids(1), HeldOut: true}}, "no training example"},
+		{"only held out", texts, []Example{{Tokens: ids(1), Validation: true}}, "no training example"},
 		{"no tokens", texts, []Example{{}}, "example 0: no tokens"},
 		{"token outside", texts, []Example{{Tokens: ids(1)}, {Tokens: ids(1, 1000)}}, "example 1: token 1 is 1000, outside the vocabulary of 1000"},
 		{"negative token", texts, []Example{{Tokens: ids(-1)}}, "token 0 is -1"},
 		{"labels missing", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1)}}, "1 labels for 2 tokens"},
 		{"labels empty", texts, []Example{{Tokens: ids(1, 2), Labels: []int32{}}}, "0 labels for 2 tokens"},
-		{"label outside", texts, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, -1)}}, "label 1 is -1, want -100 or an id of the vocabulary of 1000"},
-		{"segment at 0", texts, []Example{{Tokens: ids(1, 2), Starts: ids(0)}}, "segment 2 starts at token 0, want 1 to 1"},
-		{"segment at the end", texts, []Example{{Tokens: ids(1, 2), Starts: ids(2)}}, "segment 2 starts at token 2, want 1 to 1"},
-		{"segments that do not ascend", texts, []Example{{Tokens: ids(1, 2, 3, 4), Starts: ids(2, 2)}}, "segment 3 starts at token 2, want 3 to 3"},
+		{"label outside", texts, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, -1)}}, "label 1 is -1, expected -100 or an id of the vocabulary of 1000"},
+		{"segment at 0", texts, []Example{{Tokens: ids(1, 2), Starts: ids(0)}}, "segment 2 starts at token 0, expected 1 to 1"},
+		{"segment at the end", texts, []Example{{Tokens: ids(1, 2), Starts: ids(2)}}, "segment 2 starts at token 2, expected 1 to 1"},
+		{"segments that do not ascend", texts, []Example{{Tokens: ids(1, 2, 3, 4), Starts: ids(2, 2)}}, "segment 3 starts at token 2, expected 3 to 3"},
 		{"pack without labels", texts, []Example{{Tokens: ids(1, 2), Starts: ids(1)}}, "2 segments without labels"},
-		{"label on the first token of a pack", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1, Ignore), Starts: ids(1)}}, "label 0 is 1 at the start of segment 1, want -100"},
-		{"label on the first token of a segment", texts, []Example{{Tokens: ids(1, 2, 3), Labels: ids(Ignore, 2, 3), Starts: ids(2)}}, "label 2 is 3 at the start of segment 2, want -100"},
-		{"no class", classes, []Example{{Tokens: ids(1)}}, "0 labels, want one"},
-		{"two classes", classes, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2)}}, "2 labels, want one"},
-		{"class too high", classes, []Example{{Tokens: ids(1), Labels: ids(3)}}, "class 3, want 0 to 2"},
-		{"class below 0", classes, []Example{{Tokens: ids(1), Labels: ids(Ignore)}}, "class -100, want 0 to 2"},
-		{"not a number", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.NaN())))}}, "value NaN, want a finite number"},
+		{"label on the first token of a pack", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1, Ignore), Starts: ids(1)}}, "label 0 is 1 at the start of segment 1, expected -100"},
+		{"label on the first token of a segment", texts, []Example{{Tokens: ids(1, 2, 3), Labels: ids(Ignore, 2, 3), Starts: ids(2)}}, "label 2 is 3 at the start of segment 2, expected -100"},
+		{"no class", classes, []Example{{Tokens: ids(1)}}, "0 labels, expected one"},
+		{"two classes", classes, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2)}}, "2 labels, expected one"},
+		{"class too high", classes, []Example{{Tokens: ids(1), Labels: ids(3)}}, "class 3, expected 0 to 2"},
+		{"class below 0", classes, []Example{{Tokens: ids(1), Labels: ids(Ignore)}}, "class -100, expected 0 to 2"},
+		{"not a number", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.NaN())))}}, "value NaN, expected a finite number"},
 		{"infinite", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.Inf(-1))))}}, "value -Inf"},
-		{"no value", numbers, []Example{{Tokens: ids(1)}}, "0 labels, want one"},
+		{"no value", numbers, []Example{{Tokens: ids(1)}}, "0 labels, expected one"},
 		{"no target", targets, []Example{{Tokens: ids(1)}}, "example 0: no target"},
-		{"target outside", targets, []Example{{Tokens: ids(1), Labels: ids(1, 1000)}}, "target token 1 is 1000, want -100 or an id of the vocabulary"},
+		{"target outside", targets, []Example{{Tokens: ids(1), Labels: ids(1, 1000)}}, "target token 1 is 1000, expected -100 or an id of the vocabulary"},
 		{"pack of targets", targets, []Example{{Tokens: ids(1, 2), Labels: ids(1), Starts: ids(1)}}, "2 segments; an example of seq2seq_lm has one"},
 		{"masked_lm without labels", masked, []Example{{Tokens: ids(1, 2)}}, "0 labels for 2 tokens"},
-		{"label that is not the token", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, 3)}}, "label 1 is 3, want -100 or the token itself, 2"},
+		{"label that is not the token", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, 3)}}, "label 1 is 3, expected -100 or the token itself, 2"},
 		{"nothing to mask", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, Ignore)}}, "no token can be masked"},
 		{"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}}, "2 segments; an example of masked_lm has one"},
-		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, want the id of the mask token"},
+		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
 		{"no such task", Info{Task: "dpo", Vocab: 1000, Blank: -1}, nil, `task_type: "dpo" is unknown`},
 		{"no vocabulary", Info{Blank: -1}, nil, "vocabulary of 0"},
-		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, want 1"},
+		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
 		{"classes of texts", Info{Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
-		{"blank outside", Info{Vocab: 10, Blank: 10}, nil, "blank 10, want -1 or an id of the vocabulary of 10"},
+		{"blank outside", Info{Vocab: 10, Blank: 10}, nil, "blank 10, expected -1 or an id of the vocabulary of 10"},
 		{"start outside", Info{Task: job.Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
 		{"start of texts", Info{Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
 	} {

@@ -103,7 +103,7 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 func TestTheMaskNumbersTheSegments(t *testing.T) {
 	s := build(t, []Example{
 		{Tokens: []int32{1, 2, 3, 4, 5, 6}, Labels: []int32{Ignore, 2, Ignore, Ignore, 5, 6}, Starts: []int32{2, 3}},
-		{Tokens: []int32{7, 8}, HeldOut: true},
+		{Tokens: []int32{7, 8}, Validation: true},
 	})
 	p := Plan{Lanes: 1, MicroBatch: 2, Buckets: []int{8}}
 	b := inFileOrder(t, s, p)
@@ -143,7 +143,7 @@ func TestABatchCanBeReusedForAnotherTask(t *testing.T) {
 	}
 }
 
-// unbalanced has 90 training examples of class 1, 10 of class 3, and some held-out ones.
+// unbalanced has 90 training examples of class 1, 10 of class 3, and some validation examples.
 // The first token is the class, the second the example's number.
 func unbalanced(t testing.TB) *Set {
 	var examples []Example
@@ -152,7 +152,7 @@ func unbalanced(t testing.TB) *Set {
 		if i%10 == 9 {
 			class = 3
 		}
-		examples = append(examples, Example{Tokens: []int32{class, i}, Labels: []int32{class}, HeldOut: i >= 100})
+		examples = append(examples, Example{Tokens: []int32{class, i}, Labels: []int32{class}, Validation: i >= 100})
 	}
 	return buildAs(t, Info{Task: job.SeqCls, Vocab: 1000, Classes: 5, Blank: -1}, examples)
 }
@@ -228,7 +228,7 @@ func long(t testing.TB) *Set {
 		x.Labels[at] = Ignore
 	}
 	held := x
-	held.HeldOut = true
+	held.Validation = true
 	return buildAs(t, Info{Vocab: 2000, Blank: 1999}, []Example{x, held})
 }
 
@@ -261,7 +261,7 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 	}
 	s.EvalBatch(&b, p, 0)
 	if !slices.Equal(b.Tokens, plain.Tokens) {
-		t.Error("tokens of a held-out example are blank")
+		t.Error("tokens of a validation example are blank")
 	}
 }
 

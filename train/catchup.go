@@ -89,7 +89,7 @@ func (t *Trainer) restore(ctx context.Context, saved uint64) error {
 			return s, hash, err
 		}
 		if s.Step < saved {
-			return s, hash, fmt.Errorf("it is of step %d, want %d", s.Step, saved)
+			return s, hash, fmt.Errorf("it is of step %d, expected %d", s.Step, saved)
 		}
 		return s, checkpoint.StateHash(s.W, s.M, s.V), nil
 	})

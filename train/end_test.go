@@ -30,7 +30,7 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 	})
 }
 
-// The held-out loss is the same on any number of nodes, also if its sum failed and was
+// The validation loss is the same on any number of nodes, also if its sum failed and was
 // repeated.
 func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 	losses := func(n int, fail bool) map[uint64]allreduce.Counters {

@@ -10,7 +10,7 @@ import (
 	"carillon/shard"
 )
 
-// evaluate computes the held-out loss if it is due after this step. Lane l computes the
+// evaluate computes the validation loss if it is due after this step. Lane l computes the
 // batches l, l+V, l+2V, ... (V lanes), and only the counters are summed. If the sum fails,
 // the next roster repeats it.
 func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
@@ -71,7 +71,7 @@ func (t *Trainer) evaluationDue() bool {
 // isEvaluationStep reports whether the recipe wants an evaluation of the state. t.mu is held.
 func (t *Trainer) isEvaluationStep() bool {
 	step, every := t.state.Step, uint64(t.cfg.Spec.EvalSteps)
-	return step > 0 && t.cfg.Data.HeldOutLen() > 0 && (step == t.orders.final || every > 0 && step%every == 0)
+	return step > 0 && t.cfg.Data.ValidationLen() > 0 && (step == t.orders.final || every > 0 && step%every == 0)
 }
 
 // evaluation returns the evaluation of the state, or nil if this node has none. t.mu is held.

@@ -16,7 +16,7 @@ type Metrics struct {
 	GradNorm        float64  `json:"grad_norm"`
 	Tokens          int64    `json:"tokens"` // tokens with loss
 	TokensPerSecond float64  `json:"tokens_per_second"`
-	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the held-out tokens with loss
+	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the validation tokens with loss
 }
 
 // NewMetrics turns the sums of a record into means.

@@ -97,7 +97,7 @@ func (p *partialState) add(i int, at proof, data []byte) error {
 	from, to := p.bounds(i)
 	n := to - from
 	if len(data) != 8+12*n {
-		return fmt.Errorf("a slice of %d elements has %d bytes, want %d", n, len(data), 8+12*n)
+		return fmt.Errorf("a slice of %d elements has %d bytes, expected %d", n, len(data), 8+12*n)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -174,7 +174,7 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into Sta
 	}
 	f.partial = nil // also if it is damaged: then all of it is fetched again
 	if hash = checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
-		return State{}, hash, fmt.Errorf("the state of step %d is damaged: its hash is %.8x, want %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
+		return State{}, hash, fmt.Errorf("the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
 	}
 	p.Digest, p.EvalDue = p.proof.digest, true // the nodes that know its evaluation may die
 	return p.State, hash, nil

@@ -76,7 +76,7 @@ func testData(t *testing.T) *shard.Set {
 	path := filepath.Join(t.TempDir(), "data.shard")
 	var examples []shard.Example
 	for i := range 60 {
-		e := shard.Example{HeldOut: i%6 == 5}
+		e := shard.Example{Validation: i%6 == 5}
 		for j := range 3 + i%6 {
 			e.Tokens = append(e.Tokens, int32((i*7+j*3)%50))
 		}

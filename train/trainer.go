@@ -59,7 +59,7 @@ type Mesh interface {
 	Close()
 }
 
-// evaluationRound is the last round of a step, for Mesh.Begin. It adds up the held-out losses after
+// evaluationRound is the last round of a step, for Mesh.Begin. It adds up the validation losses after
 // the step, if an evaluation is due.
 const evaluationRound = math.MaxUint32
 
@@ -205,7 +205,7 @@ func New(cfg Config) (*Trainer, error) {
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or
 // when this node has left and was released. After an order to stop it saves, and stays for the
 // leader's requests until ctx ends. It returns an error when ctx ends, or after an error that a
-// new roster cannot mend.
+// new roster cannot fix.
 func (t *Trainer) Run(ctx context.Context) error {
 	work, drop := context.WithCancelCause(ctx)
 	var stopper errgroup.Group

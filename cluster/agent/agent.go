@@ -203,7 +203,7 @@ func (a *Agent) setAddresses() (err error) {
 	}
 	host, _, err := net.SplitHostPort(a.cfg.Listen)
 	if err != nil {
-		return fmt.Errorf("listen address %q: %w; want host:port", a.cfg.Listen, err)
+		return fmt.Errorf("listen address %q: %w; expected host:port", a.cfg.Listen, err)
 	}
 	if ip := net.ParseIP(host); a.cfg.Advertise == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
 		a.cfg.Advertise, err = wire.OutboundIP(a.coordinators()[0])

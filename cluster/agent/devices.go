@@ -35,7 +35,7 @@ func parseDevices(text, dev string) ([]Device, error) {
 		if numbered {
 			var err error
 			if n, err = strconv.Atoi(rest); err != nil || n < 1 || n > 64 {
-				return nil, fmt.Errorf("devices %q: want %s:N with N from 1 to 64", text, kind)
+				return nil, fmt.Errorf("devices %q: expected %s:N with N from 1 to 64", text, kind)
 			}
 		}
 		return repeatDevice(kind, n), nil
@@ -46,7 +46,7 @@ func parseDevices(text, dev string) ([]Device, error) {
 	case text == backend.TPU:
 		return []Device{{Name: backend.TPU, Backend: backend.TPU}}, nil
 	}
-	return nil, fmt.Errorf("devices %q: want all, cpu, cpu:N, cuda, cuda:0,1, tpu or go", text)
+	return nil, fmt.Errorf("devices %q: expected all, cpu, cpu:N, cuda, cuda:0,1, tpu or go", text)
 }
 
 // allDevices lists the GPUs that the system has, or else a device that the backend
@@ -87,7 +87,7 @@ func parseGPUs(numbers []string) ([]Device, error) {
 		n, err := strconv.Atoi(text)
 		named := strings.HasPrefix(text, "GPU-") || strings.HasPrefix(text, "MIG-")
 		if !named && (err != nil || n < 0) || slices.Contains(numbers[:i], text) {
-			return nil, fmt.Errorf("devices: GPU %q: want each GPU's number once, as in cuda:0,1", text)
+			return nil, fmt.Errorf("devices: GPU %q: expected each GPU's number once, as in cuda:0,1", text)
 		}
 	}
 	if len(numbers) == 0 {

@@ -104,7 +104,7 @@ func (c *Client) Await(ctx context.Context) (coordinator.ClusterStatus, error) {
 	return ask[coordinator.ClusterStatus](ctx, c, startTimeout, coordinator.VerbCluster, nil)
 }
 
-// RemoveCoordinator removes a coordinator for ever.
+// RemoveCoordinator removes a coordinator forever.
 func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	all, err := c.Cluster(ctx)
 	if err != nil {
@@ -117,7 +117,7 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	return c.order(ctx, coordinator.VerbRemove, id)
 }
 
-// Revoke ends the access of ROLE/NAME for ever.
+// Revoke ends the access of ROLE/NAME forever.
 func (c *Client) Revoke(ctx context.Context, name string) error {
 	return c.order(ctx, coordinator.VerbRevoke, name)
 }

@@ -36,7 +36,7 @@ type ClusterConfig struct {
 func (k *ClusterConfig) FindAdvertise() error {
 	host, _, err := net.SplitHostPort(k.Listen)
 	if err != nil {
-		return fmt.Errorf("listen address %q: %w; want host:port", k.Listen, err)
+		return fmt.Errorf("listen address %q: %w; expected host:port", k.Listen, err)
 	}
 	if ip := net.ParseIP(host); k.Advertise != "" || host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return nil

@@ -119,7 +119,7 @@ func TestLeaderThatNoMachineReachesResigns(t *testing.T) {
 	c.checkReplaced(old, "n1 can reach other coordinators")
 }
 
-// The leader's loop waits for something for ever.
+// The leader's loop waits for something forever.
 func TestLeaderThatStandsStillIsReplaced(t *testing.T) {
 	var hung atomic.Bool
 	release := make(chan struct{})

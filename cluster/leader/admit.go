@@ -31,11 +31,11 @@ func (v *view) isOutdated(hb wire.Heartbeat) bool {
 func (v *view) refusal(hb wire.Heartbeat) string {
 	switch j, first := v.job, v.job.Fingerprint; {
 	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
-		return fmt.Sprintf("%s has another recipe, base model or data than this job (identity %.16s, want %.16s); start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
+		return fmt.Sprintf("%s has another recipe, base model or data than this job (identity %.16s, expected %.16s); start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
 	case j.Incarnation == 0 || first.Hash == "" || hb.Fingerprint == "" || hb.Fingerprint == first.Hash || v.spec.Mixed:
 		return ""
 	case first.Node == "":
-		return fmt.Sprintf("the compute backend of %s on %s gives different bits than the one that began this job (fingerprint %.16s, want %.16s); %s", hb.ID, hb.Host, hb.Fingerprint, first.Hash, mixedHint)
+		return fmt.Sprintf("the compute backend of %s on %s gives different bits than the one that began this job (fingerprint %.16s, expected %.16s); %s", hb.ID, hb.Host, hb.Fingerprint, first.Hash, mixedHint)
 	default:
 		return fmt.Sprintf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %s", first.Node, first.Host, first.Hash, hb.ID, hb.Host, hb.Fingerprint, mixedHint)
 	}

@@ -91,7 +91,7 @@ const metricsTimeout = 5 * time.Second
 
 const waitingForMetrics = "the last steps are being written to metrics.jsonl"
 
-// afterMetrics delays the end of the job until metrics.jsonl has all steps, but not for ever:
+// afterMetrics delays the end of the job until metrics.jsonl has all steps, but not forever:
 // its disk may hang.
 func (v *view) afterMetrics(d decision) decision {
 	if ends := d.entry != nil && d.entry.End != nil; ends && v.memory.unwritten.holds() && v.memory.unwritten.duration(v.now) < metricsTimeout {
@@ -144,7 +144,7 @@ func endWhenComplete(v *view) decision {
 	}
 	reason := fmt.Sprintf("step %d of %d is saved", saved, v.job.Info.Steps)
 	if v.spec.StopsEarly(v.job.BestSoFar.Since) && last < v.job.Info.Steps {
-		reason += fmt.Sprintf(", and no held-out loss was lower since step %d", v.job.BestSoFar.Best.Step)
+		reason += fmt.Sprintf(", and no validation loss was lower since step %d", v.job.BestSoFar.Best.Step)
 	}
 	return decision{&ledger.Entry{End: &ledger.End{Step: saved}}, reason}
 }

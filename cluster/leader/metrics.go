@@ -46,7 +46,7 @@ func openMetricsLog(path string) (*metricsLog, error) {
 // lockTimeout is how long another leader may take to write.
 const lockTimeout = time.Second
 
-// withLock calls fn while no other process can write. It does not wait for ever: a process
+// withLock calls fn while no other process can write. It does not wait forever: a process
 // that was stopped keeps its lock.
 func (j *metricsLog) withLock(fn func() error) error {
 	fd := int(j.f.Fd())

@@ -101,7 +101,7 @@ var jobIDPattern = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 func (l *Leader) checkSubmission(info wire.JobInfo) error {
 	switch cur := l.currentJob(); {
 	case !jobIDPattern.MatchString(string(info.ID)):
-		return fmt.Errorf("job id %q: want at most 63 lowercase letters, digits and -, not starting with -", info.ID)
+		return fmt.Errorf("job id %q: expected at most 63 lowercase letters, digits and -, not starting with -", info.ID)
 	case l.cfg.Cluster && info.DataHash != "" && info.Model == "":
 		return errors.New("the submission names no base model in the store; use carillon submit, which uploads it")
 	case !l.cfg.Cluster && cur != nil && cur.ID != info.ID:

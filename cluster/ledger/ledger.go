@@ -119,7 +119,7 @@ func (c Config) check() (addr string, err error) {
 	}
 	switch {
 	case len(c.Peers) > 0 && len(c.Peers)%2 == 0:
-		return "", fmt.Errorf("%d coordinators: want 1, or 3 (of which one may fail), or 5", len(c.Peers))
+		return "", fmt.Errorf("%d coordinators: expected 1, or 3 (of which one may fail), or 5", len(c.Peers))
 	case len(c.Peers) > 0 && !slices.ContainsFunc(c.Peers, func(p Peer) bool { return p.ID == c.ID }):
 		return "", fmt.Errorf("coordinator %q is not among its peers %v", c.ID, c.Peers)
 	}

@@ -189,7 +189,7 @@ func TestOpenRefuses(t *testing.T) {
 		id         string
 		peers      []Peer
 	}{
-		{"two voters", "want 1, or 3", "a", []Peer{{"a", "127.0.0.1:1"}, {"b", "127.0.0.1:2"}}},
+		{"two voters", "expected 1, or 3", "a", []Peer{{"a", "127.0.0.1:1"}, {"b", "127.0.0.1:2"}}},
 		{"an address off loopback", "not on loopback", "a", []Peer{{"a", "10.0.0.1:1"}}},
 		{"an address without a port", "missing port", "a", []Peer{{"a", "127.0.0.1"}}},
 		{"a stranger", "not among its peers", "x", []Peer{{"a", "127.0.0.1:1"}}},

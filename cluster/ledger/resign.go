@@ -20,7 +20,7 @@ func (l *Ledger) Elected() bool { return l.raft.State() == raft.Leader }
 
 // Resign makes another voter the leader if this one is: the one with id to, or any if
 // that is "". Raft cannot hand over while its disk hangs, but still sends heartbeats, so
-// that the others would follow it for ever. Resign then cuts raft's connections until they
+// that the others would follow it forever. Resign then cuts raft's connections until they
 // have elected another leader.
 func (l *Ledger) Resign(to string) {
 	if !l.Elected() || l.transfer(to) == nil {

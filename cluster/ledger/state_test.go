@@ -201,7 +201,7 @@ func TestSuspendedJobMayLetOthersRunFirst(t *testing.T) {
 	}
 }
 
-// Who has left a roster is remembered, but not for ever.
+// Who has left a roster is remembered, but not forever.
 func TestFormerMembersHaveTrained(t *testing.T) {
 	entries := append(initialEntries(), Entry{Roster: aRoster(2, "a")}, Entry{Roster: aRoster(3, "c")}, Entry{Roster: aRoster(4, "a")})
 	s := applyAll(t, entries...)

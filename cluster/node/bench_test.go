@@ -11,7 +11,7 @@ import (
 )
 
 // BenchmarkSave measures how long a checkpoint delays a step, which is the time to copy the
-// state: of a LoRA with 300,000 parameters, and of a whole model with 1 GB of state.
+// state: of a LoRA with 300,000 parameters, and of a full model with 1 GB of state.
 // ms-first is the time of a job's first checkpoint.
 func BenchmarkSave(b *testing.B) {
 	for _, size := range []int{300_000, 83_000_000} {

@@ -18,7 +18,7 @@
 //
 // Files are read again when they change, so certificates and CAs can be replaced without a
 // restart. If a new file cannot be read, the old content stays in use. A revoked name is
-// refused for ever, whatever certificate it shows. An expired certificate cannot open a
+// refused forever, whatever certificate it shows. An expired certificate cannot open a
 // connection, but existing connections stay open, and a node's can still be renewed for some
 // weeks: its key proves who asks. A certificate is valid from the same time as the CA, so a
 // clock that is behind shuts nobody out.

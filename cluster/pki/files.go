@@ -77,7 +77,7 @@ func parseCerts(data []byte) (certs []*x509.Certificate, err error) {
 		certs = append(certs, c)
 	}
 	if len(certs) == 0 {
-		return nil, errors.New("no certificate found; want PEM, -----BEGIN CERTIFICATE-----")
+		return nil, errors.New("no certificate found; expected PEM, -----BEGIN CERTIFICATE-----")
 	}
 	return certs, nil
 }
@@ -90,7 +90,7 @@ func readKey(path string) (crypto.Signer, error) {
 	}
 	block, _ := pem.Decode(data)
 	if block == nil {
-		return nil, fmt.Errorf("%s: no key found; want PEM, -----BEGIN PRIVATE KEY-----", path)
+		return nil, fmt.Errorf("%s: no key found; expected PEM, -----BEGIN PRIVATE KEY-----", path)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {

@@ -42,7 +42,7 @@ var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,62}$`)
 // CheckName returns an error if name cannot be the name of a machine or a user.
 func CheckName(name string) error {
 	if !plainName.MatchString(name) {
-		return fmt.Errorf("name %q: want up to 63 letters, digits, - and _, beginning with a letter or digit", name)
+		return fmt.Errorf("name %q: expected up to 63 letters, digits, - and _, beginning with a letter or digit", name)
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func ParseName(s string) (Name, error) {
 	role, name, ok := strings.Cut(s, "/")
 	n := Name{Role(role), name}
 	if !ok || n.Role != Coordinator && n.Role != Node && n.Role != User {
-		return Name{}, fmt.Errorf("%q: want coordinator/NAME, node/NAME or user/NAME", s)
+		return Name{}, fmt.Errorf("%q: expected coordinator/NAME, node/NAME or user/NAME", s)
 	}
 	return n, CheckName(name)
 }
@@ -69,7 +69,7 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 		case Coordinator, Node, User, issuer:
 			return Name{r, name}, CheckName(name)
 		}
-		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; want coordinator, node or user", u)
+		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node or user", u)
 	}
 	return Name{}, errors.New("certificate: no URI of the form spiffe://ROLE.carillon/NAME")
 }

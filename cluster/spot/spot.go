@@ -7,7 +7,7 @@
 //
 // # Failure
 //
-// If a service does not answer, Watch tries again for ever. Notices are best effort on every
+// If a service does not answer, Watch tries again forever. Notices are best effort on every
 // cloud: nothing must depend on one.
 //
 // # Who decides

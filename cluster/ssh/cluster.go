@@ -243,7 +243,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 	case "go", "cpu":
 		return fmt.Sprintf("%s:%d", kind, h.Slots), nil
 	}
-	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: want cuda, cpu or go", h.Name, h.Slots, c.Devices)
+	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: expected cuda, cpu or go", h.Name, h.Slots, c.Devices)
 }
 
 // listen returns the listen address of a process: on the host's IP address if the host file

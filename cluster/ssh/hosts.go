@@ -56,7 +56,7 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 		return nil, fmt.Errorf("%d: %w", len(hosts)+1, err)
 	}
 	if len(hosts) == 0 {
-		return nil, fmt.Errorf("1: no hosts; want one host per line, such as: gpu1 slots=2")
+		return nil, fmt.Errorf("1: no hosts; expected one host per line, such as: gpu1 slots=2")
 	}
 	return hosts, nil
 }
@@ -71,7 +71,7 @@ func parseHost(line string) (h Host, err error) {
 	for _, field := range fields[1:] {
 		key, value, ok := strings.Cut(field, "=")
 		if !ok || key != "slots" && key != "max_slots" && key != "max-slots" {
-			return h, fmt.Errorf("%q: want slots=N after a host", field)
+			return h, fmt.Errorf("%q: expected slots=N after a host", field)
 		}
 		if key == "slots" {
 			slots = value
@@ -79,7 +79,7 @@ func parseHost(line string) (h Host, err error) {
 	}
 	if slots != "" {
 		if h.Slots, err = strconv.Atoi(slots); err != nil || h.Slots < 1 || h.Slots > 64 {
-			return h, fmt.Errorf("slots %q of host %s: want a number from 1 to 64", slots, h.Name)
+			return h, fmt.Errorf("slots %q of host %s: expected a number from 1 to 64", slots, h.Name)
 		}
 	}
 	if h.Name == "" || strings.HasPrefix(h.Name, "-") || strings.ContainsAny(h.Name, "'\"\\;&|<>$`") {

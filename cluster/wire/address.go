@@ -29,7 +29,7 @@ func HubAddress(s string) (string, error) {
 		host, port = strings.Trim(s, "[]"), strconv.Itoa(HubPort)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); host == "" || err != nil || n == 0 || strings.ContainsAny(host, "/ @") {
-		return "", fmt.Errorf("coordinator address %q: want a host, or host:port", s)
+		return "", fmt.Errorf("coordinator address %q: expected a host, or host:port", s)
 	}
 	return net.JoinHostPort(host, port), nil
 }

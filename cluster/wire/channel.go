@@ -148,7 +148,7 @@ func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) 
 		return c.failed
 	}
 	if len(out) != len(c.mesh.peers) {
-		return fmt.Errorf("there are messages for %d ranks, want %d", len(out), len(c.mesh.peers))
+		return fmt.Errorf("there are messages for %d ranks, expected %d", len(out), len(c.mesh.peers))
 	}
 	if i := slices.IndexFunc(from, func(r int) bool { return r < 0 || r >= len(c.mesh.peers) }); i >= 0 {
 		return fmt.Errorf("cannot receive from rank %d of %d", from[i], len(c.mesh.peers))

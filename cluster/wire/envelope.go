@@ -58,6 +58,6 @@ func openReply(msg []byte) ([]byte, error) {
 	case replyNotLeader:
 		return nil, &NotLeaderError{Addr: string(rest)}
 	default:
-		return nil, fmt.Errorf("the reply has kind %d, want 0 to 2", kind)
+		return nil, fmt.Errorf("the reply has kind %d, expected 0 to 2", kind)
 	}
 }

@@ -111,14 +111,14 @@ var errCRC = errors.New("the frame's CRC is wrong: it was damaged on its way")
 func parseFrame(msg []byte) (frame, error) {
 	n := len(msg) - trailerSize
 	if n < 0 || n > frameData {
-		return frame{}, fmt.Errorf("the frame has %d bytes, want %d to %d", len(msg), trailerSize, frameData+trailerSize)
+		return frame{}, fmt.Errorf("the frame has %d bytes, expected %d to %d", len(msg), trailerSize, frameData+trailerSize)
 	}
 	b, le := msg[n:], binary.LittleEndian
 	if m := le.Uint32(b[magicOffset:]); m != frameMagic {
-		return frame{}, fmt.Errorf("the frame ends in %08x, want %08x", m, uint32(frameMagic))
+		return frame{}, fmt.Errorf("the frame ends in %08x, expected %08x", m, uint32(frameMagic))
 	}
 	if v := le.Uint16(b[versionOffset:]); v != Version {
-		return frame{}, fmt.Errorf("the frame has version %d, want %d; run one version of carillon on all nodes", v, Version)
+		return frame{}, fmt.Errorf("the frame has version %d, expected %d; run one version of carillon on all nodes", v, Version)
 	}
 	f := frame{data: msg[:n:n], trailer: trailer{
 		job:      le.Uint64(b[0:]),
@@ -136,7 +136,7 @@ func parseFrame(msg []byte) (frame, error) {
 	case f.piece >= f.pieces || f.pieces > maxPieces:
 		return frame{}, fmt.Errorf("the frame is piece %d of %d", f.piece, f.pieces)
 	case f.hop.Phase == phaseAck && len(f.data) != 8:
-		return frame{}, fmt.Errorf("the acknowledgement has %d bytes, want 8", len(f.data))
+		return frame{}, fmt.Errorf("the acknowledgement has %d bytes, expected 8", len(f.data))
 	}
 	return f, nil
 }

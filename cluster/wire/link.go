@@ -83,7 +83,7 @@ func (l *link) handshake(ctx context.Context, subject string) error {
 	case err != nil:
 		return err
 	case len(msg.Data) != 2:
-		return fmt.Errorf("its version has %d bytes, want 2", len(msg.Data))
+		return fmt.Errorf("its version has %d bytes, expected 2", len(msg.Data))
 	}
 	l.rtt = time.Since(start)
 	if v := binary.LittleEndian.Uint16(msg.Data); v != Version {

@@ -82,9 +82,9 @@ func (msg *message) add(f frame, limit int) error {
 	case int(f.pieces) != msg.pieces:
 		return fmt.Errorf("a message of %d pieces has a piece that says %d", msg.pieces, f.pieces)
 	case int(f.piece) != msg.got:
-		return fmt.Errorf("got piece %d of %d, want piece %d", f.piece, f.pieces, msg.got)
+		return fmt.Errorf("got piece %d of %d, expected piece %d", f.piece, f.pieces, msg.got)
 	case f.piece+1 < f.pieces && len(f.data) != frameData:
-		return fmt.Errorf("piece %d of %d has %d bytes, want %d", f.piece, f.pieces, len(f.data), frameData)
+		return fmt.Errorf("piece %d of %d has %d bytes, expected %d", f.piece, f.pieces, len(f.data), frameData)
 	}
 	msg.data = append(msg.data, f.data...)
 	msg.got++
@@ -167,7 +167,7 @@ func (c *channel) accept(f frame) bool {
 	}
 	s := &c.in[r]
 	if f.sequence != s.sequence {
-		c.failRank(r, fmt.Errorf("got frame %d, want %d: frames were lost", f.sequence, s.sequence))
+		c.failRank(r, fmt.Errorf("got frame %d, expected %d: frames were lost", f.sequence, s.sequence))
 		return false
 	}
 	s.sequence++

@@ -28,7 +28,7 @@ func TestRequest(t *testing.T) {
 		{"large", string(make([]byte, 1<<20)), ""},
 		{"larger", "", "request it in pieces"},
 		{"unknown", "", ErrNoHandler.Error()},
-		{"two words", "", "want a word"},
+		{"two words", "", "expected a word"},
 	} {
 		got, err := links[0].Request(within(t, 5*time.Second), peers[1], tt.verb, []byte("x"))
 		if string(got) != tt.want || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
@@ -93,7 +93,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"0.0.0.0:0", "j", "n", "not on loopback"},
 		{"192.0.2.7:0", "j", "n", "needs a certificate"},
 		{":0", "j", "n", "not on loopback"},
-		{"127.0.0.1", "j", "n", "want host:port"},
+		{"127.0.0.1", "j", "n", "expected host:port"},
 		{"127.0.0.1:http2", "j", "n", "is not a number"},
 		{taken, "j", "n", "address already in use"},
 		{"127.0.0.1:0", "j.1", "n", `job id "j.1"`},

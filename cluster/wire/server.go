@@ -58,7 +58,7 @@ func startServer(addr string, auth *authenticator, log *slog.Logger, adjust func
 func serverOptions(addr string, encrypted bool) (*server.Options, error) {
 	host, portText, err := net.SplitHostPort(addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen address %q: %w; want host:port, for example 127.0.0.1:0", addr, err)
+		return nil, fmt.Errorf("listen address %q: %w; expected host:port, for example 127.0.0.1:0", addr, err)
 	}
 	if !encrypted && !isLoopback(host) {
 		return nil, fmt.Errorf("listen address %q is not on loopback, so it needs a certificate: make one with carillon ca issue, or use 127.0.0.1", addr)

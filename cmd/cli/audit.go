@@ -26,8 +26,8 @@ func auditCommand() *cobra.Command {
 		Use:   "audit MODEL [FILE] --by COLUMN | --pairs COLUMN | --swap FILE",
 		Short: "Measures whether a model treats groups differently",
 		Long: `Measures whether a model treats groups of records differently. MODEL is a run, an adapter, a
-whole model or a name on the hub. FILE has records with known answers, and is read as by
-"carillon eval". Without FILE, MODEL must be a run, and its held-out examples are taken.
+full model or a name on the hub. FILE has records with known answers, and is read as by
+"carillon eval". Without FILE, MODEL must be a run, and its validation examples are taken.
 
 --by compares the groups in a column:
 
@@ -67,9 +67,9 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	case o.By+o.Pairs+o.Swap == "":
 		return usage(cmd, "--by, --pairs or --swap is missing: what should be compared?")
 	case f.page != "" && filepath.Ext(f.page) != ".html":
-		return usage(cmd, "--report %s: want a name that ends in .html", f.page)
+		return usage(cmd, "--report %s: expected a name that ends in .html", f.page)
 	case len(args) == 1 && !run.Is(args[0]):
-		return usage(cmd, "%s is no run, so it has no held-out examples: want MODEL and FILE", args[0])
+		return usage(cmd, "%s is no run, so it has no validation examples: expected MODEL and FILE", args[0])
 	}
 	f.eval.adapters = args[:1]
 	read, err := f.eval.source(cmd, args[len(args)-1])

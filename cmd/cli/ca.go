@@ -101,7 +101,7 @@ Pass the token in a file or in CARILLON_TOKEN, never on a command line, which ot
 			}
 			switch {
 			case uses < 1 || ttl <= 0:
-				return usage(cmd, "--uses %d --ttl %v: want both above 0", uses, ttl)
+				return usage(cmd, "--uses %d --ttl %v: expected both above 0", uses, ttl)
 			case permanent && (cmd.Flags().Changed("uses") || cmd.Flags().Changed("ttl")):
 				return usage(cmd, "--permanent has no limits: leave out --uses and --ttl")
 			case permanent:

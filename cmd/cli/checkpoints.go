@@ -45,19 +45,19 @@ var checkpointArg = arguments(1, 1, "NAME, as printed by carillon checkpoints li
 
 // checkpointRow is a line of the list, for people and as JSON.
 type checkpointRow struct {
-	Name    string   `json:"name"`
-	Step    uint64   `json:"step"`
-	Bytes   int64    `json:"bytes"`
-	HeldOut *float64 `json:"held_out_loss,omitempty"`
-	Newest  bool     `json:"newest,omitempty"` // HEAD names it
-	Best    bool     `json:"best,omitempty"`
-	Pinned  bool     `json:"pinned,omitempty"`
-	Digest  string   `json:"digest"`
+	Name       string   `json:"name"`
+	Step       uint64   `json:"step"`
+	Bytes      int64    `json:"bytes"`
+	Validation *float64 `json:"validation_loss,omitempty"`
+	Newest     bool     `json:"newest,omitempty"` // HEAD names it
+	Best       bool     `json:"best,omitempty"`
+	Pinned     bool     `json:"pinned,omitempty"`
+	Digest     string   `json:"digest"`
 }
 
 func (f *storeFlags) listCommand() *cobra.Command {
 	var asJSON bool
-	cmd := f.verb("list", "Lists a job's checkpoints", "Lists a job's checkpoints: name, step, size, held-out loss, and which of them are the newest\n(the one that HEAD names), the best and pinned.",
+	cmd := f.verb("list", "Lists a job's checkpoints", "Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n(the one that HEAD names), the best and pinned.",
 		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
 			all, damage := listCheckpoints(cmd.Context(), s, id) // print what can be read before the error
 			var err error
@@ -97,7 +97,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
 			loss := train.MeanLoss(m.Eval.Counters)
-			row.HeldOut = &loss
+			row.Validation = &loss
 		}
 		out = append(out, row)
 	}
@@ -117,8 +117,8 @@ func printList(out io.Writer, all []checkpointRow) error {
 			}
 		}
 		loss := ""
-		if l.HeldOut != nil {
-			loss = fmt.Sprintf("held-out loss %.4f", *l.HeldOut)
+		if l.Validation != nil {
+			loss = fmt.Sprintf("validation loss %.4f", *l.Validation)
 		}
 		fmt.Fprintf(w, "%s\tstep %d\t%s\t%s\t%s\n", l.Name, l.Step, humanize.Bytes(uint64(l.Bytes)), loss, marks)
 	}
@@ -172,7 +172,7 @@ and the pinned ones stay. A running job prunes by itself (save_total_limit); thi
 safe at the same time.`, arguments(0, 0, ""), nil)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if keep.Last < 1 {
-			return usage(cmd, "--keep-last %d: want a number from 1", keep.Last)
+			return usage(cmd, "--keep-last %d: expected a number from 1", keep.Last)
 		}
 		s, id, err := f.open(cmd)
 		if err != nil {

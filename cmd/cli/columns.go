@@ -53,14 +53,14 @@ func (f *columnFlags) addAll(cmd *cobra.Command) {
 // columnFlagNames are the names of all these flags.
 var columnFlagNames = []string{"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by", "balance-by"}
 
-// dataset returns the data set in a file, with the keys that the flags set.
+// dataset returns the dataset in a file, with the keys that the flags set.
 func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset, error) {
 	d := f.data
 	switch {
 	case f.text2 != "" && f.text == "" || f.text != "" && d.Input != nil:
-		return d, usage(cmd, "want --input A,B or else --text A --text2 B")
+		return d, usage(cmd, "expected --input A,B or else --text A --text2 B")
 	case d.Limit < 0:
-		return d, usage(cmd, "--limit %d: want a number of records", d.Limit)
+		return d, usage(cmd, "--limit %d: expected a number of records", d.Limit)
 	case f.text != "":
 		d.Input = slices.DeleteFunc([]string{f.text, f.text2}, func(name string) bool { return name == "" })
 	}

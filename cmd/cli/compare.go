@@ -31,7 +31,7 @@ baselines that need no training: for text the base model itself, for classes the
 class and a bag of words. Then it recommends a method, and says why. In the table:
 
   +-       half the difference between the best and the worst run (with --seeds)
-  gap      held-out loss minus training loss: a large gap means overfitting
+  gap      validation loss minus training loss: a large gap means overfitting
   forgets  how much the loss on the watched text has grown: what the model has forgotten
   rate     the learning rate
   merges   the result can become an ordinary model, as vLLM, llama.cpp and Ollama need
@@ -48,7 +48,7 @@ The output directory keeps the table, also as report.html, all trained models, a
 the recipe with the best method and settings.
 
 With load_best_model_at_end, each method is scored with its best checkpoint. That checkpoint
-was chosen on the same held-out data, so the scores are slightly optimistic.`,
+was chosen on the same validation data, so the scores are slightly optimistic.`,
 		Example: `  carillon compare recipe.yaml --methods full,lora,prefix --seeds 3 --budget 10m
   carillon compare recipe.yaml --set lora:learning_rate=3e-3 --set prefix:num_epochs=10`,
 		Args: arguments(1, 1, "RECIPE"),
@@ -86,9 +86,9 @@ func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	case err != nil:
 		return usage(cmd, "--methods: %v", err)
 	case f.Shots < 0:
-		return usage(cmd, "--shots %d: want a number from 0", f.Shots)
+		return usage(cmd, "--shots %d: expected a number from 0", f.Shots)
 	case f.Seeds < 1:
-		return usage(cmd, "--seeds %d: want a number from 1", f.Seeds)
+		return usage(cmd, "--seeds %d: expected a number from 1", f.Seeds)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (f *certFlags) identity(cmd *cobra.Command, role pki.Role) (*pki.Identity, 
 		return nil, usage(cmd, "--tls %s: %v; carillon ca issue creates such a directory", f.dir, err)
 	}
 	if err == nil && id.Name().Role != role {
-		err = usage(cmd, "%s: the certificate is for %s; want one for role %s", files.Cert, id.Name(), role)
+		err = usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), role)
 	}
 	return id, err
 }

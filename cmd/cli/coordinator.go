@@ -133,7 +133,7 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		return cfg, usage(cmd, "--join: %v", err)
 	}
 	if n := len(k.Join); n%2 == 0 || n > 5 {
-		return cfg, usage(cmd, "--join names %d coordinators: want 1, 3 or 5", n)
+		return cfg, usage(cmd, "--join names %d coordinators: expected 1, 3 or 5", n)
 	}
 	cfg = coordinator.Config{Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))}
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {

@@ -25,7 +25,7 @@ func coordinatorsCommand() *cobra.Command {
 			return show(all, func(w io.Writer) { printCluster(w, all) })
 		})
 	show = jsonFlag(list)
-	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster", "Removes a coordinator from the cluster, for ever, and ends its process. A majority of the\ncoordinators (two of three) must be running.", arguments(1, 1, "NAME"),
+	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster", "Removes a coordinator from the cluster, forever, and ends its process. A majority of the\ncoordinators (two of three) must be running.", arguments(1, 1, "NAME"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.RemoveCoordinator(cmd.Context(), args[0])
 		})

@@ -32,7 +32,7 @@ func (f *estimateFlags) add(cmd *cobra.Command) {
 func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {
 	for _, name := range []string{"devices", "machines", "link", "cores", "memory", "price"} {
 		if cmd.Flags().Changed(name) && (!dryRun || f.devices == "") {
-			return usage(cmd, "--%s describes machines for an estimate: want --dry-run and --devices, such as --dry-run --devices 8xH100", name)
+			return usage(cmd, "--%s describes machines for an estimate: expected --dry-run and --devices, such as --dry-run --devices 8xH100", name)
 		}
 	}
 	if f.devices == "" {
@@ -46,7 +46,7 @@ func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {
 	}
 	bytes, err := humanize.ParseBytes(cmp.Or(f.memory, "0"))
 	if f.Memory = int64(bytes); err != nil {
-		return usage(cmd, "--memory %s: want a size, such as 640GB", f.memory)
+		return usage(cmd, "--memory %s: expected a size, such as 640GB", f.memory)
 	}
 	return nil
 }

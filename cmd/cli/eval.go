@@ -33,7 +33,7 @@ func evalCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "eval RUN | RECIPE | DATA [--base MODEL] [--adapter ADAPTER]",
 		Short: "Evaluates a model on records with known answers",
-		Long: `Evaluates a model on all records of a file, or on the held-out examples of a run or a recipe.
+		Long: `Evaluates a model on all records of a file, or on the validation examples of a run or a recipe.
 The model is --adapter or --base, trained here or not; by default it is the run's result, or the
 recipe's base_model. Records that cannot be measured, and texts that are cut, are counted.
 
@@ -110,7 +110,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 func (f *evalFlags) check(cmd *cobra.Command) error {
 	switch {
 	case f.options.Answers < 0 || f.options.MaxNewTokens < 0:
-		return usage(cmd, "--answers %d --max-new-tokens %d: want no negative number", f.options.Answers, f.options.MaxNewTokens)
+		return usage(cmd, "--answers %d --max-new-tokens %d: expected no negative number", f.options.Answers, f.options.MaxNewTokens)
 	case f.kl && (f.withBase || f.by != "" || f.predictions != "" || f.options.Answers > 0):
 		return usage(cmd, "--kl prints no scores: leave out --with-base, --by, --predictions and --answers")
 	case f.predictions == "":
@@ -147,7 +147,7 @@ func (f *evalFlags) source(cmd *cobra.Command, arg string) (reader, error) {
 		f.baseBits = recipe.Spec().BaseBits()
 	}
 	f.base = cmp.Or(f.base, recipe.Spec().BaseModel)
-	return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadHeldOut(cmd.Context(), recipe, "") }, err
+	return func(m *carillon.Model) (*carillon.Data, error) { return m.ReadValidation(cmd.Context(), recipe, "") }, err
 }
 
 func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error) {
@@ -159,7 +159,7 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	}
 	for _, name := range f.adapters {
 		if r := run.Around(name); r != nil && r.TrainedOn(file) {
-			cmd.PrintErrf("warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's held-out examples\n", name, file)
+			cmd.PrintErrf("warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's validation examples\n", name, file)
 		}
 	}
 	changes, err := f.recipe.columns.changes(cmd)
@@ -182,12 +182,12 @@ func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) 
 	}
 	changes, _ := f.recipe.columns.changes(cmd) // change has returned its error
 	return func(m *carillon.Model) (*carillon.Data, error) {
-		d, err := m.ReadHeldOut(cmd.Context(), recipe, r.ExamplesSHA256)
+		d, err := m.ReadValidation(cmd.Context(), recipe, r.ExamplesSHA256)
 		if !errors.Is(err, carillon.ErrDataChanged) || len(changes)+len(f.recipe.set) == 0 {
 			return d, err
 		}
-		cmd.PrintErrln("warning: with these flags the held-out examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM")
-		return m.ReadHeldOut(cmd.Context(), recipe, "")
+		cmd.PrintErrln("warning: with these flags the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM")
+		return m.ReadValidation(cmd.Context(), recipe, "")
 	}, err
 }
 

@@ -103,7 +103,7 @@ func (f exportFlags) writeReference(cmd *cobra.Command, out string, m checkpoint
 		return err
 	}
 	base := cmp.Or(f.base, spec.BaseModel)
-	if job.MethodNamed(spec.Method).WholeModel {
+	if job.MethodNamed(spec.Method).FullModel {
 		base = ""
 	}
 	return envFlags{offline: true}.writeReference(cmd, out, base, carillon.Probes{File: spec.Probes})
@@ -115,7 +115,7 @@ func (f exportFlags) chosenState(cmd *cobra.Command, newest checkpoint.Manifest)
 		return r.Choice.Best().Checkpoint
 	}
 	if spec, err := job.DecodeSpec(newest.Spec); err == nil && spec.ChoosesByScore() {
-		cmd.PrintErrf("warning: this is the state with the lowest held-out loss; the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
+		cmd.PrintErrf("warning: this is the state with the lowest validation loss; the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
 	}
 	return ""
 }
@@ -148,10 +148,10 @@ func (f exportFlags) outputDir(m checkpoint.Manifest) (string, error) {
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return "", fmt.Errorf("checkpoint %s: its spec: %w", m.Name(), err)
 	}
-	whole := job.MethodNamed(spec.Method).WholeModel
+	whole := job.MethodNamed(spec.Method).FullModel
 	switch {
 	case f.gguf != "" && !whole:
-		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a whole model: export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
+		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a full model: export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
 	case f.out != "":
 		return f.out, nil
 	}

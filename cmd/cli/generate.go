@@ -118,7 +118,7 @@ func (f generateFlags) checkPrompts(cmd *cobra.Command, prompts []string) error 
 	case len(prompts) == 0 && f.prompts == "":
 		return usage(cmd, "a prompt is missing; - reads it from standard input, --prompts several from a file")
 	case len(prompts) > 0 && f.prompts != "":
-		return usage(cmd, "prompts are given both on the command line and with --prompts %s; want one of the two", f.prompts)
+		return usage(cmd, "prompts are given both on the command line and with --prompts %s; expected one of the two", f.prompts)
 	}
 	return nil
 }
@@ -127,11 +127,11 @@ func (f generateFlags) checkPrompts(cmd *cobra.Command, prompts []string) error 
 func (f generateFlags) check(cmd *cobra.Command) error {
 	switch err := f.Check(); {
 	case cmd.Flags().Changed("max-new-tokens") && f.MaxNewTokens < 1:
-		return usage(cmd, "--max-new-tokens %d: want 1 or more", f.MaxNewTokens)
+		return usage(cmd, "--max-new-tokens %d: expected 1 or more", f.MaxNewTokens)
 	case f.NumBeams < 1:
-		return usage(cmd, "--num-beams %d: want 1 or more", f.NumBeams)
+		return usage(cmd, "--num-beams %d: expected 1 or more", f.NumBeams)
 	case slices.Contains(f.StopStrings, ""):
-		return usage(cmd, "--stop is empty: want some text")
+		return usage(cmd, "--stop is empty: expected some text")
 	case err != nil:
 		return usage(cmd, "%v", err)
 	}
@@ -145,9 +145,9 @@ func (f generateFlags) streams(cmd *cobra.Command, requests int) (bool, error) {
 	}
 	switch {
 	case f.stream && requests != 1:
-		return false, usage(cmd, "--stream: there are %d answers to print; want one prompt and one adapter", requests)
+		return false, usage(cmd, "--stream: there are %d answers to print; expected one prompt and one adapter", requests)
 	case f.stream && f.json:
-		return false, usage(cmd, "--stream and --json: a JSON object cannot be printed in pieces; want one of the two")
+		return false, usage(cmd, "--stream and --json: a JSON object cannot be printed in pieces; expected one of the two")
 	}
 	return f.stream, nil
 }

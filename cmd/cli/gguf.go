@@ -20,7 +20,7 @@ func ggufFlag(cmd *cobra.Command, weights *string) {
 // checkGGUF refuses other types of weights.
 func checkGGUF(cmd *cobra.Command, weights string) error {
 	if weights != "" && !slices.Contains(gguf.Types, weights) {
-		return usage(cmd, "--gguf %s: want %s", weights, strings.Join(gguf.Types, " or "))
+		return usage(cmd, "--gguf %s: expected %s", weights, strings.Join(gguf.Types, " or "))
 	}
 	return nil
 }

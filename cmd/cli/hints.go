@@ -20,7 +20,7 @@ import (
 	"carillon/study/verify"
 )
 
-// hints name the flag or the command that mends an error. Libraries name neither, because a program has none.
+// hints name the flag or the command that fixes an error. Libraries name neither, because a program has none.
 var hints = []struct {
 	is   func(error) bool
 	text string

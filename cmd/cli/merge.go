@@ -40,7 +40,7 @@ An adapter that was trained with load_in_4bit or load_in_8bit is merged into the
 values, so that the result computes what was trained. It is stored as floats all the same.
 
 --scale 0.5 writes the model halfway between the base model and the result, which has
-forgotten less and learned less. ADAPTER may then also be a whole model of method full. A new
+forgotten less and learned less. ADAPTER may then also be a full model of method full. A new
 head has no counterpart in the base model, and stays as it was trained.`,
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
@@ -59,7 +59,7 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	if !(f.scale >= 0 && f.scale <= 1) {
-		return usage(cmd, "--scale %v: want a number from 0 (the base model) to 1 (the result)", f.scale)
+		return usage(cmd, "--scale %v: expected a number from 0 (the base model) to 1 (the result)", f.scale)
 	}
 	merge, err := f.locate(cmd)
 	if err == nil && f.gguf != "" {
@@ -95,7 +95,7 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%s is no adapter: a whole model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
+		return nil, fmt.Errorf("%s is no adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
 	case err != nil:
 		return nil, err
 	}

@@ -54,11 +54,11 @@ func (f modelFlags) parse(cmd *cobra.Command) (adapters []carillon.Adapter, err 
 		a := parseAdapter(value)
 		switch taken := slices.ContainsFunc(adapters, func(b carillon.Adapter) bool { return b.Name == a.Name }); {
 		case a.Path == "":
-			return nil, usage(cmd, "--adapter %s: want an adapter, or name=adapter", value)
+			return nil, usage(cmd, "--adapter %s: expected an adapter, or name=adapter", value)
 		case a.Name == baseName:
-			return nil, usage(cmd, "--adapter %s: the name %s means the base model alone; want another name", value, baseName)
+			return nil, usage(cmd, "--adapter %s: the name %s means the base model alone; expected another name", value, baseName)
 		case taken && a.Name == "":
-			return nil, usage(cmd, "--adapter %s: only one adapter can be without a name; want name=adapter", value)
+			return nil, usage(cmd, "--adapter %s: only one adapter can be without a name; expected name=adapter", value)
 		case taken:
 			return nil, usage(cmd, "--adapter %s: there are two adapters of that name", value)
 		}

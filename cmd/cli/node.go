@@ -91,7 +91,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		}
 	}
 	if id != nil && id.Name().Name != cfg.Name {
-		return cfg, usage(cmd, "--name is %s, and the certificate is for %s: want the same name", cfg.Name, id.Name())
+		return cfg, usage(cmd, "--name is %s, and the certificate is for %s: expected the same name", cfg.Name, id.Name())
 	}
 	if err := pki.CheckName(cfg.Name); err != nil {
 		return cfg, usage(cmd, "--name: %v", err)

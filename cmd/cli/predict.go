@@ -69,7 +69,7 @@ func maxNewTokensFlag(cmd *cobra.Command, n *int) {
 
 func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	if len(f.adapters) > 1 {
-		return usage(cmd, "--adapter is given %d times; want one model", len(f.adapters))
+		return usage(cmd, "--adapter is given %d times; expected one model", len(f.adapters))
 	}
 	if err := cmp.Or(f.findFile(cmd, args), checkTableName(cmd, "--out", f.out)); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	return f.write(cmd, m, inputs, all)
 }
 
-// findFile sets the data set of the file that the arguments name, if they name one.
+// findFile sets the dataset of the file that the arguments name, if they name one.
 func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
 	path, err := fileOf(args)
 	if err == nil {
@@ -110,7 +110,7 @@ func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
 func fileOf(args []string) (string, error) {
 	if len(args) > 1 {
 		if i := slices.IndexFunc(args, records.IsFileName); i >= 0 {
-			return "", fmt.Errorf("%s with other arguments: want one file, or texts", args[i])
+			return "", fmt.Errorf("%s with other arguments: expected one file, or texts", args[i])
 		}
 		return "", nil
 	}
@@ -202,7 +202,7 @@ func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
 // checkTableName returns an error if writeTable would not know the format of a file, which may be "".
 func checkTableName(cmd *cobra.Command, flag, file string) error {
 	if ext := strings.ToLower(filepath.Ext(file)); file != "" && ext != ".csv" && ext != ".jsonl" {
-		return usage(cmd, "%s %s: want a name that ends in .csv or .jsonl", flag, file)
+		return usage(cmd, "%s %s: expected a name that ends in .csv or .jsonl", flag, file)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func previewCommand() *cobra.Command {
 		Long: `Prints the first examples of a recipe as the model will see them: with special tokens and
 the chat template, and truncated, packed and masked as the recipe says. Tokens that the
 model is trained on (those with a loss) are green on a terminal, and between ⟦ and ⟧
-elsewhere. ↵ marks a line break. The last example is a held-out one, if there are any. A
+elsewhere. ↵ marks a line break. The last example is a validation example, if there are any. A
 report on all the data follows.
 
 It checks everything that training checks, so a recipe that it shows can be trained. Only the
@@ -45,9 +45,9 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	colours, ok := map[string]bool{"always": true, "never": false, "auto": auto}[f.color]
 	switch {
 	case !ok:
-		return usage(cmd, "--color %s: want auto, always or never", f.color)
+		return usage(cmd, "--color %s: expected auto, always or never", f.color)
 	case f.n < 1:
-		return usage(cmd, "--number %d: want a number from 1", f.n)
+		return usage(cmd, "--number %d: expected a number from 1", f.n)
 	}
 	env, v := envFlags{}.env(cmd)
 	env.WeightsOptional = true

@@ -128,12 +128,12 @@ func TestPreviewJSON(t *testing.T) {
 		Labels   []string `json:"labels"`
 		Weights  []float64
 		Examples []struct {
-			From    []string
-			HeldOut bool `json:"held_out"`
-			Tokens  []int32
-			Label   string
-			Class   int
-			Parts   [][]struct{ Text string }
+			From       []string
+			Validation bool `json:"validation"`
+			Tokens     []int32
+			Label      string
+			Class      int
+			Parts      [][]struct{ Text string }
 		}
 		Warnings []string
 		Training int `json:"training_examples"`
@@ -146,7 +146,7 @@ func TestPreviewJSON(t *testing.T) {
 		t.Fatalf("got %+v", got)
 	}
 	for i, x := range got.Examples {
-		if x.HeldOut != (i == 2) || got.Labels[x.Class] != x.Label || len(x.Tokens) == 0 || x.Parts[0][0].Text == "" || len(x.From) != 1 {
+		if x.Validation != (i == 2) || got.Labels[x.Class] != x.Label || len(x.Tokens) == 0 || x.Parts[0][0].Text == "" || len(x.From) != 1 {
 			t.Errorf("example %d: %+v", i, x)
 		}
 	}
@@ -167,7 +167,7 @@ func TestPreviewRefuses(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{recipe, "--color", "red"}, "--color red: want auto, always or never"},
+		{[]string{recipe, "--color", "red"}, "--color red: expected auto, always or never"},
 		{[]string{recipe, "-n", "0"}, "--number 0"},
 		{[]string{recipe, "--set", "sequence_len=600"}, "takes at most 512 tokens"},
 		{[]string{recipe, "--set", "balance=weights"}, "balance: weights; the data is for causal_lm"},

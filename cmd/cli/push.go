@@ -36,7 +36,7 @@ where the data is. Set HF_TOKEN to a token that may write, or run hf auth login 
 func (f pushFlags) run(cmd *cobra.Command, dir, name string) error {
 	repo, ok := hub.ParseName(hub.Model, name)
 	if !ok {
-		return usage(cmd, "%s: want the name of a repository, USER/NAME", name)
+		return usage(cmd, "%s: expected the name of a repository, USER/NAME", name)
 	}
 	dir, err := run.ResultIn(dir)
 	if err != nil {

@@ -19,12 +19,12 @@ func (f *replayFlag) add(cmd *cobra.Command) {
 		"against forgetting, draw a share of the examples from `FILE[=0.1]`, or with self from what the base model writes; may be repeated")
 }
 
-// apply returns the recipe with the replayed data sets.
+// apply returns the recipe with the replayed datasets.
 func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	for _, value := range f {
 		path, share := splitShare(value)
 		if path == "" || !(share > 0 && share < 1) {
-			return recipe, usage(cmd, "--replay %s: want a file or self, and after = a share above 0 and below 1, such as general.txt=0.1", value)
+			return recipe, usage(cmd, "--replay %s: expected a file or self, and after = a share above 0 and below 1, such as general.txt=0.1", value)
 		}
 		recipe = recipe.WithReplay(path, share)
 	}

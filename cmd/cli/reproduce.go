@@ -71,9 +71,9 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 func (f reproduceFlags) check(cmd *cobra.Command) error {
 	switch changed := cmd.Flags().Changed; {
 	case changed("nodes") && f.Nodes < 1:
-		return usage(cmd, "--nodes %d: want a number from 1", f.Nodes)
+		return usage(cmd, "--nodes %d: expected a number from 1", f.Nodes)
 	case changed("steps") && f.Steps == 0:
-		return usage(cmd, "--steps 0: want a number from 1")
+		return usage(cmd, "--steps 0: expected a number from 1")
 	}
 	return nil
 }

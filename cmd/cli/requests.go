@@ -95,7 +95,7 @@ func (r *requestLine) read(line []byte) error {
 	}
 	for i, m := range r.Messages {
 		if m.Role == "" {
-			return fmt.Errorf("message %d has no role; want system, user or assistant", i+1)
+			return fmt.Errorf("message %d has no role; expected system, user or assistant", i+1)
 		}
 	}
 	return nil

@@ -39,7 +39,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
-	flags.IntVar(&f.answers, "answers", 0, "`number` of held-out prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+	flags.IntVar(&f.answers, "answers", 0, "`number` of validation prompts that a language model answers at the end, with scores (default: three short answers to look at)")
 	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
@@ -52,7 +52,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 // plan makes the plan for a recipe, a file of data, or the directory of a run that is resumed.
 func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner carillon.Runner) (*carillon.Plan, error) {
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
-		return nil, fmt.Errorf("--name %q: want lowercase letters, digits and -", f.name)
+		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
@@ -75,7 +75,7 @@ func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Reci
 		return f.recipe(cmd, arg)
 	}
 	if !f.resume {
-		return recipe, usage(cmd, "%s is a directory: want a recipe, or --resume to continue the run in it", arg)
+		return recipe, usage(cmd, "%s is a directory: expected a recipe, or --resume to continue the run in it", arg)
 	}
 	r, err := carillon.OpenRun(arg)
 	if err == nil {
@@ -146,7 +146,7 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, spec job.Spec) string {
 // useCommand returns a command that uses a run's result.
 func useCommand(r *carillon.Run) string {
 	model := "--adapter " + shellescape.Quote(r.Export)
-	if job.MethodNamed(r.Method).WholeModel {
+	if job.MethodNamed(r.Method).FullModel {
 		model = "--base " + shellescape.Quote(r.Export)
 	}
 	switch input, _ := export.ReadInputFormat(r.Export); {

@@ -60,7 +60,7 @@ func TestScripts(t *testing.T) {
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("MODELS", models) // small models of each family
-			env.Setenv("DATA", data)     // small data sets
+			env.Setenv("DATA", data)     // small datasets
 			env.Setenv("PATH", programs)
 			env.Setenv("HF_ENDPOINT", os.Getenv("HF_ENDPOINT"))
 			env.Setenv("HF_HOME", filepath.Join(env.WorkDir, "huggingface"))
@@ -213,11 +213,11 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 	var exit *exec.ExitError
 	if got := 0; errors.As(err, &exit) {
 		if got = exit.ExitCode(); got != want {
-			ts.Fatalf("%q ends with status %d, want %d", args[1:], got, want)
+			ts.Fatalf("%q ends with status %d, expected %d", args[1:], got, want)
 		}
 		return
 	}
-	ts.Fatalf("%q: %v, want status %d", args[1:], err, want)
+	ts.Fatalf("%q: %v, expected status %d", args[1:], err, want)
 }
 
 // probabilities FILE... expects the same probabilities in the first record of each file of predictions.

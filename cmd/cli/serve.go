@@ -56,7 +56,7 @@ func serverDirFlag(cmd *cobra.Command, dir *string) {
 
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if n := f.config.MaxPromptTokens; n < 1 {
-		return usage(cmd, "--max-prompt-tokens %d: want a number from 1", n)
+		return usage(cmd, "--max-prompt-tokens %d: expected a number from 1", n)
 	}
 	for _, arg := range args {
 		f.config.Models = append(f.config.Models, parseAdapter(arg))

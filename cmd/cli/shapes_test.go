@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// shapeOf is a small data set in testdata/data, with the recipe keys that it needs.
+// shapeOf is a small dataset in testdata/data, with the recipe keys that it needs.
 type shapeOf struct {
 	file    string
-	dataset string // more keys of the data set, in YAML's flow style
+	dataset string // more keys of the dataset, in YAML's flow style
 	recipe  string // more lines of the recipe
 	guess   string // the type that is guessed
 	whole   bool   // nothing is held out: the file may hold a single text
@@ -42,7 +42,7 @@ var shapes = []shapeOf{
 	{file: "seq2seq.jsonl", guess: "seq2seq", recipe: "source_prefix: 'answer: '"},
 }
 
-// recipeOf writes a recipe for a data set and returns its path.
+// recipeOf writes a recipe for a dataset and returns its path.
 func recipeOf(t *testing.T, base string, s shapeOf, more string) string {
 	t.Helper()
 	data, err := filepath.Abs(filepath.Join("testdata", "data", s.file))

@@ -46,7 +46,7 @@ Such jobs are listed; name them with --release.`,
 
 func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) error {
 	if _, err := os.Stat(address); open.IsLocal(address) && err != nil { // opening would create it
-		return fmt.Errorf("there is no store %s; want a folder, or s3://BUCKET/PREFIX: %w", address, err)
+		return fmt.Errorf("there is no store %s; expected a folder, or s3://BUCKET/PREFIX: %w", address, err)
 	}
 	store, err := open.Interactive(cmd.Context(), address)
 	if err != nil {

@@ -81,7 +81,7 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 		}
 	}
 	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
-		return usage(cmd, "--budget %s: want a number of whole runs, such as 4; a time would give another table on another machine", f.budget)
+		return usage(cmd, "--budget %s: expected a number of whole runs, such as 4; a time would give another table on another machine", f.budget)
 	}
 	if err := f.config.Validate(); err != nil {
 		return usage(cmd, "%v", err)

@@ -35,7 +35,7 @@ func trainCommand() *cobra.Command {
 		Use:   "train RECIPE | train DATA --base MODEL | train DIR --resume",
 		Short: "Trains on this machine, as a recipe describes",
 		Long: `Trains on this machine, as a recipe (a YAML file) describes. The output directory receives
-the result (a PEFT adapter, or a whole model), run.json, a report, the logs and, without
+the result (a PEFT adapter, or a full model), run.json, a report, the logs and, without
 --store, the checkpoints. Nodes and coordinators run as separate processes, which work
 together as they would on several machines.
 
@@ -135,9 +135,9 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	case f.estimate.devices != "" && (changed("folds") || changed("shares")):
 		return usage(cmd, "--devices estimates one job, and --folds and --shares train several: leave them out")
 	case changed("coordinators") && f.local.Coordinators != 1 && f.local.Coordinators != 3:
-		return usage(cmd, "--coordinators %d: want 1 or 3", f.local.Coordinators)
+		return usage(cmd, "--coordinators %d: expected 1 or 3", f.local.Coordinators)
 	case changed("nodes") && f.nodes < 1:
-		return usage(cmd, "--nodes %d: want a number from 1", f.nodes)
+		return usage(cmd, "--nodes %d: expected a number from 1", f.nodes)
 	case changed("nodes"):
 		f.set = append(f.set, "nodes="+strconv.Itoa(f.nodes))
 	}

@@ -29,7 +29,7 @@ func foldsFlag(cmd *cobra.Command, folds *int) {
 
 func checkFolds(cmd *cobra.Command, folds int) error {
 	if cmd.Flags().Changed("folds") && (folds < 2 || folds > job.MaxFolds) {
-		return usage(cmd, "--folds %d: want a number from 2 to %d", folds, job.MaxFolds)
+		return usage(cmd, "--folds %d: expected a number from 2 to %d", folds, job.MaxFolds)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
 	metricFlag(cmd, &f.metric, "decides")
 	foldsFlag(cmd, &f.Folds)
 	watchFlag(cmd, &f.watch)
-	flags.IntVar(&f.Answers, "answers", 0, "`number` of held-out prompts to answer, for a score such as rougeL (default: all)")
+	flags.IntVar(&f.Answers, "answers", 0, "`number` of validation prompts to answer, for a score such as rougeL (default: all)")
 	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+usualDir+")")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes on this machine (default: the recipe's nodes, or 1)")
@@ -87,7 +87,7 @@ func (f trialFlags) parse(cmd *cobra.Command, set []string) ([]string, error) {
 	case changed("nodes") && changed("coordinators"):
 		return nil, usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
 	case changed("nodes") && f.nodes < 1:
-		return nil, usage(cmd, "--nodes %d: want a number from 1", f.nodes)
+		return nil, usage(cmd, "--nodes %d: expected a number from 1", f.nodes)
 	case changed("nodes"):
 		set = append(set, "nodes="+strconv.Itoa(f.nodes))
 	}

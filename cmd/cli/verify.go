@@ -27,7 +27,7 @@ func verifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify MODEL",
 		Short: "Checks that a model, or a server that runs it, is the one that was trained",
-		Long: `Checks a run's result, an adapter, a whole model or a classifier against the verify.json that
+		Long: `Checks a run's result, an adapter, a full model or a classifier against the verify.json that
 was written with it: the hashes of its files and of its base model, and its outputs for some
 probes. These are texts of Carillon's own, unless the recipe's key probes names a file.
 

@@ -27,7 +27,7 @@ type envFlags struct {
 
 func (f *envFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto, "compute backend: auto, cuda (NVIDIA GPU), tpu, cpu (XLA) or go (slow); cuda:FILE and tpu:FILE choose the plugin")
-	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, data set or compute backend")
+	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, dataset or compute backend")
 }
 
 // env returns the Env of a command, and the view that shows its events on standard error. End the view before the
@@ -158,8 +158,8 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if v.terminal {
 		line = bar(m.Step, s.Steps) + " " + line
 	}
-	if s.HeldOutLoss != nil {
-		line += fmt.Sprintf("  held-out %.4f", *s.HeldOutLoss)
+	if s.ValidationLoss != nil {
+		line += fmt.Sprintf("  held-out %.4f", *s.ValidationLoss)
 	}
 	if len(s.Tasks) > 0 {
 		line += "  (" + strings.Join(s.Tasks, ", ") + ")"

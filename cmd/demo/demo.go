@@ -163,7 +163,7 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 		return err
 	}
 	if before, after, ok := losses(r); ok {
-		d.note("held-out loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)", before, after, 100*(1-after/before), r.Scores.Examples)
+		d.note("validation loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)", before, after, 100*(1-after/before), r.Scores.Examples)
 	}
 	d.note("\nnone of these is in the data:")
 	for i, prompt := range d.prompts {
@@ -198,7 +198,7 @@ func (d *demo) request(m *carillon.Model, prompt string) carillon.Request {
 	return carillon.Request{Model: m, Prompt: prompt}
 }
 
-// losses returns the held-out loss before and after the training, if anything is held out.
+// losses returns the validation loss before and after the training, if anything is held out.
 func losses(r *carillon.Run) (before, after float64, ok bool) {
 	if r.BaseScores == nil {
 		return 0, 0, false
@@ -214,7 +214,7 @@ func (d *demo) check(three, one *carillon.Run) error {
 	case !same:
 		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
 	case !d.chat && after >= before: // whoever reads a chat model's answers judges them
-		return fmt.Errorf("the held-out loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
+		return fmt.Errorf("the validation loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
 	}
 	return nil
 }

@@ -181,7 +181,7 @@ func (t *chatText) checkWritten(i int, end string) error {
 	for name, value := range parts {
 		text, _ := value.(string)
 		if text = strings.TrimSpace(text); !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
-			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: want a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
+			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: expected a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- set messages = ended.all -%}
 `
 
-// WithEnd mends a template that does not end an answer with a special token of the tokenizer, so that a model would
+// WithEnd fixes a template that does not end an answer with a special token of the tokenizer, so that a model would
 // never learn to stop. It returns the text of a template that uses the end of text instead, and a sentence that says so.
 // Both are "" if nothing is wrong. If nothing helps, there is only the sentence.
 func (c *Template) WithEnd() (text, warning string) {

@@ -41,7 +41,7 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 			t.Errorf("%s: %q; want %q in it", tt.template, got, tt.want)
 		}
 		if again, warning := c.WithEnd(); again+warning != "" {
-			t.Errorf("%s is mended twice: %s", tt.template, warning)
+			t.Errorf("%s is fixed twice: %s", tt.template, warning)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (c *Template) checkWrites(x, without Conversation, names []string) error {
 	other, _ := c.render(without.Messages, without.Tools, false) // a template that fails has missed them
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
-			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; want the template of a model that was trained with tools", c.name, name)
+			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; expected the template of a model that was trained with tools", c.name, name)
 		}
 	}
 	return nil
@@ -129,7 +129,7 @@ func TemplateText(template string) (string, error) {
 	}
 	source, err := templates.ReadFile("templates/" + template + ".jinja")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
-		return "", fmt.Errorf("chat_template %q is unknown: want one of %s, or a file that ends in .jinja", template, records.ListNames(templateNames(), template))
+		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja", template, records.ListNames(templateNames(), template))
 	}
 	return string(source), err
 }

@@ -286,7 +286,7 @@ func TestNewChatTemplateRefuses(t *testing.T) {
 	for _, tt := range []struct{ template, want string }{
 		{"", `the base model has no chat template: write chat_template: with one of "alpaca"`},
 		{"none.jinja", "chat_template: open none.jinja: no such file"},
-		{"lama3", `chat_template "lama3" is unknown: want one of "llama3",`},
+		{"lama3", `chat_template "lama3" is unknown: expected one of "llama3",`},
 		{"../chat", `chat_template "../chat" is unknown`},
 		{"nowhere.jinja", "nowhere.jinja: no such file"},
 		{file(t, "x.jinja", "{% include 'y' %}"), `x.jinja: line 1: tag "include" is not supported`},

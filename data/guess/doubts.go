@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// doubts returns warnings where another reading may be meant. given is the data set as the recipe has it, and read as it
+// doubts returns warnings where another reading may be meant. given is the dataset as the recipe has it, and read as it
 // is read.
 func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	inputs, outputs := t.columns.where(hasRole(Input)), t.columns.where(hasRole(Output))

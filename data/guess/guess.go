@@ -1,4 +1,4 @@
-// Package guess finds out what the columns of a data set are, and which of them a model should read and predict.
+// Package guess finds out what the columns of a dataset are, and which of them a model should read and predict.
 //
 // # How
 //
@@ -12,7 +12,7 @@
 //
 // # Who decides
 //
-// The keys that a data set has. Only its unset type, input, output and template are filled in.
+// The keys that a dataset has. Only its unset type, input, output and template are filled in.
 package guess
 
 import (
@@ -38,18 +38,18 @@ const (
 	EncoderDecoder             // only writes text
 )
 
-// Options are what the recipe says beside the data set.
+// Options are what the recipe says beside the dataset.
 type Options struct {
 	Base              Base
 	Task              job.Task // task_type, or ""
-	SplitBy, Baseline string   // columns that are neither input nor output, unless the data set says so
+	SplitBy, Baseline string   // columns that are neither input nor output, unless the dataset says so
 	BalanceBy         string   // another one
 
 	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
 	Like *job.Dataset
 }
 
-// Reading is how a data set is read.
+// Reading is how a dataset is read.
 type Reading struct {
 	Dataset  job.Dataset // with a type, and all that this needs
 	Guessed  bool        // some of its keys are filled in
@@ -78,7 +78,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	return r, nil
 }
 
-// table is the records of a data set, and what is known of their columns.
+// table is the records of a dataset, and what is known of their columns.
 type table struct {
 	Options
 	records []records.Record
@@ -112,7 +112,7 @@ func (t *table) checkNames(d job.Dataset) error {
 	return nil
 }
 
-// complete fills in the unset keys of a data set, and reports whether there were any.
+// complete fills in the unset keys of a dataset, and reports whether there were any.
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if d.Type == "" {
 		if d.Type, err = t.usualType(d); err == nil && d.Type == "" {
@@ -130,7 +130,7 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 	return d, true, err
 }
 
-// usualType returns the type of a known format, unless the data set names columns, or the contents speak against it.
+// usualType returns the type of a known format, unless the dataset names columns, or the contents speak against it.
 func (t *table) usualType(d job.Dataset) (string, error) {
 	if d.Input != nil || d.Output != "" || d.Template != "" {
 		return "", nil
@@ -159,7 +159,7 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	return nil
 }
 
-// byContents completes a data set from the kinds of its columns.
+// byContents completes a dataset from the kinds of its columns.
 func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 	inputs, output := d.Named()
 	if output == "" {
@@ -203,7 +203,7 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	case typ != "":
 		return typ, nil
 	case output == "" && t.Base == Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
-		return "", fmt.Errorf("split_by: %s; it is the only column to predict: want a column of groups or dates", t.SplitBy)
+		return "", fmt.Errorf("split_by: %s; it is the only column to predict: expected a column of groups or dates", t.SplitBy)
 	case output == "" && t.Base == Encoder:
 		return "", errNothingToPredict
 	case output == "":
@@ -235,7 +235,7 @@ func writes(typ string) bool {
 	return slices.Contains([]string{schema.TypePromptCompletion, schema.TypeInstruction, schema.TypeAlpaca, schema.TypeSeq2Seq}, typ)
 }
 
-// needsTemplate reports whether the columns in a data set's input can only reach the model through a template.
+// needsTemplate reports whether the columns in a dataset's input can only reach the model through a template.
 func (t *table) needsTemplate(d job.Dataset) bool {
 	if d.Template != "" || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false
@@ -249,7 +249,7 @@ func (t *table) needsTemplate(d job.Dataset) bool {
 	return d.Type == schema.TypePromptCompletion || len(d.Input) > 1 && !isPair
 }
 
-// template returns the template for a data set's input. A decoder must see where its prompt ends.
+// template returns the template for a dataset's input. A decoder must see where its prompt ends.
 func (t *table) template(d job.Dataset, output string) job.Template {
 	template := job.TemplateFor(d.Input)
 	switch isPrompt := d.Type == schema.TypePromptCompletion; {
@@ -265,7 +265,7 @@ func (t *table) template(d job.Dataset, output string) job.Template {
 func checkPlaceable(names []string) error {
 	for _, name := range names {
 		if name == "" || strings.ContainsAny(name, "{}") {
-			return fmt.Errorf("column %q: it is needed in a template; want a name without braces", name)
+			return fmt.Errorf("column %q: it is needed in a template; expected a name without braces", name)
 		}
 	}
 	return nil

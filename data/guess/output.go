@@ -87,7 +87,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == EncoderDecoder:
-		return "", errors.New("the base model is an encoder-decoder: want records with a text to read and another one to write")
+		return "", errors.New("the base model is an encoder-decoder: expected records with a text to read and another one to write")
 	}
 	return "", nil
 }

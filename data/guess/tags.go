@@ -70,7 +70,7 @@ func (c *Column) length(r records.Record, split func(string) []string) int {
 	return len(split(c.cell(r)))
 }
 
-const wantTaggedWords = `want a record for each sentence, with its words and a label for each, such as {"tokens": ["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
+const wantTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
 
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {

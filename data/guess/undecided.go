@@ -23,7 +23,7 @@ func (t *table) undecided(why string, readings ...job.Dataset) error {
 }
 
 func (u *Undecided) Error() string {
-	lines := []string{u.Why + ":", Table(u.Columns), "choose one of these in the data set's keys:"}
+	lines := []string{u.Why + ":", Table(u.Columns), "choose one of these in the dataset's keys:"}
 	for _, d := range u.Readings {
 		var keys []string
 		for _, key := range Keys(d) {
@@ -34,7 +34,7 @@ func (u *Undecided) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Keys returns the type, the input and the output of a data set, as pairs of key and value, without those that are unset.
+// Keys returns the type, the input and the output of a dataset, as pairs of key and value, without those that are unset.
 func Keys(d job.Dataset) [][2]string {
 	all := [][2]string{{"type", d.Type}, {"input", strings.Join(d.Input, ",")}, {"output", d.Output}}
 	return slices.DeleteFunc(all, func(key [2]string) bool { return key[1] == "" })

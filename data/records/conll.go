@@ -81,7 +81,7 @@ func (c *conllReader) next() (Record, error) {
 				from = c.from()
 			}
 		case len(cells) > 0:
-			bad = Errorf(c.from(), "%s, want %d: a word first and its tag last", plural(len(cells), "cell"), c.width)
+			bad = Errorf(c.from(), "%s, expected %d: a word first and its tag last", plural(len(cells), "cell"), c.width)
 		case bad != nil:
 			return Record{}, bad
 		case words != nil:

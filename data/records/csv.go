@@ -145,9 +145,9 @@ func explainCSV(name, delimiter string, err error) error {
 	var p *csv.ParseError
 	switch {
 	case !errors.As(err, &p):
-		return fmt.Errorf("%s: delimiter %q: want neither a quote nor a line break", name, delimiter)
+		return fmt.Errorf("%s: delimiter %q: expected neither a quote nor a line break", name, delimiter)
 	case p.StartLine != p.Line:
 		return fmt.Errorf("%s:%d: an unclosed or misplaced quote in the record that starts on line %d, at column %d", name, p.Line, p.StartLine, p.Column)
 	}
-	return fmt.Errorf("%s:%d: a stray quote at column %d: want the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv", name, p.Line, p.Column)
+	return fmt.Errorf("%s:%d: a stray quote at column %d: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv", name, p.Line, p.Column)
 }

@@ -15,7 +15,7 @@ import (
 // the zstd program.
 const maxWindow = 128 << 20
 
-// A data set is kept in memory, so a small file must not become a huge one: more than
+// A dataset is kept in memory, so a small file must not become a huge one: more than
 // alwaysExpanded bytes may be at most maxExpansion times as many as the file has. Text is
 // compressed to a tenth at best.
 const maxExpansion = 200
@@ -68,9 +68,9 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 	case compression == "" && found == "":
 		return io.NopCloser(r), nil
 	case compression == "":
-		return nil, fmt.Errorf("%s: compressed with %s: want a name with that extension, %s", name, found, name+compressionExtension(found))
+		return nil, fmt.Errorf("%s: compressed with %s: expected a name with that extension, %s", name, found, name+compressionExtension(found))
 	case len(start) == 0:
-		return nil, fmt.Errorf("%s: empty: want a %s file", name, compression)
+		return nil, fmt.Errorf("%s: empty: expected a %s file", name, compression)
 	case compression != found:
 		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, compression, start)
 	}

@@ -56,11 +56,11 @@ func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	case len(start) == 0 || err != nil && err != io.EOF:
 		return "", emptyAtEOF(f.Name, err)
 	case startsWith(r, "PAR1\x15"):
-		return "", fmt.Errorf("%s:1: a Parquet file: want a name that ends in .parquet, or ds_type: parquet", f.Name)
+		return "", fmt.Errorf("%s:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet", f.Name)
 	case startsWith(r, zipMagic):
-		return "", fmt.Errorf("%s:1: a zip file, perhaps of Excel: want a name that ends in .xlsx, or ds_type: xlsx", f.Name)
+		return "", fmt.Errorf("%s:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx, or ds_type: xlsx", f.Name)
 	case isZero(0) && isZero(1), isZero(2) && isZero(3):
-		return "", fmt.Errorf("%s:1: zero bytes (UTF-32, or not text): want UTF-8", f.Name)
+		return "", fmt.Errorf("%s:1: zero bytes (UTF-32, or not text): expected UTF-8", f.Name)
 	case startsWith(r, "\xFF\xFE"), isZero(1):
 		encoding = "utf-16le"
 	case startsWith(r, "\xFE\xFF"), isZero(0):
@@ -83,7 +83,7 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	}
 	at := indexInvalidUTF8(data)
 	if !isWestern(data) {
-		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: want UTF-8, or the file's encoding, such as encoding: windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
+		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding, such as encoding: windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
 	}
 	text, err := decodeAs(f, data, "windows-1252")
 	if err == nil {
@@ -97,7 +97,7 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	e, err := htmlindex.Get(name)
 	if err != nil {
-		return nil, fmt.Errorf("%s: encoding %q is unknown: want a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis", f.Name, name)
+		return nil, fmt.Errorf("%s: encoding %q is unknown: expected a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis", f.Name, name)
 	}
 	text, err := e.NewDecoder().Bytes(data)
 	if err != nil {
@@ -105,7 +105,7 @@ func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	}
 	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 { // what decoders put for bad bytes; the file may have it, too
 		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
-			return nil, fmt.Errorf("%s:%d: bytes that are not %s: want UTF-8, or the file's encoding in the key encoding", f.Name, lineAt(text, at), name)
+			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding", f.Name, lineAt(text, at), name)
 		}
 	}
 	return text, nil

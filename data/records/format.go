@@ -36,7 +36,7 @@ var formats = []fileFormat{
 	{"text", []string{".txt", ".text"}, tableKeys, opensText(orJSON(orCoNLL(newTextOrTable)), true)},
 }
 
-// checkKeys returns an error if a data set has a key about files that is not among these.
+// checkKeys returns an error if a dataset has a key about files that is not among these.
 func checkKeys(name, format, keys string, d job.Dataset) error {
 	set := map[string]bool{"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "", "sheet": d.Sheet != ""}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
@@ -82,7 +82,7 @@ func IsFileName(name string) bool { return slices.Contains(extensions(""), exten
 func formatOf(name, dsType string) (fileFormat, error) {
 	ext := extension(name)
 	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
-		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: want %s, also with .gz or .zst; or set ds_type", name, ext, strings.Join(extensions(""), ", "))
+		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type", name, ext, strings.Join(extensions(""), ", "))
 	}
 	for _, f := range formats {
 		if f.name == dsType || dsType == "" && slices.Contains(f.extensions, ext) {
@@ -92,7 +92,7 @@ func formatOf(name, dsType string) (fileFormat, error) {
 	if dsType == "" {
 		return formatOf(name, "text")
 	}
-	return fileFormat{}, fmt.Errorf("ds_type %q: want %s", dsType, strings.Join(job.FileTypes, ", "))
+	return fileFormat{}, fmt.Errorf("ds_type %q: expected %s", dsType, strings.Join(job.FileTypes, ", "))
 }
 
 // extensions returns the sorted extensions of the formats that ds_type allows.

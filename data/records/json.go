@@ -21,7 +21,7 @@ type jsonLinesReader struct {
 }
 
 func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
-	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, want: "want one JSON object per line"}, nil
+	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, want: "expected one JSON object per line"}, nil
 }
 
 func (j *jsonLinesReader) next() (Record, error) {
@@ -40,7 +40,7 @@ func (j *jsonLinesReader) next() (Record, error) {
 		isFirst := j.order == nil
 		r := Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}
 		if isFirst && isDataFrame(fields) && j.onlySpaceFollows() {
-			return Record{}, fmt.Errorf("%s: one object with a whole table: want an object for each record; %s", j.name, pandasHint)
+			return Record{}, fmt.Errorf("%s: one object with a whole table: expected an object for each record; %s", j.name, pandasHint)
 		}
 		return r, nil
 	}
@@ -68,7 +68,7 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			return &jsonArrayReader{name: name, r: r, line: line}, nil
 		default:
 			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{lineReader: l, want: "want an array of objects, or one object per line; " + pandasHint}, r.UnreadByte()
+			return &jsonLinesReader{lineReader: l, want: "expected an array of objects, or one object per line; " + pandasHint}, r.UnreadByte()
 		}
 	}
 }

@@ -53,11 +53,11 @@ func (a *jsonArrayReader) begin() (byte, error) {
 		return b, a.cut(err)
 	}
 	if b != ',' {
-		return 0, fmt.Errorf("%s:%d: broken JSON: %q after element %d: want a comma or the end of the array", a.name, a.line, b, a.n)
+		return 0, fmt.Errorf("%s:%d: broken JSON: %q after element %d: expected a comma or the end of the array", a.name, a.line, b, a.n)
 	}
 	b, err = a.skipSpace()
 	if err == nil && (b == ']' || b == ',') {
-		return 0, fmt.Errorf("%s:%d: broken JSON: %q after a comma: want an object", a.name, a.line, b)
+		return 0, fmt.Errorf("%s:%d: broken JSON: %q after a comma: expected an object", a.name, a.line, b)
 	}
 	return b, a.cut(err)
 }
@@ -166,11 +166,11 @@ func (a *jsonArrayReader) parse() (Record, error) {
 		return Record{}, Errorf(a.from(), "the element is longer than %d MiB, the limit", maxRecord>>20)
 	}
 	if at := indexInvalidUTF8(a.text); at >= 0 {
-		return Record{}, Errorf(a.from(), "not UTF-8 on line %d: want UTF-8", a.began+bytes.Count(a.text[:at], []byte("\n")))
+		return Record{}, Errorf(a.from(), "not UTF-8 on line %d: expected UTF-8", a.began+bytes.Count(a.text[:at], []byte("\n")))
 	}
 	fields, err := ParseObject(a.text)
 	if err != nil {
-		return Record{}, Errorf(a.from(), "%w: want an array of objects", err)
+		return Record{}, Errorf(a.from(), "%w: expected an array of objects", err)
 	}
 	return Record{Fields: fields, Columns: a.order.of(fields, a.text), From: a.from()}, nil
 }

@@ -32,7 +32,7 @@ func (l *lineReader) next() ([]byte, error) {
 		return nil, Errorf(l.from(), "the line is longer than %d MiB, the limit", maxRecord>>20)
 	}
 	if at := indexInvalidUTF8(line); at >= 0 {
-		return nil, Errorf(l.from(), "not UTF-8 at byte %d of the line: want UTF-8", at+1)
+		return nil, Errorf(l.from(), "not UTF-8 at byte %d of the line: expected UTF-8", at+1)
 	}
 	return line, nil
 }

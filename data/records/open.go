@@ -16,7 +16,7 @@ import (
 	"carillon/job"
 )
 
-// dataFile is one file of a data set.
+// dataFile is one file of a dataset.
 type dataFile struct {
 	name string // relative to the path's folder, for errors
 	open func() (io.ReadCloser, error)
@@ -25,7 +25,7 @@ type dataFile struct {
 // schemeHints say what to write instead of an address.
 var schemeHints = map[string]string{
 	"s3":    "copy the files here and give their path",
-	"hf":    "for a data set of the Hugging Face Hub give its name, USER/NAME",
+	"hf":    "for a dataset of the Hugging Face Hub give its name, USER/NAME",
 	"http":  "download the file and give its path",
 	"https": "download the file and give its path",
 	"file":  "give only the path",
@@ -35,15 +35,15 @@ var schemeHints = map[string]string{
 // pattern. An existing file is never taken for a pattern.
 func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
 	if scheme, _, found := strings.Cut(d.Path, "://"); found {
-		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, cmp.Or(schemeHints[scheme], "want a file, a folder or a pattern such as data/*.jsonl"))
+		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, cmp.Or(schemeHints[scheme], "expected a file, a folder or a pattern such as data/*.jsonl"))
 	}
 	info, err := os.Stat(d.Path)
 	isLocal := err == nil || strings.ContainsAny(d.Path, "*?[")
 	switch {
 	case isLocal && d.SplitName() != "train":
-		return nil, fmt.Errorf("split: %s; only a data set of the hub has other splits than train: name their files in path", d.Split)
+		return nil, fmt.Errorf("split: %s; only a dataset of the hub has other splits than train: name their files in path", d.Split)
 	case isLocal && d.Name != "":
-		return nil, fmt.Errorf("name: %s; only a data set of the hub has configurations: leave it out", d.Name)
+		return nil, fmt.Errorf("name: %s; only a dataset of the hub has configurations: leave it out", d.Name)
 	case err == nil && info.IsDir():
 		return folderFiles(d)
 	case err == nil:
@@ -74,7 +74,7 @@ func localFile(root, path string) dataFile {
 	return dataFile{filepath.ToSlash(name), func() (io.ReadCloser, error) { return os.Open(path) }}
 }
 
-// looksLikeHubName reports whether a missing path looks like a data set of the Hugging
+// looksLikeHubName reports whether a missing path looks like a dataset of the Hugging
 // Face hub: user/name.
 func looksLikeHubName(path string) bool {
 	return strings.Count(path, "/") == 1 && !IsFileName(path) && !strings.HasPrefix(path, "/") && !strings.HasPrefix(path, ".")
@@ -84,11 +84,11 @@ func looksLikeHubName(path string) bool {
 // match hidden files.
 func matchingFiles(pattern string) ([]dataFile, error) {
 	if strings.Contains(pattern, "**") {
-		return nil, errors.New("** is not supported: want one * for each folder level")
+		return nil, errors.New("** is not supported: expected one * for each folder level")
 	}
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
-		return nil, fmt.Errorf("%w: want a ] after each [, or \\[ for a plain [", err)
+		return nil, fmt.Errorf("%w: expected a ] after each [, or \\[ for a plain [", err)
 	}
 	if !strings.HasPrefix(filepath.Base(pattern), ".") {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return strings.HasPrefix(filepath.Base(p), ".") })
@@ -101,7 +101,7 @@ func matchingFiles(pattern string) ([]dataFile, error) {
 	files := make([]dataFile, len(paths))
 	for i, p := range paths {
 		if info, err := os.Stat(p); err != nil || info.IsDir() {
-			return nil, cmp.Or(err, fmt.Errorf("the pattern matches %s, which is a folder: want one that matches only files", p))
+			return nil, cmp.Or(err, fmt.Errorf("the pattern matches %s, which is a folder: expected one that matches only files", p))
 		}
 		files[i] = localFile(root, p)
 	}
@@ -130,7 +130,7 @@ func folderFiles(d job.Dataset) ([]dataFile, error) {
 	train, other := trainAndOther(names)
 	switch {
 	case len(names) == 0:
-		return nil, fmt.Errorf("a folder without data files: want files that end in %s, also .gz or .zst", strings.Join(extensions(d.DsType), ", "))
+		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst", strings.Join(extensions(d.DsType), ", "))
 	case len(formats) > 1 && d.DsType == "":
 		return nil, fmt.Errorf("a folder with files of several formats, %s: set ds_type, or give a pattern such as %s", strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
 	case train != "" && other != "":

@@ -17,15 +17,15 @@ import (
 	"carillon/job"
 )
 
-// converted is the branch of a data set in which the hub keeps its own Parquet files of it, as
-// CONFIGURATION/SPLIT/0000.parquet. It is used for data sets with a loading script.
+// converted is the branch of a dataset in which the hub keeps its own Parquet files of it, as
+// CONFIGURATION/SPLIT/0000.parquet. It is used for datasets with a loading script.
 const converted = "refs/convert/parquet"
 
-// hubFiles returns the files of a data set of the Hugging Face Hub that belong to the recipe's name and split.
+// hubFiles returns the files of a dataset of the Hugging Face Hub that belong to the recipe's name and split.
 func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
 	repo, ok := hub.ParseName(hub.Dataset, d.Path)
 	if !ok {
-		return nil, fmt.Errorf("no such file, and no name of a data set such as USER/NAME")
+		return nil, fmt.Errorf("no such file, and no name of a dataset such as USER/NAME")
 	}
 	names, dir, err := selectFiles(ctx, client, repo, d)
 	if err == nil && len(names) == 0 {
@@ -43,7 +43,7 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 		if d.Name != "" {
 			what += " of configuration " + d.Name
 		}
-		return nil, fmt.Errorf("the data set has no files for %s: set split, or name (the configuration), to one that it has", what)
+		return nil, fmt.Errorf("the dataset has no files for %s: set split, or name (the configuration), to one that it has", what)
 	}
 	files := make([]dataFile, len(names))
 	for i, name := range names {
@@ -86,17 +86,17 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 			configs = append(configs, config)
 		}
 		if configs = slices.Compact(configs); len(configs) > 1 { // names are sorted
-			return nil, "", fmt.Errorf("the data set has several configurations: set name to one of %s", strings.Join(configs, ", "))
+			return nil, "", fmt.Errorf("the dataset has several configurations: set name to one of %s", strings.Join(configs, ", "))
 		}
 	}
 	if repo.Revision == converted && strings.Contains(names[0], "/partial-") {
-		fmt.Fprintf(client.Progress, "%s: the hub has converted only the first part of this data set, which is used\n", repo.ID)
+		fmt.Fprintf(client.Progress, "%s: the hub has converted only the first part of this dataset, which is used\n", repo.ID)
 	}
 	dir, err = client.Snapshot(ctx, repo, func(name string) bool { return slices.Contains(names, name) })
 	return names, dir, err
 }
 
-// splitOf returns the files of a split, sorted: as the data set's card lists them, else by the words in their paths.
+// splitOf returns the files of a split, sorted: as the dataset's card lists them, else by the words in their paths.
 func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 	slices.Sort(files)
 	split := d.SplitName()

@@ -35,16 +35,16 @@ configs:
 	for _, tt := range []struct{ path, name, split, want string }{
 		{"me/busy", "", "", "503"},
 		{"me/plain", "", "", "a b"},
-		{"me/plain", "", "test", "the data set has no files for split test"},
+		{"me/plain", "", "test", "the dataset has no files for split test"},
 		{"me/named", "", "", "a b"},
 		{"me/named", "", "test", "c"},
 		{"me/folders", "de", "", "de"},
 		{"me/folders", "de", "validation", "de held out"},
-		{"me/folders", "fr", "", "the data set has no files for split train"},
+		{"me/folders", "fr", "", "the dataset has no files for split train"},
 		{"me/card", "", "", "1 2 3"},
 		{"me/card", "small", "", "1"},
 		{"me/card", "small", "test", "3"},
-		{"me/card", "other", "", "the data set has no files"},
+		{"me/card", "other", "", "the dataset has no files"},
 		{"me/card@old", "", "", "me/card has no revision old"},
 	} {
 		rows, errs := readRecords(t, job.Dataset{Path: tt.path, Name: tt.name, Split: tt.split})

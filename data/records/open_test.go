@@ -30,7 +30,7 @@ func folder(t *testing.T, names ...string) string {
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
 	_, err := job.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
-	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; want json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil || err.Error() != want {
+	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -47,21 +47,21 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"b10.jsonl", "b9.jsonl", "a.jsonl"}, "b?*.jsonl", "", "b10.jsonl b9.jsonl", ""},
 		{[]string{"x/1.jsonl", "y/1.jsonl", "z/2.jsonl"}, "[xy]/*.jsonl", "", "x/1.jsonl y/1.jsonl", ""},
 		{[]string{"a.jsonl"}, "*.csv", "", "", "no file matches this pattern"},
-		{[]string{"a.jsonl"}, "**/*.jsonl", "", "", "** is not supported: want one * for each folder level"},
+		{[]string{"a.jsonl"}, "**/*.jsonl", "", "", "** is not supported: expected one * for each folder level"},
 		{[]string{"a.jsonl"}, "[a.jsonl", "", "", "syntax error in pattern"},
-		{[]string{"x/a.jsonl", "b.jsonl"}, "*", "", "", "which is a folder: want one that matches only files"},
+		{[]string{"x/a.jsonl", "b.jsonl"}, "*", "", "", "which is a folder: expected one that matches only files"},
 
 		{[]string{"b.jsonl", "a.ndjson.gz", "sub/c.jsonl", ".d.jsonl", "README.md", "LICENSE"}, "", "", "a.ndjson.gz b.jsonl", ""},
 		{[]string{"a.jsonl", "b.csv"}, "", "", "", "a folder with files of several formats, jsonl, csv: set ds_type, or give a pattern such as "},
 		{[]string{"a.jsonl", "b.csv"}, "", "jsonl", "a.jsonl", ""},
 		{[]string{"a.jsonl", "b.json", "c.csv"}, "", "json", "a.jsonl b.json", ""},
-		{[]string{"a.jsonl"}, "", "csv", "", "a folder without data files: want files that end in .csv, also .gz or .zst"},
-		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a folder without data files: want files that end in .csv, .json, "},
+		{[]string{"a.jsonl"}, "", "csv", "", "a folder without data files: expected files that end in .csv, also .gz or .zst"},
+		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a folder without data files: expected files that end in .csv, .json, "},
 		{[]string{"train.jsonl", "dev.jsonl"}, "", "", "", "a folder with files for training and for evaluation, such as train.jsonl and dev.jsonl: list them in datasets and in test_datasets"},
 		{[]string{"train-00000-of-00002.jsonl", "train-00001-of-00002.jsonl"}, "", "", "train-00000-of-00002.jsonl train-00001-of-00002.jsonl", ""},
 		{[]string{"train-00000-of-00001.jsonl", "validation-00000-of-00001.jsonl"}, "", "", "", "test_datasets"},
 		{[]string{"test.jsonl", "test_2.jsonl"}, "", "", "test.jsonl test_2.jsonl", ""},
-		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": want json, jsonl, csv, tsv, xlsx, parquet, text`},
+		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": expected json, jsonl, csv, tsv, xlsx, parquet, text`},
 		{[]string{"a.arrow"}, "a.arrow", "", "", "a.arrow: .arrow files are not supported"},
 	} {
 		root := folder(t, tt.files...)
@@ -89,10 +89,10 @@ func TestPathErrors(t *testing.T) {
 		missing    bool
 	}{
 		{"s3://bucket/x.jsonl", "s3:// is not supported: copy the files here and give their path", false},
-		{"hf://datasets/user/name", "hf:// is not supported: for a data set of the Hugging Face Hub give its name, USER/NAME", false},
+		{"hf://datasets/user/name", "hf:// is not supported: for a dataset of the Hugging Face Hub give its name, USER/NAME", false},
 		{"https://example.com/x.jsonl", "https:// is not supported: download the file and give its path", false},
 		{"file:///x.jsonl", "file:// is not supported: give only the path", false},
-		{"ftp://x/y", "ftp:// is not supported: want a file, a folder or a pattern such as data/*.jsonl", false},
+		{"ftp://x/y", "ftp:// is not supported: expected a file, a folder or a pattern such as data/*.jsonl", false},
 		{"user/name", s.URL + " has no dataset user/name; if it is private, set HF_TOKEN", false},
 		{"squad", "no such file or directory", true},
 		{"none/x.jsonl", "no such file or directory", true},

@@ -112,7 +112,7 @@ func checkParquet(name string, in io.ReaderAt, size int64) error {
 		return fmt.Errorf("%s: encrypted Parquet files are not supported", name)
 	}
 	if string(start[:4]) != "PAR1" {
-		return fmt.Errorf("%s: not a Parquet file: it starts with % x, want PAR1", name, start[:4])
+		return fmt.Errorf("%s: not a Parquet file: it starts with % x, expected PAR1", name, start[:4])
 	}
 	if _, err := in.ReadAt(end[:], max(size-8, 0)); err != nil && err != io.EOF {
 		return err

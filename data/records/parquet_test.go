@@ -223,7 +223,7 @@ func TestParquetBadRows(t *testing.T) {
 		Double float64 `parquet:"double"`
 	}
 	got, errs := fromParquet(t, []values{{"a\xff", 1}, {"b", math.NaN()}, {"c", math.Inf(-1)}, {"d", 1}})
-	want := []string{`x.parquet, row 1: field "text" is not UTF-8`, `x.parquet, row 3: field "double" is -Inf, want a number`}
+	want := []string{`x.parquet, row 1: field "text" is not UTF-8`, `x.parquet, row 3: field "double" is -Inf, expected a number`}
 	if len(got) != 2 || len(errs) != 2 || got[0].Fields["double"] != nil {
 		t.Fatalf("got %v, errors %v", got, errs)
 	}

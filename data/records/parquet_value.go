@@ -78,7 +78,7 @@ func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
 		return nil, nil
 	}
 	if math.IsInf(x, 0) {
-		return nil, fmt.Errorf("field %q is %v, want a number", c.Name(), x)
+		return nil, fmt.Errorf("field %q is %v, expected a number", c.Name(), x)
 	}
 	return json.Number(strconv.FormatFloat(x, 'g', -1, bits)), nil
 }

@@ -58,7 +58,7 @@ type rowReader interface {
 	next() (Record, error)
 }
 
-// Read yields the records of all files of a data set, in order. It continues after a
+// Read yields the records of all files of a dataset, in order. It continues after a
 // *rowError, and stops after any other error.
 func Read(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {

@@ -110,7 +110,7 @@ func file(t *testing.T, name, text string) string {
 	return path
 }
 
-// readRecords returns the records of a data set, and all errors.
+// readRecords returns the records of a dataset, and all errors.
 func readRecords(t testing.TB, d job.Dataset) (list []Record, errs []error) {
 	t.Helper()
 	for r, err := range Read(t.Context(), hub.New(io.Discard), d) {

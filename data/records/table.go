@@ -75,7 +75,7 @@ func (t *table) findHeader(d job.Dataset) error {
 		t.width = len(first.cells)
 	}
 	if i := slices.IndexFunc(t.header, notUTF8); i >= 0 {
-		return fmt.Errorf("%s:%d: header line: not UTF-8 in column %d: want UTF-8", t.file.Name, first.line, i+1)
+		return fmt.Errorf("%s:%d: header line: not UTF-8 in column %d: expected UTF-8", t.file.Name, first.line, i+1)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (t *table) nameColumns() error {
 			continue
 		}
 		if k := slices.Index(t.columns, name); k >= 0 {
-			return fmt.Errorf("%s:1: columns %d and %d are both named %q: want different names", t.file.Name, t.places[k]+1, i+1, name)
+			return fmt.Errorf("%s:1: columns %d and %d are both named %q: expected different names", t.file.Name, t.places[k]+1, i+1, name)
 		}
 		t.columns, t.places = append(t.columns, name), append(t.places, i)
 	}
@@ -165,11 +165,11 @@ func (t *table) next() (Record, error) {
 func (t *table) check(cells []string) error {
 	switch n := len(cells); {
 	case n > t.width, len(t.places) > 0 && n <= t.places[len(t.places)-1]:
-		return fmt.Errorf("%s, want %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
+		return fmt.Errorf("%s, expected %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
 	case n > 1 && slices.Equal(cells, t.header):
-		return fmt.Errorf("the column names again; want a record (set columns only for files without a header line)")
+		return fmt.Errorf("the column names again; expected a record (set columns only for files without a header line)")
 	case slices.ContainsFunc(cells, notUTF8):
-		return fmt.Errorf("not UTF-8 in column %d: want UTF-8", slices.IndexFunc(cells, notUTF8)+1)
+		return fmt.Errorf("not UTF-8 in column %d: expected UTF-8", slices.IndexFunc(cells, notUTF8)+1)
 	}
 	return nil
 }

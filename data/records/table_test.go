@@ -27,7 +27,7 @@ func shown(rows []Record) string {
 	return strings.Join(lines, " / ")
 }
 
-// checkRead checks the records of a data set, and that it has exactly one note for each part of notes.
+// checkRead checks the records of a dataset, and that it has exactly one note for each part of notes.
 func checkRead(t *testing.T, d job.Dataset, want string, notes ...string) {
 	t.Helper()
 	got, errs := readRecords(t, d)
@@ -146,7 +146,7 @@ func TestKeysAboutFilesAreChecked(t *testing.T) {
 	for want, d := range map[string]job.Dataset{
 		"x.csv: sheet has no effect":         {Sheet: "one"},
 		`x.csv: encoding "latin" is unknown`: {Encoding: "latin"},
-		`x.csv: delimiter "\"": want`:        {Delimiter: `"`},
+		`x.csv: delimiter "\"": expected`:    {Delimiter: `"`},
 		"x.csv: header has no effect":        {Header: new(true), DsType: "text"},
 	} {
 		d.Path = file(t, "x.csv", "a,b\n1,2\n")

@@ -54,7 +54,7 @@ func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
 
 func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if d.Type != "" && !isPlain(d.Type) {
-		return nil, fmt.Errorf("%s: plain text cannot be of type %q: want type completion, or a file in another format (ds_type)", f.Name, d.Type)
+		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, or a file in another format (ds_type)", f.Name, d.Type)
 	}
 	f.plainText = true
 	return &textReader{name: f.Name, field: cmp.Or(d.FieldText, "text"), r: r}, checkKeys(f.Name, "text", "encoding", d)
@@ -88,7 +88,7 @@ func (t *textReader) next() (Record, error) {
 	}
 	chunk := t.text[:n]
 	if at := indexInvalidUTF8(chunk); at >= 0 {
-		return Record{}, fmt.Errorf("%s:%d: not UTF-8: want UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
+		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
 	}
 	t.n++
 	t.line += bytes.Count(chunk, []byte("\n"))

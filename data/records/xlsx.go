@@ -47,7 +47,7 @@ func readSheet(f *File, in *io.SectionReader, sheet string) (rows []row, err err
 	limit := max(alwaysExpanded, maxExpansion*in.Size())
 	file, err := excelize.OpenReader(in, excelize.Options{UnzipSizeLimit: limit, UnzipXMLSizeLimit: limit})
 	if err != nil {
-		return nil, fmt.Errorf("not an Excel file that can be read (%w): want .xlsx without a password", err)
+		return nil, fmt.Errorf("not an Excel file that can be read (%w): expected .xlsx without a password", err)
 	}
 	defer file.Close()
 	b := workbook{file, in.Size(), map[int]bool{}}
@@ -65,7 +65,7 @@ func (b workbook) choose(f *File, wanted string) (string, error) {
 		return sheet == wanted || wanted == "" && visible
 	})
 	if i < 0 {
-		return "", fmt.Errorf("no sheet %q: want one of %q", wanted, sheets)
+		return "", fmt.Errorf("no sheet %q: expected one of %q", wanted, sheets)
 	}
 	if wanted == "" && len(sheets) > 1 {
 		f.note("only the sheet %q of %q is read (sheet names another)", sheets[i], sheets)

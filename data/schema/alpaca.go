@@ -19,7 +19,7 @@ const (
 // alpaca reads an instruction in Alpaca's prompt, and its output.
 func (p *rowParser) alpaca(x *Example) {
 	if turns, _ := p.row.Fields["history"].([]any); len(turns) > 0 {
-		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: want type %s", "history", TypeInstruction)
+		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: expected type %s", "history", TypeInstruction)
 	}
 	instruction, input := p.text(keyInstruction), p.optionalText(keyInput)
 	x.Prompt, x.Completion = alpacaPrompt(instruction, input, p.optionalText(keySystem)), p.text(keyOutput)
@@ -51,7 +51,7 @@ func (p *rowParser) instruction(x *Example) {
 	for _, turn := range append(turns, []any{question, p.text(keyOutput)}) {
 		pair, _ := turn.([]any)
 		if len(pair) != 2 || !isText(pair[0]) || !isText(pair[1]) {
-			p.fail("field %q: want a list of pairs of question and answer", "history")
+			p.fail("field %q: expected a list of pairs of question and answer", "history")
 			return
 		}
 		x.Messages = append(x.Messages, chat.Message{Role: "user", Content: pair[0].(string)}, chat.Message{Role: "assistant", Content: pair[1].(string)})

@@ -14,7 +14,7 @@ import (
 // namedField is a field that the recipe names, and the recipe's key for it.
 type namedField struct{ key, field string }
 
-// fieldsOf returns the keys of a data set that name fields.
+// fieldsOf returns the keys of a dataset that name fields.
 func fieldsOf(d *job.Dataset) map[string]*string {
 	return map[string]*string{
 		keyText: &d.FieldText, keyText2: &d.FieldText2, keyPrompt: &d.FieldPrompt, keyCompletion: &d.FieldCompletion,

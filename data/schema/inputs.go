@@ -43,7 +43,7 @@ var inputType = datasetType{name: "input", fields: []typeField{
 // ErrNoText is in the chain of Inputs' error if it cannot find the field with the text.
 var ErrNoText = errors.New("which field has the text?")
 
-// ReadRecords reads the records of a data set to predict for, in order. Each line of a plain text is a record.
+// ReadRecords reads the records of a dataset to predict for, in order. Each line of a plain text is a record.
 func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]records.Record, error) {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, client, d) {
@@ -92,7 +92,7 @@ func (in Input) As(f job.InputFormat) Input {
 	switch columns := f.Columns(); {
 	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
 	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
-		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: want records with these, as in a file", columns)
+		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
 	case len(columns) == 1 && in.Text2 != "":
 		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
 	case f.ColumnTemplate() != "":

@@ -92,13 +92,13 @@ func isOn(value any) (bool, error) {
 	case "false", "0":
 		return false, nil
 	}
-	return false, fmt.Errorf("%s; want true or false, or 1 or 0", quoteValue(value))
+	return false, fmt.Errorf("%s; expected true or false, or 1 or 0", quoteValue(value))
 }
 
 // untrainedParts returns the parts of a text that Axolotl's train_detail leaves out of the loss: all
 // that no entry with train: true has. Offsets count characters, and end_offset is the last one.
 func untrainedParts(text string, value any) ([]chat.TextRange, error) {
-	const want = "want a list of objects with begin_offset, end_offset and train"
+	const want = "expected a list of objects with begin_offset, end_offset and train"
 	list, ok := records.ListOf(value)
 	if !ok {
 		return nil, errors.New(want)

@@ -18,7 +18,7 @@ func (p *rowParser) conversation(x *Example) {
 	value := p.value(keyMessages)
 	turns, ok := records.ListOf(value)
 	if !ok {
-		p.fail("field %q is %s, want %s", p.fields[keyMessages], records.Describe(value), p.expected(keyMessages))
+		p.fail("field %q is %s, expected %s", p.fields[keyMessages], records.Describe(value), p.expected(keyMessages))
 	}
 	x.Messages = p.addSystem(p.messages(keyMessages, turns))
 	p.finishConversation(x)
@@ -36,7 +36,7 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	}
 	for _, key := range []string{keyPrompt, keyCompletion} {
 		if _, ok := p.value(key).([]any); !ok {
-			p.fail("field %q is %s, but the other one is a list: want two strings or two lists of messages", p.fields[key], records.Describe(p.value(key)))
+			p.fail("field %q is %s, but the other one is a list: expected two strings or two lists of messages", p.fields[key], records.Describe(p.value(key)))
 		}
 	}
 	x.Type = TypeMessages
@@ -60,7 +60,7 @@ func (p *rowParser) finishConversation(x *Example) {
 func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	name := p.fields[key]
 	if len(turns) == 0 {
-		p.fail("field %q is empty: want messages", name)
+		p.fail("field %q is empty: expected messages", name)
 	}
 	var messages []chat.Message
 	for i, turn := range turns {
@@ -81,7 +81,7 @@ func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
 		return messages
 	}
 	if len(messages) > 0 && messages[0].Role == "system" {
-		p.fail("field %q: the first message is a system message too; want one of the two", p.fields[keySystem])
+		p.fail("field %q: the first message is a system message too; expected one of the two", p.fields[keySystem])
 	}
 	return slices.Insert(messages, 0, chat.Message{Role: "system", Content: system})
 }
@@ -90,7 +90,7 @@ func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
 func (p *rowParser) message(turn any) (chat.Message, error) {
 	object, ok := turn.(jinja.Dict)
 	if !ok {
-		return chat.Message{}, fmt.Errorf("%s, want an object", records.Describe(turn))
+		return chat.Message{}, fmt.Errorf("%s, expected an object", records.Describe(turn))
 	}
 	fields, roleField := object.Map(), p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
@@ -100,9 +100,9 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	case !ok:
 		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
 	case !isString:
-		return chat.Message{}, fmt.Errorf("field %q is %s, want a string", roleField, records.Describe(value))
+		return chat.Message{}, fmt.Errorf("field %q is %s, expected a string", roleField, records.Describe(value))
 	case !known:
-		return chat.Message{}, fmt.Errorf("field %q is %s, want one of %s", roleField, quoteValue(name), roleNames())
+		return chat.Message{}, fmt.Errorf("field %q is %s, expected one of %s", roleField, quoteValue(name), roleNames())
 	}
 	m := chat.Message{Role: role, Fields: p.otherFields(object)}
 	if err := p.convertCalls(&m); err != nil {
@@ -165,7 +165,7 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 	case []any:
 		return joinParts(name, v)
 	}
-	return "", fmt.Errorf("field %q is %s, want a string, null or a list of parts", name, records.Describe(value))
+	return "", fmt.Errorf("field %q is %s, expected a string, null or a list of parts", name, records.Describe(value))
 }
 
 // joinParts joins the parts of a message's content, which must all be text.
@@ -178,7 +178,7 @@ func joinParts(name string, parts []any) (string, error) {
 		if whole, ok := p.(string); ok {
 			text, isString = whole, true
 		} else if typ, _ := part["type"].(string); typ != "text" {
-			return "", fmt.Errorf("field %q, part %d is of type %s, want text", name, i+1, quoteValue(part["type"]))
+			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
 		}
 		if !isString {
 			return "", fmt.Errorf("field %q, part %d has no text", name, i+1)

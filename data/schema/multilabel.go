@@ -123,7 +123,7 @@ func (p *rowParser) multiLabel(x *Example) {
 	var ok bool
 	x.separator = p.separator
 	if x.Labels, ok = p.separator.forKnown(p.Classes, cell).Labels(cell); !ok {
-		p.fail(`field %q is %s, want a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
+		p.fail(`field %q is %s, expected a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
 	}
 }
 
@@ -140,7 +140,7 @@ func (p *rowParser) cell(name string) any {
 func (p *rowParser) flaggedLabels() (present, absent []string) {
 	values := p.flagValues()
 	if areUnlabelled(values) {
-		p.lack("all labels are -1, want 0 or 1")
+		p.lack("all labels are -1, expected 0 or 1")
 	}
 	for i, value := range values {
 		name := p.flags.names[i]
@@ -150,7 +150,7 @@ func (p *rowParser) flaggedLabels() (present, absent []string) {
 		case records.Missing(value) && slices.Contains(p.flags.ticked, name):
 			absent = append(absent, name)
 		case err != nil && records.Missing(value):
-			p.lack("field %q has no value, want 0 or 1", name)
+			p.lack("field %q has no value, expected 0 or 1", name)
 		case err != nil:
 			p.fail("field %q: %w", name, err)
 		case on:
@@ -173,7 +173,7 @@ func (p *rowParser) flagValues() (values []any) {
 	}
 	field := p.fields[keyLabel]
 	if values, _ = ListIn(p.cell(field)); len(values) != len(p.flags.names) {
-		p.fail("field %q has %d items; want a 0 or a 1 for each of %d labels, as in the first records", field, len(values), len(p.flags.names))
+		p.fail("field %q has %d items; expected a 0 or a 1 for each of %d labels, as in the first records", field, len(values), len(p.flags.names))
 		return nil
 	}
 	return values

@@ -47,7 +47,7 @@ func (p *rowParser) lack(format string, args ...any) {
 func (p *rowParser) label() any {
 	value := p.value(keyLabel)
 	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.Classes, text) {
-		p.lack("field %q is %s, want %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
+		p.lack("field %q is %s, expected %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
 	}
 	return value
 }
@@ -62,7 +62,7 @@ func (p *rowParser) value(key string) any {
 	if !ok {
 		p.fail("no field %q, which type %s needs; the fields are %s", name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
 	} else if value == nil {
-		p.lack("field %q is null, want %s", name, p.expected(key))
+		p.lack("field %q is null, expected %s", name, p.expected(key))
 	}
 	return value
 }
@@ -84,7 +84,7 @@ func (p *rowParser) expected(key string) string {
 func (p *rowParser) text(key string) string {
 	text := p.textOrEmpty(key)
 	if text == "" {
-		p.lack("field %q is empty: want text", p.fields[key])
+		p.lack("field %q is empty: expected text", p.fields[key])
 	}
 	return text
 }
@@ -99,7 +99,7 @@ func (p *rowParser) textOrEmpty(key string) string {
 		ok = ok && (!isList || len(items) <= 1)
 	}
 	if !ok {
-		p.fail("field %q is %s, want a string", p.fields[key], records.Describe(value))
+		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
 	}
 	return text
 }
@@ -121,11 +121,11 @@ func (p *rowParser) class() string {
 	switch {
 	case p.err != nil:
 	case !ok:
-		p.fail("field %q is %s, want %s", p.fields[keyLabel], records.Describe(value), p.expected(keyLabel))
+		p.fail("field %q is %s, expected %s", p.fields[keyLabel], records.Describe(value), p.expected(keyLabel))
 	case label == "":
-		p.fail("field %q is empty, want %s", p.fields[keyLabel], p.expected(keyLabel))
+		p.fail("field %q is empty, expected %s", p.fields[keyLabel], p.expected(keyLabel))
 	case isNumber && number != math.Trunc(number) && !isText(value):
-		p.fail("field %q is %s, a fraction: want a class, or type: %s to predict numbers", p.fields[keyLabel], label, TypeRegression)
+		p.fail("field %q is %s, a fraction: expected a class, or type: %s to predict numbers", p.fields[keyLabel], label, TypeRegression)
 	}
 	return label
 }
@@ -137,7 +137,7 @@ func (p *rowParser) number() float64 {
 	if ok && math.Abs(number) <= math.MaxFloat32 {
 		return number
 	}
-	p.fail("field %q is %s, want a number", p.fields[keyLabel], quoteValue(value))
+	p.fail("field %q is %s, expected a number", p.fields[keyLabel], quoteValue(value))
 	return 0
 }
 

@@ -42,7 +42,7 @@ func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
 		case key == "":
 			return d, fmt.Errorf("output: %s; type %s has no separate output", d.Output, t.name)
 		case *fields[key] != "" && *fields[key] != columns[i] && (d.Template == "" || i > 0):
-			return d, fmt.Errorf("%s is %q, but input or output say %q; want only one of these keys", key, *fields[key], columns[i])
+			return d, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys", key, *fields[key], columns[i])
 		default:
 			*fields[key] = columns[i]
 		}
@@ -99,7 +99,7 @@ func (p *rowParser) filledTemplate() string {
 		return text
 	})
 	if !filled {
-		p.lack("field %q is empty: want text", p.template.Columns()[0])
+		p.lack("field %q is empty: expected text", p.template.Columns()[0])
 	}
 	return text
 }

@@ -12,7 +12,7 @@ import (
 	"carillon/job"
 )
 
-// The types of data sets. A recipe may use the aliases in datasetTypes too.
+// The types of datasets. A recipe may use the aliases in datasetTypes too.
 const (
 	TypeText             = "text"              // text; alias completion
 	TypePromptCompletion = "prompt_completion" // a prompt and the completion to train on
@@ -41,13 +41,13 @@ type Example struct {
 	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
 	Absent []string // multi_label: the labels that the record marks with 0
 
-	Continued bool   // the next example continues this Text, without an end of text
-	Group     string // the validation split never divides a group; "": a group of equal examples
-	From      string // file and line, for errors
-	HeldOut   bool
-	Copied    bool   // it is a swapped copy of another example
-	Set       int    // the number of its data set, from 1, if that has a weight; else 0
-	Stratum   string // its value in the column of balance_by; "": none
+	Continued  bool   // the next example continues this Text, without an end of text
+	Group      string // the validation split never divides a group; "": a group of equal examples
+	From       string // file and line, for errors
+	Validation bool
+	Copied     bool   // it is a swapped copy of another example
+	Set        int    // the number of its dataset, from 1, if that has a weight; else 0
+	Stratum    string // its value in the column of balance_by; "": none
 
 	Record    records.Record // the example's source record
 	given     string         // Alpaca's instruction and input, without the prompt around them
@@ -89,7 +89,7 @@ type Schema struct {
 	Classes []string
 }
 
-// New returns the schema of a data set with a type. It finds the fields that d does not name by their usual names.
+// New returns the schema of a dataset with a type. It finds the fields that d does not name by their usual names.
 func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 	t, err := findType(d.Type)
 	if err != nil {
@@ -142,7 +142,7 @@ func (s Schema) chatRoles(names []string) (all []string, err error) {
 	for _, name := range names {
 		role, ok := job.Roles[name]
 		if !ok {
-			return nil, fmt.Errorf("roles_to_train: %q; want one of %s", name, roleNames())
+			return nil, fmt.Errorf("roles_to_train: %q; expected one of %s", name, roleNames())
 		}
 		all = append(all, role)
 	}

@@ -29,7 +29,7 @@ func (p *rowParser) tools() []any {
 		}
 		list, ok := records.ListOf(value)
 		if !ok {
-			p.fail("field %q is %s, want a list of tools", name, records.Describe(value))
+			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
 		}
 		for i, tool := range list {
 			tool = p.withoutNulls(objectOf(tool))
@@ -59,7 +59,7 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 		case chat.CallsField:
 			calls, ok := records.ListOf(f.Value)
 			if !ok {
-				return fmt.Errorf("field %q is %s, want a list of calls", f.Key, records.Describe(f.Value))
+				return fmt.Errorf("field %q is %s, expected a list of calls", f.Key, records.Describe(f.Value))
 			}
 			for j, call := range calls {
 				call = p.withoutNulls(objectOf(call))

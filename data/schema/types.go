@@ -144,9 +144,9 @@ func findType(name string) (datasetType, error) {
 		}
 	}
 	if what, ok := unsupportedTypes[name]; ok {
-		return datasetType{}, fmt.Errorf("type %q is not supported (%s): want one of %s", name, what, typeNames())
+		return datasetType{}, fmt.Errorf("type %q is not supported (%s): expected one of %s", name, what, typeNames())
 	}
-	return datasetType{}, fmt.Errorf("type %q is unknown: want one of %s", name, typeNames())
+	return datasetType{}, fmt.Errorf("type %q is unknown: expected one of %s", name, typeNames())
 }
 
 // typeNames lists all types, with aliases in parentheses.

@@ -50,13 +50,13 @@ func checkSupported(d job.Dataset, all []records.Record) error {
 
 func severalTypesError(fits []Schema, all []records.Record) error {
 	if at := severalTypes(fits, all); at != "" {
-		return fmt.Errorf("records of several types: %s; want one type per data set: use separate files, or set type, and on_bad_row: skip to drop the others", at)
+		return fmt.Errorf("records of several types: %s; expected one type per dataset: use separate files, or set type, and on_bad_row: skip to drop the others", at)
 	}
 	var types []string
 	for _, s := range fits {
 		types = append(types, s.typ)
 	}
-	return fmt.Errorf("records with the fields %s may be of type %s: set the data set's type", records.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
+	return fmt.Errorf("records with the fields %s may be of type %s: set the dataset's type", records.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
 }
 
 // withoutType removes the schema of a type, if there are others.

@@ -12,7 +12,7 @@ import (
 func (p *rowParser) taggedWords(x *Example) {
 	x.Words, x.Labels = p.words(), p.tags()
 	if x.Text = strings.Join(x.Words, " "); len(x.Words) != len(x.Labels) {
-		p.fail("field %q has %d labels for the %d words in %q; want one for each", p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
+		p.fail("field %q has %d labels for the %d words in %q; expected one for each", p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
 	}
 }
 
@@ -36,10 +36,10 @@ func (p *rowParser) items(key string) []any {
 	case isText && !beginsList(text):
 		items = anyOf(strings.Fields(text))
 	default:
-		p.fail("field %q is %s, want a list", p.fields[key], quoteValue(value))
+		p.fail("field %q is %s, expected a list", p.fields[key], quoteValue(value))
 	}
 	if len(items) == 0 {
-		p.lack("field %q is empty, want a list with an item for each word", p.fields[key])
+		p.lack("field %q is empty, expected a list with an item for each word", p.fields[key])
 	}
 	return items
 }
@@ -47,7 +47,7 @@ func (p *rowParser) items(key string) []any {
 func (p *rowParser) words() (words []string) {
 	for i, item := range p.items(keyText) {
 		if words = append(words, records.Text(item)); words[i] == "" && item != "" {
-			p.fail("field %q: word %d is %s, want a string", p.fields[keyText], i+1, records.Describe(item))
+			p.fail("field %q: word %d is %s, expected a string", p.fields[keyText], i+1, records.Describe(item))
 		}
 	}
 	return words
@@ -57,14 +57,14 @@ func (p *rowParser) tags() (tags []string) {
 	for i, item := range p.items(keyLabel) {
 		label, ok := labelsIn([]any{item})
 		if !ok || label[0] == "" || isNegative(label[0]) {
-			p.fail("field %q: label %d is %s, want a name or a number from 0", p.fields[keyLabel], i+1, quoteValue(item))
+			p.fail("field %q: label %d is %s, expected a name or a number from 0", p.fields[keyLabel], i+1, quoteValue(item))
 		}
 		tags = append(tags, label...)
 	}
 	return tags
 }
 
-// isNegative reports whether a tag is a number such as -100, with which some data sets mark words without a label.
+// isNegative reports whether a tag is a number such as -100, with which some datasets mark words without a label.
 func isNegative(tag string) bool {
 	number, _ := strconv.Atoi(tag)
 	return number < 0

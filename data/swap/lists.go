@@ -60,7 +60,7 @@ func Parse(name, text string) (*Lists, error) {
 		}
 	}
 	if len(l.lists) == 0 {
-		return nil, fmt.Errorf(`%s: no list; want lines such as "he, she"`, name)
+		return nil, fmt.Errorf(`%s: no list; expected lines such as "he, she"`, name)
 	}
 	return l, nil
 }
@@ -80,26 +80,26 @@ func (l *Lists) add(line string) error {
 		}
 	}
 	if l.lists = append(l.lists, list); !used {
-		return errors.New("earlier lists have all its words; want each group of words on one line")
+		return errors.New("earlier lists have all its words; expected each group of words on one line")
 	}
 	return nil
 }
 
 func wordsOf(line string) (list []string, err error) {
 	if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
-		return nil, errors.New("want text in UTF-8")
+		return nil, errors.New("expected text in UTF-8")
 	}
 	for word := range strings.SplitSeq(strings.NewReplacer("，", ",", "、", ",", "،", ",").Replace(norm.NFC.String(line)), ",") {
 		switch word = strings.Join(strings.Fields(word), " "); {
 		case word == "":
-			return nil, errors.New("a word is empty; want one before and after each comma")
+			return nil, errors.New("a word is empty; expected one before and after each comma")
 		case slices.ContainsFunc(list, func(other string) bool { return strings.Map(fold, other) == strings.Map(fold, word) }):
-			return nil, fmt.Errorf("it has %q twice; want different words", word)
+			return nil, fmt.Errorf("it has %q twice; expected different words", word)
 		}
 		list = append(list, word)
 	}
 	if len(list) < 2 {
-		return nil, errors.New("want two words or more, with commas between")
+		return nil, errors.New("expected two words or more, with commas between")
 	}
 	return list, nil
 }

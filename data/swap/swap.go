@@ -18,7 +18,7 @@ type Copy struct {
 // Check returns an error if the words of an example cannot be swapped.
 func Check(x schema.Example) error {
 	if x.Type == schema.TypeTokenCls {
-		return fmt.Errorf("%s is of type %s, whose labels would not fit other words; want any other type", x.From, x.Type)
+		return fmt.Errorf("%s is of type %s, whose labels would not fit other words; expected any other type", x.From, x.Type)
 	}
 	return nil
 }

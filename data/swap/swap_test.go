@@ -50,7 +50,7 @@ func TestCopiesOfAConversationKeepWhatHasNoLoss(t *testing.T) {
 
 func TestBadLists(t *testing.T) {
 	for text, want := range map[string]string{
-		"# only\n": "f: no list", "a, b\nc d": `f:2: "c d": want two words`, "a,,b": "is empty", "a, A": `"A" twice`, "a,b\nb,a": "earlier lists", "a,\xff": "UTF-8",
+		"# only\n": "f: no list", "a, b\nc d": `f:2: "c d": expected two words`, "a,,b": "is empty", "a, A": `"A" twice`, "a,b\nb,a": "earlier lists", "a,\xff": "UTF-8",
 	} {
 		if _, err := Parse("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %s", text, err, want)

@@ -200,7 +200,7 @@ func (p *policy) machine(name string, body *hclsyntax.Body) {
 func (p *policy) document(name string, body *hclsyntax.Body) {
 	inside(body, "statement", func(s *hclsyntax.Body) {
 		actions := p.text(s, "actions")
-		p.need(actions != "" && !strings.Contains(actions, "*"), "%s allows %q: want actions by name", name, actions)
+		p.need(actions != "" && !strings.Contains(actions, "*"), "%s allows %q: expected actions by name", name, actions)
 		p.need(!slices.Contains(strings.Fields(p.text(s, "resources")), "*"), "%s is about every resource", name)
 		p.need(!strings.Contains(name, "node") || !strings.Contains(actions, "Delete"), "%s lets nodes delete", name)
 	})
@@ -248,7 +248,7 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		{"aws", `!contains(var.user_cidrs, "0.0.0.0/0") && `, ``, "user_cidrs may be the whole world"},
 		{"aws", `http_tokens                 = "required"`, `http_tokens = "optional"`, "IMDSv1"},
 		{"aws", `encrypted   = true`, `encrypted = false`, "not encrypted"},
-		{"aws", `"s3:DeleteObject"]`, `"s3:*"]`, "want actions by name"},
+		{"aws", `"s3:DeleteObject"]`, `"s3:*"]`, "expected actions by name"},
 		{"aws", `["s3:PutObject"]`, `["s3:PutObject", "s3:DeleteObject"]`, "lets nodes delete"},
 		{"aws", `resources = [aws_s3_bucket.store.arn]`, `resources = ["*"]`, "every resource"},
 		{"aws", `hub_port     = 7400`, `hub_port = 4222`, "the program listens on"},

@@ -101,7 +101,7 @@ func (m Model) check() error {
 	wrong.Multiple(m.key("hidden_size"), m.HiddenSize, m.key("num_attention_heads"), m.NumAttentionHeads)
 	wrong.Epsilon("layer_norm_eps", m.LayerNormEps)
 	wrong.Activation(m.key("hidden_act"), m.HiddenAct)
-	wrong.Refuse(m.PositionEmbeddingType != "absolute", "position_embedding_type is %q; want absolute", m.PositionEmbeddingType)
+	wrong.Refuse(m.PositionEmbeddingType != "absolute", "position_embedding_type is %q; expected absolute", m.PositionEmbeddingType)
 	wrong.Refuse(m.IsDecoder, "is_decoder is true; only encoders of this family are supported")
 	wrong.Refuse(m.IsEncoderDecoder, "is_encoder_decoder is true; only encoders of this family are supported")
 	wrong.Refuse(m.AddCrossAttention, "add_cross_attention is true; cross-attention is not supported")

@@ -73,7 +73,7 @@ func ParseConfig(data []byte) (Model, error) {
 	}
 	v, ok := variants[head.ModelType]
 	if !ok {
-		return Model{}, fmt.Errorf("model_type %q is unknown; want llama, mistral, qwen2 or qwen3", head.ModelType)
+		return Model{}, fmt.Errorf("model_type %q is unknown; expected llama, mistral, qwen2 or qwen3", head.ModelType)
 	}
 	c := Config{
 		NumKeyValueHeads: nilIfZero(v.kvHeads), HeadDim: nilIfZero(v.headDim), SlidingWindow: nilIfZero(v.window), MaxWindowLayers: 28,
@@ -151,10 +151,10 @@ func (c Config) windowsOf(v variant) ([]int, error) {
 		c.SlidingWindow = nil
 	}
 	if c.SlidingWindow != nil && v.window == 0 {
-		return nil, fmt.Errorf("sliding_window is %d; %s has no sliding window, want null", *c.SlidingWindow, c.ModelType)
+		return nil, fmt.Errorf("sliding_window is %d; %s has no sliding window, expected null", *c.SlidingWindow, c.ModelType)
 	}
 	if c.SlidingWindow != nil && *c.SlidingWindow < 1 {
-		return nil, fmt.Errorf("sliding_window is %d; want at least 1 or null", *c.SlidingWindow)
+		return nil, fmt.Errorf("sliding_window is %d; expected at least 1 or null", *c.SlidingWindow)
 	}
 	if c.LayerTypes != nil && len(c.LayerTypes) != len(windows) {
 		return nil, fmt.Errorf("layer_types has %d entries for %d layers", len(c.LayerTypes), len(windows))
@@ -167,7 +167,7 @@ func (c Config) windowsOf(v variant) ([]int, error) {
 			case slides && c.SlidingWindow == nil:
 				return nil, fmt.Errorf("layer_types has sliding_attention, but there is no sliding_window")
 			case !slides && c.LayerTypes[i] != "full_attention":
-				return nil, fmt.Errorf("layer_types has %q; want full_attention or sliding_attention", c.LayerTypes[i])
+				return nil, fmt.Errorf("layer_types has %q; expected full_attention or sliding_attention", c.LayerTypes[i])
 			}
 		}
 		if slides {

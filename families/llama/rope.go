@@ -42,7 +42,7 @@ func (c Config) inverseFrequencies(headDim int) ([]float64, error) {
 	r, theta := rope{}, c.RopeTheta
 	switch {
 	case c.RopeParameters != nil && c.RopeScaling != nil:
-		return nil, fmt.Errorf("both rope_scaling and rope_parameters are set; want one")
+		return nil, fmt.Errorf("both rope_scaling and rope_parameters are set; expected one")
 	case c.RopeParameters != nil:
 		r = *c.RopeParameters
 	case c.RopeScaling != nil:
@@ -55,7 +55,7 @@ func (c Config) inverseFrequencies(headDim int) ([]float64, error) {
 		return nil, fmt.Errorf("rope_theta is %v; it must lie between 1 and 1e12", theta)
 	}
 	if r.PartialRotaryFactor != nil && *r.PartialRotaryFactor != 1 {
-		return nil, fmt.Errorf("partial_rotary_factor is %v; want 1", *r.PartialRotaryFactor)
+		return nil, fmt.Errorf("partial_rotary_factor is %v; expected 1", *r.PartialRotaryFactor)
 	}
 	frequencies := make([]float64, headDim/2)
 	for i := range frequencies {
@@ -74,7 +74,7 @@ func (r rope) scale(frequencies []float64) error {
 			return fmt.Errorf("the factor of rope_type %s is %v; it must lie between 1 and 1e6", r.name(), r.Factor)
 		}
 	default:
-		return fmt.Errorf("rope_type %q is not supported; want default, linear or llama3", r.name())
+		return fmt.Errorf("rope_type %q is not supported; expected default, linear or llama3", r.name())
 	}
 	if r.name() == "llama3" {
 		return r.scaleLlama3(frequencies)
@@ -90,7 +90,7 @@ func (r rope) scale(frequencies []float64) error {
 // high_freq_factor waves, and interpolates between.
 func (r rope) scaleLlama3(frequencies []float64) error {
 	if !(r.LowFreqFactor > 0 && r.HighFreqFactor > r.LowFreqFactor && r.OriginalMaxPositionEmbeddings >= 1) {
-		return fmt.Errorf("rope_type llama3 has low_freq_factor %v, high_freq_factor %v and original_max_position_embeddings %v; want 0 < low < high and at least 1",
+		return fmt.Errorf("rope_type llama3 has low_freq_factor %v, high_freq_factor %v and original_max_position_embeddings %v; expected 0 < low < high and at least 1",
 			r.LowFreqFactor, r.HighFreqFactor, r.OriginalMaxPositionEmbeddings)
 	}
 	for i, f := range frequencies {

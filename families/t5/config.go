@@ -75,9 +75,9 @@ func (c Config) check(data []byte) error {
 	wrong.Size("relative_attention_max_distance", c.MaxDistance, c.Buckets/2+1, nn.MaxSize)
 	wrong.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
 	wrong.Refuse(c.startTokenID() < 0 || c.startTokenID() >= c.VocabSize, "decoder_start_token_id (or else pad_token_id) is %d; it must be at least 0 and below vocab_size %d", c.startTokenID(), c.VocabSize)
-	wrong.Refuse(!c.IsEncoderDecoder, "is_encoder_decoder is false; want true")
+	wrong.Refuse(!c.IsEncoderDecoder, "is_encoder_decoder is false; expected true")
 	for _, class := range c.Architectures {
-		wrong.Refuse(class == "T5EncoderModel" || class == "T5ForTokenClassification", "architecture %s has no decoder; want a T5 with one", class)
+		wrong.Refuse(class == "T5EncoderModel" || class == "T5ForTokenClassification", "architecture %s has no decoder; expected a T5 with one", class)
 	}
 	c.Head.Check(&wrong)
 	wrong.Activation("feed_forward_proj", c.activation)

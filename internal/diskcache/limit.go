@@ -52,5 +52,5 @@ func ParseSize(text, dir string) (int64, error) {
 	} else if n, err := humanize.ParseBytes(text); err == nil && n <= math.MaxInt64 {
 		return int64(n), nil
 	}
-	return 0, fmt.Errorf("%q is no size; want one such as 50GB, a share of the disk such as 20%%, or 0", text)
+	return 0, fmt.Errorf("%q is no size; expected one such as 50GB, a share of the disk such as 20%%, or 0", text)
 }

@@ -25,7 +25,7 @@ func Check(dir string, sizes ...int64) error {
 	if d.Total == 0 || need <= d.Free {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has %s free; want %s", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
+	return fmt.Errorf("%w: %s has %s free; expected %s", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
 }
 
 // Total returns the size of the disk that holds a folder, in bytes; 0 if it is not known.

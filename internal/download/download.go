@@ -154,7 +154,7 @@ func (f File) verify(rest io.Reader) error {
 		return fmt.Errorf("it is longer than the announced %d bytes: %w", f.Size, errDamaged)
 	}
 	if sum := hex.EncodeToString(f.Hash.Sum(nil)); sum != f.Sum {
-		return fmt.Errorf("its hash is %s, want %s: %w", sum, f.Sum, errDamaged)
+		return fmt.Errorf("its hash is %s, expected %s: %w", sum, f.Sum, errDamaged)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ const ropeFactors = "rope_freqs.weight"
 func (s source) config() (map[string]any, error) {
 	class, ok := families[s.arch]
 	if !ok {
-		return nil, fmt.Errorf("its architecture is %q; want llama (Mistral, too), qwen2 or qwen3", s.arch)
+		return nil, fmt.Errorf("its architecture is %q; expected llama (Mistral, too), qwen2 or qwen3", s.arch)
 	}
 	var errs []error
 	whole := func(key string) int {
@@ -40,7 +40,7 @@ func (s source) config() (map[string]any, error) {
 		return nil, err
 	}
 	if heads < 1 {
-		return nil, fmt.Errorf("%s.attention.head_count is %d; want at least 1", s.arch, heads)
+		return nil, fmt.Errorf("%s.attention.head_count is %d; expected at least 1", s.arch, heads)
 	}
 	config["rope_theta"], config["rms_norm_eps"] = 10000.0, 1e-6
 	for key, name := range map[string]string{"rope.freq_base": "rope_theta", "attention.layer_norm_rms_epsilon": "rms_norm_eps"} {
@@ -73,7 +73,7 @@ func (s source) addScaling(config map[string]any) error {
 	if kind := s.text(s.arch + ".rope.scaling.type"); kind != "" && kind != "none" {
 		factor, _ := s.number(s.arch + ".rope.scaling.factor")
 		if kind != "linear" {
-			return fmt.Errorf("rope.scaling.type %q is not supported; want linear or none", kind)
+			return fmt.Errorf("rope.scaling.type %q is not supported; expected linear or none", kind)
 		}
 		config["rope_scaling"] = map[string]any{"rope_type": kind, "factor": factor}
 	}

@@ -190,11 +190,11 @@ func TestBrokenFiles(t *testing.T) {
 		data []byte
 		want string
 	}{
-		{"another file", []byte("PK\x03\x04"), `starts with "PK\x03\x04"; want GGUF`},
+		{"another file", []byte("PK\x03\x04"), `starts with "PK\x03\x04"; expected GGUF`},
 		{"cut in the head", whole[:2000], "broken, or cut short"},
 		{"cut in the weights", whole[:len(whole)-100], "it is cut short: tensor"},
 		{"another version", append([]byte("GGUF\x09"), whole[5:]...), "version 9 of the format"},
-		{"another architecture", bytes.Replace(whole, []byte("qwen3"), []byte("bert3"), 1), `its architecture is "bert3"; want llama (Mistral, too), qwen2 or qwen3`},
+		{"another architecture", bytes.Replace(whole, []byte("qwen3"), []byte("bert3"), 1), `its architecture is "bert3"; expected llama (Mistral, too), qwen2 or qwen3`},
 	} {
 		if err := os.WriteFile(path, tt.data, 0o644); err != nil {
 			t.Fatal(err)

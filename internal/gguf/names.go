@@ -56,7 +56,7 @@ func checkHeads(name string, shape []int, heads int) error {
 		rows = shape[0]
 	}
 	if heads < 1 || rows < 1 || rows%(2*heads) != 0 {
-		return fmt.Errorf("tensor %s has %d rows for %d heads; want an even number for each head", name, rows, heads)
+		return fmt.Errorf("tensor %s has %d rows for %d heads; expected an even number for each head", name, rows, heads)
 	}
 	return nil
 }

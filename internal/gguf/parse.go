@@ -102,11 +102,11 @@ func open(path string) (*file, error) {
 
 func (f *file) parse(r *reader) {
 	if start := string(r.bytes(4)); r.err == nil && start != magic {
-		r.fail("it starts with %q; want %s", start, magic)
+		r.fail("it starts with %q; expected %s", start, magic)
 		return
 	}
 	if version := r.uint32(); r.err == nil && version != 2 && version != 3 {
-		r.fail("version %d of the format; want 2 or 3", version)
+		r.fail("version %d of the format; expected 2 or 3", version)
 	}
 	tensors, values := r.count(maxTensors, "tensors"), r.count(maxValues, "values")
 	for i := 0; i < values && r.err == nil; i++ {
@@ -231,7 +231,7 @@ func (r *reader) tensor() (t tensor) {
 	t.name = r.string()
 	axes := r.uint32()
 	if axes < 1 || axes > 4 {
-		r.fail("tensor %s has %d axes; want 1 to 4", t.name, axes)
+		r.fail("tensor %s has %d axes; expected 1 to 4", t.name, axes)
 		return t
 	}
 	size := uint64(1)

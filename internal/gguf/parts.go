@@ -45,7 +45,7 @@ func openAll(path string) (*file, error) {
 	for i, path := range paths {
 		part, err := open(path)
 		if errors.Is(err, os.ErrNotExist) && len(paths) > 1 {
-			err = fmt.Errorf("%s: part %d of %d is missing; want all parts in one folder", path, i+1, len(paths))
+			err = fmt.Errorf("%s: part %d of %d is missing; expected all parts in one folder", path, i+1, len(paths))
 		}
 		if err == nil {
 			err = whole.add(part, i, len(paths))
@@ -55,7 +55,7 @@ func openAll(path string) (*file, error) {
 		}
 	}
 	if want, ok := whole.values["split.tensors.count"].(float64); ok && want != float64(len(whole.tensors)) {
-		return nil, errors.Join(fmt.Errorf("%s: its parts have %d tensors, and split.tensors.count is %v; want the parts of one model", path, len(whole.tensors), want), whole.Close())
+		return nil, errors.Join(fmt.Errorf("%s: its parts have %d tensors, and split.tensors.count is %v; expected the parts of one model", path, len(whole.tensors), want), whole.Close())
 	}
 	return whole, nil
 }
@@ -69,7 +69,7 @@ func (f *file) add(part *file, i, n int) error {
 	no, _ := part.values["split.no"].(float64)
 	count, _ := part.values["split.count"].(float64) // 0 after gguf-split has merged them
 	if count = max(count, 1); no != float64(i) || count != float64(n) {
-		return fmt.Errorf("%s is part %v of %v, and its name says %d of %d; want the names that llama-gguf-split gives, such as NAME-00001-of-%05.0f.gguf",
+		return fmt.Errorf("%s is part %v of %v, and its name says %d of %d; expected the names that llama-gguf-split gives, such as NAME-00001-of-%05.0f.gguf",
 			part.parts[0].Name(), no+1, count, i+1, n, count)
 	}
 	return nil

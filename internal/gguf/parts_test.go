@@ -75,7 +75,7 @@ func TestPartsThatDoNotFit(t *testing.T) {
 	}
 	renamed := filepath.Join(t.TempDir(), "model.gguf")
 	must(0, os.WriteFile(renamed, must(os.ReadFile(parts[0])), 0o644))
-	refused(renamed, "is part 1 of 3, and its name says 1 of 1; want the names that llama-gguf-split gives, such as NAME-00001-of-00003.gguf")
+	refused(renamed, "is part 1 of 3, and its name says 1 of 1; expected the names that llama-gguf-split gives, such as NAME-00001-of-00003.gguf")
 
 	var m metadata
 	m.add("split.no", 2)

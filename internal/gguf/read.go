@@ -88,7 +88,7 @@ func (s source) size(key string) (int, error) {
 		return 0, fmt.Errorf("it has no %s", key)
 	}
 	if !isWhole(x, 0, math.MaxInt32) {
-		return 0, fmt.Errorf("%s is %v; want a whole number from 0 to %d", key, x, math.MaxInt32)
+		return 0, fmt.Errorf("%s is %v; expected a whole number from 0 to %d", key, x, math.MaxInt32)
 	}
 	return int(x), nil
 }
@@ -112,7 +112,7 @@ func (s source) byName() (map[string]tensor, error) {
 		}
 		name, err := rename(t.name, 0)
 		if _, twice := all[name]; twice && err == nil {
-			err = fmt.Errorf("it has two tensors %s; want one", t.name)
+			err = fmt.Errorf("it has two tensors %s; expected one", t.name)
 		}
 		errs = append(errs, err)
 		all[name] = t

@@ -40,7 +40,7 @@ func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, err
 	}
 	list := []namedTemplate{{Name: defaultTemplate}}
 	if json.Unmarshal(inConfig, &list[0].Template) != nil && json.Unmarshal(inConfig, &list) != nil {
-		return nil, errors.New("tokenizer_config.json: chat_template: want a string, or a list of names and templates")
+		return nil, errors.New("tokenizer_config.json: chat_template: expected a string, or a list of names and templates")
 	}
 	for _, t := range list {
 		all[t.Name] = t.Template
@@ -81,7 +81,7 @@ func describeTemplates(m *metadata, all map[string]string) error {
 		case name == defaultTemplate:
 			m.add(templateKey, all[name])
 		case inKey == "" || slices.Contains(others, inKey):
-			return fmt.Errorf("a chat template is named %q; want names that differ in their letters or digits", name)
+			return fmt.Errorf("a chat template is named %q; expected names that differ in their letters or digits", name)
 		default:
 			m.add(templateKey+"."+inKey, all[name])
 			others = append(others, inKey)

@@ -67,7 +67,7 @@ func (s source) writeTokenizer(dir string) error {
 		return fmt.Errorf("it has %d tokens with %d types", len(tokens), len(types))
 	}
 	if id := slices.IndexFunc(types, func(t float64) bool { return !isWhole(t, 0, byteToken) }); id >= 0 {
-		return fmt.Errorf("tokenizer.ggml.token_type is %v for token %d; want a whole number from 0 to %d", types[id], id, byteToken)
+		return fmt.Errorf("tokenizer.ggml.token_type is %v for token %d; expected a whole number from 0 to %d", types[id], id, byteToken)
 	}
 	config := object{"clean_up_tokenization_spaces": false}
 	for role, key := range map[string]string{"bos_token": "bos", "eos_token": "eos", "unk_token": "unknown", "pad_token": "padding"} {
@@ -98,7 +98,7 @@ func (s source) writeTokenizer(dir string) error {
 		}
 		err = s.writeSentencePiece(dir, tokens, types)
 	default:
-		err = fmt.Errorf("its tokenizer is of type %q; want gpt2 or llama", kind)
+		err = fmt.Errorf("its tokenizer is of type %q; expected gpt2 or llama", kind)
 	}
 	return errors.Join(err, writeJSON(dir, "tokenizer_config.json", config))
 }
@@ -108,7 +108,7 @@ func (s source) writeByteLevel(dir string, tokens []string, types []float64, con
 	pre := s.text("tokenizer.ggml.pre")
 	split, ok := preTokenizers[pre]
 	if !ok {
-		return fmt.Errorf("tokenizer.ggml.pre %q is not supported; want gpt-2, llama-bpe, qwen2 or smollm", pre)
+		return fmt.Errorf("tokenizer.ggml.pre %q is not supported; expected gpt-2, llama-bpe, qwen2 or smollm", pre)
 	}
 	vocab, added := object{}, []object{}
 	for id, token := range tokens {

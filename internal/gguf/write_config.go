@@ -41,7 +41,7 @@ func (c modelConfig) checkSizes(path string) error {
 		{"num_hidden_layers", c.Layers, 0}, {"num_key_value_heads", c.KVHeads, 0}, {"head_dim", c.HeadDim, 0}, {"max_position_embeddings", c.Context, 0},
 	} {
 		if v.value < v.minValue || v.value > maxArray {
-			return fmt.Errorf("%s: %s is %d; want a number from %d to %d", path, v.key, v.value, v.minValue, maxArray)
+			return fmt.Errorf("%s: %s is %d; expected a number from %d to %d", path, v.key, v.value, v.minValue, maxArray)
 		}
 	}
 	return nil

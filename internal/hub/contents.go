@@ -56,7 +56,7 @@ func uploadOf(path string) (*upload, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s has the mode %v; want a regular file", path, info.Mode())
+		return nil, fmt.Errorf("%s has the mode %v; expected a regular file", path, info.Mode())
 	}
 	return &upload{path: path, name: filepath.Base(path), size: info.Size()}, nil
 }
@@ -73,5 +73,5 @@ func checkEssentials(dir string, files []*upload) error {
 		}
 		wanted = append(wanted, strings.Join(names, " with "))
 	}
-	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing is sent; want one of: %s", dir, strings.Join(wanted, ", "))
+	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing is sent; expected one of: %s", dir, strings.Join(wanted, ", "))
 }

@@ -23,7 +23,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// checkConfig fetches the config.json of a whole model, and passes it to CheckConfig.
+// checkConfig fetches the config.json of a full model, and passes it to CheckConfig.
 func (c Client) checkConfig(ctx context.Context, r Repo, commit string, files []file) error {
 	i := slices.IndexFunc(files, func(f file) bool { return f.Path == "config.json" })
 	if c.CheckConfig == nil || i < 0 || slices.ContainsFunc(files, func(f file) bool { return slices.Contains(adapterWeights, f.Path) }) {

@@ -49,7 +49,7 @@ const (
 	PoolingFile = "1_Pooling/config.json"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"
-	// cardFile describes a repository. A data set's card is read, because it lists the splits.
+	// cardFile describes a repository. A dataset's card is read, because it lists the splits.
 	cardFile = "README.md"
 )
 

@@ -1,4 +1,4 @@
-// Package hub fetches models, adapters and data sets by name from the Hugging Face Hub, or from any server with
+// Package hub fetches models, adapters and datasets by name from the Hugging Face Hub, or from any server with
 // its protocol, and publishes results there.
 //
 // Files go to the cache that Python's libraries use, in the same layout

@@ -118,7 +118,7 @@ func TestWhatTheHubRefuses(t *testing.T) {
 		{"me/gated", "me/gated is gated: accept its conditions at " + s.URL + "/me/gated, and set HF_TOKEN"},
 		{"me/none", s.URL + " has no model me/none; if it is private, set HF_TOKEN"},
 		{"me/gated@old", "gated"},
-		{"me/pickles@old", "me/pickles has no revision old: want a branch, a tag or a commit"},
+		{"me/pickles@old", "me/pickles has no revision old: expected a branch, a tag or a commit"},
 		{"me/pickles", "me/pickles has its weights as pickles only"},
 		{"me/damaged", "what was sent is not the published file"},
 		{"none", "there is no directory none; on the Hugging Face Hub, names look like"},

@@ -35,7 +35,7 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		return IsModelFile(file)
 	})
 	if err == nil && pickles && !weights {
-		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; want a repository with .safetensors files", name)
+		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; expected a repository with .safetensors files", name)
 	}
 	return dir, err
 }

@@ -92,7 +92,7 @@ func (c Client) post(ctx context.Context, address string, body, into any, header
 func (c Client) create(ctx context.Context, r Repo, private bool) error {
 	owner, name, found := strings.Cut(r.ID, "/")
 	if !found {
-		return fmt.Errorf("%s: want the name of a repository with its owner, USER/NAME", r.ID)
+		return fmt.Errorf("%s: expected the name of a repository with its owner, USER/NAME", r.ID)
 	}
 	err := c.post(ctx, c.Endpoint+"/api/repos/create", map[string]any{"name": name, "organization": owner, "type": "model", "private": private}, nil, nil)
 	if err == nil {

@@ -68,7 +68,7 @@ func (r Repo) explain(endpoint string, err error) error {
 	case code == "GatedRepo":
 		return fmt.Errorf("%s is gated: accept its conditions at %s/%[1]s, and set HF_TOKEN to a token of your account (%[3]w)", r.ID, endpoint, err)
 	case code == "RevisionNotFound":
-		return fmt.Errorf("%s has %w %s: want a branch, a tag or a commit (%w)", r.ID, ErrNoRevision, r.Revision, err)
+		return fmt.Errorf("%s has %w %s: expected a branch, a tag or a commit (%w)", r.ID, ErrNoRevision, r.Revision, err)
 	case code == "RepoNotFound" || refused.Code == http.StatusNotFound || refused.Code == http.StatusUnauthorized:
 		return fmt.Errorf("%s has no %s %s; if it is private, set HF_TOKEN to a token of your account (%w)", endpoint, what, r.ID, err)
 	}

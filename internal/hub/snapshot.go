@@ -149,7 +149,7 @@ func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, 
 	return info.SHA, files, nil
 }
 
-// Limits on a list of files, which a server could continue for ever. The hub puts 1,000 files on a page, and asks
+// Limits on a list of files, which a server could continue forever. The hub puts 1,000 files on a page, and asks
 // for fewer than 100,000 in a repository.
 const (
 	maxPages = 2000

@@ -89,7 +89,7 @@ func (s *state) text(what string, v any, def string) string {
 	case nil, missing:
 		return def
 	}
-	s.fail("%s: %s, want a string", what, kindOf(v))
+	s.fail("%s: %s, expected a string", what, kindOf(v))
 	return ""
 }
 
@@ -101,7 +101,7 @@ func (s *state) number(what string, v any, def int64) int64 {
 	case nil, missing:
 		return def
 	}
-	s.fail("%s: %s, want a whole number", what, kindOf(v))
+	s.fail("%s: %s, expected a whole number", what, kindOf(v))
 	return 0
 }
 

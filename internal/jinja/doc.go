@@ -20,5 +20,5 @@
 // # Who decides
 //
 // The reference is Jinja2 3.1.6, with its outputs in testdata. There is one difference:
-// strftime_now returns a fixed date, so that a data set gives the same text every day.
+// strftime_now returns a fixed date, so that a dataset gives the same text every day.
 package jinja

@@ -56,7 +56,7 @@ func unescape(text string) (string, error) {
 func codePoint(text string, digits, base int) (rune, error) {
 	n, err := strconv.ParseUint(text[:min(digits, len(text))], base, 32)
 	if err != nil || len(text) < digits || !utf8.ValidRune(rune(n)) {
-		return 0, fmt.Errorf("%.8q in a string: want a code point of %d digits", text, digits)
+		return 0, fmt.Errorf("%.8q in a string: expected a code point of %d digits", text, digits)
 	}
 	return rune(n), nil
 }

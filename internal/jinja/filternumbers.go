@@ -69,7 +69,7 @@ func round(s *state, v any, a args) any {
 	case "floor":
 		return math.Floor(f*by) / by
 	default:
-		s.fail("round: method %q, want common, ceil or floor", method)
+		s.fail("round: method %q, expected common, ceil or floor", method)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func callText(s *state, text, method string, a args) any {
 func (s *state) aNumber(what string, v any) float64 {
 	n, ok := asFloat(v)
 	if !ok {
-		s.fail("%s: %s, want a number", what, kindOf(v))
+		s.fail("%s: %s, expected a number", what, kindOf(v))
 	}
 	return n
 }
@@ -84,7 +84,7 @@ func (s *state) aNumber(what string, v any) float64 {
 func itemsOf(s *state, v any, a args) any {
 	d, ok := v.(*dict)
 	if _, nothing := v.(undefined); !ok && !nothing {
-		s.fail("items: %s, want a mapping", kindOf(v))
+		s.fail("items: %s, expected a mapping", kindOf(v))
 	}
 	if !ok {
 		return &list{}

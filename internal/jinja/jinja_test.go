@@ -68,7 +68,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{"{{ f(*x) }}", "arguments with * and **"},
 		{"{{ messages[0].items }}", "items() cannot be converted to text"},
 		{"{{ '\\N{DASH}' }}", "by name"},
-		{"{{ '\\ud800' }}", "want a code point"},
+		{"{{ '\\ud800' }}", "expected a code point"},
 		{"{{ 12345678901234567890 }}", `"12345678901234567890" is not a whole number`},
 		{"{{ 'a' is string is defined }}{% if %}", "line 1"},
 		{"{{ strftime_now('%Q') }}", "strftime_now: %Q is not supported"},

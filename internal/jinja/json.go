@@ -77,7 +77,7 @@ func (w *jsonWriter) dict(d *dict, depth int) {
 	w.group("{", "}", len(keys), depth, func(i int) {
 		name, ok := keys[i].(string)
 		if !ok {
-			w.s.fail("tojson: %s as the key of a mapping, want a string", kindOf(keys[i]))
+			w.s.fail("tojson: %s as the key of a mapping, expected a string", kindOf(keys[i]))
 		}
 		w.string(name)
 		w.text(w.sep)

@@ -55,13 +55,13 @@ func (p *parser) accept(text string) bool {
 
 func (p *parser) want(text string) {
 	if !p.accept(text) {
-		p.fail("unexpected %s, want %q", p.peek(), text)
+		p.fail("unexpected %s, expected %q", p.peek(), text)
 	}
 }
 
 func (p *parser) wantKind(kind tokenKind, what string) token {
 	if t := p.peek(); t.kind != kind {
-		p.fail("unexpected %s, want %s", t, what)
+		p.fail("unexpected %s, expected %s", t, what)
 	}
 	return p.next()
 }

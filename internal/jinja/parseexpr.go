@@ -154,7 +154,7 @@ func (p *parser) primary() expr {
 	case t.kind == tokenOp && t.text == "{":
 		return p.dict()
 	default:
-		p.fail("unexpected %s, want a value", t)
+		p.fail("unexpected %s, expected a value", t)
 		return constant{nil}
 	}
 }
@@ -169,7 +169,7 @@ func (p *parser) word(t token) expr {
 	case "none", "None":
 		return constant{nil}
 	case "not", "and", "or", "in", "is", "if", "else":
-		p.fail("unexpected %s, want a value", t)
+		p.fail("unexpected %s, expected a value", t)
 	}
 	return &variable{t.text}
 }
@@ -226,7 +226,7 @@ func (p *parser) postfix(x expr) expr {
 			} else if t.kind == tokenName {
 				x = &field{x, t.text}
 			} else {
-				p.fail("unexpected %s, want the name of a field", t)
+				p.fail("unexpected %s, expected the name of a field", t)
 			}
 		case p.accept("["):
 			x = p.subscript(x)

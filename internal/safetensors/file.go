@@ -109,7 +109,7 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 	}
 	for tensor, name := range index.WeightMap {
 		if name != filepath.Base(name) || !strings.HasSuffix(name, ".safetensors") {
-			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: want the name of a .safetensors file in the same directory", path, tensor, name)
+			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: expected the name of a .safetensors file in the same directory", path, tensor, name)
 		}
 		names = append(names, name)
 	}
@@ -244,7 +244,7 @@ func (d *Dir) Float32(name string, dst []float32) error {
 		return err
 	}
 	if len(dst) != t.Size() {
-		return fmt.Errorf("tensor %q has %d elements, want %d", name, t.Size(), len(dst))
+		return fmt.Errorf("tensor %q has %d elements, expected %d", name, t.Size(), len(dst))
 	}
 	return t.float32s(dst)
 }

@@ -104,7 +104,7 @@ func parse(b []byte) ([]Info, error) {
 func parseHeader(b []byte) (map[string]entry, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
-		return nil, errors.Join(errors.New("want a JSON object"), err)
+		return nil, errors.Join(errors.New("expected a JSON object"), err)
 	}
 	entries := map[string]entry{}
 	for d.More() {
@@ -182,7 +182,7 @@ func checkCoverage(entries map[string]entry, size int64) error {
 	var at int64
 	for _, s := range spans {
 		if s.from != at {
-			return fmt.Errorf("tensor %q begins at byte %d of the data, want %d: tensors overlap or leave a gap", s.name, s.from, at)
+			return fmt.Errorf("tensor %q begins at byte %d of the data, expected %d: tensors overlap or leave a gap", s.name, s.from, at)
 		}
 		at = s.to
 	}

@@ -22,7 +22,7 @@ func (t Info) float32s(dst []float32) error {
 			dst[i] = math.Float32frombits(uint32(binary.LittleEndian.Uint16(t.data[2*i:])) << 16)
 		}
 	default:
-		return fmt.Errorf("tensor %q is of type %s: want F32, F16 or BF16", t.Name, t.DType)
+		return fmt.Errorf("tensor %q is of type %s: expected F32, F16 or BF16", t.Name, t.DType)
 	}
 	return nil
 }

@@ -124,7 +124,7 @@ func TestOnlyFiniteNumbersAreWritten(t *testing.T) {
 		{BF16, float32(math.Inf(1)), "only finite"},
 		{F16, 70000, "more than F16 holds"},
 		{BF16, math.MaxFloat32, "more than BF16 holds"},
-		{"I8", 1, "want F32, F16 or BF16"},
+		{"I8", 1, "expected F32, F16 or BF16"},
 	} {
 		var b bytes.Buffer
 		err := Write(&b, tt.dtype, []Tensor{{"w", []int{1}, []float32{tt.value}}})

@@ -60,7 +60,7 @@ func headerOf(infos []Info) ([]byte, error) {
 	var at int64
 	for _, t := range infos {
 		if !t.DType.Float() {
-			return nil, fmt.Errorf("tensor %q: type %q; want F32, F16 or BF16", t.Name, t.DType)
+			return nil, fmt.Errorf("tensor %q: type %q; expected F32, F16 or BF16", t.Name, t.DType)
 		}
 		name, err := json.Marshal(t.Name)
 		if err != nil {

@@ -26,7 +26,7 @@ var OnHeap = 128 << 20
 // minSize is the size in bytes below which finding a value in the file would take as much memory as the value.
 const minSize = 64
 
-// Keeper takes the values of one task, such as the texts of a data set. Those beyond OnHeap bytes go to the file. The zero value
+// Keeper takes the values of one task, such as the texts of a dataset. Those beyond OnHeap bytes go to the file. The zero value
 // is ready for use by one goroutine.
 type Keeper struct {
 	size int // of all values so far, in bytes

@@ -12,7 +12,7 @@ import (
 // unsupported component or option.
 func (f *file) build() (*Tokenizer, error) {
 	if f.Model == nil {
-		return nil, errors.New(`no "model"; want BPE, WordPiece or Unigram`)
+		return nil, errors.New(`no "model"; expected BPE, WordPiece or Unigram`)
 	}
 	size, err := f.size()
 	if err != nil {
@@ -50,7 +50,7 @@ func (f *file) size() (int, error) {
 	}
 	for _, a := range f.AddedTokens {
 		if a.ID < 0 || a.ID >= maxVocab || a.Content == "" {
-			return 0, fmt.Errorf("added_tokens: %q with id %d; want a text that is not empty and an id from 0 to %d", a.Content, a.ID, maxVocab-1)
+			return 0, fmt.Errorf("added_tokens: %q with id %d; expected a text that is not empty and an id from 0 to %d", a.Content, a.ID, maxVocab-1)
 		}
 		if err := checkToken(a.Content); err != nil {
 			return 0, fmt.Errorf("added_tokens: %w", err)

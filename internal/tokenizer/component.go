@@ -23,7 +23,7 @@ func (p *component) UnmarshalJSON(data []byte) error {
 		Type *string `json:"type"`
 	}
 	if err := json.Unmarshal(data, &kind); err != nil || kind.Type == nil {
-		return fmt.Errorf("%.80s: want an object with a \"type\"", data)
+		return fmt.Errorf("%.80s: expected an object with a \"type\"", data)
 	}
 	p.Type, p.options = *kind.Type, bytes.Clone(data)
 	return nil
@@ -64,7 +64,7 @@ func (p *component) read(into any) error {
 func optionError(err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("option %q is a JSON %s, want %s", kind.Field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, inWords(kind.Type))
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 		return fmt.Errorf("option %s is not supported", name)
@@ -104,12 +104,12 @@ func (p *component) flatten(field string) ([]*component, error) {
 	}
 	var list []*component
 	if err := json.Unmarshal(options[field], &list); err != nil || len(options) != 1 {
-		return nil, p.wrapError(fmt.Errorf("want a list %q and no other option", field))
+		return nil, p.wrapError(fmt.Errorf("expected a list %q and no other option", field))
 	}
 	var all []*component
 	for _, item := range list {
 		if item == nil {
-			return nil, p.wrapError(errors.New("the list contains null; want objects with a type"))
+			return nil, p.wrapError(errors.New("the list contains null; expected objects with a type"))
 		}
 		item.depth = p.depth + 1
 		more, err := item.withRole(p.role).flatten(field)
@@ -146,7 +146,7 @@ func (p *component) mentions(kind string) bool {
 
 // unsupportedError returns an error that names an unsupported value and the supported ones.
 func unsupportedError(what, have, want string) error {
-	return fmt.Errorf("%s %q is not supported: want %s", what, have, want)
+	return fmt.Errorf("%s %q is not supported: expected %s", what, have, want)
 }
 
 // byteLevelOptions are the options of ByteLevel. trim_offsets is ignored, because this package
@@ -176,10 +176,10 @@ func (p *component) metaspace() (o metaspaceOptions, err error) {
 		o.PrependScheme = "never"
 	}
 	if utf8.RuneCountInString(o.Replacement) != 1 {
-		return o, p.wrapError(fmt.Errorf("option \"replacement\" is %q: want one character", o.Replacement))
+		return o, p.wrapError(fmt.Errorf("option \"replacement\" is %q: expected one character", o.Replacement))
 	}
 	if !slices.Contains([]string{"always", "first", "never"}, o.PrependScheme) {
-		return o, p.wrapError(fmt.Errorf("option \"prepend_scheme\" is %q: want always, first or never", o.PrependScheme))
+		return o, p.wrapError(fmt.Errorf("option \"prepend_scheme\" is %q: expected always, first or never", o.PrependScheme))
 	}
 	return o, nil
 }

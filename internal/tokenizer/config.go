@@ -104,7 +104,7 @@ func (c *tokenizerConfig) template(dir string) (string, error) {
 	}
 	var list []struct{ Name, Template string }
 	if json.Unmarshal(c.Chat, &list) != nil {
-		return "", fmt.Errorf("%s: chat_template: want a string, or a list of {\"name\": …, \"template\": …}", filepath.Join(dir, "tokenizer_config.json"))
+		return "", fmt.Errorf("%s: chat_template: expected a string, or a list of {\"name\": …, \"template\": …}", filepath.Join(dir, "tokenizer_config.json"))
 	}
 	for _, entry := range list {
 		if entry.Name == "default" {
@@ -134,7 +134,7 @@ func (c *config) applyTo(f *file) error {
 		f.Normalizer.set("handle_chinese_chars", valueOr(c.tokens.Chinese, true))
 	}
 	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" && (f.PreTokenizer.mentions("Metaspace") || f.Normalizer.mentions("Prepend")) {
-		return fmt.Errorf("%s: add_prefix_space: false is not supported, because %s adds a space before a text; want a %s that does not", c.file, FileName, FileName)
+		return fmt.Errorf("%s: add_prefix_space: false is not supported, because %s adds a space before a text; expected a %s that does not", c.file, FileName, FileName)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (c *config) addNamed(f *file) error {
 func (n specialTokensFile) check() error {
 	for _, role := range roles {
 		if raw := n.roles[role]; len(raw) > 0 && string(raw) != "null" && string(raw) != `""` && tokenText(raw) == "" {
-			return fmt.Errorf("%s: %s %.80s: want a string, null or {\"content\": …}", n.path, role, raw)
+			return fmt.Errorf("%s: %s %.80s: expected a string, null or {\"content\": …}", n.path, role, raw)
 		}
 	}
 	return nil

@@ -78,12 +78,12 @@ func TestInvalidConfigurationsAreRefused(t *testing.T) {
 		{"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"7":{"content":"<think>"}}}`, `"<think>" has id 7 here, but in tokenizer.json id 2003`},
 		{"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"2003":{"content":"<y>"}}}`, `share id 2003`},
 		{"qwen2", "tokenizer_config.json", `{"pad_token":"<pad>"}`, `pad_token "<pad>" is not in tokenizer.json`},
-		{"qwen2", "tokenizer_config.json", `{"chat_template":7}`, `tokenizer_config.json: chat_template: want a string`},
-		{"qwen2", "tokenizer_config.json", `[]`, "tokenizer_config.json: a JSON array, want an object"},
-		{"qwen2", "tokenizer_config.json", `{"eos_token":5}`, `tokenizer_config.json: eos_token 5: want a string, null or {"content": …}`},
-		{"qwen2", "special_tokens_map.json", `{"pad_token":{"id":5}}`, `special_tokens_map.json: pad_token {"id":5}: want a string, null or {"content": …}`},
+		{"qwen2", "tokenizer_config.json", `{"chat_template":7}`, `tokenizer_config.json: chat_template: expected a string`},
+		{"qwen2", "tokenizer_config.json", `[]`, "tokenizer_config.json: a JSON array, expected an object"},
+		{"qwen2", "tokenizer_config.json", `{"eos_token":5}`, `tokenizer_config.json: eos_token 5: expected a string, null or {"content": …}`},
+		{"qwen2", "special_tokens_map.json", `{"pad_token":{"id":5}}`, `special_tokens_map.json: pad_token {"id":5}: expected a string, null or {"content": …}`},
 		{"qwen2", "special_tokens_map.json", `{"cls_token":{"content":"<cls>"}}`, `special_tokens_map.json: cls_token "<cls>" is not in tokenizer.json`},
-		{"qwen2", "config.json", `{"bos_token_id":9999}`, "config.json: bos_token_id 9999: want an id of the vocabulary, 0 to 2004"},
+		{"qwen2", "config.json", `{"bos_token_id":9999}`, "config.json: bos_token_id 9999: expected an id of the vocabulary, 0 to 2004"},
 	} {
 		if _, err := openChanged(t, tt.fixture, "", "", map[string]string{tt.name: tt.content}); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: err = %v; want %q", tt.content, err, tt.want)

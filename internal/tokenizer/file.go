@@ -149,7 +149,7 @@ func (m *fileMerge) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if len(list) != 2 {
-		return fmt.Errorf("merge %s: want two tokens, %q or [%q, %q]", data, "a b", "a", "b")
+		return fmt.Errorf("merge %s: expected two tokens, %q or [%q, %q]", data, "a b", "a", "b")
 	}
 	*m = fileMerge(list)
 	return nil
@@ -183,9 +183,9 @@ func unmarshal(data []byte, v any) error {
 		}
 		return fmt.Errorf("byte %d: %w", syntax.Offset, err)
 	case errors.As(err, &kind) && kind.Field == "":
-		return fmt.Errorf("a JSON %s, want an object", kind.Value)
+		return fmt.Errorf("a JSON %s, expected an object", kind.Value)
 	case errors.As(err, &kind):
-		return fmt.Errorf("byte %d: field %q is a JSON %s, want %s", kind.Offset, kind.Field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, inWords(kind.Type))
 	}
 	return err
 }

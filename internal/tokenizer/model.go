@@ -93,11 +93,11 @@ func (v *fileVocab) UnmarshalJSON(data []byte) error {
 func (p *filePiece) UnmarshalJSON(data []byte) error {
 	var list []json.RawMessage
 	if err := json.Unmarshal(data, &list); err != nil || len(list) != 2 {
-		return fmt.Errorf("model.vocab: piece %.80s: want [\"piece\", score]", data)
+		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
 	score, ok := parseScore(list[1])
 	if !ok || json.Unmarshal(list[0], &p.name) != nil {
-		return fmt.Errorf("model.vocab: piece %.80s: want [\"piece\", score]", data)
+		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
 	p.score = score
 	return nil
@@ -107,7 +107,7 @@ func (p *filePiece) UnmarshalJSON(data []byte) error {
 func within(field string, err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("field %q is a JSON %s, want %s", field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, inWords(kind.Type))
 	}
 	return err
 }
@@ -124,7 +124,7 @@ func (v *fileVocab) check(merged bool) error {
 			return fmt.Errorf("model.vocab: %w", err)
 		}
 		if id < 0 || id >= maxVocab {
-			return fmt.Errorf("model.vocab: token %q has id %d, want 0 to %d", name, id, maxVocab-1)
+			return fmt.Errorf("model.vocab: token %q has id %d, expected 0 to %d", name, id, maxVocab-1)
 		}
 	}
 	return nil

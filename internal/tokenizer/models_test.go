@@ -127,7 +127,7 @@ func TestInvalidModelsAreRefused(t *testing.T) {
 		{`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]"}`, "WordPiece needs unk_token, continuing_subword_prefix and max_input_chars_per_word"},
 		{`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]","continuing_subword_prefix":"##","max_input_chars_per_word":9}`, `model.unk_token: "[UNK]" is not in model.vocab`},
 		{`{"type":"Unigram","vocab":[["a",-1]]}`, "model.unk_id is missing"},
-		{`{"type":"Unigram","vocab":[["a",-1]],"unk_id":1}`, "model.unk_id 1: want the index of a piece, 0 to 0"},
+		{`{"type":"Unigram","vocab":[["a",-1]],"unk_id":1}`, "model.unk_id 1: expected the index of a piece, 0 to 0"},
 		{`{"type":"Unigram","vocab":[["a",-1]],"unk_id":-1}`, "model.unk_id -1"},
 		{`{"type":"BPE","vocab":{"a":0},"merges":[],"dropout":0.1}`, `"dropout" 0.1`},
 		{`{"type":"BPE","vocab":{"a":0},"merges":[],"unk_token":"<unk>"}`, `model.unk_token: "<unk>" is not in model.vocab`},

@@ -146,7 +146,7 @@ func newStripSpace(p *component) (normalizer, error) {
 		return nil, err
 	}
 	if o.Left == nil || o.Right == nil {
-		return nil, p.wrapError(errors.New("want the options \"strip_left\" and \"strip_right\""))
+		return nil, p.wrapError(errors.New("expected the options \"strip_left\" and \"strip_right\""))
 	}
 	return anywhere(func(text string) string {
 		if *o.Left {

@@ -77,7 +77,7 @@ func readSPConfig(dir string) (spConfig, error) {
 	// An old format without the tokens' options, so their ids in a text are not defined.
 	old := filepath.Join(dir, "added_tokens.json")
 	if _, err := os.Stat(old); err == nil && c.Added == nil {
-		return c, fmt.Errorf("%s is not supported without a tokenizer.json; want added_tokens_decoder in tokenizer_config.json", old)
+		return c, fmt.Errorf("%s is not supported without a tokenizer.json; expected added_tokens_decoder in tokenizer_config.json", old)
 	}
 	return c, nil
 }
@@ -131,7 +131,7 @@ func (m *spModel) class(c spConfig) (string, error) {
 	case m.trainer.bos < 0:
 		return classT5, nil
 	}
-	return "", errors.New("unigram model of unknown class; want tokenizer_class T5Tokenizer in tokenizer_config.json, or a tokenizer.json")
+	return "", errors.New("unigram model of unknown class; expected tokenizer_class T5Tokenizer in tokenizer_config.json, or a tokenizer.json")
 }
 
 // specials returns the model's special tokens by role.

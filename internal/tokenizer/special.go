@@ -89,13 +89,13 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 	if json.Unmarshal(raw, &id) == nil {
 		ids = []int{id}
 	} else if json.Unmarshal(raw, &ids) != nil || len(ids) == 0 {
-		return 0, false, fmt.Errorf("%s %s: want an id or a list of ids", field, raw)
+		return 0, false, fmt.Errorf("%s %s: expected an id or a list of ids", field, raw)
 	}
 	if ids[0] == -1 {
 		return 0, false, nil
 	}
 	if ids[0] < 0 || ids[0] >= vocab {
-		return 0, false, fmt.Errorf("%s %d: want an id of the vocabulary, 0 to %d", field, ids[0], vocab-1)
+		return 0, false, fmt.Errorf("%s %d: expected an id of the vocabulary, 0 to %d", field, ids[0], vocab-1)
 	}
 	return int32(ids[0]), true, nil
 }

@@ -79,7 +79,7 @@ func (m *spModel) t5(c spConfig) (*spFile, error) {
 	}
 	extra := valueOr(c.ExtraIDs, 100)
 	if extra < 0 || extra > maxExtra {
-		return nil, fmt.Errorf("tokenizer_config.json: extra_ids %d: want 0 to %d", extra, maxExtra)
+		return nil, fmt.Errorf("tokenizer_config.json: extra_ids %d: expected 0 to %d", extra, maxExtra)
 	}
 	var names []string
 	for i := extra - 1; i >= 0; i-- {
@@ -130,9 +130,9 @@ func (m *spModel) fits(class string, model uint64, want spNormalizer) error {
 	case m.trainer.suffix:
 		return unsupportedError("trainer_spec.treat_whitespace_as_suffix", "true", "false")
 	case len(have.charsmap) != len(want.charsmap):
-		return fmt.Errorf("normalizer_spec.precompiled_charsmap is not supported for %s; want a tokenizer.json", class)
+		return fmt.Errorf("normalizer_spec.precompiled_charsmap is not supported for %s; expected a tokenizer.json", class)
 	case have.prefix != want.prefix:
-		return fmt.Errorf("normalizer_spec.add_dummy_prefix is %v, but add_prefix_space in tokenizer_config.json is %v; want the same", have.prefix, want.prefix)
+		return fmt.Errorf("normalizer_spec.add_dummy_prefix is %v, but add_prefix_space in tokenizer_config.json is %v; expected the same", have.prefix, want.prefix)
 	case have.extra != want.extra:
 		return fmt.Errorf("normalizer_spec.remove_extra_whitespaces is %v: %s needs %v, or a tokenizer.json", have.extra, class, want.extra)
 	case have.escape != want.escape:
@@ -170,7 +170,7 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 	for key := range c.Added {
 		id, err := strconv.Atoi(key)
 		if err != nil || id < 0 {
-			return fmt.Errorf("id %q: want a number", key)
+			return fmt.Errorf("id %q: expected a number", key)
 		}
 		ids = append(ids, id)
 	}
@@ -185,7 +185,7 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 		case !ok && id < len(m.pieces) && m.pieces[id].text != a.Content:
 			return fmt.Errorf("%q has id %d, which belongs to %q", a.Content, id, m.pieces[id].text)
 		case id > size:
-			return fmt.Errorf("%q has id %d; want %d, the next free id", a.Content, id, size)
+			return fmt.Errorf("%q has id %d; expected %d, the next free id", a.Content, id, size)
 		}
 		added[id] = a
 		size = max(size, id+1)

@@ -134,10 +134,10 @@ func (n *spNormalizer) read(f spField) error {
 // check returns an error for the first invalid field.
 func (m *spModel) check() error {
 	if m.trainer.model != spUnigram && m.trainer.model != spBPE {
-		return fmt.Errorf("trainer_spec.model_type %d (%s) is not supported: want unigram or BPE", m.trainer.model, spModels[m.trainer.model])
+		return fmt.Errorf("trainer_spec.model_type %d (%s) is not supported: expected unigram or BPE", m.trainer.model, spModels[m.trainer.model])
 	}
 	if len(m.pieces) == 0 || len(m.pieces) > maxVocab {
-		return fmt.Errorf("%d pieces; want 1 to %d: is this a SentencePiece model?", len(m.pieces), maxVocab)
+		return fmt.Errorf("%d pieces; expected 1 to %d: is this a SentencePiece model?", len(m.pieces), maxVocab)
 	}
 	seen := make(map[string]int, len(m.pieces))
 	for id, p := range m.pieces {
@@ -150,7 +150,7 @@ func (m *spModel) check() error {
 		seen[p.text] = id
 	}
 	if u := m.trainer.unk; u < 0 || int(u) >= len(m.pieces) || m.pieces[u].kind != spUnknown {
-		return fmt.Errorf("trainer_spec.unk_id %d: want the id of a piece of type unknown", u)
+		return fmt.Errorf("trainer_spec.unk_id %d: expected the id of a piece of type unknown", u)
 	}
 	return nil
 }
@@ -158,11 +158,11 @@ func (m *spModel) check() error {
 func (p spPiece) check() error {
 	switch {
 	case p.text == "" || len(p.text) > maxToken || !utf8.ValidString(p.text):
-		return fmt.Errorf("piece %.40q: want 1 to %d bytes of UTF-8", p.text, maxToken)
+		return fmt.Errorf("piece %.40q: expected 1 to %d bytes of UTF-8", p.text, maxToken)
 	case math.IsNaN(float64(p.score)) || math.IsInf(float64(p.score), 0):
-		return fmt.Errorf("%q has score %v, want a number", p.text, p.score)
+		return fmt.Errorf("%q has score %v, expected a number", p.text, p.score)
 	case p.kind < spNormal || p.kind > spUser && p.kind != spByte:
-		return fmt.Errorf("%q: type %d is not supported: want normal, unknown, control, user-defined or byte", p.text, p.kind)
+		return fmt.Errorf("%q: type %d is not supported: expected normal, unknown, control, user-defined or byte", p.text, p.kind)
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ type spField struct {
 // spMessage calls do with each field of a nested message, and adds the name to errors.
 func spMessage(name string, f spField, do func(spField) error) error {
 	if f.bytes == nil {
-		return fmt.Errorf("%s: want a message", name)
+		return fmt.Errorf("%s: expected a message", name)
 	}
 	if err := spFields(f.bytes, do); err != nil {
 		return fmt.Errorf("%s: %w", name, err)

@@ -140,11 +140,11 @@ func (t templateTokens) slots(list []templateSlot, texts int) ([]slot, error) {
 			}
 			slots = append(slots, slot{text: specialIDs, ids: tokens.IDs})
 		default:
-			return nil, fmt.Errorf("place %d: want \"Sequence\" A or B, or a \"SpecialToken\"", i)
+			return nil, fmt.Errorf("place %d: expected \"Sequence\" A or B, or a \"SpecialToken\"", i)
 		}
 	}
 	if seen != [2]int{1, texts - 1} {
-		return nil, fmt.Errorf("text A occurs %d times and text B %d times; want %d and %d", seen[0], seen[1], 1, texts-1)
+		return nil, fmt.Errorf("text A occurs %d times and text B %d times; expected %d and %d", seen[0], seen[1], 1, texts-1)
 	}
 	return slots, nil
 }
@@ -158,7 +158,7 @@ type tokenID struct {
 func (t *tokenID) UnmarshalJSON(data []byte) error {
 	list := []any{&t.name, &t.id}
 	if err := json.Unmarshal(data, &list); err != nil || len(list) != 2 {
-		return fmt.Errorf("%.80s: want [\"token\", id]", data)
+		return fmt.Errorf("%.80s: expected [\"token\", id]", data)
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func (t template) check(vocab int) error {
 		}
 		for _, id := range s.ids {
 			if id < 0 || int(id) >= vocab {
-				return fmt.Errorf("post_processor: special token with id %d; want 0 to %d", id, vocab-1)
+				return fmt.Errorf("post_processor: special token with id %d; expected 0 to %d", id, vocab-1)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func newUnigram(f *fileModel) (model, error) {
 		return nil, errors.New("model.unk_id is missing; it is the id of characters outside the vocabulary")
 	}
 	if id := *f.UnkID; id < 0 || id >= len(f.Vocab.pieces) {
-		return nil, fmt.Errorf("model.unk_id %d: want the index of a piece, 0 to %d", id, len(f.Vocab.pieces)-1)
+		return nil, fmt.Errorf("model.unk_id %d: expected the index of a piece, 0 to %d", id, len(f.Vocab.pieces)-1)
 	}
 	m.unknown = int32(*f.UnkID)
 	for _, p := range f.Vocab.pieces {

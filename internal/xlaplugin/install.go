@@ -207,7 +207,7 @@ func (in Installer) Check() error {
 				return err
 			}
 			if info.Size() != size {
-				return fmt.Errorf("%s is damaged: %s has %d bytes, want %d", in.what, name, info.Size(), size)
+				return fmt.Errorf("%s is damaged: %s has %d bytes, expected %d", in.what, name, info.Size(), size)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func addressOf(info *installer.PipPackageInfo, w wheel) (string, error) {
 		switch {
 		case r.Filename != w.name:
 		case r.Digests["sha256"] != w.sha256:
-			return "", fmt.Errorf("the registry's file has sha256 %s, want %s", r.Digests["sha256"], w.sha256)
+			return "", fmt.Errorf("the registry's file has sha256 %s, expected %s", r.Digests["sha256"], w.sha256)
 		default:
 			return absolute(r.URL, info.Info.ProjectURL)
 		}

@@ -17,7 +17,7 @@ func TestTheRegistrysFileIsFoundByNameAndHash(t *testing.T) {
 		err  string
 	}{
 		{"found", []installer.PipReleaseInfo{file("another.whl", "1"), file(w.name, w.sha256)}, ""},
-		{"other bytes", []installer.PipReleaseInfo{file(w.name, "1")}, "the registry's file has sha256 1, want " + w.sha256},
+		{"other bytes", []installer.PipReleaseInfo{file(w.name, "1")}, "the registry's file has sha256 1, expected " + w.sha256},
 		{"another name", []installer.PipReleaseInfo{file("another.whl", w.sha256)}, "no such file in xla-cpu-pjrt 0.0.1"},
 		{"nothing", nil, "no such file in xla-cpu-pjrt 0.0.1"},
 	} {

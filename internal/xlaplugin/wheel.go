@@ -34,14 +34,14 @@ func (w wheel) check(path string) error {
 		return fmt.Errorf("%s: %w", w.what, err)
 	}
 	if info.Size() != w.librarySize {
-		return fmt.Errorf("%s %s is damaged: %d bytes, want %d", w.what, path, info.Size(), w.librarySize)
+		return fmt.Errorf("%s %s is damaged: %d bytes, expected %d", w.what, path, info.Size(), w.librarySize)
 	}
 	sum, err := hashFile(path, xxh3.New128())
 	if err != nil {
 		return fmt.Errorf("read %s: %w", w.what, err)
 	}
 	if sum != w.libraryXXH3 {
-		return fmt.Errorf("%s %s is damaged: xxh3 %s, want %s", w.what, path, sum, w.libraryXXH3)
+		return fmt.Errorf("%s %s is damaged: xxh3 %s, expected %s", w.what, path, sum, w.libraryXXH3)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func (w wheel) checkWheel(path string) error {
 		return fmt.Errorf("read the wheel: %w", err)
 	}
 	if sum != w.sha256 {
-		return fmt.Errorf("%s is not the pinned wheel: sha256 %s, want %s", path, sum, w.sha256)
+		return fmt.Errorf("%s is not the pinned wheel: sha256 %s, expected %s", path, sum, w.sha256)
 	}
 	return nil
 }

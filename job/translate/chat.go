@@ -111,10 +111,10 @@ func choiceOf(from values) choice {
 	return choice{name: c.name}
 }
 
-// hasChats reports whether a data set of Axolotl may have conversations.
+// hasChats reports whether a dataset of Axolotl may have conversations.
 func hasChats(d values) bool { return d["type"] == "chat_template" || d["type"] == nil }
 
-// chatChoices returns the different chat templates of Axolotl's data sets, and whether one takes that of the recipe.
+// chatChoices returns the different chat templates of Axolotl's datasets, and whether one takes that of the recipe.
 func (r *recipe) chatChoices() (all map[choice]bool, inherited bool) {
 	all = map[choice]bool{}
 	for _, item := range slices.Concat(listOf(r.top.from["datasets"]), listOf(r.top.from["test_datasets"])) {
@@ -126,17 +126,17 @@ func (r *recipe) chatChoices() (all map[choice]bool, inherited bool) {
 	return all, inherited
 }
 
-// axolotlTemplate translates chat_template and chat_template_jinja, of the recipe or of a data set.
+// axolotlTemplate translates chat_template and chat_template_jinja, of the recipe or of a dataset.
 func axolotlTemplate(k key) Note {
 	all, inherited := k.chatChoices()
 	c, isTop := choiceOf(k.from), k.section == k.top
 	switch {
 	case c.name == "" || c.name == "jinja" && c.jinja == "":
-		return refused("want the name of a chat template, or its text in chat_template_jinja")
+		return refused("expected the name of a chat template, or its text in chat_template_jinja")
 	case isTop && !inherited, !isTop && !hasChats(k.from):
 		return harmless("no conversation is written with it")
 	case len(all) > 1:
-		return refused("the data sets have %d chat templates; want one for all", len(all))
+		return refused("the datasets have %d chat templates; expected one for all", len(all))
 	case c.name == "jinja":
 		return k.top.keep("chat_template", c.jinja, "")
 	case k.name == "chat_template_jinja":

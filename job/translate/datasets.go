@@ -11,12 +11,12 @@ import (
 	"carillon/job"
 )
 
-// dataset returns the section of a data set in a key's list. here is its place in the result.
+// dataset returns the section of a dataset in a key's list. here is its place in the result.
 func (k key) dataset(kind, at, here string, from values) *section {
 	return &section{recipe: k.recipe, kind: kind, at: at, line: k.lineNumber(), from: from, to: values{}, here: here}
 }
 
-// keepList writes the data sets of a list whose keys have their own notes.
+// keepList writes the datasets of a list whose keys have their own notes.
 func (k key) keepList(here string, all []values) Note {
 	if n := k.keep(here, all, ""); n.Fate == Refused {
 		return n
@@ -24,10 +24,10 @@ func (k key) keepList(here string, all []values) Note {
 	return opened
 }
 
-// datasets translates a list of Axolotl's data sets.
+// datasets translates a list of Axolotl's datasets.
 func datasets(k key) Note {
 	if i := slices.IndexFunc(listOf(k.value), func(item any) bool { d, _ := item.(values); return d["path"] == nil }); i >= 0 {
-		return refused("item %d has no path; want keys such as path and type", i+1)
+		return refused("item %d has no path; expected keys such as path and type", i+1)
 	}
 	var all []values
 	for i, item := range listOf(k.value) {
@@ -40,7 +40,7 @@ func datasets(k key) Note {
 	return k.keepList(k.name, all)
 }
 
-// forEachFile returns the translated data set, or a copy for each of its data_files.
+// forEachFile returns the translated dataset, or a copy for each of its data_files.
 func (s *section) forEachFile() (all []values) {
 	if isOff(s.from["data_files"]) {
 		return []values{s.to}
@@ -68,11 +68,11 @@ func dataFiles(k key) Note {
 	info, err := os.Stat(path)
 	switch {
 	case slices.ContainsFunc(files, func(f any) bool { return textOf(f) == "" }):
-		return refused("want a file or a list of files")
+		return refused("expected a file or a list of files")
 	case (err != nil || !info.IsDir()) && !slices.Contains([]string{"json", "csv", "parquet", "text"}, path):
 		return refused("path %s is no folder here, and single files of the hub are not fetched; download them, and name their folder in path", path)
 	case len(files) > 1 && isSlice(textOf(k.from["split"])):
-		return refused("each file becomes a data set, so no slice can span them; want one pattern, such as data/*.jsonl")
+		return refused("each file becomes a dataset, so no slice can span them; expected one pattern, such as data/*.jsonl")
 	}
 	return partOf("path")(k)
 }
@@ -89,7 +89,7 @@ func split(k key) Note {
 	case k.value == "train":
 		return harmless("it is the default")
 	case !splitName.MatchString(k.text()):
-		return refused("want one split, or a slice of it such as train[:10%%]; list a data set twice for two")
+		return refused("expected one split, or a slice of it such as train[:10%%]; list a dataset twice for two")
 	case k.namesFiles() && !isSlice(k.text()):
 		return harmless("files have no splits")
 	case k.namesFiles():
@@ -116,7 +116,7 @@ func role(want string) rule {
 	return func(k key) Note {
 		for _, name := range namesOf(k.value) {
 			if here := job.Roles[name]; here != want {
-				return refused("%s is %s here; want it renamed to %s in the data", name, cmp.Or(here, "no role"), want)
+				return refused("%s is %s here; expected it renamed to %s in the data", name, cmp.Or(here, "no role"), want)
 			}
 		}
 		return harmless("the names are known")

@@ -13,7 +13,7 @@ import (
 
 // Files looks into the files that a recipe names.
 type Files interface {
-	// Survey adds all records of a data set on this machine to s. It adds none of a data set of the hub.
+	// Survey adds all records of a dataset on this machine to s. It adds none of a dataset of the hub.
 	Survey(d job.Dataset, s *Survey)
 	// SpecialToken returns the text of a base model's token for a role such as eos_token, or "" if it has none.
 	SpecialToken(base, role string) (string, error)
@@ -43,7 +43,7 @@ func (s *Survey) Add(fields map[string]any) {
 // textFile matches the names of files that both programs read line by line.
 var textFile = regexp.MustCompile(`(?i)\.txt(\.gz|\.zst)?$`)
 
-// survey looks at the files of a data set.
+// survey looks at the files of a dataset.
 func (s *section) survey(dsType string, paths ...string) {
 	for _, path := range paths {
 		if dsType == "text" || dsType == "" && textFile.MatchString(path) {
@@ -54,11 +54,11 @@ func (s *section) survey(dsType string, paths ...string) {
 	}
 }
 
-// keepPath keeps the path of a data set, unless its files would give other examples here. unread are the fields
+// keepPath keeps the path of a dataset, unless its files would give other examples here. unread are the fields
 // that Carillon reads whenever records have them, and the other program does not, each with what to do.
 func (k key) keepPath(path any, unread map[string]string) Note {
 	if k.data.PlainText {
-		return refused("each line of a text file is a record there, but here the file is one text; want JSON lines, such as those of: jq -Rc '{text: .}' FILE")
+		return refused("each line of a text file is a record there, but here the file is one text; expected JSON lines, such as those of: jq -Rc '{text: .}' FILE")
 	}
 	names := slices.Sorted(maps.Keys(unread))
 	for _, name := range names {
@@ -72,7 +72,7 @@ func (k key) keepPath(path any, unread map[string]string) Note {
 	return k.keep("path", path, "")
 }
 
-// surveyAxolotl looks at the files of one of Axolotl's data sets.
+// surveyAxolotl looks at the files of one of Axolotl's datasets.
 func (s *section) surveyAxolotl() {
 	path, dsType := textOf(s.from["path"]), textOf(s.from["ds_type"])
 	if isOff(s.from["data_files"]) {
@@ -87,7 +87,7 @@ func (s *section) surveyAxolotl() {
 	}
 }
 
-// namesFiles reports whether a data set is single files, which have no splits.
+// namesFiles reports whether a dataset is single files, which have no splits.
 func (s *section) namesFiles() bool {
 	info, err := os.Stat(textOf(s.from["path"]))
 	return err == nil && info.Mode().IsRegular() || !isOff(s.from["data_files"]) || s.from["file_name"] != nil && isOff(s.from["hf_hub_url"])

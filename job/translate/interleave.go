@@ -5,12 +5,12 @@ import (
 	"strconv"
 )
 
-// interleaves reports whether LLaMA-Factory draws from its data sets by shares, instead of joining them.
+// interleaves reports whether LLaMA-Factory draws from its datasets by shares, instead of joining them.
 func (r *recipe) interleaves() bool {
 	return slices.Contains([]string{"interleave_under", "interleave_over"}, textOf(r.top.from["mix_strategy"])) && len(namesOf(r.top.from["dataset"])) > 1
 }
 
-// shares returns the share of each data set: interleave_probs, or else the same for all. It is nil if they are invalid.
+// shares returns the share of each dataset: interleave_probs, or else the same for all. It is nil if they are invalid.
 func (r *recipe) shares() (all []float64) {
 	n := len(namesOf(r.top.from["dataset"]))
 	if r.top.from["interleave_probs"] == nil {
@@ -28,7 +28,7 @@ func (r *recipe) shares() (all []float64) {
 	return all
 }
 
-// weigh gives the translated data sets their weights.
+// weigh gives the translated datasets their weights.
 func (r *recipe) weigh(datasets []values) {
 	for i, share := range r.shares() {
 		if r.interleaves() {
@@ -40,9 +40,9 @@ func (r *recipe) weigh(datasets []values) {
 func mixStrategy(k key) Note {
 	switch {
 	case k.interleaves():
-		return Note{Fate: Kept, Here: "datasets[0].weight", Why: "the shares are the same, but an epoch has as many examples as the data sets together"}
+		return Note{Fate: Kept, Here: "datasets[0].weight", Why: "the shares are the same, but an epoch has as many examples as the datasets together"}
 	case k.value == "interleave_under" || k.value == "interleave_over":
-		return harmless("there is only one data set")
+		return harmless("there is only one dataset")
 	}
 	return only("concat", "the strategy is unknown")(k)
 }
@@ -50,9 +50,9 @@ func mixStrategy(k key) Note {
 func interleaveProbs(k key) Note {
 	switch {
 	case !k.interleaves():
-		return harmless("no data sets are interleaved")
+		return harmless("no datasets are interleaved")
 	case k.shares() == nil:
-		return refused("want a share above 0 for each data set")
+		return refused("expected a share above 0 for each dataset")
 	}
 	return partOf("datasets[0].weight")(k)
 }

@@ -18,7 +18,7 @@ func stage(k key) Note {
 	case k.value == "sft":
 		return harmless("it is the default")
 	}
-	return refused("%s; want sft or pt", supervised)
+	return refused("%s; expected sft or pt", supervised)
 }
 
 func notInPretraining(do rule) rule {
@@ -65,13 +65,13 @@ func readInfo(path string) (entries map[string]values, err error) {
 	return entries, nil
 }
 
-// listed translates the names of data sets, with their entries in dataset_info.json.
+// listed translates the names of datasets, with their entries in dataset_info.json.
 func listed(here string) rule {
 	return func(k key) Note {
 		path := filepath.Join(k.dataDir(), infoFile)
 		entries, err := readInfo(path)
 		if err != nil {
-			return refused("%v; want dataset_dir to be the folder of %s", err, infoFile)
+			return refused("%v; expected dataset_dir to be the folder of %s", err, infoFile)
 		}
 		var all []values
 		for i, name := range namesOf(k.value) {
@@ -87,10 +87,10 @@ func listed(here string) rule {
 	}
 }
 
-// formats are the types of data sets, by LLaMA-Factory's formatting.
+// formats are the types of datasets, by LLaMA-Factory's formatting.
 var formats = map[string]string{"alpaca": "instruction", "sharegpt": "sharegpt", "openai": "messages"}
 
-// translateEntry returns the data set of an entry of dataset_info.json.
+// translateEntry returns the dataset of an entry of dataset_info.json.
 func (s *section) translateEntry() values {
 	s.to["type"] = formats[cmp.Or(textOf(s.from["formatting"]), "alpaca")]
 	if s.pretrains() {
@@ -120,10 +120,10 @@ func otherSource(k key) Note {
 	if k.name != "folder" && k.from["hf_hub_url"] != nil {
 		return harmless("hf_hub_url decides")
 	}
-	return refused("data comes from files, or is a whole data set of the Hugging Face Hub; download it, and name it in file_name")
+	return refused("data comes from files, or is a whole dataset of the Hugging Face Hub; download it, and name it in file_name")
 }
 
-// column translates the name of a column to the key for the data set's type.
+// column translates the name of a column to the key for the dataset's type.
 func column(byType map[string]string) rule {
 	return ifOn(func(k key) Note {
 		if here := byType[textOf(k.to["type"])]; here != "" {

@@ -83,7 +83,7 @@ func loraPlus(k key) Note {
 
 func earlierAdapter(k key) Note {
 	if len(namesOf(k.value)) > 1 {
-		return refused("want one adapter; merge the others into the base model first")
+		return refused("expected one adapter; merge the others into the base model first")
 	}
 	return k.keep("init_from", k.value, "")
 }
@@ -123,7 +123,7 @@ func listedTargets(k key) Note {
 	case len(others) == 0:
 		return harmless("lora_target_linear has them all")
 	case slices.ContainsFunc(others, func(name string) bool { return name != "embed_tokens" && name != "lm_head" }):
-		return refused("only embed_tokens and lm_head can be added to lora_target_linear; want all modules in this list, and that key removed")
+		return refused("only embed_tokens and lm_head can be added to lora_target_linear; expected all modules in this list, and that key removed")
 	}
 	return partOf(targetModules)(k)
 }
@@ -139,7 +139,7 @@ func quantized(bits int) rule {
 		case bits == 8:
 			return k.keep("load_in_8bit", true, "the weights have a scale for each 64, and the activations are not quantized")
 		}
-		return refused("only 4 and 8 bits are supported; want one of them")
+		return refused("only 4 and 8 bits are supported; expected one of them")
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// format is a prompt format of one's own in Axolotl: the keys under a data set's type.
+// format is a prompt format of one's own in Axolotl: the keys under a dataset's type.
 type format values
 
 func (f format) get(name, otherwise string) string { return cmp.Or(textOf(f[name]), otherwise) }
@@ -56,7 +56,7 @@ func (f format) system() string {
 	return strings.NewReplacer("{", "{{", "}", "}}").Replace(f.get("system_prompt", ""))
 }
 
-// template returns the format as a data set's template.
+// template returns the format as a dataset's template.
 func (f format) template() (string, error) {
 	_, turn := f.turn()
 	text, err := fill(turn, map[string]string{"{instruction}": "{" + f.get("field_instruction", "instruction") + "}", "{input}": "{" + f.get("field_input", "input") + "}"})
@@ -85,7 +85,7 @@ func fill(text string, with map[string]string) (_ string, err error) {
 func promptFormat(k key) Note {
 	f := k.format(k.value.(values))
 	if !f.fitsAll(k.data) {
-		return refused("only some records have a system message in the field %s, and all get one template; want two data sets", f["field_system"])
+		return refused("only some records have a system message in the field %s, and all get one template; expected two datasets", f["field_system"])
 	}
 	template, err := f.template()
 	if err != nil {
@@ -105,11 +105,11 @@ func promptPart(k key) Note {
 	turn, text := f.turn()
 	switch _, isText := k.value.(string); {
 	case !isText:
-		return refused("want a text")
+		return refused("expected a text")
 	case strings.HasPrefix(k.name, "field_") && strings.ContainsAny(k.text(), "{}"):
-		return refused("want a field without braces in its name")
+		return refused("expected a field without braces in its name")
 	case k.name == "no_input_format" && f.hasInput() && k.value != strings.ReplaceAll(text, "{input}", ""):
-		return refused("all records get one template; remove this key to use format for all, or make two data sets")
+		return refused("all records get one template; remove this key to use format for all, or make two datasets")
 	case strings.HasSuffix(k.name, "format") && k.name != "system_format" && k.name != turn:
 		return harmless(turn + " is used for all records")
 	case k.name == "field_system" && f["field_system"] == nil:

@@ -14,16 +14,16 @@ import (
 // values are keys with their values.
 type values = map[string]any
 
-// section is a group of keys of the other program: the whole recipe, a data set, or a part of one.
+// section is a group of keys of the other program: the whole recipe, a dataset, or a part of one.
 type section struct {
 	*recipe
 	kind string // what its keys begin with in the table, such as datasets; "" for the whole recipe
 	at   string // what they begin with in notes, such as datasets[0]
 	line int    // for keys without their own
 	from values
-	to   values // the result: the recipe, or a data set of it
+	to   values // the result: the recipe, or a dataset of it
 	here string // the path of to in the result
-	data Survey // of a data set's files
+	data Survey // of a dataset's files
 }
 
 // key is a key with a value.
@@ -90,7 +90,7 @@ func (k key) rule() rule {
 func open(k key) Note {
 	from, ok := k.value.(values)
 	if !ok {
-		return refused("want keys with values")
+		return refused("expected keys with values")
 	}
 	inner := *k.section
 	inner.kind, inner.at, inner.line, inner.from = join(k.kind, k.name), k.path(), k.lineNumber(), from
@@ -101,7 +101,7 @@ func open(k key) Note {
 // keep writes a key of the result, unless another key has given it another value.
 func (s *section) keep(here string, value any, why string) Note {
 	if old, ok := s.to[here]; ok && !reflect.DeepEqual(old, value) {
-		return refused("another key has set %s to %s; want one of the two", here, short(old))
+		return refused("another key has set %s to %s; expected one of the two", here, short(old))
 	}
 	s.to[here] = value
 	return Note{Fate: Kept, Here: join(s.here, here), Why: why}
@@ -143,7 +143,7 @@ func only(value any, otherwise string) rule {
 		if k.value == value {
 			return harmless("it is always so")
 		}
-		return refused("%s; want %v", otherwise, value)
+		return refused("%s; expected %v", otherwise, value)
 	}
 }
 
@@ -163,7 +163,7 @@ func oneOf(here string, names map[string]string, otherwise string) rule {
 		if name, ok := names[k.text()]; ok {
 			return k.keep(here, name, "")
 		}
-		return refused("%s; want one of %s", otherwise, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
+		return refused("%s; expected one of %s", otherwise, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
 	}
 }
 

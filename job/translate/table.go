@@ -118,16 +118,16 @@ func init() {
 		{axolotl, "eot_tokens", noEffect("the chat template shows where a turn ends")},
 		{axolotl, "chat_template chat_template_jinja datasets.chat_template datasets.chat_template_jinja", axolotlTemplate},
 		{llamaFactory, "template", notInPretraining(func(k key) Note { return k.keepTemplate(k.text()) })},
-		{both, "default_system default_system_message", refuse("want the system message in the data, or in a chat template of your own")},
+		{both, "default_system default_system_message", refuse("expected the system message in the data, or in a chat template of your own")},
 
-		// Axolotl's data sets
+		// Axolotl's datasets
 		{axolotl, "datasets test_datasets", ifOn(datasets)},
-		{axolotl, "pretraining_dataset", refuse("data is not streamed; want it under datasets, with type: completion")},
+		{axolotl, "pretraining_dataset", refuse("data is not streamed; expected it under datasets, with type: completion")},
 		{axolotl, "datasets.path", datasetPath},
 		{axolotl, "datasets.revision", partOf("path")},
 		{axolotl, "datasets.data_files", ifOn(dataFiles)},
 		{axolotl, "datasets.split datasets.train_on_split", split},
-		{axolotl, "datasets.shards datasets.shards_idx", refuse(`want a slice instead, such as split: "train[:10%]"`)},
+		{axolotl, "datasets.shards datasets.shards_idx", refuse(`expected a slice instead, such as split: "train[:10%]"`)},
 		{axolotl, "datasets.type", datasetType},
 		{axolotl, "datasets.conversation", conversation},
 		{axolotl, "datasets.type.field_output", as("output")},
@@ -144,7 +144,7 @@ func init() {
 		{axolotl, "datasets.drop_system_message", refuse("system messages are always used; remove them from the data, and remove the key")},
 		{axolotl, "datasets.trust_remote_code datasets.preprocess_shards", noEffect("it is only about how the data is loaded")},
 
-		// LLaMA-Factory's data sets
+		// LLaMA-Factory's datasets
 		{llamaFactory, "dataset", listed("datasets")},
 		{llamaFactory, "eval_dataset", ifOn(listed("test_datasets"))},
 		{llamaFactory, "dataset_dir", partOf("datasets")},
@@ -153,7 +153,7 @@ func init() {
 		{llamaFactory, "dataset.ms_hub_url dataset.om_hub_url dataset.script_url dataset.cloud_file_name dataset.folder", otherSource},
 		{llamaFactory, "dataset.subset", as("name")},
 		{llamaFactory, "dataset.split", split},
-		{llamaFactory, "dataset.num_samples", refuse("records are not drawn at random or repeated; want max_samples in the recipe, which takes the first ones")},
+		{llamaFactory, "dataset.num_samples", refuse("records are not drawn at random or repeated; expected max_samples in the recipe, which takes the first ones")},
 		{llamaFactory, "dataset.formatting", formatting},
 		{llamaFactory, "dataset.ranking dataset.columns.chosen dataset.columns.rejected dataset.columns.kto_tag", refuse(supervised)},
 		{llamaFactory, "dataset.columns.images dataset.columns.videos dataset.columns.audios", refuse(textOnly)},
@@ -179,7 +179,7 @@ func init() {
 			"chunked_cross_entropy tiled_mlp torch_compile_* flex_attn_* *_fusion use_kt kt_*", noEffect("XLA chooses how to compute")},
 		{both, "activation_offloading disable_gradient_checkpointing use_reentrant_gc use_unsloth_gc low_cpu_mem_usage device_map max_memory gpu_memory_limit " +
 			"experimental_skip_move_to_device qlora_sharded_model_loading", noEffect("it only saves memory")},
-		{both, "fsdp_* ddp ddp_* dp_*_size *_parallel_size sequence_parallel accelerator_config use_ray ray_* use_distributed_optimizer overlap_*", noEffect("every node has the whole model")},
+		{both, "fsdp_* ddp ddp_* dp_*_size *_parallel_size sequence_parallel accelerator_config use_ray ray_* use_distributed_optimizer overlap_*", noEffect("every node has the full model")},
 		{both, "wandb_* use_wandb swanlab_* use_swanlab mlflow_* use_mlflow comet_* use_comet otel_* use_otel_metrics use_tensorboard run_name logging_dir " +
 			"include_*tokens* eval_max_new_tokens eval_causal_lm_metrics do_causal_lm_eval predict_with_generate compute_accuracy", noEffect("it is only about logs and reports")},
 		{both, "evals_per_epoch saves_per_epoch save_first_step save_safetensors eval_on_each_dataset", noEffect("eval_steps and save_steps decide")},

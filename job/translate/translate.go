@@ -1,7 +1,7 @@
 // Package translate converts recipes of Axolotl and LLaMA-Factory to Carillon's.
 //
 // The result has the same objective and the same data, or there is none. One table says what becomes of each key, also of
-// those inside data sets. A key that is not in the table is refused, because nobody knows what it changes. Where the other
+// those inside datasets. A key that is not in the table is refused, because nobody knows what it changes. Where the other
 // program has another default than Carillon, the result has that value.
 package translate
 
@@ -98,15 +98,15 @@ func read(path string, text []byte) (r *recipe, err error) {
 func programOf(from values) (program, error) {
 	switch {
 	case from["model_name_or_path"] != nil && from["dataset"] == nil:
-		return 0, errors.New("no key dataset; want a recipe for training, not for chatting, merging or evaluating")
+		return 0, errors.New("no key dataset; expected a recipe for training, not for chatting, merging or evaluating")
 	case from["model_name_or_path"] != nil:
 		return llamaFactory, nil
 	case from["base_model"] != nil:
 		return axolotl, nil
 	case from["model"] != nil && from["train_dataset"] != nil:
-		return 0, errors.New("the keys model and train_dataset are of LLaMA-Factory's format v1, which is not read; want the format with model_name_or_path and dataset")
+		return 0, errors.New("the keys model and train_dataset are of LLaMA-Factory's format v1, which is not read; expected the format with model_name_or_path and dataset")
 	}
-	return 0, errors.New("no key base_model or model_name_or_path; want a recipe of Axolotl or LLaMA-Factory")
+	return 0, errors.New("no key base_model or model_name_or_path; expected a recipe of Axolotl or LLaMA-Factory")
 }
 
 func (r *recipe) findLines(path string, n *yaml.Node) {

@@ -207,9 +207,9 @@ func TestAnotherMeaningIsRefused(t *testing.T) {
 func TestErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "no key base_model", "a: [": "not YAML", "- a": "not YAML",
-		"model_name_or_path: b":                                "want a recipe for training",
+		"model_name_or_path: b":                                "expected a recipe for training",
 		"{model: b, train_dataset: a}":                         "format v1",
-		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; want a slice",
+		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; expected a slice",
 	} {
 		if _, _, err := Recipe("r.yaml", []byte(text), inMemory{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v; want %q", text, err, want)

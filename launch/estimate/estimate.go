@@ -70,7 +70,7 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	case job.MethodNamed(p.Spec.Method).Fitted:
 		return j, fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
 	case !p.HasData():
-		return j, fmt.Errorf("a job that continues a checkpoint is not estimated; want the plan of a new job")
+		return j, fmt.Errorf("a job that continues a checkpoint is not estimated; expected the plan of a new job")
 	}
 	if err := m.check(); err != nil {
 		return j, err

@@ -73,7 +73,7 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	}
 	i := slices.IndexFunc(devices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
 	if i < 0 || count < 1 {
-		return 0, d, fmt.Errorf("want a number from 1 and a device, such as 8xH100; the devices are %s", DeviceNames())
+		return 0, d, fmt.Errorf("expected a number from 1 and a device, such as 8xH100; the devices are %s", DeviceNames())
 	}
 	return count, devices[i], nil
 }
@@ -91,7 +91,7 @@ func DeviceNames() string {
 func ParseLink(text string) (float64, error) {
 	rate, unit, err := humanize.ParseSI(text)
 	if err != nil || rate < 1e6 || !slices.Contains([]string{"bit", "bit/s", "bps"}, unit) {
-		return 0, fmt.Errorf("want bits a second from 1Mbit, such as 25Gbit")
+		return 0, fmt.Errorf("expected bits a second from 1Mbit, such as 25Gbit")
 	}
 	return rate, nil
 }
@@ -99,13 +99,13 @@ func ParseLink(text string) (float64, error) {
 func (m Machines) check() error {
 	switch {
 	case m.Count < 1 || m.Devices < 1 || m.Device.Kind == "":
-		return fmt.Errorf("%d machines with %d devices %q; want at least one of each", m.Count, m.Devices, m.Device.Name)
+		return fmt.Errorf("%d machines with %d devices %q; expected at least one of each", m.Count, m.Devices, m.Device.Name)
 	case m.Count > 1 && m.Link <= 0:
 		return fmt.Errorf("%d machines need the speed of their link, such as 25Gbit", m.Count)
 	case m.Cores < 0:
-		return fmt.Errorf("%d cores; want a number from 1", m.Cores)
+		return fmt.Errorf("%d cores; expected a number from 1", m.Cores)
 	case !(m.Price >= 0) || math.IsInf(m.Price, 0):
-		return fmt.Errorf("a price of %g; want a number from 0", m.Price)
+		return fmt.Errorf("a price of %g; expected a number from 0", m.Price)
 	}
 	return nil
 }

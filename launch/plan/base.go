@@ -50,7 +50,7 @@ func (p *Plan) savesPooler() bool {
 }
 
 // templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
-// that had to be mended.
+// that had to be fixed.
 func (p *Plan) templateAsSaved() (template string, err error) {
 	if template = p.Spec.ChatTemplate; strings.HasSuffix(template, ".jinja") {
 		if template, err = chat.TemplateText(template); err != nil {
@@ -65,8 +65,8 @@ func (p *Plan) templateAsSaved() (template string, err error) {
 	if err != nil {
 		return "", err
 	}
-	mended, _ := t.WithEnd()
-	return cmp.Or(mended, template), nil
+	fixed, _ := t.WithEnd()
+	return cmp.Or(fixed, template), nil
 }
 
 // announceBase says what the job leaves out of the base model, and what it adds.
@@ -74,7 +74,7 @@ func (p *Plan) announceBase(env run.Env) {
 	if takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead(); p.Base.HeadNote != "" && !takesHead {
 		env.Note(p.Base.HeadNote)
 	}
-	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.WholeModel && !m.Fitted && !p.savesPooler() {
+	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.FullModel && !m.Fitted && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon computes this adapter right; for other programs take method lora or full")
 	}
 }

@@ -104,8 +104,8 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	switch {
 	case err != nil:
 		return err
-	case p.Spec.LoadBestModelAtEnd && p.Report().HeldOut == 0:
-		return errors.New("load_best_model_at_end: true needs held-out examples; set val_set_size or test_datasets")
+	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
+		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
 	case job.MethodNamed(p.Spec.Method).Fitted && p.Spec.TaskType.HasHead() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
 	}

@@ -56,7 +56,7 @@ learning_rate: {{short .Spec.LearningRate}} # of all settings this one matters m
 warmup_ratio: {{.Spec.WarmupRatio}}
 num_epochs: {{.Spec.NumEpochs}} # more for little data
 micro_batch_size: {{.Spec.MicroBatchSize}} # a step has {{.Spec.Lanes}} times as many examples
-eval_steps: {{.Spec.EvalSteps}} # steps between two measurements of the held-out loss
+eval_steps: {{.Spec.EvalSteps}} # steps between two measurements of the validation loss
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}
 `))

@@ -34,7 +34,7 @@ const (
 	selfTokens = 64
 )
 
-// writeSelf lets the base model write the data set self, if the recipe replays it, and adds it to the corpus.
+// writeSelf lets the base model write the dataset self, if the recipe replays it, and adds it to the corpus.
 func (p *Plan) writeSelf(ctx context.Context, env run.Env) error {
 	if !slices.ContainsFunc(p.Spec.Datasets, job.Dataset.IsSelf) {
 		return nil

@@ -1,6 +1,6 @@
 package plan
 
-// selfPrompts start the examples of the data set self: a plain model continues the opening, and a chat model answers the
+// selfPrompts start the examples of the dataset self: a plain model continues the opening, and a chat model answers the
 // request. They cover many subjects and forms, and are short, because the model should write most of each example.
 var selfPrompts = []struct{ opening, request string }{
 	{"The river", "Why do rivers bend?"},
@@ -26,7 +26,7 @@ var selfPrompts = []struct{ opening, request string }{
 	{"The word", "What does \"ambiguous\" mean?"},
 	{"Patients who", "How much sleep does an adult need?"},
 	{"The company said", "Write a slogan for a bakery."},
-	{"Step 1:", "How do I mend a flat bicycle tyre?"},
+	{"Step 1:", "How do I fix a flat bicycle tyre?"},
 	{"The planet", "Why does the moon have phases?"},
 	{"I think", "Is it ever right to tell a lie?"},
 	{"During the war", "Who built the pyramids, and why?"},

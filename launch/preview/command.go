@@ -66,5 +66,5 @@ func awaitLimit(maxBytes int64) error {
 			break
 		}
 	}
-	return job.BadInput(fmt.Errorf("reading the data takes more than %s of memory: want a smaller file, or JSON Lines, which are not read whole", humanize.Bytes(uint64(maxBytes))))
+	return job.BadInput(fmt.Errorf("reading the data takes more than %s of memory: expected a smaller file, or JSON Lines, which are not read whole", humanize.Bytes(uint64(maxBytes))))
 }

@@ -290,7 +290,7 @@ func (o Options) parseName() (Options, error) {
 	case StandIn:
 		var err error
 		if o.standIns, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.standIns < 1 || o.standIns > maxStandIns {
-			return o, fmt.Errorf("backend %q: want %s:N with 1 to %d devices", o.Name, StandIn, maxStandIns)
+			return o, fmt.Errorf("backend %q: expected %s:N with 1 to %d devices", o.Name, StandIn, maxStandIns)
 		}
 		given = false
 	case Auto, CPU, Go:

@@ -125,7 +125,7 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 		return o.plugin, nil
 	}
 	if !d.present(o.root) {
-		return "", fmt.Errorf("this machine has no such device: want %s; to try a plugin anyway, use %s:FILE", d.evidence, d.kind)
+		return "", fmt.Errorf("this machine has no such device: expected %s; to try a plugin anyway, use %s:FILE", d.evidence, d.kind)
 	}
 	in := o.installer(d.bundle)
 	if in.Check() == nil {
@@ -161,7 +161,7 @@ func pluginFile(file string) (string, error) {
 		return "", err
 	}
 	if !info.Mode().IsRegular() {
-		return "", fmt.Errorf("%s is not a file; want the plugin's library", path)
+		return "", fmt.Errorf("%s is not a file; expected the plugin's library", path)
 	}
 	return path, nil
 }

@@ -184,7 +184,7 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 		t.Errorf("by name, offline: %v", err)
 	}
 	o = backend.OnSystem(t.TempDir(), backend.Options{Name: backend.TPU})
-	if _, err = backend.Choose(t.Context(), o); err == nil || !strings.Contains(err.Error(), "this machine has no such device: want a TPU on the PCI bus") {
+	if _, err = backend.Choose(t.Context(), o); err == nil || !strings.Contains(err.Error(), "this machine has no such device: expected a TPU on the PCI bus") {
 		t.Errorf("no device: %v", err)
 	}
 }

@@ -97,7 +97,7 @@ func (b *Backend) standIn(o Options) (_ *Backend, err error) {
 	broken, lifetime := -1, int64(0)
 	if text := os.Getenv(FailureEnv); text != "" {
 		if _, err := fmt.Sscanf(text, "%d@%d", &broken, &lifetime); err != nil || broken < 0 || broken >= o.standIns {
-			return nil, fmt.Errorf("%s is %q; want a device from 0 to %d and a number of programs, as in 0@100", FailureEnv, text, o.standIns-1)
+			return nil, fmt.Errorf("%s is %q; expected a device from 0 to %d and a number of programs, as in 0@100", FailureEnv, text, o.standIns-1)
 		}
 	}
 	size := "no limit on the memory"

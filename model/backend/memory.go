@@ -23,7 +23,7 @@ func memoryFromEnv() (int64, error) {
 	}
 	bytes, err := humanize.ParseBytes(text)
 	if err != nil || bytes < 1000 || bytes > math.MaxInt64 {
-		return 0, fmt.Errorf("%s is %q; want a size with its unit, such as 20GB", MemoryEnv, text)
+		return 0, fmt.Errorf("%s is %q; expected a size with its unit, such as 20GB", MemoryEnv, text)
 	}
 	return int64(bytes), nil
 }

@@ -25,7 +25,7 @@ func checkHead(task job.Task, head []safetensors.Tensor) error {
 	}
 	for _, t := range head {
 		if len(t.Shape) == 0 || t.Shape[0] < 1 {
-			return fmt.Errorf("tensor %q has shape %v; want one row for each label", t.Name, t.Shape)
+			return fmt.Errorf("tensor %q has shape %v; expected one row for each label", t.Name, t.Shape)
 		}
 	}
 	return nil

@@ -43,7 +43,7 @@ func FullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Tensor)
 func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Tensor, maxSize int64) (sum string, err error) {
 	stored, ok := dtypes[spec.SaveDtype]
 	if !ok {
-		return "", fmt.Errorf("save_dtype is %q; want float32, float16 or bfloat16", spec.SaveDtype)
+		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", spec.SaveDtype)
 	}
 	config, err := fullConfig(baseDir, spec, false)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // Modelfile is the name of Ollama's description of a model.
 const Modelfile = "Modelfile"
 
-// GGUF adds a file for llama.cpp and a Modelfile to the directory of a whole model, and returns the first one's path.
+// GGUF adds a file for llama.cpp and a Modelfile to the directory of a full model, and returns the first one's path.
 // weights is one of gguf.Types. note is that of gguf.Write.
 func GGUF(dir, weights string) (path, note string, err error) {
 	tok, err := model.OpenTokenizer(dir)

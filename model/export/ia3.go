@@ -65,13 +65,13 @@ func (a AdapterInfo) scaled(tensors []safetensors.Tensor) (outputs, inputs []str
 		path, ok := strings.CutSuffix(strings.TrimPrefix(t.Name, peftPrefix), ia3Suffix)
 		switch {
 		case !ok || !strings.HasPrefix(t.Name, peftPrefix):
-			return nil, nil, fmt.Errorf("tensor %q is not of an IA3 adapter; want %s<module>%s", t.Name, peftPrefix, ia3Suffix)
+			return nil, nil, fmt.Errorf("tensor %q is not of an IA3 adapter; expected %s<module>%s", t.Name, peftPrefix, ia3Suffix)
 		case len(t.Shape) == 2 && t.Shape[1] == 1:
 			outputs = append(outputs, path)
 		case len(t.Shape) == 2 && t.Shape[0] == 1:
 			inputs = append(inputs, path)
 		default:
-			return nil, nil, fmt.Errorf("tensor %q has shape %v; want [out, 1] or [1, in]", t.Name, t.Shape)
+			return nil, nil, fmt.Errorf("tensor %q has shape %v; expected [out, 1] or [1, in]", t.Name, t.Shape)
 		}
 	}
 	return outputs, inputs, nil

@@ -44,7 +44,7 @@ func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
 		return info, nil, fmt.Errorf("init_from: %w", err)
 	}
 	if info.Spec.Method != spec.Method {
-		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; want method: %[2]s, not %s", spec.InitFrom, info.Spec.Method, spec.Method)
+		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; expected method: %[2]s, not %s", spec.InitFrom, info.Spec.Method, spec.Method)
 	}
 	return info, tensors, nil
 }
@@ -148,7 +148,7 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 		if !ok {
 			wrong = append(wrong, p.Name+" is missing")
 		} else if !slices.Equal(t.Shape, p.Shape) {
-			wrong = append(wrong, fmt.Sprintf("%s is %v, want %v", p.Name, t.Shape, p.Shape))
+			wrong = append(wrong, fmt.Sprintf("%s is %v, expected %v", p.Name, t.Shape, p.Shape))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(given)) {

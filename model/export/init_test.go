@@ -69,7 +69,7 @@ func TestASectionIsInherited(t *testing.T) {
 	if got, err := InheritSection(job.Spec{Method: "lora"}); err != nil || got.LoRA != nil {
 		t.Errorf("without an adapter: %+v, %v", got.LoRA, err)
 	}
-	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil || !strings.Contains(err.Error(), "is an adapter of method prompt; want method: prompt, not prefix") {
+	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil || !strings.Contains(err.Error(), "is an adapter of method prompt; expected method: prompt, not prefix") {
 		t.Error(err)
 	}
 }
@@ -137,7 +137,7 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 		"another base": {"lora-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
 			s.BaseModel, p[0].Shape = "other", []int{8, 64}
 			return p
-		}, "want [8 64]"},
+		}, "expected [8 64]"},
 		"fewer layers": {"seq_bn-llama", func(_ *job.Spec, p []checkpoint.Param) []checkpoint.Param { return p[1:] }, "is not trained"},
 		"more layers": {"prompt-gpt2", func(_ *job.Spec, p []checkpoint.Param) []checkpoint.Param {
 			return append(p, checkpoint.Param{Name: "x", Shape: []int{1}})
@@ -191,8 +191,8 @@ func TestWeightsThatAreNotFiniteAreRefused(t *testing.T) {
 	const head = "base_model.model.score.weight"
 	for _, tt := range []struct{ header, data, want string }{
 		{`{"` + head + `":{"dtype":"F32","shape":[1000000,0],"data_offsets":[0,0]}}`, "", `tensor "` + head + `" has shape [1000000 0], which has no elements`},
-		{`{"` + head + `":{"dtype":"F32","shape":[],"data_offsets":[0,4]}}`, "\x00\x00\x80\x3f", `has shape []; want one row for each label`},
-		{`{"` + head + `":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\xc0\x7f", `tensor "` + head + `": element 0 is NaN; want a finite number`},
+		{`{"` + head + `":{"dtype":"F32","shape":[],"data_offsets":[0,4]}}`, "\x00\x00\x80\x3f", `has shape []; expected one row for each label`},
+		{`{"` + head + `":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\xc0\x7f", `tensor "` + head + `": element 0 is NaN; expected a finite number`},
 		{`{"` + head + `":{"dtype":"I32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\x00\x00", "is of type I32"},
 	} {
 		dir := t.TempDir()

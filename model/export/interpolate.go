@@ -35,7 +35,7 @@ type scaler struct {
 
 func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (*scaler, error) {
 	if !(scale >= 0 && scale <= 1) {
-		return nil, fmt.Errorf("scale %v: want a number from 0 (the base model) to 1 (the result)", scale)
+		return nil, fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", scale)
 	}
 	if !model.IsRegression(baseDir) {
 		return &scaler{scale: scale, sameHead: len(labels) > 0 && slices.Equal(labels, model.Classes(baseDir))}, nil
@@ -67,7 +67,7 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 	return nil
 }
 
-// ScaleModel makes dir the Scaled model between the base model in baseDir and the whole model in resultDir, which was trained
+// ScaleModel makes dir the Scaled model between the base model in baseDir and the full model in resultDir, which was trained
 // from it. scale is in [0, 1]. Data types, configuration and tokenizer are the result's. It is an error if the two
 // differ in other parameters than their heads.
 func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err error) {
@@ -92,7 +92,7 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 	return out, err
 }
 
-// writeBetween writes the scaled weights of a whole model, and returns their hash.
+// writeBetween writes the scaled weights of a full model, and returns their hash.
 func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err error) {
 	names, err := traits(baseDir)
 	if err != nil {
@@ -131,7 +131,7 @@ func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (st
 	case methods.InHead(name) || names.Pooler != "" && strings.HasPrefix(name, names.Pooler+"."):
 		return "", nil
 	}
-	return "", fmt.Errorf("the base model has no parameter %s of shape %v; want the model that the result was trained from", name, t.Shape)
+	return "", fmt.Errorf("the base model has no parameter %s of shape %v; expected the model that the result was trained from", name, t.Shape)
 }
 
 // copyDescription copies what a model's directory has besides its weights.

@@ -54,7 +54,7 @@ func checkBetween(t *testing.T, what string, base, result, scaled map[string]saf
 	}
 }
 
-func TestAWholeModelIsScaledButNotItsNewHead(t *testing.T) {
+func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 	dir, base := t.TempDir(), modelDir("llama")
 	trained := []safetensors.Tensor{{Name: "score.weight", Shape: []int{2, 3}, Data: []float32{1, 2, 3, 4, 5, 6}}}
 	for _, x := range tensorsOfDir(t, base) {

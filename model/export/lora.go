@@ -239,14 +239,14 @@ func checkLoRATensors(l methods.LoRA, path string, have map[string]safetensors.T
 		want = 3
 	}
 	if a.Name == "" || b.Name == "" || len(have) != want || want == 3 && have["lora_magnitude_vector"].Name == "" {
-		return fmt.Errorf("module %q has the tensors %q; want %d of %q", path, slices.Sorted(maps.Keys(have)), want, loraSuffixes)
+		return fmt.Errorf("module %q has the tensors %q; expected %d of %q", path, slices.Sorted(maps.Keys(have)), want, loraSuffixes)
 	}
 	r := l.Rank(path)
 	if len(a.Shape) != 2 || len(b.Shape) != 2 || a.Shape[0] != r || b.Shape[1] != r {
-		return fmt.Errorf("tensors %q and %q have shapes %v and %v; want [r, in] and [out, r], with r = %d", a.Name, b.Name, a.Shape, b.Shape, r)
+		return fmt.Errorf("tensors %q and %q have shapes %v and %v; expected [r, in] and [out, r], with r = %d", a.Name, b.Name, a.Shape, b.Shape, r)
 	}
 	if m := have["lora_magnitude_vector"]; want == 3 && (len(m.Shape) != 1 || m.Shape[0] != b.Shape[0]) {
-		return fmt.Errorf("tensor %q has shape %v; want [%d]", m.Name, m.Shape, b.Shape[0])
+		return fmt.Errorf("tensor %q has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		return AdapterInfo{}, err
 	}
 	if len(c.TargetModules) == 0 {
-		return AdapterInfo{}, fmt.Errorf("target_modules is empty; want names of modules")
+		return AdapterInfo{}, fmt.Errorf("target_modules is empty; expected names of modules")
 	}
 	l := &job.LoRA{
 		R: c.R, LoraAlpha: c.LoRAAlpha, LoraDropout: c.LoRADropout, Bias: c.Bias,

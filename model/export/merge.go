@@ -113,7 +113,7 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 	}
 	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
 	var ok bool
-	if m.method, ok = method.(methods.Merger); !ok && !job.MethodNamed(spec.Method).WholeModel {
+	if m.method, ok = method.(methods.Merger); !ok && !job.MethodNamed(spec.Method).FullModel {
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model", spec.Method)
 	}
 	info, err := newAdapterInfo(spec, baseDir)

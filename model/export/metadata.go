@@ -23,8 +23,8 @@ const metadataVersion = 1
 
 type metadata struct {
 	Version    int      `json:"version"`
-	Base       string   `json:"base_sha256,omitempty"` // the base hash; a whole model has none
-	BaseName   string   `json:"base_model,omitempty"`  // the model that a whole model was trained from
+	Base       string   `json:"base_sha256,omitempty"` // the base hash; a full model has none
+	BaseName   string   `json:"base_model,omitempty"`  // the model that a full model was trained from
 	BaseBits   int      `json:"base_bits,omitempty"`   // the training had the base model in so many bits
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
@@ -32,7 +32,7 @@ type metadata struct {
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
 
-// writeModelMetadata writes the metadata of a whole model, if there is anything to say.
+// writeModelMetadata writes the metadata of a full model, if there is anything to say.
 func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
 	m := metadata{Version: metadataVersion, BaseBits: spec.BaseBits(), InputFormat: spec.Input, Mixed: spec.Mixed}
 	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 {
@@ -51,7 +51,7 @@ func ReadInputFormat(dir string) (job.InputFormat, error) {
 	return m.InputFormat, err
 }
 
-// ReadBase returns the model that the whole model in dir was trained from, or "" if that is unknown, and the bits to which
+// ReadBase returns the model that the full model in dir was trained from, or "" if that is unknown, and the bits to which
 // the training had quantized it.
 func ReadBase(dir string) (name string, bits int, err error) {
 	m, err := metadataIn(dir)
@@ -122,7 +122,7 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 		return n, fmt.Errorf("version %d; this program reads %d", n.Version, metadataVersion)
 	}
 	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
-		return n, fmt.Errorf("template is %q; want %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
+		return n, fmt.Errorf("template is %q; expected %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
 	}
 	return n, job.CheckBaseBits(n.BaseBits)
 }
@@ -134,7 +134,7 @@ func parseMetadata(data []byte) (metadata, error) {
 		return n, err
 	}
 	if sum, err := hex.DecodeString(n.Base); err != nil || len(sum) != sha256.Size {
-		return n, fmt.Errorf("base_sha256 is %q; want a SHA-256 in hex", n.Base)
+		return n, fmt.Errorf("base_sha256 is %q; expected a SHA-256 in hex", n.Base)
 	}
 	return n, nil
 }

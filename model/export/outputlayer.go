@@ -35,7 +35,7 @@ func writeOutputLayer(dir string, a AdapterInfo, tensors []safetensors.Tensor) (
 
 func checkOutputLayer(_ AdapterInfo, tensors []safetensors.Tensor) error {
 	if len(tensors) != 1 || tensors[0].Name != outputLayerName || len(tensors[0].Shape) != 2 {
-		return fmt.Errorf("%d tensors; want %s alone, [vocabulary, width]", len(tensors), outputLayerName)
+		return fmt.Errorf("%d tensors; expected %s alone, [vocabulary, width]", len(tensors), outputLayerName)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func parseOutputLayer(config []byte) (info AdapterInfo, err error) {
 	}
 	task, err := taskFromPEFT(c.TaskType)
 	if err == nil && task.Output() != job.NextTokens && task.Output() != job.TargetTokens {
-		err = fmt.Errorf("peft_type %s is for task_type %q; want %s or %s", outputLayerType, task, "CAUSAL_LM", "SEQ_2_SEQ_LM")
+		err = fmt.Errorf("peft_type %s is for task_type %q; expected %s or %s", outputLayerType, task, "CAUSAL_LM", "SEQ_2_SEQ_LM")
 	}
 	spec := job.Spec{Method: "feature", BaseModel: c.Base, TaskType: task, Feature: &job.Feature{Pooling: "mean"}}
 	return AdapterInfo{Base: c.Base, Spec: spec}, err

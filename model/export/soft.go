@@ -87,7 +87,7 @@ func (a AdapterInfo) splitSoftPrompt(tensors []safetensors.Tensor) (soft safeten
 		}
 	}
 	if len(rest) != 1 || rest[0].Name != promptKey || len(rest[0].Shape) != 2 {
-		return soft, nil, fmt.Errorf("tensors %v; want %s alone, with two axes", names(rest), promptKey)
+		return soft, nil, fmt.Errorf("tensors %v; expected %s alone, with two axes", names(rest), promptKey)
 	}
 	return rest[0], head, nil
 }
@@ -138,7 +138,7 @@ func (a AdapterInfo) number(names ...string) (n int, err error) {
 	for _, name := range names {
 		if value, there := a.Model[name]; there && string(value) != "null" {
 			if err := json.Unmarshal(value, &n); err != nil || n < 1 {
-				return 0, fmt.Errorf("config.json: %s is %s; want a number above 0", name, value)
+				return 0, fmt.Errorf("config.json: %s is %s; expected a number above 0", name, value)
 			}
 			return n, nil
 		}
@@ -240,7 +240,7 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	c.Submodules = cmp.Or(c.Submodules, 1)
 	switch {
 	case c.Tokens < 1 || c.Submodules < 1 || c.Submodules > 2:
-		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; want at least 1, and 1 or 2", c.Tokens, c.Submodules)
+		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; expected at least 1, and 1 or 2", c.Tokens, c.Submodules)
 	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}

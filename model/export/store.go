@@ -32,7 +32,7 @@ type Job struct {
 	ID       job.ID
 	Identity string // hex; "": any
 	Step     uint64 // the newest checkpoint is of this step or a later one
-	State    string // the name of the checkpoint to export; "": the one with the lowest held-out loss if the job keeps that, else the newest
+	State    string // the name of the checkpoint to export; "": the one with the lowest validation loss if the job keeps that, else the newest
 
 	Progress func(what string, done, total int) // may be nil; one goroutine calls it at a time
 }
@@ -63,7 +63,7 @@ func (j Job) check(m checkpoint.Manifest) error {
 }
 
 // FromStore exports the newest checkpoint of a job to the directory out, or the best one
-// if the job has load_best_model_at_end. The result is a whole model or an adapter, as
+// if the job has load_best_model_at_end. The result is a full model or an adapter, as
 // job.Methods says. baseDir is the base model's directory; "" is the one in the
 // spec. The error is objstore.ErrNotExist if the job has saved nothing.
 func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
@@ -142,7 +142,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	switch {
 	case spec.Method == "full" && spec.UnfrozenParameters == nil:
 		return FullModel(out, baseDir, spec, tensors)
-	case job.MethodNamed(spec.Method).WholeModel:
+	case job.MethodNamed(spec.Method).FullModel:
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}
 	info, err := newAdapterInfo(spec, baseDir)

@@ -96,7 +96,7 @@ func readTensors(path string) ([]safetensors.Tensor, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		if i := slices.IndexFunc(data, isNotFinite); i >= 0 {
-			return nil, fmt.Errorf("%s: tensor %q: element %d is %v; want a finite number", path, t.Name, i, data[i])
+			return nil, fmt.Errorf("%s: tensor %q: element %d is %v; expected a finite number", path, t.Name, i, data[i])
 		}
 		tensors = append(tensors, safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: data})
 	}

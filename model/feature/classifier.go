@@ -250,9 +250,9 @@ func Load(dir string) (*Classifier, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
-		return nil, fmt.Errorf("%s: format %d with classifier %q; want format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
+		return nil, fmt.Errorf("%s: format %d with classifier %q; expected format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
 	case (c.Task.Output() == job.TokenClasses) != (c.Pooling == model.NoPooling):
-		return nil, fmt.Errorf("%s: pooling %q with task_type %s; want %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
+		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {
@@ -274,7 +274,7 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	}
 	shape := shapes["output.weight"]
 	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
-		return fmt.Errorf("%s: output.weight is %v and its bias %v; want [%d, width] and [%[4]d] for %d labels", weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
+		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels", weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
 	}
 	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))

@@ -10,7 +10,7 @@
 //
 // Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence, and cross-validation
 // chooses the strength of the weight penalty. Text generation gets a new output layer, trained in large batches from the
-// base's own until the loss on every tenth training example stops improving. The held-out examples are never read, so
+// base's own until the loss on every tenth training example stops improving. The validation examples are never read, so
 // their score is not optimistic.
 //
 // The same shard, base, backend and seed give the same bits.

@@ -95,15 +95,15 @@ func train(t *testing.T, be *backend.Backend, j Job) (r Result, batches int) {
 	return r, batches
 }
 
-// examplesOf returns the training examples and the held-out ones.
-func examplesOf(set *shard.Set) (training, heldOut []shard.Example) {
+// examplesOf returns the training examples and the validation examples.
+func examplesOf(set *shard.Set) (training, validation []shard.Example) {
 	for i := range set.Len() {
 		training = append(training, set.Example(i))
 	}
-	for i := range set.HeldOutLen() {
-		heldOut = append(heldOut, set.HeldOut(i))
+	for i := range set.ValidationLen() {
+		validation = append(validation, set.Validation(i))
 	}
-	return training, heldOut
+	return training, validation
 }
 
 // score returns the mean loss and the accuracy of a job's saved classifier on some examples.
@@ -127,9 +127,9 @@ func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy
 	return loss / float64(len(examples)), accuracy / float64(len(examples))
 }
 
-func heldOutAccuracy(be *backend.Backend, j Job) float64 {
-	_, heldOut := examplesOf(j.Data)
-	_, accuracy := score(be, j, heldOut)
+func validationAccuracy(be *backend.Backend, j Job) float64 {
+	_, validation := examplesOf(j.Data)
+	_, accuracy := score(be, j, validation)
 	return accuracy
 }
 
@@ -137,7 +137,7 @@ func TestASecondRunReadsNothing(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, class, "")
 	first, batches := train(t, be, j)
-	if accuracy := heldOutAccuracy(be, j); batches == 0 || first.Speed == 0 || accuracy < 0.9 {
+	if accuracy := validationAccuracy(be, j); batches == 0 || first.Speed == 0 || accuracy < 0.9 {
 		t.Fatalf("%d batches, accuracy %v, %+v; want the examples read, and most told right", batches, accuracy, first)
 	}
 	if again, batches := train(t, be, j); batches != 0 || again.Speed != 0 || again.SHA256 != first.SHA256 {
@@ -170,18 +170,18 @@ func TestDamagedVectorsAreComputedAgain(t *testing.T) {
 	}
 }
 
-// The weights are the same in another directory, and without the held-out examples.
+// The weights are the same in another directory, and without the validation examples.
 func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
 	be := backendtest.Go(t)
 	base := tinyBase(t, be)
 	for _, j := range []Job{newJob(t, base, 72, class, ""), newJob(t, base, 72, number, "task_type: regression"), newJob(t, base, 24, pair, "")} {
 		first, _ := train(t, be, j)
-		training, heldOut := examplesOf(j.Data)
+		training, validation := examplesOf(j.Data)
 		dir := t.TempDir()
 		must(shard.Build(filepath.Join(dir, "shard"), j.Data.Info(), training))
 		j.Data, j.Cache, j.Out = openSet(t, filepath.Join(dir, "shard")), filepath.Join(dir, "cache"), filepath.Join(dir, "out")
-		if r, _ := train(t, be, j); len(heldOut) == 0 || r.SHA256 != first.SHA256 || r.Summary != first.Summary {
-			t.Errorf("%s: %+v with %d held-out examples, %+v without", j.Spec.TaskType, first, len(heldOut), r)
+		if r, _ := train(t, be, j); len(validation) == 0 || r.SHA256 != first.SHA256 || r.Summary != first.Summary {
+			t.Errorf("%s: %+v with %d validation examples, %+v without", j.Spec.TaskType, first, len(validation), r)
 		}
 	}
 }
@@ -229,7 +229,7 @@ func TestClassWeightsCount(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, class, "class_weights: [1, 1e-9, 1e-9]")
 	train(t, be, j)
-	if accuracy := heldOutAccuracy(be, j); accuracy > 0.6 {
+	if accuracy := validationAccuracy(be, j); accuracy > 0.6 {
 		t.Errorf("accuracy %.2f; want only one of three classes right", accuracy)
 	}
 }

@@ -43,7 +43,7 @@ type headTrainer struct {
 func (t *training) trainOutputLayer(ctx context.Context) (r Result, err error) {
 	h := &headTrainer{lossTokens: t.lossTokens(), states: make([]float32, headBatch*t.Base.Width)}
 	if len(h.train) == 0 || len(h.validation) == 0 {
-		return r, fmt.Errorf("there are %d tokens to train on and %d to validate on; want two training examples or more", len(h.train), len(h.validation))
+		return r, fmt.Errorf("there are %d tokens to train on and %d to validate on; expected two training examples or more", len(h.train), len(h.validation))
 	}
 	if err := t.checkMemory(len(h.labels)); err != nil {
 		return r, err

@@ -54,13 +54,13 @@ func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task job.Task) {
 	if tuned.Task() != task {
 		t.Errorf("its directory says task %q, want %q", tuned.Task(), task)
 	}
-	training, heldOut := examplesOf(j.Data)
+	training, validation := examplesOf(j.Data)
 	training = slices.Concat(training[:9], training[10:19], training[20:]) // without those for validation
 	if got := tokenLoss(tuned, j, training); !(math.Abs(got-r.Loss) < 1e-5) {
 		t.Errorf("evaluation gives a loss of %v, reported was %v", got, r.Loss)
 	}
-	if before, after := tokenLoss(alone, j, heldOut), tokenLoss(tuned, j, heldOut); !(after < 0.7*before) {
-		t.Errorf("the held-out loss is %v; want it well below the base's, %v", after, before)
+	if before, after := tokenLoss(alone, j, validation), tokenLoss(tuned, j, validation); !(after < 0.7*before) {
+		t.Errorf("the validation loss is %v; want it well below the base's, %v", after, before)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestSplit(t *testing.T) {
 	for n, want := range map[int][]int{20: {18, 19, 38, 39}, 3: {4, 5}} {
 		examples := slices.Repeat([]shard.Example{{Tokens: []int32{1, 2, 3}}}, n)
 		path := filepath.Join(t.TempDir(), "shard")
-		must(shard.Build(path, shard.Info{Vocab: 4, Blank: -1}, append(examples, shard.Example{Tokens: []int32{3, 2, 1}, HeldOut: true})))
+		must(shard.Build(path, shard.Info{Vocab: 4, Blank: -1}, append(examples, shard.Example{Tokens: []int32{3, 2, 1}, Validation: true})))
 		got := (&training{Job: Job{Data: openSet(t, path)}}).lossTokens()
 		if !slices.Equal(got.validation, want) || len(got.train) != 2*n-len(want) {
 			t.Errorf("%d examples: %d tokens to train on, and %v decide; want %v", n, len(got.train), got.validation, want)

@@ -20,9 +20,9 @@ func TestARidgeRegressionIsFittedAndReadBack(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, number, "task_type: regression")
 	r, batches := train(t, be, j)
-	training, heldOut := examplesOf(j.Data)
+	training, validation := examplesOf(j.Data)
 	c := must(Load(j.Out))
-	if loss, _ := score(be, j, heldOut); batches == 0 || c.Kind != "ridge" || c.Task != job.Regression || !(loss < 1) {
+	if loss, _ := score(be, j, validation); batches == 0 || c.Kind != "ridge" || c.Task != job.Regression || !(loss < 1) {
 		t.Fatalf("%+v with a loss of %v; want a ridge regression with a squared error well below the numbers' variance, 4", c, loss)
 	}
 	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-9) {

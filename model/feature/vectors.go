@@ -58,7 +58,7 @@ func writeBlock(w io.Writer, from, to int, compute func(from, to int) ([]float32
 		return err
 	}
 	if i := slices.IndexFunc(vectors, func(x float32) bool { return x-x != 0 }); i >= 0 {
-		return fmt.Errorf("a vector of the examples %d to %d has %v; want finite numbers", from, to-1, vectors[i])
+		return fmt.Errorf("a vector of the examples %d to %d has %v; expected finite numbers", from, to-1, vectors[i])
 	}
 	return binary.Write(w, binary.LittleEndian, vectors)
 }

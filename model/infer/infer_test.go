@@ -102,7 +102,7 @@ func TestTensorsThatDoNotFitAreNamed(t *testing.T) {
 	}
 	shape[0].Shape, shape[0].Data = []int{2, 1}, []float32{0, 0}
 	b := openBase(t, be, base)
-	for want, tensors := range map[string][]safetensors.Tensor{name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], want [": shape} {
+	for want, tensors := range map[string][]safetensors.Tensor{name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], expected [": shape} {
 		if _, err := export.Adapter(adapter, info, tensors); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ type Model struct {
 	slot       *slot
 	trainables []float32 // the adapter's, in the session's order; nil: the method's initial ones
 
-	Input job.InputFormat // format of the data that the adapter, or else the whole model, was trained on
+	Input job.InputFormat // format of the data that the adapter, or else the full model, was trained on
 
 	ChatTemplate string // the adapter's template; "": the base model's
 }

@@ -40,7 +40,7 @@ func Generate(ctx context.Context, requests []Request, config GenerationConfig) 
 func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	p, err := r.prompt(0, config.ChatTemplate)
 	if maxTokens > 0 && len(p.tokens) > maxTokens {
-		return &PromptError{Reason: fmt.Sprintf("has %d tokens; want at most %d", len(p.tokens), maxTokens)}
+		return &PromptError{Reason: fmt.Sprintf("has %d tokens; expected at most %d", len(p.tokens), maxTokens)}
 	}
 	if err != nil || r.Model.isSeq2Seq() {
 		return err

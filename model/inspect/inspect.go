@@ -95,7 +95,7 @@ func Open(ctx context.Context, dir string) (Report, error) {
 	case err != nil:
 		return Report{}, err
 	case !info.IsDir():
-		return Report{}, fmt.Errorf("%s is a file; want a directory", dir)
+		return Report{}, fmt.Errorf("%s is a file; expected a directory", dir)
 	}
 	for _, known := range []struct {
 		file     string

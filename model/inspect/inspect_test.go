@@ -129,7 +129,7 @@ func TestProblemsAreReported(t *testing.T) {
 func TestOtherDirectoriesAreRefused(t *testing.T) {
 	for dir, want := range map[string]string{
 		t.TempDir():       "is neither an adapter (adapter_config.json), a model",
-		"inspect_test.go": "is a file; want a directory",
+		"inspect_test.go": "is a file; expected a directory",
 		"nowhere":         "no such file",
 	} {
 		if _, err := Open(t.Context(), dir); err == nil || !strings.Contains(err.Error(), want) {

@@ -5,7 +5,7 @@
 //
 // Files are split into pieces of 64 MiB. Each is an object named by its hash, so a piece
 // that is there already, from this job or another, is not sent again. The manifest, which
-// lists files and pieces, is an object too; its hash names the whole model.
+// lists files and pieces, is an object too; its hash names the full model.
 //
 // # Failure
 //
@@ -125,7 +125,7 @@ func Recheck(ctx context.Context, store objstore.Store, hash, cache string) erro
 // changes meanwhile.
 func withCopy(ctx context.Context, store objstore.Store, hash, cache string, do func(m manifest, dir string) error) (dir string, err error) {
 	if raw, err := hex.DecodeString(hash); err != nil || len(raw) != sha256.Size {
-		return "", fmt.Errorf("base model %q: want a SHA-256 in hexadecimal", hash)
+		return "", fmt.Errorf("base model %q: expected a SHA-256 in hexadecimal", hash)
 	}
 	dir = filepath.Join(cache, hash)
 	if err := os.MkdirAll(cache, 0o755); err != nil {
@@ -223,7 +223,7 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 	}
 	for _, f := range m.Files {
 		if f.Name != filepath.Base(f.Name) || f.Name == "." || f.Name == ".." || m.Version != 1 {
-			return m, fmt.Errorf("%s: file %q in a manifest of version %d: want plain names and version 1", checkpoint.ModelKey(hash), f.Name, m.Version)
+			return m, fmt.Errorf("%s: file %q in a manifest of version %d: expected plain names and version 1", checkpoint.ModelKey(hash), f.Name, m.Version)
 		}
 	}
 	return m, nil
@@ -252,7 +252,7 @@ func (p piece) fetch(ctx context.Context, store objstore.Store, to io.Writer) er
 	}
 	defer r.Close()
 	if info.Size != p.Size {
-		return damaged(ctx, store, key, fmt.Sprintf("%d bytes, want %d", info.Size, p.Size))
+		return damaged(ctx, store, key, fmt.Sprintf("%d bytes, expected %d", info.Size, p.Size))
 	}
 	h := sha256.New()
 	if _, err := io.CopyN(io.MultiWriter(to, h), r, p.Size); err != nil {

@@ -119,7 +119,7 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 	}
 }
 
-// A copy can be cut short or damaged on the disk. It must not stay so for ever.
+// A copy can be cut short or damaged on the disk. It must not stay so forever.
 func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	dir, names := aModel(t)
 	store, cache := &objstore.Mem{}, t.TempDir()

@@ -41,20 +41,20 @@ func ParseAddress(text string) (Address, error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || !strings.HasPrefix(text, Scheme):
-		return Address{}, errors.New("invalid store address; want s3://BUCKET/PREFIX or s3://BUCKET/PREFIX?KEY=VALUE&KEY=VALUE")
+		return Address{}, errors.New("invalid store address; expected s3://BUCKET/PREFIX or s3://BUCKET/PREFIX?KEY=VALUE&KEY=VALUE")
 	case u.User != nil:
 		return Address{}, errors.New("a store address must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
 	case u.Host == "":
-		return Address{}, errors.New("the store address has no bucket; want s3://BUCKET/PREFIX")
+		return Address{}, errors.New("the store address has no bucket; expected s3://BUCKET/PREFIX")
 	}
 	a := Address{Bucket: u.Host, Prefix: strings.Trim(u.Path, "/")}
 	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return Address{}, fmt.Errorf("s3://%s: invalid text after the ?; want KEY=VALUE&KEY=VALUE", a.Bucket)
+		return Address{}, fmt.Errorf("s3://%s: invalid text after the ?; expected KEY=VALUE&KEY=VALUE", a.Bucket)
 	}
 	for key := range q {
 		if !slices.Contains(addressKeys, key) {
-			return Address{}, fmt.Errorf("s3://%s: unknown key %q; want one of %s", a.Bucket, key, strings.Join(addressKeys, ", "))
+			return Address{}, fmt.Errorf("s3://%s: unknown key %q; expected one of %s", a.Bucket, key, strings.Join(addressKeys, ", "))
 		}
 	}
 	a.Endpoint = q.Get("endpoint")
@@ -75,7 +75,7 @@ func (a *Address) setPerSecond(text string) (err error) {
 		return nil
 	}
 	if a.PerSecond, err = strconv.ParseFloat(text, 64); err != nil || !(a.PerSecond > 0 && a.PerSecond <= 1e6) {
-		return fmt.Errorf("s3://%s: requests_per_second: %q; want a number above 0, at most 1000000", a.Bucket, text)
+		return fmt.Errorf("s3://%s: requests_per_second: %q; expected a number above 0, at most 1000000", a.Bucket, text)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (a *Address) setPathStyle(text string) error {
 	}
 	b, err := strconv.ParseBool(text)
 	if err != nil {
-		return fmt.Errorf("s3://%s: path_style: %q; want true or false", a.Bucket, text)
+		return fmt.Errorf("s3://%s: path_style: %q; expected true or false", a.Bucket, text)
 	}
 	a.PathStyle = &b
 	return nil
@@ -95,7 +95,7 @@ func (a *Address) setPathStyle(text string) error {
 func (a Address) check() error {
 	switch {
 	case a.SSE != "" && a.SSE != "AES256" && a.SSE != "aws:kms":
-		return fmt.Errorf("s3://%s: sse: %q; want AES256 or aws:kms", a.Bucket, a.SSE)
+		return fmt.Errorf("s3://%s: sse: %q; expected AES256 or aws:kms", a.Bucket, a.SSE)
 	case a.KMSKey != "" && a.SSE != "aws:kms":
 		return fmt.Errorf("s3://%s: sse_kms_key_id needs sse=aws:kms", a.Bucket)
 	}
@@ -110,7 +110,7 @@ func (a Address) check() error {
 func parseEndpoint(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-		return nil, errors.New("invalid endpoint of the store; want https://HOST[:PORT], or http://HOST[:PORT] on a trusted network")
+		return nil, errors.New("invalid endpoint of the store; expected https://HOST[:PORT], or http://HOST[:PORT] on a trusted network")
 	}
 	return u, nil
 }

@@ -34,16 +34,16 @@ func TestParseAddressRefuses(t *testing.T) {
 		"s3://":                       "has no bucket",
 		"s3:///p":                     "has no bucket",
 		"s3://key:secret@b":           "must not contain credentials",
-		"s3://b?secret=1":             `unknown key "secret"; want one of endpoint, region`,
-		"s3://b?path_style=perhaps":   "want true or false",
-		"s3://b?sse=rot13":            "want AES256 or aws:kms",
+		"s3://b?secret=1":             `unknown key "secret"; expected one of endpoint, region`,
+		"s3://b?path_style=perhaps":   "expected true or false",
+		"s3://b?sse=rot13":            "expected AES256 or aws:kms",
 		"s3://b?sse_kms_key_id=k":     "needs sse=aws:kms",
 		"s3://b?endpoint=h:9000":      "https://HOST[:PORT]",
 		"s3://b?endpoint=http://h/p":  "https://HOST[:PORT]",
 		"s3://b?endpoint=http://a@h/": "https://HOST[:PORT]",
 		"s3://b?endpoint=https%3A%2F%2Fh%3Ftoken%3Dt": "https://HOST[:PORT]",
 		"s3://%zz":     "s3://BUCKET/PREFIX",
-		"s3://b?a=%zz": "want KEY=VALUE",
+		"s3://b?a=%zz": "expected KEY=VALUE",
 	} {
 		if _, err := ParseAddress(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

@@ -12,7 +12,7 @@ import (
 // ErrPower is the error of every call after the simulated power loss.
 var ErrPower = errors.New("the power is lost")
 
-// LosePowerAfter returns a store that fails for ever after n half writes. A write is a
+// LosePowerAfter returns a store that fails forever after n half writes. A write is a
 // PutIfAbsent, CompareAndSwap or Remove; its first half is the effect, its second half the
 // reply. So an odd n loses the reply of a write that took effect. A test that tries n = 0,
 // 1, 2, … until nothing fails covers every crash point.

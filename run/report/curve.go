@@ -12,16 +12,16 @@ import (
 
 // Curve draws the losses of all steps as an SVG.
 func Curve(steps []train.Metrics) ([]byte, error) {
-	var trained, heldOut plotter.XYs
+	var trained, validation plotter.XYs
 	for _, m := range steps {
 		trained = append(trained, plotter.XY{X: float64(m.Step), Y: m.Loss})
 		if m.EvalLoss != nil {
-			heldOut = append(heldOut, plotter.XY{X: float64(m.Step), Y: *m.EvalLoss})
+			validation = append(validation, plotter.XY{X: float64(m.Step), Y: *m.EvalLoss})
 		}
 	}
 	p := newPlot("step", "loss")
 	p.X.Min = 0
-	if err := errors.Join(addTraining(p, trained), addHeldOut(p, heldOut)); err != nil {
+	if err := errors.Join(addTraining(p, trained), addValidation(p, validation)); err != nil {
 		return nil, err
 	}
 	return render(p)
@@ -53,7 +53,7 @@ func movingMean(points plotter.XYs, n int) plotter.XYs {
 	return means
 }
 
-func addHeldOut(p *plot.Plot, losses plotter.XYs) error {
+func addValidation(p *plot.Plot, losses plotter.XYs) error {
 	line, dots, err := plotter.NewLinePoints(losses)
 	if err != nil || len(losses) == 0 {
 		return err

@@ -91,7 +91,7 @@ func remedies(spec job.Spec) (all []string) {
 		all = append(all, "set kl_weight: 1")
 	}
 	all = append(all, "replay such data in the training")
-	if spec.InitFrom == "" && !spec.TaskType.HasHead() && !m.Fitted && (m.Merges || m.WholeModel) {
+	if spec.InitFrom == "" && !spec.TaskType.HasHead() && !m.Fitted && (m.Merges || m.FullModel) {
 		all = append(all, "merge with a scale of 0.5")
 	}
 	return all

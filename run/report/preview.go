@@ -41,7 +41,7 @@ func rowHead(spec job.Spec, row data.PreviewRow) string {
 	if n := len(row.From); n > 1 {
 		from = fmt.Sprintf("pack of %d examples", n)
 	}
-	if row.HeldOut {
+	if row.Validation {
 		from += " (held out)"
 	}
 	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + rowFacts(spec, row)
@@ -67,7 +67,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	spec, rows, report := p.Spec, p.Rows, p.Report
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
-		x := map[string]any{"from": row.From, "held_out": row.HeldOut, "tokens": row.Tokens, "parts": row.Segments}
+		x := map[string]any{"from": row.From, "validation": row.Validation, "tokens": row.Tokens, "parts": row.Segments}
 		switch spec.TaskType.Output() {
 		case job.OneClass:
 			x["class"], x["label"] = row.Labels[0], row.Label
@@ -86,7 +86,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	e.SetEscapeHTML(false)
 	all := map[string]any{
 		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples, "warnings": append([]string{}, report.Warnings()...),
-		"training_examples": report.Examples, "held_out_examples": report.HeldOutExamples, "training_rows": report.Train, "held_out_rows": report.HeldOut,
+		"training_examples": report.Examples, "validation_examples": report.ValidationExamples, "training_rows": report.Train, "validation_rows": report.Validation,
 		"tokens": report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
 		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates, "overlap": report.Overlap,
 	}

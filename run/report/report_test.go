@@ -35,10 +35,10 @@ func TestWrite(t *testing.T) {
 	scores := answered([2][2]int{{1, 0}, {1, 1}})
 	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
-		Job: "mails", Task: job.SeqCls, HeldOutLoss: new(1.75), Scores: scores, Ended: time.Now(), Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
+		Job: "mails", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(), Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
 		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
 		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
-		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, HeldOut: 3, Dropped: 2},
+		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, Validation: 3, Dropped: 2},
 	}}
 	if err := errors.Join(os.WriteFile(r.Path("mails.yaml"), []byte("method: lora <&>"), 0o644), Write(r, steps())); err != nil {
 		t.Fatal(err)

@@ -45,15 +45,15 @@ func Headline(s metrics.Scores) string {
 	case s.Examples == 0:
 		return "no record was measured"
 	case s.Task.Output() == job.OneClass:
-		return fmt.Sprintf("held-out loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
+		return fmt.Sprintf("validation loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
 	case s.Task.Output() == job.ClassSet:
-		return fmt.Sprintf("held-out loss %.4f nats per label, %s (%d examples)", loss, list(labelSetMetrics, s.Values), s.Examples)
+		return fmt.Sprintf("validation loss %.4f nats per label, %s (%d examples)", loss, list(labelSetMetrics, s.Values), s.Examples)
 	case s.Task.Output() == job.TokenClasses:
-		return fmt.Sprintf("held-out loss %.4f nats per word, %s (%d examples, %d words)", loss, list(wordMetrics(s), s.Values), s.Examples, s.Tokens)
+		return fmt.Sprintf("validation loss %.4f nats per word, %s (%d examples, %d words)", loss, list(wordMetrics(s), s.Values), s.Examples, s.Tokens)
 	case s.Task.Output() == job.Number:
-		return fmt.Sprintf("mean squared error %.6g (%d held-out examples)", loss, s.Examples)
+		return fmt.Sprintf("mean squared error %.6g (%d validation examples)", loss, s.Examples)
 	default:
-		return fmt.Sprintf("held-out loss %.4f nats per token, %s (%d examples, %d tokens with loss)", loss, list(tokenMetrics, s.Values), s.Examples, s.Tokens)
+		return fmt.Sprintf("validation loss %.4f nats per token, %s (%d examples, %d tokens with loss)", loss, list(tokenMetrics, s.Values), s.Examples, s.Tokens)
 	}
 }
 

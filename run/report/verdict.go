@@ -36,8 +36,8 @@ func effort(r run.Record) string {
 	if r.Loss != nil {
 		line += fmt.Sprintf(", loss %.4f", *r.Loss)
 	}
-	if r.HeldOutLoss != nil {
-		line += fmt.Sprintf(", held-out loss %.4f", *r.HeldOutLoss)
+	if r.ValidationLoss != nil {
+		line += fmt.Sprintf(", validation loss %.4f", *r.ValidationLoss)
 	}
 	if r.Choice != nil {
 		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
@@ -54,15 +54,15 @@ func quality(s metrics.Scores, base *metrics.Scores) string {
 	r2, hasR2 := s.Values[metrics.R2]
 	switch loss := s.Values[metrics.Loss]; {
 	case base != nil:
-		return fmt.Sprintf("held-out loss %.4f; the untuned base model has %.4f", loss, base.Values[metrics.Loss])
+		return fmt.Sprintf("validation loss %.4f; the untuned base model has %.4f", loss, base.Values[metrics.Loss])
 	case hasR2:
 		return fmt.Sprintf("mean squared error %.6g, R2 %.4f (0: no better than always answering the mean)", loss, r2)
 	case s.Task.Output() == job.OneClass:
 		interval := s.Intervals[metrics.Accuracy]
-		return fmt.Sprintf("accuracy %.4f (%d of %d held-out examples right; 95 %% interval %.3f to %.3f); %s",
+		return fmt.Sprintf("accuracy %.4f (%d of %d validation examples right; 95 %% interval %.3f to %.3f); %s",
 			s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples, interval[0], interval[1], majority(s))
 	case s.Task.Output() == job.ClassSet:
-		return fmt.Sprintf("%s (%d held-out examples); %s", list(labelSetMetrics, s.Values), s.Examples, sameLabels(s))
+		return fmt.Sprintf("%s (%d validation examples); %s", list(labelSetMetrics, s.Values), s.Examples, sameLabels(s))
 	}
 	return Headline(s)
 }
@@ -146,7 +146,7 @@ func doubtClasses(c metrics.Confusion, labels []string) string {
 	case c.Accuracy() == 1 || low > share || c.Matthews() > byChance:
 		return ""
 	case c.Accuracy() > share:
-		return fmt.Sprintf("the model may have learned nothing: with %d held-out examples, its lead over always answering %q can be chance", c.Examples(), labels[class])
+		return fmt.Sprintf("the model may have learned nothing: with %d validation examples, its lead over always answering %q can be chance", c.Examples(), labels[class])
 	}
 	return learnedNothing + fmt.Sprintf("always answering %q is as good", labels[class])
 }

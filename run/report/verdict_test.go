@@ -56,7 +56,7 @@ func TestVerdict(t *testing.T) {
 		{"rare class found", "lora", run.Record{Scores: answered([2][2]int{{380, 70}, {10, 40}})}, `^accuracy 0.8400 .* gives 0.9000 <nil>$`},
 		{"no learning rate", "feature", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `\[method=lora`},
 		{"the mean", "lora", run.Record{Scores: &metrics.Scores{Task: job.Regression, Values: metrics.Values{metrics.R2: 0}}}, `learned nothing: always answering the mean`},
-		{"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)}, `^held-out loss 2.0000; the untuned base model has 3.0000 <nil>$`},
+		{"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)}, `^validation loss 2.0000; the untuned base model has 3.0000 <nil>$`},
 		{"like the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(2.001)}, `learned nothing: the untuned base`},
 		{"too short", "lora", run.Record{Steps: 2, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
 		{"short, at the default rate", "lora", run.Record{Steps: 30, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},

@@ -78,7 +78,7 @@ func (q *Queue) readForm(form *multipart.Reader, f *File) error {
 		part, err := form.NextPart()
 		switch {
 		case err == io.EOF && string(purpose) != Purpose:
-			return httperr.Invalid("purpose", "%q; want %s", purpose, Purpose)
+			return httperr.Invalid("purpose", "%q; expected %s", purpose, Purpose)
 		case err == io.EOF && f.Bytes == 0:
 			return httperr.Invalid("file", "it is missing or empty")
 		case err == io.EOF:

@@ -57,7 +57,7 @@ func (a *Auto) UnmarshalJSON(text []byte) error {
 		return nil
 	}
 	if err := json.Unmarshal(text, (*float64)(a)); err != nil || *a <= 0 {
-		return httperr.Invalid("hyperparameters", `%.40s; want "auto", or a number above 0`, text)
+		return httperr.Invalid("hyperparameters", `%.40s; expected "auto", or a number above 0`, text)
 	}
 	return nil
 }
@@ -91,15 +91,15 @@ var suffixPattern = regexp.MustCompile(`^[\w.-]{0,64}$`)
 func (r Request) check() error {
 	switch batch := r.Asked().BatchSize; {
 	case r.Method != nil && r.Method.Type != "supervised":
-		return httperr.Invalid("method", "type %q; want supervised", r.Method.Type)
+		return httperr.Invalid("method", "type %q; expected supervised", r.Method.Type)
 	case r.Method != nil && r.Method.Supervised.Hyperparameters != nil && r.Hyperparameters != nil:
-		return httperr.Invalid("hyperparameters", "method has them, too; want only one place")
+		return httperr.Invalid("hyperparameters", "method has them, too; expected only one place")
 	case batch != Auto(int(batch)) || batch > maxBatchSize:
-		return httperr.Invalid("batch_size", "%v; want a whole number up to %d", batch, maxBatchSize)
+		return httperr.Invalid("batch_size", "%v; expected a whole number up to %d", batch, maxBatchSize)
 	case !suffixPattern.MatchString(r.Suffix):
-		return httperr.Invalid("suffix", "%.80q; want at most 64 letters, digits and _ . -", r.Suffix)
+		return httperr.Invalid("suffix", "%.80q; expected at most 64 letters, digits and _ . -", r.Suffix)
 	case len(r.Metadata) > maxMetadata:
-		return httperr.Invalid("metadata", "%d keys; want at most %d", len(r.Metadata), maxMetadata)
+		return httperr.Invalid("metadata", "%d keys; expected at most %d", len(r.Metadata), maxMetadata)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ var positions = regexp.MustCompile(`(?m)^carillon(:\d+)*: `)
 func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	e, err := q.Models.Find(id)
 	if err != nil && strings.Contains(id, checkpointMark) {
-		return httperr.Invalid("model", "a checkpoint can be asked, but not tuned: want the model of a job that has succeeded")
+		return httperr.Invalid("model", "a checkpoint can be asked, but not tuned: expected the model of a job that has succeeded")
 	} else if err != nil {
 		return httperr.Invalid("model", "%v", err)
 	}
@@ -163,7 +163,7 @@ func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	case !run.Is(e.Path):
 		return nil
 	case err != nil:
-	case job.MethodNamed(r.Method).WholeModel:
+	case job.MethodNamed(r.Method).FullModel:
 		keys["base_model"] = r.Export
 	default:
 		keys["init_from"], keys["method"] = r.Export, r.Method
@@ -172,7 +172,7 @@ func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	return err
 }
 
-// setFiles sets the data sets. q.mu is held.
+// setFiles sets the datasets. q.mu is held.
 func (q *Queue) setFiles(keys map[string]any, r Request) error {
 	for _, set := range []struct{ key, param, id string }{{"datasets", "training_file", r.TrainingFile}, {"test_datasets", "validation_file", r.ValidationFile}} {
 		if set.id == "" && set.key != "datasets" {
@@ -184,7 +184,7 @@ func (q *Queue) setFiles(keys map[string]any, r Request) error {
 		}
 		var d map[string]any
 		if text := r.Carillon["dataset"]; text != nil && (json.Unmarshal(text, &d) != nil || d["path"] != nil) {
-			return httperr.Invalid("carillon.dataset", "want an object with the keys of a data set, without path")
+			return httperr.Invalid("carillon.dataset", "expected an object with the keys of a dataset, without path")
 		}
 		own := map[string]any{}
 		maps.Copy(own, d)
@@ -245,7 +245,7 @@ func checkReach(s job.Spec, given map[string]any) error {
 		}
 	}
 	if s.Nodes > maxNodes {
-		return httperr.Invalid("carillon.nodes", "%d; want at most %d", s.Nodes, maxNodes)
+		return httperr.Invalid("carillon.nodes", "%d; expected at most %d", s.Nodes, maxNodes)
 	}
 	return nil
 }

@@ -46,11 +46,11 @@ func (q *Queue) stepMetrics(j Job) (string, error) {
 	curve, err := r.Curve()
 	lines := []string{"step,train_loss,valid_loss\n"}
 	for _, m := range curve {
-		heldOut := ""
+		validation := ""
 		if m.EvalLoss != nil {
-			heldOut = fmt.Sprint(*m.EvalLoss)
+			validation = fmt.Sprint(*m.EvalLoss)
 		}
-		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, m.Loss, heldOut))
+		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, m.Loss, validation))
 	}
 	return strings.Join(lines, ""), err
 }

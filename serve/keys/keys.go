@@ -75,7 +75,7 @@ func hashOf(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byt
 // Create adds a key, and returns its secret, which nobody can learn later.
 func (f File) Create(name string, role Role) (secret string, err error) {
 	if role != Look && role != Train {
-		return "", job.BadInput(fmt.Errorf("role %q: want %s or %s", role, Look, Train))
+		return "", job.BadInput(fmt.Errorf("role %q: expected %s or %s", role, Look, Train))
 	}
 	secret = "ck-" + rand.Text()
 	return secret, f.change(func(all []Key) ([]Key, error) {

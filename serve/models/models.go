@@ -30,7 +30,7 @@ import (
 
 const (
 	maxWaiting  = 16  // requests, with the one that is computed
-	maxBases    = 3   // whole models in memory, besides the one that is being opened
+	maxBases    = 3   // full models in memory, besides the one that is being opened
 	maxOpen     = 100 // models in memory, with adapters
 	maxAdapters = 4   // in memory; another one is read again, in a twentieth of a second for 10 MB
 )

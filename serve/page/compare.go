@@ -17,7 +17,7 @@ import (
 func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	ids := r.URL.Query()["run"]
 	if len(ids) != 2 {
-		return httperr.Invalid("run", "%d are chosen; want two", len(ids))
+		return httperr.Invalid("run", "%d are chosen; expected two", len(ids))
 	}
 	a, errA := p.find(ids[0])
 	b, errB := p.find(ids[1])
@@ -36,22 +36,22 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	return show(w, http.StatusOK, "compare.html", f)
 }
 
-// lossChart has the mean training loss of each twentieth of the steps, and the held-out losses.
+// lossChart has the mean training loss of each twentieth of the steps, and the validation losses.
 func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
 		curve := s.curve()
-		trained, heldOut := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", held out"}
+		trained, validation := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", held out"}
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {
 				if mean += m.Loss / float64(len(part)); m.EvalLoss != nil {
-					heldOut.Points = append(heldOut.Points, pointAt(m.Step, *m.EvalLoss))
+					validation.Points = append(validation.Points, pointAt(m.Step, *m.EvalLoss))
 				}
 			}
 			trained.Points = append(trained.Points, pointAt(part[len(part)/2].Step, mean))
 		}
-		chart.Series = append(chart.Series, trained, heldOut)
+		chart.Series = append(chart.Series, trained, validation)
 	}
 	chart.Series = slices.DeleteFunc(chart.Series, func(s report.Series) bool { return s.Points == nil })
 	return chart

@@ -81,7 +81,7 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	r := jobs.Request{Model: form.Get("model"), TrainingFile: form.Get("file"), Suffix: form.Get("name")}
 	keys, dataset := map[string]any{}, map[string]any{}
 	if err := yaml.Unmarshal([]byte(cmp.Or(strings.TrimSpace(form.Get("keys")), "{}")), &keys); err != nil || keys == nil {
-		return r, httperr.Invalid("keys", "want a line for each, such as num_epochs: 2")
+		return r, httperr.Invalid("keys", "expected a line for each, such as num_epochs: 2")
 	}
 	if method := form.Get("method"); method != "" {
 		keys["method"] = method

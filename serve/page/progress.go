@@ -52,8 +52,8 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 		}
 	}
 	add(true, "training loss", "%.4f", last.Loss)
-	if loss := cmp.Or(live.HeldOutLoss, cmp.Or(s.Run, &carillon.Run{}).HeldOutLoss); loss != nil {
-		add(true, "held-out loss", "%.4f", *loss)
+	if loss := cmp.Or(live.ValidationLoss, cmp.Or(s.Run, &carillon.Run{}).ValidationLoss); loss != nil {
+		add(true, "validation loss", "%.4f", *loss)
 	}
 	add(live.Left > 0, "time left", "%s", run.FormatLeft(live.Left))
 	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" a second", "%.0f", last.TokensPerSecond)

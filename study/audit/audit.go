@@ -90,9 +90,9 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, err error) {
 	switch {
 	case o.By+o.Pairs+o.Swap == "":
-		return nil, errors.New("nothing to compare: want a column of groups, a column of pairs, or word lists")
+		return nil, errors.New("nothing to compare: expected a column of groups, a column of pairs, or word lists")
 	case m.Task.Output() == job.TokenClasses && o.Pairs+o.Swap != "":
-		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; want only a column of groups", m.Name, m.Task)
+		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; expected only a column of groups", m.Name, m.Task)
 	case o.By != "":
 		err = d.CheckField(o.By)
 	}
@@ -127,7 +127,7 @@ func (a auditor) compareGroups(ctx context.Context) error {
 		}
 	}
 	if len(a.Groups) < 2 {
-		return job.BadInput(fmt.Errorf("field %q is %q in all measured records; want two groups or more", a.By, a.Groups[0].Name))
+		return job.BadInput(fmt.Errorf("field %q is %q in all measured records; expected two groups or more", a.By, a.Groups[0].Name))
 	}
 	a.compare(all)
 	a.Worst = a.worst()

@@ -22,7 +22,7 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// trained returns a bag of words for the data with the planted bias, and its held-out examples.
+// trained returns a bag of words for the data with the planted bias, and its validation examples.
 func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) {
 	spec := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes, "datasets.path=../../recipes/data/repairs.csv")...)).Spec()
 	corpus, dir := must(data.Load(t.Context(), spec, nil)), t.TempDir()
@@ -32,7 +32,7 @@ func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) 
 	must(0, fitted.Save(dir))
 	m := must(carillon.Env{}.Open(t.Context(), dir))
 	t.Cleanup(func() { m.Close() })
-	return m, must(eval.HeldOut(corpus, spec))
+	return m, must(eval.Validation(corpus, spec))
 }
 
 func wantText(t *testing.T, r *audit.Report, parts ...string) {
@@ -76,10 +76,10 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 		"nothing to compare":           {},
 		`no record has a field "twon"`: {By: "twon"},
 		`no record has a field "piar"`: {Pairs: "piar"},
-		"want two groups":              {By: "land"},
+		"expected two groups":          {By: "land"},
 		"no two measured records":      {Pairs: "request"},
 		"no measured record has":       {Swap: "he, she\n"},
-		`want one of ["routine"`:       {By: "town", Positive: "soon"},
+		`expected one of ["routine"`:   {By: "town", Positive: "soon"},
 	} {
 		if _, err := audit.Run(t.Context(), m, d, o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v; want %s", o, err, want)

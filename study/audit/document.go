@@ -290,7 +290,7 @@ func (r *Report) remedies() []report.Section {
 	if r.Task.Output() == job.OneClass {
 		lines = append(lines, "balance_by: "+cmp.Or(r.By, "COLUMN")+" weights the examples so that group and class are independent. It helps if a group goes with a class in the training data.")
 	} else {
-		lines = append(lines, "weight draws more examples from a data set. It helps if a group is rare: put its examples into a file of their own.")
+		lines = append(lines, "weight draws more examples from a dataset. It helps if a group is rare: put its examples into a file of their own.")
 	}
 	return []report.Section{{Heading: "Remedies", Text: lines}}
 }

@@ -124,7 +124,7 @@ func (a auditor) pairBySwapping(ctx context.Context, lists *swap.Lists) error {
 			add = append(add, func(o *eval.Outcome) { sets[place] = append(sets[place], a.textOf(o, c.New)) })
 		}
 	}
-	none := errors.New("no measured record has a word of the lists; want whole words of the texts")
+	none := errors.New("no measured record has a word of the lists; expected whole words of the texts")
 	if len(examples) == 0 {
 		return job.BadInput(none)
 	}

@@ -14,11 +14,11 @@ import (
 func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 	switch {
 	case !hasClasses(s.Task) && named != "":
-		return nil, job.BadInput(fmt.Errorf("positive class %q: the model is for task_type %s; want none", named, s.Task))
+		return nil, job.BadInput(fmt.Errorf("positive class %q: the model is for task_type %s; expected none", named, s.Task))
 	case !hasClasses(s.Task):
 		return nil, nil
 	case named != "" && !slices.Contains(s.Labels, named):
-		return nil, job.BadInput(fmt.Errorf("positive class %q: want one of %q", named, s.Labels))
+		return nil, job.BadInput(fmt.Errorf("positive class %q: expected one of %q", named, s.Labels))
 	case named != "":
 		return []string{named}, nil
 	case s.Task.Output() == job.OneClass && len(s.Labels) == 2:

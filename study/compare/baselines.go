@@ -44,7 +44,7 @@ func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, 
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.HeldOut }), nil
+	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.Validation }), nil
 }
 
 // addWords adds the rows of the majority class, and of a logistic regression on the words of the texts (TF-IDF).

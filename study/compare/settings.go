@@ -19,7 +19,7 @@ func ParseMethods(list string) (methods []string, err error) {
 	}
 	for _, m := range want {
 		if m != "all" && !slices.Contains(methods, m) {
-			return nil, fmt.Errorf("%q is unknown; want all, or some of %s", m, strings.Join(job.MethodNames(), ", "))
+			return nil, fmt.Errorf("%q is unknown; expected all, or some of %s", m, strings.Join(job.MethodNames(), ", "))
 		}
 	}
 	return methods, nil
@@ -44,10 +44,10 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 			continue
 		}
 		if !slices.Contains(job.MethodNames(), method) {
-			return nil, nil, fmt.Errorf("%s: %q is not a method; want one of %s", change, method, strings.Join(job.MethodNames(), ", "))
+			return nil, nil, fmt.Errorf("%s: %q is not a method; expected one of %s", change, method, strings.Join(job.MethodNames(), ", "))
 		}
 		if !slices.Contains(ownKeys, rest) && !strings.Contains(rest, ".") {
-			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; want one of %s, or a key of the method's section", change, rest, strings.Join(ownKeys, ", "))
+			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section", change, rest, strings.Join(ownKeys, ", "))
 		}
 		own[method] = append(own[method], strings.TrimPrefix(change, method+":"))
 	}

@@ -31,13 +31,13 @@ type Row struct {
 	Low       float64   `json:"low,omitempty"`   // its 95 % interval, for one run
 	High      float64   `json:"high,omitempty"`
 	Runs      []float64 `json:"runs"` // the quality with each seed
-	Gap       float64   `json:"gap"`  // held-out loss minus training loss: overfitting
+	Gap       float64   `json:"gap"`  // validation loss minus training loss: overfitting
 
 	Unfinished bool `json:"unfinished,omitempty"` // it was still learning at its last step
 	Merges     bool `json:"merges"`               // it is an ordinary model, or can be merged into one
 
 	LearningRate float64 `json:"learning_rate,omitempty"`
-	Loss         float64 `json:"held_out_loss,omitempty"`
+	Loss         float64 `json:"validation_loss,omitempty"`
 
 	Steps           uint64   `json:"steps,omitempty"` // steps after which the model was evaluated
 	Seconds         float64  `json:"seconds"`         // of one run
@@ -83,7 +83,7 @@ type Table struct {
 	Metric         string   `json:"metric"`
 	HigherIsBetter bool     `json:"higher_is_better"`
 	Generates      bool     `json:"generates_text"`
-	Examples       int      `json:"held_out_examples"`
+	Examples       int      `json:"validation_examples"`
 	Rows           []Row    `json:"rows"`
 	Warnings       []string `json:"warnings,omitempty"`
 	Advice         Advice   `json:"advice"`
@@ -136,7 +136,7 @@ func (t Table) Document() report.Document {
 }
 
 var legend = []string{
-	"+-: half the spread of several seeds; gap: held-out loss minus training loss, large if a model overfits; forgets: by how much the loss on the watched text has grown",
+	"+-: half the spread of several seeds; gap: validation loss minus training loss, large if a model overfits; forgets: by how much the loss on the watched text has grown",
 	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 

@@ -15,7 +15,7 @@ import (
 // train trains a variant with each seed.
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about, first := job.MethodNamed(v.method), c.series.Plan.Spec.Seed
-	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || about.WholeModel, Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
+	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || about.FullModel, Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
 	var scores []trial.Score
 	for seed := first; seed < first+uint64(c.Seeds); seed++ {
 		r, err := c.series.Run(ctx, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed))})
@@ -57,7 +57,7 @@ func (row *Row) add(t trial.Result) error {
 	if len(t.Runs) == 1 { // a fold's model is only a measurement
 		row.Saved = r.Export
 	}
-	row.Gap, row.Unfinished = *r.HeldOutLoss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
+	row.Gap, row.Unfinished = *r.ValidationLoss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
 	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
 	row.Forgetting = r.Forgets()
 	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep

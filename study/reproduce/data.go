@@ -80,7 +80,7 @@ const maxPlaces = 5
 
 // changedRows says which of the plan's rows the run did not have, and how many of the run's are gone.
 func (x *reproduction) changedRows(then *shard.Set) string {
-	left, gone := countRows(then), then.Len()+then.HeldOutLen()
+	left, gone := countRows(then), then.Len()+then.ValidationLen()
 	var places []string
 	for row, from := range x.plan.Rows() {
 		if key := keyOf(row); left[key] > 0 {
@@ -106,8 +106,8 @@ func countRows(set *shard.Set) map[xxh3.Uint128]int {
 	for i := range set.Len() {
 		counts[keyOf(set.Example(i))]++
 	}
-	for i := range set.HeldOutLen() {
-		counts[keyOf(set.HeldOut(i))]++
+	for i := range set.ValidationLen() {
+		counts[keyOf(set.Validation(i))]++
 	}
 	return counts
 }

@@ -88,7 +88,7 @@ func newDir(runDir, out string) (string, error) {
 		return len(entries) == 0
 	}
 	if out != "" && !isFree(out) {
-		return "", job.BadInput(fmt.Errorf("%s is not empty; want a new directory", out))
+		return "", job.BadInput(fmt.Errorf("%s is not empty; expected a new directory", out))
 	}
 	runDir, err := filepath.Abs(runDir)
 	if out != "" || err != nil {
@@ -161,7 +161,7 @@ func (x *reproduction) movedInputs() (changes []string, err error) {
 		keys, paths = append(keys, key), append(paths, d.Path)
 	}
 	if x.Data != nil && len(x.Data) != len(paths) {
-		return nil, job.BadInput(fmt.Errorf("the data is given as %q; want a path for each of %q, in this order", x.Data, paths))
+		return nil, job.BadInput(fmt.Errorf("the data is given as %q; expected a path for each of %q, in this order", x.Data, paths))
 	}
 	keys = append([]string{"base_model=", "init_from="}, keys...)
 	for i, path := range append([]string{x.Base, x.InitFrom}, x.Data...) {

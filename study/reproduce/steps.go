@@ -86,7 +86,7 @@ func (x *reproduction) checkDrills() error {
 	local, _ := x.Runner.(carillon.Local)
 	for _, d := range local.Drills {
 		if r := x.result; d.Step < r.First || d.Step > r.Last {
-			return job.BadInput(fmt.Errorf("drill %v: it would never fire; want a step from %d to %d", d, r.First, r.Last))
+			return job.BadInput(fmt.Errorf("drill %v: it would never fire; expected a step from %d to %d", d, r.First, r.Last))
 		}
 	}
 	return nil

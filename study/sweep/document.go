@@ -25,7 +25,7 @@ func (t *Table) legend(m metrics.Metric) []string {
 	if len(t.Rungs) == 1 || m.Key == metrics.Loss {
 		return nil
 	}
-	return []string{"Before the end, the held-out loss decides among the trials within the interval of the best " + m.Name + "."}
+	return []string{"Before the end, the validation loss decides among the trials within the interval of the best " + m.Name + "."}
 }
 
 // effort says how much was trained.

@@ -16,7 +16,7 @@
 //
 // # Who decides
 //
-// The scores and the held-out losses alone. No decision looks at a clock.
+// The scores and the validation losses alone. No decision looks at a clock.
 package sweep
 
 import (
@@ -52,9 +52,9 @@ var fixedKeys = []string{"val_set_size", "test_datasets", "split_by", "split_see
 func (c Config) Validate() error {
 	switch {
 	case !slices.Contains([]string{"", Halving, Grid, Random}, c.Search):
-		return fmt.Errorf("search %q: want %s, %s or %s", c.Search, Halving, Grid, Random)
+		return fmt.Errorf("search %q: expected %s, %s or %s", c.Search, Halving, Grid, Random)
 	case c.Budget != 0 && !(c.Budget >= 2 && c.Budget <= maxTrials):
-		return fmt.Errorf("budget %v: want a number of whole runs from 2 to %d", c.Budget, maxTrials)
+		return fmt.Errorf("budget %v: expected a number of whole runs from 2 to %d", c.Budget, maxTrials)
 	case len(c.Space) == 0:
 		return errors.New("there is nothing to try")
 	case c.TimeLimit != 0:
@@ -63,7 +63,7 @@ func (c Config) Validate() error {
 	for i, d := range c.Space {
 		switch key, _, _ := strings.Cut(d.Key, "."); {
 		case slices.ContainsFunc(c.Space[:i], func(other Dimension) bool { return other.Key == d.Key }):
-			return fmt.Errorf("%s is named twice; want all its values in one list", d.Key)
+			return fmt.Errorf("%s is named twice; expected all its values in one list", d.Key)
 		case slices.Contains(fixedKeys, key):
 			return fmt.Errorf("%s decides what is measured, so it must be the same in all trials", d.Key)
 		case !job.IsInIdentity(key):
@@ -100,7 +100,7 @@ func withoutTestSet(p *carillon.Plan) []string {
 	if p.Spec.TestDatasets == nil {
 		return nil
 	}
-	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(job.ChooseHeldOut(p.Report().Examples), 0.2))}
+	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(job.ChooseValidation(p.Report().Examples), 0.2))}
 }
 
 func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {

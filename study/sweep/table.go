@@ -18,7 +18,7 @@ type Table struct {
 	Rungs  []Rung `json:"rungs"`
 	Rows   []Row  `json:"rows"` // the best first
 	Winner Winner `json:"winner"`
-	// TestTrained counts the records of test_datasets that the trials may have trained on, because other data sets have them too.
+	// TestTrained counts the records of test_datasets that the trials may have trained on, because other datasets have them too.
 	TestTrained int `json:"test_trained,omitempty"`
 }
 

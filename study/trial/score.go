@@ -14,8 +14,8 @@ import (
 type Score struct {
 	metrics.Estimate           // with folds, of all their records together
 	Folds            []float64 `json:"folds,omitempty"` // nil if one lacks the metric, as one with a single class lacks AUC
-	Loss             float64   `json:"held_out_loss"`
-	Examples         int       `json:"held_out_examples"` // that were measured, in all folds
+	Loss             float64   `json:"validation_loss"`
+	Examples         int       `json:"validation_examples"` // that were measured, in all folds
 
 	Outcomes *carillon.Result `json:"-"` // of all folds; may be nil
 }
@@ -25,7 +25,7 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
 	all, ok := s.Outcomes.Scores(), false
 	if s.Estimate, ok = s.Outcomes.Estimate(m); !ok {
-		return s, planError{fmt.Errorf("the held-out examples give no %s", m.Name)}
+		return s, planError{fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
 	s.Loss, s.Examples = all.Values[metrics.Loss], all.Examples
 	for _, r := range folds {

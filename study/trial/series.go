@@ -24,7 +24,7 @@ type Config struct {
 	Dir       string          // gets a run for each trial; it must be empty, unless Resume is set
 	Resume    bool            // continue what Dir has
 	Runner    carillon.Runner // nil: this machine
-	Folds     int             // score each trial by cross-validation; 0: on the recipe's held-out examples
+	Folds     int             // score each trial by cross-validation; 0: on the recipe's validation examples
 	Answers   int             // prompts to answer, if the metric needs answers; 0: all
 	TimeLimit time.Duration   // a run that takes this long is scored as it is then; 0: none
 }
@@ -46,8 +46,8 @@ type Series struct {
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
 	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: run.Env(env), env: quiet(env, p.Report().Warnings())}
 	s.common = slices.Concat(common, s.holdingOut())
-	if cfg.Folds == 0 && p.Report().HeldOut == 0 {
-		return nil, job.BadInput(eval.ErrNothingHeldOut)
+	if cfg.Folds == 0 && p.Report().Validation == 0 {
+		return nil, job.BadInput(eval.ErrNoValidationSet)
 	}
 	if _, err := s.planOf(ctx, Trial{}, min(1, cfg.Folds)); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 	})
 }
 
-// holdingOut returns the changes that give all trials the same metric and held-out examples, and all folds the same labels.
+// holdingOut returns the changes that give all trials the same metric and validation examples, and all folds the same labels.
 func (s *Series) holdingOut() []string {
 	changes := []string{"metric_for_best_model=" + cmp.Or(s.Plan.Spec.MetricForBestModel, s.choosingMetric())}
 	if s.Folds == 0 {
@@ -84,7 +84,7 @@ func (s *Series) choosingMetric() string {
 	return s.Metric.Key
 }
 
-// Vary returns a recipe with changes. It keeps the warm-up if the learning rate changes, and the held-out examples if the
+// Vary returns a recipe with changes. It keeps the warm-up if the learning rate changes, and the validation examples if the
 // seed does.
 func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
 	before := recipe.Spec()

@@ -11,7 +11,7 @@ import (
 	"carillon/run/report"
 )
 
-// LearningCurve is a recipe's score with growing shares of its training examples. The held-out examples stay the same.
+// LearningCurve is a recipe's score with growing shares of its training examples. The validation examples stay the same.
 type LearningCurve struct {
 	Metric  string  `json:"metric"`
 	Points  []Share `json:"points"`  // ascending; at least two
@@ -31,12 +31,12 @@ func ParseShares(list string) ([]float64, error) {
 	for item := range strings.SplitSeq(list, ",") {
 		x, err := strconv.ParseFloat(strings.TrimSpace(item), 64)
 		if err != nil || !(x > 0 && x <= 1) {
-			return nil, fmt.Errorf("%q; want shares above 0 and up to 1, such as 0.25,0.5,1", item)
+			return nil, fmt.Errorf("%q; expected shares above 0 and up to 1, such as 0.25,0.5,1", item)
 		}
 		shares = append(shares, x)
 	}
 	if shares = slices.Compact(slices.Sorted(slices.Values(shares))); len(shares) == 1 {
-		return nil, fmt.Errorf("%q; want a share below 1 too, as in 0.25,0.5,1", list)
+		return nil, fmt.Errorf("%q; expected a share below 1 too, as in 0.25,0.5,1", list)
 	}
 	return shares, nil
 }
@@ -72,7 +72,7 @@ func (c *LearningCurve) judge() string {
 	case gain+margin < least && half.Examples < last.Examples:
 		return "More data of this kind would probably not help: " + fact + ". Try other settings, another base model, or better labels."
 	}
-	return "It is not clear whether more data would help: " + fact + ". More held-out examples, or folds, would show it."
+	return "It is not clear whether more data would help: " + fact + ". More validation examples, or folds, would show it."
 }
 
 func (c *LearningCurve) section() report.Section {

@@ -1,4 +1,4 @@
-// Package trial trains variants of one recipe, and scores them on the same held-out examples. Folds, learning curves,
+// Package trial trains variants of one recipe, and scores them on the same validation examples. Folds, learning curves,
 // comparisons of methods and sweeps are lists of trials.
 //
 // # How
@@ -83,7 +83,7 @@ func describe(t Trial, spec job.Spec) string {
 	return strings.TrimPrefix(text, ", ")
 }
 
-// Measure scores anything on the held-out examples of a trial: evaluate gets the plan of each fold.
+// Measure scores anything on the validation examples of a trial: evaluate gets the plan of each fold.
 func (s *Series) Measure(ctx context.Context, t Trial, evaluate func(*carillon.Plan) (*carillon.Result, error)) (Score, error) {
 	var folds []*carillon.Result
 	for fold := min(1, s.Folds); fold <= s.Folds; fold++ {
@@ -140,7 +140,7 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	switch r, err = s.env.Train(limited, p, o); {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
 		err = fmt.Errorf("no step was made within the budget of %v", s.TimeLimit)
-	case err == nil && outcomes == nil && p.Report().HeldOut > 0:
+	case err == nil && outcomes == nil && p.Report().Validation > 0:
 		err = cmp.Or(ctx.Err(), fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated))
 	}
 	return r, outcomes, err
@@ -174,13 +174,13 @@ func (s *Series) withTimeLimit(ctx context.Context) (context.Context, context.Ca
 	return context.WithTimeout(ctx, s.TimeLimit)
 }
 
-// Evaluate evaluates a model on the held-out examples of a plan, with what the metric needs.
+// Evaluate evaluates a model on the validation examples of a plan, with what the metric needs.
 func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o eval.Options) (*carillon.Result, error) {
 	corpus, err := p.Corpus(ctx, run.Env(s.env))
 	if err != nil {
 		return nil, err
 	}
-	heldOut, err := eval.HeldOut(corpus, p.Spec)
+	validation, err := eval.Validation(corpus, p.Spec)
 	if err != nil {
 		return nil, err
 	}
@@ -193,5 +193,5 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 		return nil, err
 	}
 	defer m.Close()
-	return m.EvaluateData(ctx, heldOut, o.For(s.Metric, s.Answers))
+	return m.EvaluateData(ctx, validation, o.For(s.Metric, s.Answers))
 }

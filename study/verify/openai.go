@@ -37,7 +37,7 @@ const (
 
 func (s Server) check() error {
 	if u, err := url.Parse(s.URL); s.URL != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		return fmt.Errorf("the server's address is %q; want one like http://localhost:8080/v1", s.URL)
+		return fmt.Errorf("the server's address is %q; expected one like http://localhost:8080/v1", s.URL)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func parseAnswer(reply []byte) (string, error) {
 		}
 	}
 	if err := json.Unmarshal(reply, &r); err != nil || len(r.Choices) == 0 {
-		return "", fmt.Errorf("the server's reply is %s; want JSON with choices, as in OpenAI's protocol", quoted(string(reply), 200))
+		return "", fmt.Errorf("the server's reply is %s; expected JSON with choices, as in OpenAI's protocol", quoted(string(reply), 200))
 	}
 	c := r.Choices[0]
 	return c.Text + cmp.Or(c.Message.ReasoningContent, c.Message.Reasoning) + c.Message.Content, nil

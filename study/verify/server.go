@@ -43,7 +43,7 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model
 		r.warn("the server is not asked: its answers would be checked by a model that has failed")
 		return nil
 	case room <= spareTokens:
-		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; want more than %d", max(0, room), spareTokens)
+		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d", max(0, room), spareTokens)
 	}
 	q := questioning{probes, min(checkedTokens, room-spareTokens)}
 	texts, err := s.answers(ctx, env, probes, q.tokens+spareTokens)

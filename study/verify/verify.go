@@ -63,7 +63,7 @@ func (r *Result) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// Model verifies a run's result, an adapter, a whole model or a classifier: a directory, or a name on the hub.
+// Model verifies a run's result, an adapter, a full model or a classifier: a directory, or a name on the hub.
 func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Result, error) {
 	dir, err := run.ResultIn(name)
 	if err == nil {
@@ -124,7 +124,7 @@ func (r *Result) checkBase(m *carillon.Model, want eval.Reference) error {
 	case err != nil || want.Base == "":
 		return err
 	case got != want.Base:
-		r.add("base", false, "%s has the hash %.12s; want %.12s", m.BaseName, got, want.Base)
+		r.add("base", false, "%s has the hash %.12s; expected %.12s", m.BaseName, got, want.Base)
 	default:
 		r.add("base", true, "%s has the stored hash, %.12s", m.BaseName, got)
 	}
@@ -152,7 +152,7 @@ func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.R
 		r.add("probes", true, "all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, and this is %s of version %s",
 			len(got), distance, Tolerance, want.Backend, want.Program, m.Backend(), run.Program())
 	default:
-		r.add("probes", false, "%q gives %.8g; want %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
+		r.add("probes", false, "%q gives %.8g; expected %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
 	}
 	return nil
 }

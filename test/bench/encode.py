@@ -54,7 +54,7 @@ def main():
 
 
 def text_lines():
-    """The texts of the data sets, repeated up to SIZE bytes."""
+    """The texts of the datasets, repeated up to SIZE bytes."""
     lines = []
     for path in sorted(SHARED.glob("data/*/*.tsv")):
         with open(path, newline="", encoding="utf-8") as f:

@@ -4,7 +4,7 @@
     pip install torch transformers==4.57.6 peft
     python3 test/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer
     python3 test/bench/jobs.py steps DIR <JOB        whole, but without evaluations and checkpoints
-    python3 test/bench/jobs.py loss DIR <JOB         whole, but without dropout; prints a language model's held-out loss
+    python3 test/bench/jobs.py loss DIR <JOB         whole, but without dropout; prints a language model's validation loss
     python3 test/bench/jobs.py chat MODEL QUESTION   answers once, and again for each line of input
     python3 test/bench/jobs.py versions
 
@@ -35,11 +35,11 @@ def main():
     job = json.load(sys.stdin)
     model = train(job, *args, whole=verb == "whole", dropout=verb != "loss")
     if verb == "loss":
-        print(f"held-out loss {held_out_loss(model.eval(), job['held_out']):.4f}")
+        print(f"validation loss {validation_loss(model.eval(), job['validation']):.4f}")
 
 
 @torch.no_grad()
-def held_out_loss(model, rows):
+def validation_loss(model, rows):
     """The mean over all tokens with loss. Trainer's own is a mean of the batches' means."""
     counts = [sum(label != -100 for label in row["labels"][1:]) for row in rows]
     losses = [model(**{key: torch.tensor([ids]) for key, ids in row.items()}).loss.item() for row in rows]
@@ -57,7 +57,7 @@ def train(job, out, whole, dropout):
         sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
     collator = t.DataCollatorWithPadding(tokenizer) if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq(tokenizer)
     args = arguments(spec, out, len(job["steps"][0]), whole)
-    InOrder(model, args, train_dataset=rows, eval_dataset=job["held_out"], data_collator=collator, callbacks=[StepLines()]).train()
+    InOrder(model, args, train_dataset=rows, eval_dataset=job["validation"], data_collator=collator, callbacks=[StepLines()]).train()
     model.save_pretrained(os.path.join(out, "result"))
     tokenizer.save_pretrained(os.path.join(out, "result"))
     return model

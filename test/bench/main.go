@@ -52,7 +52,7 @@ func main() {
 	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
 	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
 	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
-	repeat := flag.String("repeat", "", "only repeat the run of a language model in this `directory` with Trainer, and print its held-out loss")
+	repeat := flag.String("repeat", "", "only repeat the run of a language model in this `directory` with Trainer, and print its validation loss")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()

@@ -16,10 +16,10 @@ import (
 
 // trainerJob is what test/bench/jobs.py needs to repeat a run with Trainer.
 type trainerJob struct {
-	Spec      job.Spec    `json:"spec"`
-	Trainable int         `json:"trainable"` // parameters
-	Steps     [][]example `json:"steps"`
-	HeldOut   []example   `json:"held_out"`
+	Spec       job.Spec    `json:"spec"`
+	Trainable  int         `json:"trainable"` // parameters
+	Steps      [][]example `json:"steps"`
+	Validation []example   `json:"validation"`
 }
 
 // example is a row without its padding.
@@ -36,7 +36,7 @@ func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
 	return cmd
 }
 
-// repeatWithTrainer repeats the run in a directory on the same batches, and prints the held-out loss.
+// repeatWithTrainer repeats the run in a directory on the same batches, and prints the validation loss.
 func repeatWithTrainer(ctx context.Context, dir string) error {
 	t, err := trainerJobOf(dir)
 	if err != nil {
@@ -83,7 +83,7 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 	}
 	for i := range set.EvalBatches(plan) {
 		set.EvalBatch(&b, plan, i)
-		t.HeldOut = append(t.HeldOut, examplesOf(&b, task)...)
+		t.Validation = append(t.Validation, examplesOf(&b, task)...)
 	}
 }
 

@@ -44,19 +44,19 @@ def main(data, out, *names):
     for name in names or USES:
         file, flags, baselines = USES[name]
         file, run = os.path.join(data, file), os.path.join(out, name)
-        held_out = carillon(file, flags, run)
+        validation = carillon(file, flags, run)
         spec = settings(run)
-        measured = [r for r in held_out if "left_out" not in r]
+        measured = [r for r in validation if "left_out" not in r]
         answer = next(key for key in ("prediction", "model_answer", "answer") if key in measured[0])
         sides = {"Carillon": [r[answer] for r in measured]}
         if spec["method"] == "lora":
-            sides["Trainer with PEFT"] = kept(run + ".trainer.json", lambda: trainer(spec, run, others(file, spec, held_out), measured))
+            sides["Trainer with PEFT"] = kept(run + ".trainer.json", lambda: trainer(spec, run, others(file, spec, validation), measured))
         sides |= {title: [predict(r) for r in measured] for title, predict in baselines.items()}
-        print(f"\n{name}: {len(measured)} held-out records\n\n{table(spec, measured, sides)}", flush=True)
+        print(f"\n{name}: {len(measured)} validation records\n\n{table(spec, measured, sides)}", flush=True)
 
 
 def carillon(file, flags, run):
-    """Returns the held-out records with their predictions."""
+    """Returns the validation records with their predictions."""
     if not os.path.exists(run + ".jsonl"):
         subprocess.run(["carillon", "train", file, *shlex.split(flags), "--out", run], check=True, stdout=sys.stderr)
         subprocess.run(["carillon", "eval", run, "--predictions", run + ".jsonl", "--max-new-tokens", str(NEW_TOKENS)], check=True, stdout=sys.stderr)
@@ -73,9 +73,9 @@ def read(file):
         return list(csv.DictReader(f)) if file.endswith(".csv") else [json.loads(line) for line in f]
 
 
-def others(file, spec, held_out):
+def others(file, spec, validation):
     """Returns the training records: those of the other groups or dates."""
-    groups = {r[spec["split_by"]] for r in held_out}
+    groups = {r[spec["split_by"]] for r in validation}
     return [r for r in read(file)[:spec["datasets"][0]["limit"] or None] if r[spec["split_by"]] not in groups]
 
 
@@ -87,8 +87,8 @@ def kept(file, compute):
     return json.load(open(file))
 
 
-def trainer(spec, run, training, held_out):
-    """Trains with Trainer, and returns its prediction for each held-out record."""
+def trainer(spec, run, training, validation):
+    """Trains with Trainer, and returns its prediction for each validation record."""
     from jobs import load, t, torch
     t.set_seed(spec["seed"])
     model, tokenizer = load(spec)
@@ -103,10 +103,10 @@ def trainer(spec, run, training, held_out):
     collator = t.DataCollatorWithPadding if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq
     t.Trainer(model, args, train_dataset=rows, data_collator=collator(tokenizer)).train()
     model = model.merge_and_unload().eval()
-    texts = sorted({prompt(spec, r) for r in held_out}, key=lambda text: (len(text), text))
+    texts = sorted({prompt(spec, r) for r in validation}, key=lambda text: (len(text), text))
     with torch.no_grad():
         answers = [a for i in range(0, len(texts), 16) for a in predict(spec, model, tokenizer, texts[i:i + 16])]
-    return [answers[texts.index(prompt(spec, r))] for r in held_out]
+    return [answers[texts.index(prompt(spec, r))] for r in validation]
 
 
 def prompt(spec, record):

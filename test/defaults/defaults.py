@@ -1,5 +1,5 @@
 """Trains with nothing but a base model and data: with carillon, and with transformers.Trainer (and PEFT for LoRA) as
-they are without any setting. carillon eval measures both on the same held-out examples. docs/defaults.md has the results.
+they are without any setting. carillon eval measures both on the same validation examples. docs/defaults.md has the results.
 
 usage: defaults.py --bases DIR --data DIR [--tasks news,chats] [--methods lora,full,feature] [--seeds 42,43,44]
                    [--sides carillon,trainer] RESULTS.jsonl
@@ -21,7 +21,7 @@ def run(*command):
 
 def ours(recipe, folder):
     """Returns the result's directory, and the settings that carillon chose. eval_examples only saves time:
-    it changes no weight, and measure evaluates all held-out examples afterwards."""
+    it changes no weight, and measure evaluates all validation examples afterwards."""
     import yaml
     out = os.path.join(folder, "out")
     export = run("train", recipe, "--set", "eval_examples=4", "--coordinators", "1", "--answers", "0", "--json", "--out", out)["export"]
@@ -74,7 +74,7 @@ def chat(tok, messages):
 def measure(task, recipe, spec, out):
     adapter = os.path.exists(os.path.join(out, "adapter_config.json")) or os.path.exists(os.path.join(out, "feature.json"))
     result = run("eval", recipe, "--json", *(["--adapter", out] if adapter else ["--base", out, "--set", "method=full"]))
-    return result["metrics"][tasks.METRICS.get(task, "accuracy").removeprefix("held_out_")], result["examples"]
+    return result["metrics"][tasks.METRICS.get(task, "accuracy").removeprefix("validation_")], result["examples"]
 
 
 def facts(spec):
@@ -117,7 +117,7 @@ def table(rows):
                 continue
             value = {side: statistics.mean(r["value"] for r in all) for side, all in of.items()}
             print(f"| {task} | {tasks.METRICS.get(task, 'accuracy').replace('_', ' ')} | `{method}` | {value['carillon']:.3f} | {value['trainer']:.3f} | {value['carillon'] - value['trainer']:+.3f}{interval(of, value)} | {min(map(len, of.values()))} |")
-            sign = -1 if tasks.METRICS.get(task) == "held_out_loss" else 1
+            sign = -1 if tasks.METRICS.get(task) == "validation_loss" else 1
             if sign * (value["trainer"] - value["carillon"]) > chance(of, value):
                 behind.append(f"{task} with {method}")
     return "carillon is behind in " + ", ".join(behind) if behind else None

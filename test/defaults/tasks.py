@@ -9,7 +9,7 @@ RECIPES = pathlib.Path(__file__).parents[2] / "recipes" / "data"
 # The defaults were chosen on the first five tasks. The last three only judge them.
 TASKS = ["news", "reviews", "prices", "chats", "pairs", "rare", "german", "summaries"]
 BASES = {"chats": "smollm2", "summaries": "t5-small", "german": "multilingual-minilm"}  # the others: minilm
-METRICS = {"prices": "r2", "chats": "held_out_loss", "summaries": "held_out_loss", "rare": "macro_f1"}  # the others: accuracy
+METRICS = {"prices": "r2", "chats": "validation_loss", "summaries": "validation_loss", "rare": "macro_f1"}  # the others: accuracy
 
 
 def read(path, header):
@@ -87,11 +87,11 @@ def german(_, r):
     return rows[:240], rows[-500:]
 
 
-def own(name, held_out):
+def own(name, validation):
     def make(_, r):
         rows = [json.loads(line) for line in open(RECIPES / name, encoding="utf-8")]
         r.shuffle(rows)
-        return rows[held_out:], rows[:held_out]
+        return rows[validation:], rows[:validation]
     return make
 
 

@@ -89,7 +89,7 @@ func (j *judge) sawHeartbeat(before, hb *wire.Heartbeat) {
 	for _, got := range hb.Records {
 		j.reported[got.Step] = got
 		if r := recipeOf[hb.Identity]; r != nil && hb.Fingerprint == usualBackend && !isSameStep(got, r.records[got.Step]) {
-			j.w.errorf("%s of job %s made step %d to digest %.8s, want %.8s, with the same losses", hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
+			j.w.errorf("%s of job %s made step %d to digest %.8s, expected %.8s, with the same losses", hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
 		}
 	}
 }
@@ -133,11 +133,11 @@ func (j *judge) checkEnd(ended *ledger.Job) {
 	}
 	got := j.committed[state{ended.ID, ended.Info.Identity, end.Step}]
 	if want := resultOf(r.last); !reflect.DeepEqual(resultOf(got), want) {
-		j.w.errorf("job %s has ended at step %d with %+v, want %+v", ended.ID, end.Step, resultOf(got), want)
+		j.w.errorf("job %s has ended at step %d with %+v, expected %+v", ended.ID, end.Step, resultOf(got), want)
 	}
 }
 
-// result is what the export of a job depends on, and its last held-out loss.
+// result is what the export of a job depends on, and its last validation loss.
 type result struct {
 	Digest string
 	Best   checkpoint.Eval
@@ -190,7 +190,7 @@ func (j *judge) checkCommit(key string) {
 	case err == nil && !j.complete[s]:
 		j.w.errorf("HEAD names %s, which no ledger has", key)
 	case r != nil && m.Fingerprint == usualBackend && !m.Mixed && m.Digest != r.records[m.Step].Digest:
-		j.w.errorf("HEAD names %s with digest %.8s, want %.8s", key, m.Digest, r.records[m.Step].Digest)
+		j.w.errorf("HEAD names %s with digest %.8s, expected %.8s", key, m.Digest, r.records[m.Step].Digest)
 	}
 }
 

@@ -121,7 +121,7 @@ type nodeProcess struct {
 	machine    *machine
 	ctx        context.Context // ends with the process
 	kill       func()
-	evaluating atomic.Bool              // the last batch that it has begun is a held-out one
+	evaluating atomic.Bool              // the last batch that it has begun is a validation example
 	onExchange atomic.Pointer[exchange] // nil: nothing
 }
 

@@ -27,7 +27,7 @@ func (j *judge) watchProgress() {
 		now, current := time.Now(), w.cluster.current()
 		nodes, spec := w.healthyNodes(current)
 		for _, n := range w.liveNodes() {
-			slowest = max(slowest, 2*n.machine.batchTime()*time.Duration(spec.Lanes+heldOutBatches))
+			slowest = max(slowest, 2*n.machine.batchTime()*time.Duration(spec.Lanes+validationBatches))
 		}
 		j.locked(func() { idleSince = later(idleSince, j.progressAt) })
 		if len(nodes) == 0 || !w.canTrain(current, spec, nodes) {

@@ -48,15 +48,15 @@ var (
 	recipes  = append(shortest[:4:4], long)
 )
 
-// The data set of all jobs, and the nodes' cache.
+// The dataset of all jobs, and the nodes' cache.
 var (
 	shardBytes []byte
 	shardHash  shard.Hash
 	cacheDir   string
 )
 
-// heldOutBatches is how many batches an evaluation has.
-const heldOutBatches = 12
+// validationBatches is how many batches an evaluation has.
+const validationBatches = 12
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800)        // the heap is small, and most of it is garbage
@@ -73,9 +73,9 @@ func TestMain(m *testing.M) {
 }
 
 func buildShard(path string) (err error) {
-	examples := make([]shard.Example, 60+2*heldOutBatches)
+	examples := make([]shard.Example, 60+2*validationBatches)
 	for i := range examples {
-		examples[i].HeldOut = i >= 60
+		examples[i].Validation = i >= 60
 		for j := range 3 + i%6 {
 			examples[i].Tokens = append(examples[i].Tokens, int32((i*7+j*3)%50))
 		}

@@ -17,7 +17,7 @@ import (
 // This file has scenarios for the rules for rosters (docs/design.md#rules-for-rosters).
 
 // cutOff cuts a machine's ways to the coordinators.
-func (w *world) cutOff(m *machine) (mend func()) {
+func (w *world) cutOff(m *machine) (fix func()) {
 	return w.net.Break(nettest.Fault{Cut: true}, bothWays(m.name, w.cluster.machine)...)
 }
 
@@ -82,11 +82,11 @@ func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
 	s.pace = 5 * time.Second
 	scenario(t, s, func(w *world) {
 		m := w.train(inParts, 3, "", 2)
-		mend := w.cutOff(m[2])
+		fix := w.cutOff(m[2])
 		w.until("a forced roster", time.Minute, func() bool { return len(w.rosters()) == 2 })
 		w.addMachine()
 		w.until("a planned roster", time.Minute, func() bool { return len(w.rosters()) == 3 })
-		mend()
+		fix()
 		w.until("it has joined again", time.Minute, func() bool { return w.isMember(m[2]) })
 	})
 }

@@ -44,7 +44,7 @@ func (w *world) mustFail(name job.ID, text string) {
 	w.t.Helper()
 	w.judge.excuse(name, text)
 	if end := w.awaitEnd(name, time.Minute); !strings.Contains(end.Error, text) {
-		w.errorf("job %s has ended with %+v, want the error %q", name, end, text)
+		w.errorf("job %s has ended with %+v, expected the error %q", name, end, text)
 	}
 }
 
@@ -138,9 +138,9 @@ func TestCancelWaitsForASilentMember(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(long, 1, "save_steps: 1\n", 3)[0]
 		w.until("a checkpoint", time.Minute, func() bool { return w.bucket.latest("a").Step == w.step() })
-		mend := w.cutOff(m)
+		fix := w.cutOff(m)
 		sleep(w.ctx, 10*time.Second)
-		w.after(5*time.Second, mend)
+		w.after(5*time.Second, fix)
 		w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", stopTime) })
 	})
 }

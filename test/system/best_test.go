@@ -11,10 +11,10 @@ import (
 )
 
 // early changes the recipe so that it overfits soon: the learning rate is far too high, and
-// the held-out examples differ from the training examples.
+// the validation examples differ from the training examples.
 var early = []string{"load_best_model_at_end=true", "early_stopping_patience=2", "eval_steps=2", "max_steps=40", "learning_rate=7e-2", "save_total_limit=1"}
 
-// The job exports its best state, not the last one, and ends when the held-out loss stops
+// The job exports its best state, not the last one, and ends when the validation loss stops
 // improving. The bits are the same on any number of nodes, with nodes killed or not.
 func TestBestStateHasSameBits(t *testing.T) {
 	testtool.Long(t)
@@ -46,7 +46,7 @@ func TestBestStateHasSameBits(t *testing.T) {
 }
 
 // checkBest compares the result with the metrics: the best step is the first with the lowest
-// held-out loss, and the job ends after two more evaluations.
+// validation loss, and the job ends after two more evaluations.
 func checkBest(t *testing.T, r *trial, res *run.Run) {
 	t.Helper()
 	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
@@ -62,8 +62,8 @@ func checkBest(t *testing.T, r *trial, res *run.Run) {
 			best, since = m, 0
 		}
 	}
-	if since != 2 || res.BestStep != best.Step || math.Abs(*res.HeldOutLoss-*best.EvalLoss) > 1e-4 {
-		t.Errorf("best step %d with held-out loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.HeldOutLoss, best.Step, *best.EvalLoss, since)
+	if since != 2 || res.BestStep != best.Step || math.Abs(*res.ValidationLoss-*best.EvalLoss) > 1e-4 {
+		t.Errorf("best step %d with validation loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.ValidationLoss, best.Step, *best.EvalLoss, since)
 	}
 	if !res.EarlyStopped || res.State == run.Stopped || res.Steps != best.Step+4 {
 		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == run.Stopped, res.Steps, best.Step+4)

@@ -145,7 +145,7 @@ class Circle:
         return json.loads(carillon("train", os.path.join(self.folder, "recipe.yaml"), "--backend", "go", "--coordinators", "1", "--json", "--out", out))["export"]
 
     def open(self, folder):
-        """The library's model with an adapter, or a whole model."""
+        """The library's model with an adapter, or a full model."""
         if self.method == "full":
             return self.model(folder)
         if self.method != "adapter":

@@ -38,7 +38,7 @@ func TestDefaultsLearn(t *testing.T) {
 	}
 	r.recipe = &parsed
 	res, _ := r.runToEnd(t)
-	if guess := 0.69; *res.HeldOutLoss > guess/2 {
-		t.Errorf("the held-out loss is %.3f after %d steps; guessing gives %.2f", *res.HeldOutLoss, res.Steps, guess)
+	if guess := 0.69; *res.ValidationLoss > guess/2 {
+		t.Errorf("the validation loss is %.3f after %d steps; guessing gives %.2f", *res.ValidationLoss, res.Steps, guess)
 	}
 }

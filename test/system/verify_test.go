@@ -56,7 +56,7 @@ func TestVerifyWithLlamaCpp(t *testing.T) {
 	}
 }
 
-// tuneAndMerge returns the directory of a whole model with a GGUF file.
+// tuneAndMerge returns the directory of a full model with a GGUF file.
 func tuneAndMerge(t *testing.T, dir string) string {
 	t.Helper()
 	exe, out, merged := buildCarillon(t), filepath.Join(dir, "run"), filepath.Join(dir, "merged")

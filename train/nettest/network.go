@@ -41,8 +41,8 @@ func New(latency time.Duration) *Network {
 	return &Network{latency: latency, changed: make(chan struct{}), faults: map[Way][]*Fault{}, processes: map[job.NodeID]*Process{}, boxes: map[box]chan parcel{}}
 }
 
-// Break gives a fault to some ways, until mend is called.
-func (n *Network) Break(f Fault, ways ...Way) (mend func()) {
+// Break gives a fault to some ways, until fix is called.
+func (n *Network) Break(f Fault, ways ...Way) (fix func()) {
 	n.change(func() {
 		for _, w := range ways {
 			n.faults[w] = append(n.faults[w], &f)

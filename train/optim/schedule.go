@@ -21,7 +21,7 @@ func NewSchedule(s job.Spec) (Schedule, error) {
 	switch s.LRScheduler {
 	case "constant", "linear", "cosine":
 	default:
-		return Schedule{}, fmt.Errorf("lr_scheduler %q: want constant, linear or cosine", s.LRScheduler)
+		return Schedule{}, fmt.Errorf("lr_scheduler %q: expected constant, linear or cosine", s.LRScheduler)
 	}
 	return Schedule{kind: s.LRScheduler, peak: s.LearningRate, ratio: s.WarmupRatio, warmup: s.WarmupSteps}, nil
 }

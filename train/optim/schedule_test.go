@@ -83,7 +83,7 @@ func TestWarmupRatioIsAShareOfAllSteps(t *testing.T) {
 
 func TestNewScheduleRefusesAnUnknownName(t *testing.T) {
 	_, err := NewSchedule(job.Spec{LRScheduler: "exponential"})
-	if err == nil || !strings.Contains(err.Error(), `lr_scheduler "exponential": want`) {
+	if err == nil || !strings.Contains(err.Error(), `lr_scheduler "exponential": expected`) {
 		t.Errorf("error %v", err)
 	}
 }

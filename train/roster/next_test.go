@@ -106,7 +106,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{"min_nodes wait for more", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(9*time.Second))}, least, "", "", "2 of 3"},
 		{"min_nodes start after JoinWait", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(11*time.Second))}, least, Forced, "a b", "2 of 3"},
 		{"the first roster waits longer for a node that is preparing", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)}, nil, "", "", "1 of 3"},
-		{"but not for ever", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Hour)), heartbeat("b", 0, 0, preparing)}, nil, Forced, "a", "1 of 3"},
+		{"but not forever", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Hour)), heartbeat("b", 0, 0, preparing)}, nil, Forced, "a", "1 of 3"},
 		{"a later one does not", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)}, nil, Forced, "a", "x is lost"},
 		{"all are lost, and others start", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute))}, nil, Forced, "a", "x is lost"},
 		{"all are lost, and a node that has done the last step saves it", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 9, disconnected), heartbeat("a", 0, 9, finished, readyFor(time.Minute))}, nil, Forced, "a", "x is lost"},

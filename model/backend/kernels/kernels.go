@@ -32,7 +32,7 @@ func Best() (*ISA, error) {
 	if limit := os.Getenv(MaxISAEnv); limit != "" {
 		i := slices.IndexFunc(all, func(isa ISA) bool { return isa.Name == limit })
 		if i < 0 {
-			return nil, fmt.Errorf("%s is %q; want one of %v", MaxISAEnv, limit, all)
+			return nil, fmt.Errorf("%s is %q; expected one of %v", MaxISAEnv, limit, all)
 		}
 		allowed = all[i:]
 	}

@@ -150,7 +150,7 @@ func (d *Device) retry(need int64, attempt func() error) error {
 			return err
 		}
 		if d.victim(working) == nil {
-			return fmt.Errorf("the device has too little memory for one program, which needs %s; want fewer or shorter texts in a batch, or more memory: %w", humanize.Bytes(uint64(need)), err)
+			return fmt.Errorf("the device has too little memory for one program, which needs %s; expected fewer or shorter texts in a batch, or more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
 		d.budget = max(1, d.used-d.used/8)
 		d.log.Warn("the device is out of memory earlier than expected; more buffers wait on the host from now on", "usable", humanize.Bytes(uint64(d.budget)))

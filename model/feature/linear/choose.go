@@ -30,7 +30,7 @@ func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Mo
 // the weights of a row's numbers, then the intercept.
 func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss float64, err error) {
 	if rows.Len() != len(sets) || len(sets) == 0 {
-		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; want one for each row, and at least one row", rows.Len(), len(sets))
+		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; expected one for each row, and at least one row", rows.Len(), len(sets))
 	}
 	n := len(sets[0])
 	flat, c, sum, err := choose(rows, labelSets{sets, n}, seed)
@@ -43,11 +43,11 @@ func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss f
 // They minimise C times the squared errors, summed, plus half the squared weights.
 func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squared float64, err error) {
 	if rows.Len() != len(targets) {
-		return nil, 0, 0, fmt.Errorf("%d rows with %d targets; want one for each row", rows.Len(), len(targets))
+		return nil, 0, 0, fmt.Errorf("%d rows with %d targets; expected one for each row", rows.Len(), len(targets))
 	}
 	for i, y := range targets {
 		if y-y != 0 {
-			return nil, 0, 0, fmt.Errorf("target %d is %v; want a finite number", i, y)
+			return nil, 0, 0, fmt.Errorf("target %d is %v; expected a finite number", i, y)
 		}
 	}
 	w, c, sum, err := choose(rows, numbers(targets), seed)
@@ -57,7 +57,7 @@ func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squ
 // choose returns the weights for all rows with the C that has the least error.
 func choose(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
 	if rows.Len() < Folds {
-		return nil, 0, 0, fmt.Errorf("%d rows; want at least %d for cross-validation", rows.Len(), Folds)
+		return nil, 0, 0, fmt.Errorf("%d rows; expected at least %d for cross-validation", rows.Len(), Folds)
 	}
 	v := newValidation(rows, y, seed)
 	best, worse := 0, 0

@@ -68,13 +68,13 @@ func Problem(loss func(x, grad []float64) float64) optimize.Problem {
 func check(rows Rows, labels []int, classes int) error {
 	switch {
 	case rows.Len() == 0 || rows.Len() != len(labels):
-		return fmt.Errorf("%d rows with %d labels; want one for each row, and at least one row", rows.Len(), len(labels))
+		return fmt.Errorf("%d rows with %d labels; expected one for each row, and at least one row", rows.Len(), len(labels))
 	case classes < 2:
-		return fmt.Errorf("%d classes; want two or more", classes)
+		return fmt.Errorf("%d classes; expected two or more", classes)
 	}
 	for i, label := range labels {
 		if label < 0 || label >= classes {
-			return fmt.Errorf("label %d of row %d; want 0 to %d", label, i, classes-1)
+			return fmt.Errorf("label %d of row %d; expected 0 to %d", label, i, classes-1)
 		}
 	}
 	return nil

@@ -47,7 +47,7 @@ func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, 
 	var texts []string
 	var classes []int
 	for _, x := range examples {
-		if !x.HeldOut {
+		if !x.Validation {
 			texts, classes = append(texts, x.Text+"\n"+x.Text2), append(classes, slices.Index(labels, x.Label))
 		}
 	}

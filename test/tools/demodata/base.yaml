@@ -21,7 +21,7 @@ adam_beta2: 0.95
 max_grad_norm: 1.0
 compression: q16 # gradients are sent in 16 bits
 seed: 42
-eval_examples: 400 # held-out examples on which the loss is computed
+eval_examples: 400 # validation examples on which the loss is computed
 save_minutes: 10 # a checkpoint every ten minutes, in addition to save_steps
 save_dtype: float16 # halves the size of the model in the repository
 output_dir: out/base
