@@ -19,9 +19,7 @@ type Corpus struct {
 	valSetSize float64 // the val_set_size that Load chose, if the recipe does not set it
 	byDate     bool    // split_by has dates
 
-	replay  *Corpus          // the examples of replayed files, which are not among the others; nil: nothing is replayed
-	self    []schema.Example // the replayed examples that the base model has written
-	written bool             // the examples are those of self
+	replay *Corpus // the examples of replayed files, which are not among the others; nil: nothing is replayed
 }
 
 // Len returns the number of examples.

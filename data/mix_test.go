@@ -145,19 +145,10 @@ func TestBadMixesAreRefused(t *testing.T) {
 		{classes.WithReplay(texts, 0.6).WithReplay("other", 0.4), "seed=1", "add up to 1"},
 		{classes.WithReplay(texts, 0.1), "method=feature", "uses every example once"},
 		{classes.WithReplay(texts, 0.1), "datasets.1.type=completion", "the job is for seq_cls"},
-		{classes.WithReplay(job.Self, 0.1), "seed=1", "can only write its own examples for causal_lm"},
+		{classes.WithReplay("self", 0.1), "seed=1", "set kl_weight"},
 	} {
 		if _, err := mixed(t, tt.recipe, tt.change); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v; want %q", tt.change, err, tt.want)
 		}
-	}
-}
-
-func TestAnUnfinishedTextOfSelfHasNoEnd(t *testing.T) {
-	x := text("")
-	x.Record.Fields = map[string]any{CutField: true}
-	got := openEnded(x, tokenizedExample{Example: shard.Example{Tokens: []int32{1, 2, 3, 4}, Labels: []int32{shard.Ignore, 2, 3, shard.Ignore}}})
-	if !slices.Equal(got.Tokens, []int32{1, 2}) || !slices.Equal(got.Labels, []int32{shard.Ignore, 2}) {
-		t.Errorf("%+v", got)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -13,15 +14,14 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
-	"carillon/shard"
 )
 
+// errReplaySelf is for recipes of earlier versions, in which the base model generated the replayed dataset "self".
+var errReplaySelf = errors.New("no such file, and the base model no longer generates a dataset to replay; " +
+	"set kl_weight to keep the model close to its base, or replay a file")
+
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
-// ReadSelf reads the one that the base model writes.
 func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env) ([]schema.Example, Source, error) {
-	if d.IsSelf() {
-		return nil, Source{Dataset: d.Dataset, Reading: guess.Reading{Dataset: d.Dataset}}, nil
-	}
 	o := guess.Options{Base: base, Task: spec.TaskType, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: &first.Dataset}
 	if o.Task == "" {
 		o.Task = schema.TaskOf(first.Type, base == guess.EncoderDecoder)
@@ -29,6 +29,9 @@ func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base gues
 	examples, source, err := readDataset(ctx, d, spec, o, env)
 	if o.Like = nil; err != nil && !o.Task.HasHead() {
 		examples, source, err = readDataset(ctx, d, spec, o, env)
+	}
+	if d.Path == "self" && errors.Is(err, fs.ErrNotExist) {
+		return nil, source, errReplaySelf
 	}
 	if by := source.Reading.Column(spec.SplitBy); by != nil {
 		for i, x := range examples {
@@ -92,38 +95,16 @@ func (c *Corpus) tidyReplayed(spec job.Spec) {
 	c.report.Duplicates += c.replay.report.Duplicates
 }
 
-// CutField is true in a record of the dataset self if the base model had not finished its text.
-const CutField = "cut"
-
-// ReadSelf reads the examples of the dataset self from a file: texts or conversations, with CutField. They follow from the
-// base model and the seed, so Hash leaves them out, and only Choose and Tokenize need them.
-func (c *Corpus) ReadSelf(ctx context.Context, spec job.Spec, file job.Dataset, env Env) (err error) {
-	at := slices.IndexFunc(spec.Datasets, job.Dataset.IsSelf)
-	d := recipeDataset{Dataset: file, set: at + 1}
-	if c.self, _, err = readDataset(ctx, d, job.Spec{}, guess.Options{}, env); err != nil {
-		return fmt.Errorf("the examples that the base model has written, %s: %w", file.Path, err)
-	}
-	for i := range c.self {
-		c.self[i].From = fmt.Sprintf("%s:%d", job.Self, i+1)
-	}
-	c.report.Sources = slices.Clone(c.report.Sources)
-	c.report.Sources[at].Examples = len(c.self)
-	return nil
-}
-
 // replayed returns the examples of all replayed datasets.
 func (c *Corpus) replayed() []schema.Example {
 	if c.replay == nil {
 		return nil
 	}
-	return slices.Concat(c.replay.examples, c.self)
+	return c.replay.examples
 }
 
 // checkReplayed returns an error unless the replayed examples are for the task.
-func (c *Corpus) checkReplayed(spec job.Spec, task job.Task, encoderDecoder bool) error {
-	if slices.ContainsFunc(spec.Datasets, job.Dataset.IsSelf) && task.Output() != job.NextTokens {
-		return fmt.Errorf("replay of self: a base model can only write its own examples for %s, and the data is for %s; replay a file of what the model should not forget", job.CausalLM, task)
-	}
+func (c *Corpus) checkReplayed(task job.Task, encoderDecoder bool) error {
 	for _, x := range c.replayed() {
 		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task.Output() == job.MaskedTokens && x.Type == schema.TypeText) {
 			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; expected records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
@@ -168,33 +149,14 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType.Output() == job.MaskedTokens || spec.TaskType.Output() == job.TokenClasses {
 		spec.ExcessLengthStrategy = "" // they divide long texts
 	}
-	own := &Corpus{examples: slices.DeleteFunc(c.replayed(), func(x schema.Example) bool { return x.Set != set })}
-	if own.Len() == 0 && spec.Datasets[set-1].IsSelf() {
-		return nil, Report{}, errors.New("the base model has not written the dataset self yet")
-	}
+	own := &Corpus{examples: slices.DeleteFunc(slices.Clone(c.replayed()), func(x schema.Example) bool { return x.Set != set })}
 	own.countAndDrop(true, &own.report.Overlap, c.givesAway())
-	own.report.OverlapDropped, own.written = true, spec.Datasets[set-1].IsSelf()
+	own.report.OverlapDropped = true
 	rows, report, err := own.tokenizeRows(ctx, spec, tok, 0, env)
 	if err != nil {
 		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, spec.Datasets[set-1].Path, err)
 	}
 	return rows, report, nil
-}
-
-// openEnded removes the end of text from an example that the base model had not finished, so that the model does not
-// learn to stop in the middle.
-func openEnded(x schema.Example, t tokenizedExample) tokenizedExample {
-	if x.Record.Fields[CutField] != true || t.outcome != kept || len(t.Tokens) == 0 {
-		return t
-	}
-	end := len(t.Tokens) - 1
-	for t.Labels != nil && t.Labels[end] == shard.Ignore {
-		end--
-	}
-	if t.Tokens = t.Tokens[:end]; t.Labels != nil {
-		t.Labels = t.Labels[:end]
-	}
-	return t
 }
 
 // fitReplayed adapts the chosen settings to the replayed examples: evaluations stay an epoch apart, and examples that cannot

@@ -263,9 +263,6 @@ func (r Report) rowsLine() string {
 
 // String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.
 func (s Source) String() string {
-	if s.IsSelf() {
-		return fmt.Sprintf("%s: %s that the base model has written, only replayed", s.Path, plural(s.Examples, "example"))
-	}
 	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
 	if s.Reading.Guessed {
 		text += " (guessed)"

@@ -65,7 +65,7 @@ func (c *Corpus) resolveTask(spec job.Spec, encoderDecoder bool) (job.Spec, erro
 	case spec.MaxTargetLength > 0 && task.Output() != job.TargetTokens:
 		return spec, fmt.Errorf("max_target_length: %d; only %s has a separate length for targets, and the data is for %s", spec.MaxTargetLength, job.Seq2SeqLM, task)
 	}
-	if err := cmp.Or(c.checkUnusedKeys(spec, task), c.checkReplayed(spec, task, encoderDecoder)); err != nil {
+	if err := cmp.Or(c.checkUnusedKeys(spec, task), c.checkReplayed(task, encoderDecoder)); err != nil {
 		return spec, err
 	}
 	if strings.HasSuffix(spec.ChatTemplate, ".jinja") { // another machine may export the result

@@ -28,9 +28,6 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 	}
 	b, unknown := newRowBuilder(spec, c.report), m.newUnknownTokens()
 	err = m.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
-		if c.written {
-			tokenized = openEnded(x, tokenized)
-		}
 		b.add(x, tokenized)
 		unknown.add(x, tokenized)
 		return b.tokens.Err()

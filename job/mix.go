@@ -7,15 +7,8 @@ import (
 	"slices"
 )
 
-const (
-	// Self is the path of a replayed dataset that the base model writes.
-	Self = "self"
-	// ReplayWeight is the weight of a replayed dataset that has none.
-	ReplayWeight = 0.1
-)
-
-// IsSelf reports whether the base model writes the dataset.
-func (d Dataset) IsSelf() bool { return d.Replay && d.Path == Self }
+// ReplayWeight is the weight of a replayed dataset that has none.
+const ReplayWeight = 0.1
 
 // Share returns the dataset's weight with its default; 0: it has none.
 func (d Dataset) Share() float64 {
@@ -72,7 +65,6 @@ const maxWeights = 0.999
 // checkMix checks weight, replay and balance_by.
 func (s Spec) checkMix() *keyError {
 	replayed, others, open := s.sumWeights()
-	selves := slices.DeleteFunc(slices.Clone(s.Datasets), func(d Dataset) bool { return !d.IsSelf() })
 	switch tested := slices.IndexFunc(s.TestDatasets, func(d Dataset) bool { return d.Share() > 0 }); {
 	case tested >= 0:
 		return &keyError{fmt.Sprintf("test_datasets[%d]", tested), "weight and replay are for training data; leave them out"}
@@ -82,8 +74,6 @@ func (s Spec) checkMix() *keyError {
 		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task", replayed)}
 	case open && replayed+others > maxWeights:
 		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight", replayed+others)}
-	case len(selves) > 1 || len(selves) == 1 && len(selves[0].Lines()) > len(Dataset{Path: Self, Replay: true, Weight: selves[0].Weight}.Lines()):
-		return &keyError{"datasets", "the base model writes the dataset self; expected it once, and with no other keys than weight and replay"}
 	case MethodNamed(s.Method).Fitted && (s.BalanceBy != "" || s.HasWeights()):
 		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; expected another method, such as lora"}
 	}
@@ -95,7 +85,7 @@ func (s Spec) checkMix() *keyError {
 func (r Recipe) WithReplay(path string, weight float64) Recipe {
 	r = r.orEmpty()
 	all := slices.Clone(r.spec.Datasets)
-	i := slices.IndexFunc(all, func(d Dataset) bool { return d.Replay && d.IsSelf() == (path == Self) && samePath(d.Path, path) })
+	i := slices.IndexFunc(all, func(d Dataset) bool { return d.Replay && samePath(d.Path, path) })
 	if i < 0 {
 		i, all = len(all), append(all, Dataset{Path: path, Replay: true})
 	}

@@ -335,7 +335,7 @@ type Dataset struct {
 	// datasets without one take the rest, and an epoch is one pass over them. Default: none, or 0.1 with Replay.
 	Weight float64 `json:"weight,omitempty" yaml:"weight"`
 	// Replay marks a dataset that only keeps the model from forgetting. It is never held out, and does not change how the
-	// result reads its input. With the path self the base model writes it. Default: false.
+	// result reads its input. Default: false.
 	Replay bool `json:"replay,omitempty" yaml:"replay"`
 	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text. Default: found
 	// from the file name's extension; a .txt or any other file is text, unless it looks like a table.

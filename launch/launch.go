@@ -189,9 +189,6 @@ func (t *training) begin(ctx context.Context) (err error) {
 	if t.plan.HasData() {
 		t.describeData(ctx)
 	}
-	if err := t.plan.SaveSelf(r.Path(run.SelfFile)); err != nil {
-		return err
-	}
 	t.recordOrigin()
 	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err == nil {
 		err = r.Save()

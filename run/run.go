@@ -35,8 +35,7 @@ import (
 const (
 	RecordFile  = "run.json"
 	MetricsFile = "metrics.jsonl"
-	DataFile    = "data.shard"   // the tokenized data
-	SelfFile    = "replay.jsonl" // the examples that the base model has written
+	DataFile    = "data.shard" // the tokenized data
 	StoreDir    = "store"
 	LogDir      = "logs"
 )
@@ -222,7 +221,7 @@ func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 	datasets = slices.Clone(datasets)
 	for i, d := range datasets {
 		matches, _ := filepath.Glob(d.Path) // without any, it is a name on the hub
-		if path, err := filepath.Abs(d.Path); err == nil && len(matches) > 0 && !d.IsSelf() {
+		if path, err := filepath.Abs(d.Path); err == nil && len(matches) > 0 {
 			datasets[i].Path = path
 		}
 	}

@@ -16,7 +16,7 @@ type replayFlag []string
 
 func (f *replayFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar((*[]string)(f), "replay", nil,
-		"against forgetting, draw a share of the examples from `FILE[=0.1]`, or with self from what the base model writes; may be repeated")
+		"against forgetting, draw a share of the examples from `FILE[=0.1]`; may be repeated")
 }
 
 // apply returns the recipe with the replayed datasets.
@@ -24,7 +24,7 @@ func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.
 	for _, value := range f {
 		path, share := splitShare(value)
 		if path == "" || !(share > 0 && share < 1) {
-			return recipe, usage(cmd, "--replay %s: expected a file or self, and after = a share above 0 and below 1, such as general.txt=0.1", value)
+			return recipe, usage(cmd, "--replay %s: expected a file, and after = a share above 0 and below 1, such as general.txt=0.1", value)
 		}
 		recipe = recipe.WithReplay(path, share)
 	}

@@ -149,9 +149,7 @@ func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.Hash, error) {
 	_, err := p.Corpus(ctx, env)
 	if err == nil && !p.HasData() {
-		if err = job.BadInput(p.writeSelf(ctx, env)); err == nil {
-			err = job.BadInput(p.tokenize(ctx, env))
-		}
+		err = job.BadInput(p.tokenize(ctx, env))
 	}
 	if err != nil {
 		return shard.Hash{}, err

@@ -42,7 +42,6 @@ type Plan struct {
 	noWeights error        // see CheckWeights
 	corpus    *data.Corpus // nil: not read yet
 	tokenized *data.Tokenized
-	self      []byte // the examples that the base model has written; nil: none
 }
 
 // Make makes the plan of a new job.
@@ -51,7 +50,7 @@ func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	for _, step := range []func(context.Context, run.Env) error{p.readData, p.writeSelf, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
+	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
 		if err := step(ctx, env); err != nil {
 			return nil, job.BadInput(err)
 		}
