@@ -28,7 +28,7 @@ type Watch struct {
 // watchedRow is a row of a language model's record.
 type watchedRow struct {
 	outcome int // the record's index
-	in      model.Input
+	in      shard.Batch
 	at      []int     // the positions with a loss, counted from the row's end: a method's virtual tokens come first
 	labels  []int32   // the token that is to be predicted at each
 	states  []float32 // [len(at), d]: the hidden states of Watch.start there

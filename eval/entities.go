@@ -14,8 +14,8 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model"
 	"carillon/run"
+	"carillon/shard"
 )
 
 // Entity is a run of words with one type. It is what transformers' pipeline token-classification finds with
@@ -47,7 +47,7 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	}
 	rows := slices.Concat(byInput...)
 	byRow, done := make([][]float64, len(rows)), 0
-	for batch, in := range model.Batches(rows, h.context, len(rows)) {
+	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
 		env.Progress("predicting", done, len(rows))
 		flat, err := h.compute(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {

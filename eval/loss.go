@@ -117,16 +117,17 @@ func (m *Model) measure(ctx context.Context, session *model.Session, o *Outcome,
 
 // batchOf returns the batch of one row, and a copy of the labels that the model predicts. Lengths are powers of two,
 // because each is compiled.
-func (m *Model) batchOf(row shard.Example, target int) (in model.Input, predicted []int32) {
-	rows, only := []shard.Example{row}, []int{0}
-	in = model.PadRows(rows, only, 1, min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), m.network.Context()))
-	if m.Task.Output() == job.TargetTokens {
-		start, _ := m.network.Tokenizer().PAD() // as in training
-		in.SetTargets(rows, only, target, start)
-		return in, slices.Clone(in.Targets)
-	}
-	if in.SetLabels(rows, only); m.Task.Output() == job.NextTokens {
+func (m *Model) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
+	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), m.network.Context())
+	in = m.pad(row, length, target)
+	if m.Task.Output() == job.NextTokens { // nothing predicts the first token
 		return in, slices.Clone(in.Labels[1:])
 	}
-	return in, slices.Clone(in.Labels)
+	return in, slices.Concat(in.Labels, in.Targets)
+}
+
+// pad returns the batch of one row with its labels. target is the length of a decoder's row.
+func (m *Model) pad(row shard.Example, length, target int) shard.Batch {
+	start, _ := m.network.Tokenizer().PAD() // as in training
+	return shard.Info{Task: m.Task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
 }

@@ -11,10 +11,10 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
-	"carillon/model"
 	"carillon/model/feature/words"
 	"carillon/model/infer"
 	"carillon/run"
+	"carillon/shard"
 )
 
 // Model is a model that is ready to predict. Only one goroutine may use the models that were opened together at a time.
@@ -41,7 +41,7 @@ type Model struct {
 // use makes a network the model.
 func (m *Model) use(network *infer.Model) {
 	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
-	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), func(in model.Input) ([]float32, error) {
+	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), func(in shard.Batch) ([]float32, error) {
 		session, err := network.Session()
 		if err != nil {
 			return nil, err
@@ -140,7 +140,7 @@ type head interface {
 type tokenHead struct {
 	tok     *tokenizer.Tokenizer
 	context int
-	compute func(model.Input) ([]float32, error) // the same number of values for each row
+	compute func(shard.Batch) ([]float32, error) // the same number of values for each row
 	finish  func(row []float32) []float64
 }
 
@@ -155,7 +155,7 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 		}
 	}
 	all, done := make([][]float64, len(inputs)), 0
-	for batch, in := range model.Batches(examples, h.context, len(inputs)) {
+	for batch, in := range shard.Batches(examples, h.context, len(inputs)) {
 		env.Progress("predicting", done, len(inputs))
 		flat, err := h.compute(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {

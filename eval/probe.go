@@ -10,7 +10,6 @@ import (
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/job"
-	"carillon/model"
 	"carillon/model/infer"
 	"carillon/run"
 	"carillon/shard"
@@ -149,20 +148,10 @@ func (m *Model) lossesOf(ctx context.Context, probes []Probe) (losses [][]float6
 	session, err := m.network.Session()
 	for i := 0; i < len(rows) && err == nil; i++ {
 		var loss float32
-		loss, _, err = session.Evaluate(m.probeBatch(rows, i, length))
+		loss, _, err = session.Evaluate(m.pad(rows[i], length, length))
 		losses, err = append(losses, []float64{float64(loss) / float64(max(1, len(rows[i].Tokens)))}), cmp.Or(err, ctx.Err())
 	}
 	return losses, err
-}
-
-func (m *Model) probeBatch(rows []shard.Example, i, length int) model.Input {
-	in := model.PadRows(rows, []int{i}, 1, length)
-	if start, _ := m.network.Tokenizer().PAD(); m.Task.Output() == job.TargetTokens {
-		in.SetTargets(rows, []int{i}, length, start)
-	} else {
-		in.SetLabels(rows, []int{i})
-	}
-	return in
 }
 
 func (m *Model) requestsOf(probes []Probe) []infer.Request {

@@ -69,10 +69,10 @@ func readCase(t *testing.T, base, name string) (r reference) {
 }
 
 // openBatch returns the batch of 3 x 16 tokens that all cases of a base model share.
-func openBatch(t *testing.T, base string) model.Input {
+func openBatch(t *testing.T, base string) shard.Batch {
 	t.Helper()
 	r := readCase(t, base, "base").tensors
-	in := model.Input{Rows: 3, Len: 16, Tokens: r["input/input_ids"], Mask: r["input/attention_mask"]}
+	in := shard.Batch{Rows: 3, Len: 16, Tokens: r["input/input_ids"], Mask: r["input/attention_mask"]}
 	for i, kind := range r["input/token_type_ids"] {
 		in.Mask[i] *= 1 + kind
 	}
@@ -88,7 +88,7 @@ func openBatch(t *testing.T, base string) model.Input {
 }
 
 // losses returns the loss of each example, in a batch in which no other has labels.
-func losses(t *testing.T, s *model.Session, in model.Input) (all []float32) {
+func losses(t *testing.T, s *model.Session, in shard.Batch) (all []float32) {
 	t.Helper()
 	for row := range in.Rows {
 		loss, err := s.Loss(onlyRow(in, row))
@@ -101,7 +101,7 @@ func losses(t *testing.T, s *model.Session, in model.Input) (all []float32) {
 }
 
 // onlyRow returns the batch with the labels of one row only.
-func onlyRow(in model.Input, row int) model.Input {
+func onlyRow(in shard.Batch, row int) shard.Batch {
 	for _, labels := range []*[]int32{&in.Labels, &in.Targets} {
 		if width := len(*labels) / in.Rows; width > 0 {
 			one := slices.Repeat([]int32{shard.Ignore}, len(*labels))
@@ -121,7 +121,7 @@ func (r reference) floats(name string) []float32 {
 }
 
 // checkGradient compares loss and gradient at the case's initial trainable parameters.
-func (r reference) checkGradient(t *testing.T, s *model.Session, in model.Input) {
+func (r reference) checkGradient(t *testing.T, s *model.Session, in shard.Batch) {
 	t.Helper()
 	flat := s.Initial()
 	top := 0.0
@@ -150,7 +150,7 @@ func (r reference) checkGradient(t *testing.T, s *model.Session, in model.Input)
 	}
 }
 
-func gradient(t *testing.T, s *model.Session, in model.Input, flat []float32) (float32, []float32) {
+func gradient(t *testing.T, s *model.Session, in shard.Batch, flat []float32) (float32, []float32) {
 	t.Helper()
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func gradient(t *testing.T, s *model.Session, in model.Input, flat []float32) (f
 // reference case: along random directions (only of tensors that along selects) at three
 // random places near the initial parameters, where no product is zero. At one of the
 // places a ReLU may have its bend.
-func checkDifferences(t *testing.T, s *model.Session, in model.Input, along func(name string) bool) {
+func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func(name string) bool) {
 	t.Helper()
 	off := []float64{difference(t, s, in, along, 0), difference(t, s, in, along, 1), difference(t, s, in, along, 2)}
 	slices.Sort(off)
@@ -178,7 +178,7 @@ func checkDifferences(t *testing.T, s *model.Session, in model.Input, along func
 
 // difference returns how far the gradient is from the difference of the loss at a place,
 // as a share of the gradient's norm.
-func difference(t *testing.T, s *model.Session, in model.Input, along func(string) bool, place uint64) float64 {
+func difference(t *testing.T, s *model.Session, in shard.Batch, along func(string) bool, place uint64) float64 {
 	t.Helper()
 	flat, shake := s.Initial(), job.NewRandomKey(1, job.ForFingerprint, place)
 	for i := range flat {
@@ -215,7 +215,7 @@ func direction(s *model.Session, key job.RandomKey, along func(string) bool) []f
 	return u
 }
 
-func lossAt(t *testing.T, s *model.Session, in model.Input, flat []float32, u []float64, h float64) float64 {
+func lossAt(t *testing.T, s *model.Session, in shard.Batch, flat []float32, u []float64, h float64) float64 {
 	t.Helper()
 	at := make([]float32, len(flat))
 	for i, x := range flat {

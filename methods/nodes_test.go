@@ -123,10 +123,10 @@ func (m *member) Upload(flat []float32) ([]float32, error) { return flat, m.sess
 func (m *member) Concurrency() int { return 1 + m.rank }
 
 func (m *member) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
-	return m.session.Start(model.InputOf(b), dropout)
+	return m.session.Start(*b, dropout)
 }
 
-func (m *member) Loss(b *shard.Batch) (float32, error) { return m.session.Loss(model.InputOf(b)) }
+func (m *member) Loss(b *shard.Batch) (float32, error) { return m.session.Loss(*b) }
 
 func (m *member) ReadBack(name string) ([]float32, error) { return m.session.ReadBack(name) }
 

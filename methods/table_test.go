@@ -68,7 +68,7 @@ type row struct {
 	spec    job.Spec
 	model   *model.Model
 	data    *shard.Set
-	in      model.Input // the fixtures' batch
+	in      shard.Batch // the fixtures' batch
 	base    []float32   // the base model's outputs for in
 }
 

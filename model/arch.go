@@ -54,7 +54,7 @@ type seq2seq interface {
 type inputs struct {
 	tokens, labels, mask, positions *Node     // int32 [B, T]
 	decoderTokens, decoderLabels    *Node     // int32 [B, Td]; nil without a decoder
-	labelSets                       *Node     // multi_label: int32 [B, labels], see Input.Targets
+	labelSets                       *Node     // multi_label: int32 [B, labels], see shard.Batch.Targets
 	part                            *lossPart // the tokens whose loss is computed; nil: all
 }
 

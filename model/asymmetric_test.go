@@ -10,6 +10,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // A T5 of three encoder and two decoder layers: PEFT's prefix adapter has room for the encoder's layers, and the
@@ -47,7 +48,7 @@ func TestPrefixOfAnAsymmetricT5(t *testing.T) {
 	if err := s.Upload(adapter); err != nil {
 		t.Fatal(err)
 	}
-	in := Input{Rows: len(want.IDs), Len: len(want.IDs[0]), TargetLen: len(want.Labels[0])}
+	in := shard.Batch{Rows: len(want.IDs), Len: len(want.IDs[0]), TargetLen: len(want.Labels[0])}
 	for i, ids := range want.IDs {
 		for _, id := range ids {
 			in.Tokens, in.Mask = append(in.Tokens, id), append(in.Mask, min(id, 1)) // 0 is padding

@@ -9,6 +9,7 @@ import (
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // Backward is the backward pass of a batch. It returns the gradient of the flat vector one part
@@ -25,12 +26,12 @@ type Backward struct {
 }
 
 // Start runs a batch, and the recipe's loss terms. dropout is the random key of its dropout; the zero key turns dropout off.
-func (s *Session) Start(in Input, dropout job.RandomKey) (*Backward, error) {
+func (s *Session) Start(in shard.Batch, dropout job.RandomKey) (*Backward, error) {
 	return s.start(in, dropout, false)
 }
 
 // start is Start. With once, it runs only one of the blocks that have equal programs.
-func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, error) {
+func (s *Session) start(in shard.Batch, dropout job.RandomKey, once bool) (*Backward, error) {
 	b, err := s.startTask(in, dropout, once)
 	if err != nil {
 		return nil, err
@@ -42,7 +43,7 @@ func (s *Session) start(in Input, dropout job.RandomKey, once bool) (*Backward, 
 }
 
 // startTask is start without the loss terms.
-func (s *Session) startTask(in Input, dropout job.RandomKey, once bool) (*Backward, error) {
+func (s *Session) startTask(in shard.Batch, dropout job.RandomKey, once bool) (*Backward, error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, err
 	}

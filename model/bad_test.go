@@ -14,6 +14,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // writeModel copies testdata/gpt2 with its configuration and tensors changed.
@@ -186,14 +187,14 @@ func TestNaNInAWeightIsNamed(t *testing.T) {
 
 func TestBadBatchesAreRefused(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
-	for name, change := range map[string]func(*Input){
-		"a long row":        func(in *Input) { in.Rows, in.Len = 1, 65 },
-		"no rows":           func(in *Input) { in.Rows = 0 },
-		"a short mask":      func(in *Input) { in.Mask = in.Mask[1:] },
-		"a token too large": func(in *Input) { in.Tokens[3] = 256 },
-		"a negative token":  func(in *Input) { in.Tokens[3] = -1 },
-		"a label too large": func(in *Input) { in.Labels[3] = 256 },
-		"a negative label":  func(in *Input) { in.Labels[3] = -1 },
+	for name, change := range map[string]func(*shard.Batch){
+		"a long row":        func(in *shard.Batch) { in.Rows, in.Len = 1, 65 },
+		"no rows":           func(in *shard.Batch) { in.Rows = 0 },
+		"a short mask":      func(in *shard.Batch) { in.Mask = in.Mask[1:] },
+		"a token too large": func(in *shard.Batch) { in.Tokens[3] = 256 },
+		"a negative token":  func(in *shard.Batch) { in.Tokens[3] = -1 },
+		"a label too large": func(in *shard.Batch) { in.Labels[3] = 256 },
+		"a negative label":  func(in *shard.Batch) { in.Labels[3] = -1 },
 	} {
 		in := openFixture(t, "base").batch()
 		change(&in)

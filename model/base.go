@@ -7,6 +7,7 @@ import (
 
 	"carillon/model/backend"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // baseValues lets a method initialise its parameters from the base model (nn.Base).
@@ -83,6 +84,6 @@ func (b baseValues) run(kind programKind, ids []int32, use func(*pass) error) er
 	if err != nil {
 		return err
 	}
-	in := Input{Rows: 1, Len: len(ids), Tokens: ids, Mask: slices.Repeat([]int32{1}, len(ids))}
+	in := shard.Batch{Rows: 1, Len: len(ids), Tokens: ids, Mask: slices.Repeat([]int32{1}, len(ids))}
 	return errors.Join(s.runBatch(kind, in, []uint32{0}, use), s.Close())
 }

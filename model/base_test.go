@@ -8,6 +8,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // A prompt initialised with a text's embeddings, and a prefix with its keys and values,
@@ -42,7 +43,7 @@ func TestPromptAndPrefixOfATextEqualTheText(t *testing.T) {
 // logitsOf returns the logits of a row of tokens.
 func logitsOf(t *testing.T, s *Session, tokens []int32) []float32 {
 	t.Helper()
-	in := Input{Rows: 1, Len: len(tokens), Tokens: tokens, Mask: make([]int32, len(tokens))}
+	in := shard.Batch{Rows: 1, Len: len(tokens), Tokens: tokens, Mask: make([]int32, len(tokens))}
 	for i := range in.Mask {
 		in.Mask[i] = 1
 	}

@@ -14,6 +14,7 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // size is a model's and a batch's size.
@@ -41,7 +42,7 @@ func randomModel(t testing.TB, be *backend.Backend, s size) *Model {
 }
 
 // randomInput returns a batch of random tokens, all with labels.
-func randomInput(s *Session, rows, length int) Input {
+func randomInput(s *Session, rows, length int) shard.Batch {
 	in := s.fingerprintInput(job.NewRandomKey(3, job.ForFingerprint), rows, length, 0)
 	for i := range in.Tokens {
 		in.Tokens[i] = int32(job.NewRandomKey(2, job.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))

@@ -12,6 +12,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // With bfloat16 products loss and gradient are off by their rounding (2^-9 of each
@@ -43,7 +44,7 @@ func TestBF16IsNearTheReference(t *testing.T) {
 }
 
 // checkNear compares loss and gradient, each tensor by its norm.
-func checkNear(t *testing.T, s *Session, in Input, want fixture) {
+func checkNear(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	grad := make([]float32, s.Size())
 	loss, err := s.Gradient(in, job.RandomKey{}, grad)

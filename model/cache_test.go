@@ -8,6 +8,7 @@ import (
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // generationCases are the cases with reference texts, and those in which a method changes
@@ -75,7 +76,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 	t.Helper()
 	const length = 20
-	in, last := Input{Rows: len(added), Len: length}, make([]int32, len(added))
+	in, last := shard.Batch{Rows: len(added), Len: length}, make([]int32, len(added))
 	for r, more := range added {
 		text := slices.Clone(prompts[r/2])
 		if s.task.hasDecoder {

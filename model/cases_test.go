@@ -12,6 +12,7 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // Tolerances of the fixtures' README: about ten times the error of PyTorch in float32
@@ -118,7 +119,7 @@ func (c refCase) start(t *testing.T, m *Model, want fixture) *Session {
 
 // checkOutputs compares logits, or a classifier's outputs. Like the fixtures it leaves
 // out the logits of padding.
-func checkOutputs(t *testing.T, s *Session, in Input, want fixture) {
+func checkOutputs(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	var got []float32
 	var err error
@@ -144,7 +145,7 @@ func checkOutputs(t *testing.T, s *Session, in Input, want fixture) {
 
 // hidePadding sets the logits [Rows, P+Len, vocab] of padding to zero; P is the number of
 // virtual tokens.
-func hidePadding(logits []float32, in Input, vocab int) {
+func hidePadding(logits []float32, in shard.Batch, vocab int) {
 	row := len(logits) / in.Rows
 	for i, m := range in.Mask {
 		if m == 0 {
@@ -155,18 +156,18 @@ func hidePadding(logits []float32, in Input, vocab int) {
 }
 
 // checkLosses compares the loss of each example, in a batch in which no other has labels.
-func checkLosses(t *testing.T, s *Session, in Input, want fixture) {
+func checkLosses(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	for r, ref := range want.facts.Losses {
-		loss, err := s.Loss(in.only(r))
+		loss, err := s.Loss(onlyRow(in, r))
 		if err != nil || math.Abs(float64(loss)-ref) > exampleTolerance*ref {
 			t.Errorf("example %d: loss %v (%v), want %v", r, loss, err, ref)
 		}
 	}
 }
 
-// only returns the batch with the labels of row r only.
-func (in Input) only(r int) Input {
+// onlyRow returns the batch with the labels of row r only.
+func onlyRow(in shard.Batch, r int) shard.Batch {
 	for _, labels := range []*[]int32{&in.Labels, &in.Targets} {
 		if *labels == nil {
 			continue
@@ -180,7 +181,7 @@ func (in Input) only(r int) Input {
 }
 
 // checkGradient compares the loss of a batch, and its gradient, tensor by tensor.
-func checkGradient(t *testing.T, s *Session, in Input, want fixture) {
+func checkGradient(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	grad := make([]float32, s.Size())
 	loss, err := s.Gradient(in, job.RandomKey{}, grad)

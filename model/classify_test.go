@@ -11,6 +11,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // A new head has one output for each of the job's labels, and follows from seed and name.
@@ -98,7 +99,7 @@ func TestRegressionLossIsSquared(t *testing.T) {
 	}
 }
 
-func checkHeadDerivative(t *testing.T, s *Session, in Input, grad []float32) {
+func checkHeadDerivative(t *testing.T, s *Session, in shard.Batch, grad []float32) {
 	t.Helper()
 	p := s.Params()[slices.IndexFunc(s.Params(), func(p Param) bool { return strings.HasSuffix(p.Name, "score.weight") })]
 	at := func(step float32) float64 {

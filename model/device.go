@@ -13,6 +13,7 @@ import (
 	"carillon/model/backend"
 	"carillon/model/rounding"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // This file has what a session does only on a device with memory of its own.
@@ -117,7 +118,7 @@ func (m *Model) checkDevice(t task, o outline) error {
 }
 
 // checkPadding refuses padding before a row's last token, which flash attention would attend to.
-func (t task) checkPadding(in Input) error {
+func (t task) checkPadding(in shard.Batch) error {
 	for i := 1; t.flash && i < len(in.Mask); i++ {
 		if i%in.Len > 0 && in.Mask[i-1] == 0 && in.Mask[i] != 0 {
 			return fmt.Errorf("row %d has padding before token %d; flash_attention needs it on the right", i/in.Len, i%in.Len)

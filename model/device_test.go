@@ -20,6 +20,7 @@ import (
 	"carillon/model/backend/offload"
 	"carillon/model/rounding"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // deepLlama has eight blocks, whose weights are most of what a step needs. Its embeddings are tied to its head.
@@ -220,7 +221,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		}
 	}
 	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: job.CausalLM, bf16: true, flash: true})
-	_, err := s.Loss(Input{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
+	_, err := s.Loss(shard.Batch{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
 	if err == nil || !strings.Contains(err.Error(), "row 1 has padding before token 1") {
 		t.Errorf("error %v, want one about the padding on the left", err)
 	}

@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
@@ -45,7 +46,7 @@ func (s *Session) DriftFrom(other *Session, states, otherStates []float32, label
 // runHead runs the head on the first driftTokens states, padded if there are fewer.
 func (s *Session) runHead(k programKind, states []float32, labels []int32, otherLogits []float32) (out []float32, err error) {
 	c := s.model.config
-	x, y := make([]float32, driftTokens*c.Width), Input{}.targetsOrNone(driftTokens)
+	x, y := make([]float32, driftTokens*c.Width), slices.Repeat([]int32{nn.IgnoreIndex}, driftTokens)
 	copy(x, states)
 	copy(y, labels)
 	s.mu.RLock()

@@ -11,6 +11,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // maskedConfigs are the config.json of small masked LMs, without the closing brace, so
@@ -68,7 +69,7 @@ func upload(t *testing.T, s *Session, values map[string][]float32) {
 	}
 }
 
-var maskedBatch = Input{
+var maskedBatch = shard.Batch{
 	Rows: 2, Len: 6,
 	Tokens: []int32{2, 9, 4, 3, 11, 3, 2, 4, 4, 3, 0, 0},
 	Mask:   []int32{1, 1, 1, 1, 2, 2, 1, 1, 1, 1, 0, 0},

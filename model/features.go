@@ -8,6 +8,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // Encoder computes embedding vectors of texts with an unchanged base model. It is safe
@@ -49,8 +50,8 @@ func (e *Encoder) Width() int { return e.session.model.config.Width }
 
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
 // Mask. Pooling cls needs padding on the right.
-func (e *Encoder) Features(in Input) ([]float32, error) {
-	return e.session.firstOutput(e.pooling, Input{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask})
+func (e *Encoder) Features(in shard.Batch) ([]float32, error) {
+	return e.session.firstOutput(e.pooling, shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask})
 }
 
 // Close frees the compiled programs. The model owns the parameters.

@@ -8,10 +8,11 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // features returns the vectors of a batch.
-func features(t *testing.T, m *Model, pooling string, in Input) []float32 {
+func features(t *testing.T, m *Model, pooling string, in shard.Batch) []float32 {
 	t.Helper()
 	e, err := m.Encoder(pooling)
 	if err != nil {
@@ -76,8 +77,8 @@ func bertPooler(t *testing.T, m *Model, rows []float32) (y []float32) {
 // Padding, other rows and a longer batch change only the last bits of a text's mean.
 func TestMeanIgnoresPadding(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
-	short := Input{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: []int32{1, 1, 2}}
-	long := Input{Rows: 2, Len: 5, Tokens: []int32{5, 6, 7, 9, 9, 0, 0, 0, 0, 0}, Mask: []int32{1, 1, 2, 0, 0, 0, 0, 0, 0, 0}}
+	short := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: []int32{1, 1, 2}}
+	long := shard.Batch{Rows: 2, Len: 5, Tokens: []int32{5, 6, 7, 9, 9, 0, 0, 0, 0, 0}, Mask: []int32{1, 1, 2, 0, 0, 0, 0, 0, 0, 0}}
 	a, b := features(t, m, "mean", short), features(t, m, "mean", long)
 	if d := furthest(a, b[:len(a)]); d > 1e-5 {
 		t.Errorf("with padding the mean is off by %.2g", d)
@@ -99,7 +100,7 @@ func TestBadEncoderInputsAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, in := range map[string]Input{
+	for name, in := range map[string]shard.Batch{
 		"token":  {Rows: 1, Len: 1, Tokens: []int32{nn.IgnoreIndex}, Mask: []int32{1}},
 		"mask":   {Rows: 1, Len: 2, Tokens: []int32{1, 1}, Mask: []int32{1}},
 		"length": {Rows: 1, Len: 5000, Tokens: make([]int32, 5000), Mask: make([]int32, 5000)},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"hash"
 	"math"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"carillon/internal/parallel"
 	"carillon/job"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // Fingerprint identifies the bits that the compute backend produces: it hashes (SHA-256)
@@ -54,15 +54,17 @@ func (s *Session) hashGradients(key job.RandomKey, rows int, lengths []int, targ
 		return err
 	})
 	if err == nil && s.terms != nil {
-		texts, _ := s.terms.texts()                 // the gradients had them
-		sums = append(sums, fmt.Append(nil, texts)) // a single token that is sampled differently makes another job
+		texts, _ := s.terms.texts()  // the gradients had them
+		for _, text := range texts { // a single token that is sampled differently makes another job
+			sums = append(sums, floatbytes.Of(text.Tokens), floatbytes.Of(text.Targets))
+		}
 	}
 	return sha256.Sum256(slices.Concat(sums...)), err
 }
 
 // hashGradient hashes the gradient of a batch and its loss. It runs each program once: blocks with an
 // equal one are left out.
-func (s *Session) hashGradient(in Input, dropout job.RandomKey) ([]byte, error) {
+func (s *Session) hashGradient(in shard.Batch, dropout job.RandomKey) ([]byte, error) {
 	b, err := s.start(in, dropout, true)
 	if err != nil {
 		return nil, err
@@ -86,9 +88,9 @@ func disturb(flat []float32, key job.RandomKey) {
 
 // fingerprintInput returns rows of different lengths. The first half of each has no loss,
 // and in a packed row is a segment of its own.
-func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) Input {
+func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) shard.Batch {
 	n := rows * length
-	in := Input{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
+	in := shard.Batch{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
 	for i := range n {
 		row, at := i/length, i%length
 		in.Labels[i] = nn.IgnoreIndex
@@ -116,7 +118,7 @@ func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) 
 }
 
 // fingerprintDecoder adds random decoder tokens. The first half of each row has no loss.
-func (s *Session) fingerprintDecoder(key job.RandomKey, in *Input, target int) {
+func (s *Session) fingerprintDecoder(key job.RandomKey, in *shard.Batch, target int) {
 	in.TargetLen = target
 	for i := range in.Rows * target {
 		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(s.model.config.Vocab))

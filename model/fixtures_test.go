@@ -15,6 +15,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // fixture is a case computed by transformers and PEFT in float64.
@@ -107,8 +108,8 @@ func (f fixture) ints(name string) []int32 {
 }
 
 // batch returns the case's batch of 3 x 16 tokens.
-func (f fixture) batch() Input {
-	in := Input{Rows: 3, Len: 16, Tokens: f.ints("input/input_ids"), Mask: f.ints("input/attention_mask")}
+func (f fixture) batch() shard.Batch {
+	in := shard.Batch{Rows: 3, Len: 16, Tokens: f.ints("input/input_ids"), Mask: f.ints("input/attention_mask")}
 	for i, kind := range f.ints("input/token_type_ids") {
 		in.Mask[i] *= 1 + kind
 	}

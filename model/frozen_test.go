@@ -8,6 +8,7 @@ import (
 
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // No gradient of frozen parameters is computed: the program has no product, and no sum of
@@ -69,7 +70,7 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			visit(in)
 		}
 	}
-	s.eachProgram(s.key(gradients, Input{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
+	s.eachProgram(s.key(gradients, shard.Batch{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
 		for _, out := range p.outputs {
 			if p.gradient {
 				visit(out)

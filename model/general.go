@@ -23,19 +23,19 @@ var openings string
 func (s *Session) generalLen() int { return min(32, s.Context()) }
 
 // generalShape returns the shape of a general text's batch. A decoder's row is what the model has written.
-func (s *Session) generalShape(length int) Input {
-	return Input{Rows: 1, Len: length, TargetLen: length - length/4}
+func (s *Session) generalShape(length int) shard.Batch {
+	return shard.Batch{Rows: 1, Len: length, TargetLen: length - length/4}
 }
 
 // writeTexts samples n general texts of a length, and returns a batch of one row for each.
-func (s *Session) writeTexts(n, length int, seed uint64) ([]Input, error) {
+func (s *Session) writeTexts(n, length int, seed uint64) ([]shard.Batch, error) {
 	shape, key := s.generalShape(length), job.NewRandomKey(seed, job.ForGeneralTexts, uint64(n))
 	prompts, err := s.openingTokens(n, shape)
 	if err != nil {
 		return nil, fmt.Errorf("the base model cannot write general texts: %w", err)
 	}
 	written, err := s.Generate(prompts, GenerationConfig{MaxNewTokens: shape.TargetLen, StopToken: -1, Decoding: Decoding{Temperature: 1, Seed: uint64(key.Uint32(0))}})
-	texts := make([]Input, len(written))
+	texts := make([]shard.Batch, len(written))
 	for i := range written {
 		texts[i] = s.generalText(prompts[i], written[i], shape)
 	}
@@ -43,7 +43,7 @@ func (s *Session) writeTexts(n, length int, seed uint64) ([]Input, error) {
 }
 
 // openingTokens returns n openings, cut to what a general text has room for.
-func (s *Session) openingTokens(n int, shape Input) (all [][]int32, err error) {
+func (s *Session) openingTokens(n int, shape shard.Batch) (all [][]int32, err error) {
 	tok, err := OpenTokenizer(s.model.dir)
 	if err != nil {
 		return nil, err
@@ -60,16 +60,11 @@ func (s *Session) openingTokens(n int, shape Input) (all [][]int32, err error) {
 }
 
 // generalText returns the batch of a prompt and what the model has written for it.
-func (s *Session) generalText(prompt, written []int32, shape Input) Input {
-	rows, only := []shard.Example{{Tokens: slices.Concat(prompt, written)}}, []int{0}
+func (s *Session) generalText(prompt, written []int32, shape shard.Batch) shard.Batch {
+	x := shard.Example{Tokens: slices.Concat(prompt, written)}
 	if s.task.hasDecoder {
-		rows[0] = shard.Example{Tokens: prompt, Labels: written}
+		x = shard.Example{Tokens: prompt, Labels: written}
 	}
-	in := PadRows(rows, only, 1, shape.Len)
-	if s.task.hasDecoder {
-		in.SetTargets(rows, only, shape.TargetLen, s.decoderStart())
-	} else {
-		in.SetLabels(rows, only)
-	}
-	return in
+	info := shard.Info{Task: s.task.name, DecoderStart: s.decoderStart()}
+	return info.Pad([]shard.Example{x}, 1, shape.Len, shape.TargetLen)
 }

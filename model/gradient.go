@@ -10,12 +10,13 @@ import (
 
 	"carillon/job"
 	"carillon/model/backend"
+	"carillon/shard"
 )
 
 // Gradient returns the loss of a batch, summed over its tokens with a label (of a
 // classifier, over its rows), and fills grad (Size numbers) with the gradient of that
 // sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
-func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (loss float32, err error) {
+func (s *Session) Gradient(in shard.Batch, dropout job.RandomKey, grad []float32) (loss float32, err error) {
 	if len(grad) != s.size {
 		return 0, fmt.Errorf("gradient into %d numbers, expected %d", len(grad), s.size)
 	}
@@ -32,7 +33,7 @@ func (s *Session) Gradient(in Input, dropout job.RandomKey, grad []float32) (los
 
 // Loss returns the loss of a batch, summed as Gradient does, without dropout and noise.
 // It runs Gradient's programs: a session that trains has compiled them already.
-func (s *Session) Loss(in Input) (loss float32, err error) {
+func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 	b, err := s.startTask(in, job.RandomKey{}, false)
 	if err != nil {
 		return 0, err
@@ -46,7 +47,7 @@ func (s *Session) Loss(in Input) (loss float32, err error) {
 // programs that keep nothing for a gradient. For a classifier it also returns the head's outputs
 // [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
 // may be nil then, and the loss is 0.
-func (s *Session) Evaluate(in Input) (loss float32, outputs []float32, err error) {
+func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(lossOnly, in, make([]uint32, in.Rows), func(r *pass) error {
 		x, err := r.forward()
 		if err != nil {
@@ -84,7 +85,7 @@ func scalar(b compute.Buffer) (float32, error) {
 
 // Logits returns the logits [Rows, Len, vocabulary] at all positions, of the decoder if
 // there is one. Labels and a decoder's Targets may be nil.
-func (s *Session) Logits(in Input) ([]float32, error) {
+func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v: it has no next token", s.task)
 	}
@@ -92,7 +93,7 @@ func (s *Session) Logits(in Input) ([]float32, error) {
 }
 
 // firstOutput runs the model on a batch, and returns what it computes first.
-func (s *Session) firstOutput(k programKind, in Input) (out []float32, err error) {
+func (s *Session) firstOutput(k programKind, in shard.Batch) (out []float32, err error) {
 	err = s.runBatch(k, in, make([]uint32, in.Rows), func(r *pass) error {
 		out, err = r.numbers()
 		return err
@@ -101,7 +102,7 @@ func (s *Session) firstOutput(k programKind, in Input) (out []float32, err error
 }
 
 // key returns the key of the program for a batch.
-func (s *Session) key(k programKind, in Input) programKey {
+func (s *Session) key(k programKind, in shard.Batch) programKey {
 	key := programKey{kind: k, rows: in.Rows, len: in.Len}
 	if s.task.hasDecoder {
 		key.target = in.TargetLen
@@ -111,7 +112,7 @@ func (s *Session) key(k programKind, in Input) programKey {
 
 // runBatch checks a batch, and lets use run the model on it. extra are the dropout's inputs or the
 // positions of the logits, see runNodes.
-func (s *Session) runBatch(k programKind, in Input, extra []uint32, use func(*pass) error) error {
+func (s *Session) runBatch(k programKind, in shard.Batch, extra []uint32, use func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
@@ -125,14 +126,14 @@ func (s *Session) runBatch(k programKind, in Input, extra []uint32, use func(*pa
 }
 
 // startBatch moves a batch to the device. s.mu is held for reading until the run is closed.
-func (s *Session) startBatch(key programKey, in Input, extra []uint32) (*pass, error) {
+func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*pass, error) {
 	r := s.newPass(key)
 	err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra)))
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
 	if n := s.task.outputs; err == nil && s.task.name.Output() == job.ClassSet {
-		err = r.upload(in.targetsOrNone(in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
+		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}
 	if err == nil && key.target > 0 {
 		err = r.upload(s.task.decoder(in), shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))
@@ -146,7 +147,7 @@ func (s *Session) startBatch(key programKey, in Input, extra []uint32) (*pass, e
 // HiddenStates returns the inputs of a language model's head for a batch, [Rows, Len, d],
 // or of the decoder's rows [Rows, TargetLen, d]. Labels and a decoder's Targets may be
 // nil. The same batch gives the same bits.
-func (s *Session) HiddenStates(in Input) ([]float32, error) {
+func (s *Session) HiddenStates(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v; only language models have hidden states to train the head on", s.task)
 	}

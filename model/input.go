@@ -9,6 +9,7 @@ import (
 
 	"carillon/job"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // checkShape refuses batch shapes that the model cannot process.
@@ -53,7 +54,7 @@ func (m *Model) checkShape(rows, length int) error {
 }
 
 // checkInput refuses batches on which an engine would crash, or clamp ids silently.
-func (s *Session) checkInput(in Input) error {
+func (s *Session) checkInput(in shard.Batch) error {
 	if err := s.checkShape(s.key(gradients, in)); err != nil {
 		return err
 	}
@@ -95,7 +96,7 @@ func checkLabels(labels []int32, length, vocab int) error {
 }
 
 // checkDecoder checks the decoder's inputs and targets.
-func checkDecoder(in Input, vocab int) error {
+func checkDecoder(in shard.Batch, vocab int) error {
 	n := in.Rows * in.TargetLen
 	if len(in.DecoderTokens) != n || in.Targets != nil && len(in.Targets) != n {
 		return fmt.Errorf("a batch of %d x %d targets has %d decoder tokens and %d targets", in.Rows, in.TargetLen, len(in.DecoderTokens), len(in.Targets))
@@ -104,7 +105,7 @@ func checkDecoder(in Input, vocab int) error {
 }
 
 // checkTargets refuses targets that have no loss.
-func (t task) checkTargets(in Input) error {
+func (t task) checkTargets(in shard.Batch) error {
 	if in.Targets != nil && len(in.Targets) != in.Rows {
 		return fmt.Errorf("a batch of %d rows has %d targets", in.Rows, len(in.Targets))
 	}
@@ -121,7 +122,7 @@ func (t task) checkTargets(in Input) error {
 }
 
 // checkLabelSets refuses targets of multi_label that are not 0 or 1 for each label.
-func (t task) checkLabelSets(in Input) error {
+func (t task) checkLabelSets(in shard.Batch) error {
 	if in.Targets != nil && len(in.Targets) != in.Rows*t.outputs {
 		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
 	}
@@ -132,7 +133,7 @@ func (t task) checkLabelSets(in Input) error {
 }
 
 // checkTokenClasses refuses labels of token_cls that are no classes.
-func (t task) checkTokenClasses(in Input) error {
+func (t task) checkTokenClasses(in shard.Batch) error {
 	if i := indexOutside(in.Labels, t.outputs); i >= 0 {
 		return fmt.Errorf("a label in row %d is class %d; there are %d classes", i/in.Len, in.Labels[i], t.outputs)
 	}
@@ -145,7 +146,7 @@ func indexOutside(labels []int32, n int) int {
 }
 
 // checkSegments refuses packed rows whose segments are not numbered in order.
-func (t task) checkSegments(in Input) error {
+func (t task) checkSegments(in shard.Batch) error {
 	if !t.packed {
 		return nil
 	}
@@ -163,7 +164,7 @@ func (t task) checkSegments(in Input) error {
 
 // batch returns a program's first input: tokens, labels, mask and positions, one after
 // the other. A classifier's target is the first label of its row.
-func (t task) batch(in Input) []int32 {
+func (t task) batch(in shard.Batch) []int32 {
 	n := in.Rows * in.Len
 	all := make([]int32, 4*n)
 	copy(all, in.Tokens)
@@ -177,12 +178,12 @@ func (t task) batch(in Input) []int32 {
 }
 
 // decoder returns a program's second input: the decoder's tokens, then its targets.
-func (t task) decoder(in Input) []int32 {
-	return slices.Concat(in.DecoderTokens, in.targetsOrNone(len(in.DecoderTokens)))
+func (t task) decoder(in shard.Batch) []int32 {
+	return slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
 }
 
 // targetsOrNone returns the batch's targets, or n without a loss if it has none.
-func (in Input) targetsOrNone(n int) []int32 {
+func targetsOrNone(in shard.Batch, n int) []int32 {
 	if in.Targets == nil {
 		return slices.Repeat([]int32{nn.IgnoreIndex}, n)
 	}
@@ -190,7 +191,7 @@ func (in Input) targetsOrNone(n int) []int32 {
 }
 
 // fillLabels fills in the label of each token, or the target of each row.
-func (t task) fillLabels(labels []int32, in Input) {
+func (t task) fillLabels(labels []int32, in shard.Batch) {
 	if !t.hasTargets() && copy(labels, in.Labels) > 0 {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // labelListCase is a case of testdata/labellists.py.
@@ -42,7 +43,7 @@ func TestSeveralLabelsAndTokenLabelsMatchTransformers(t *testing.T) {
 }
 
 // start returns a session with the case's head, and its batch.
-func (c labelListCase) start(t *testing.T) (*Session, Input) {
+func (c labelListCase) start(t *testing.T) (*Session, shard.Batch) {
 	m := openModel(t, backendtest.Go(t), c.Model)
 	s := startTask(t, m, methods.Full{}, task{name: c.Task, outputs: 3}.forArchitecture(m.arch))
 	flat := s.Initial()
@@ -54,7 +55,7 @@ func (c labelListCase) start(t *testing.T) (*Session, Input) {
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
-	in := Input{Rows: 2, Len: len(c.Tokens) / 2, Tokens: c.Tokens, Mask: c.Mask, Labels: c.Labels}
+	in := shard.Batch{Rows: 2, Len: len(c.Tokens) / 2, Tokens: c.Tokens, Mask: c.Mask, Labels: c.Labels}
 	if c.Task == job.MultiLabel {
 		in.Labels, in.Targets = nil, c.Labels
 	}

@@ -10,6 +10,7 @@ import (
 	"carillon/model/backend"
 	"carillon/model/precision"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // Memory is the device memory that a gradient takes, in bytes.
@@ -52,7 +53,7 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 }
 
 func (s *Session) longestBatch(spec job.Spec) programKey {
-	return s.key(gradients, Input{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen)})
+	return s.key(gradients, shard.Batch{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen)})
 }
 
 // measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.

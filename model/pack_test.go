@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 func TestParallelCopy(t *testing.T) {
@@ -138,7 +139,7 @@ func TestForgottenSessionsKeepTheirMemory(t *testing.T) {
 // A lane's gradient of an embedding table is the rows of its tokens.
 func TestEmbeddingGradientIsItsRows(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
-	in := Input{Rows: 1, Len: 3, Tokens: []int32{5, 9, 5}, Labels: []int32{5, 9, 5}, Mask: []int32{1, 1, 1}}
+	in := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 9, 5}, Labels: []int32{5, 9, 5}, Mask: []int32{1, 1, 1}}
 	b, err := s.Start(in, job.RandomKey{})
 	if err != nil {
 		t.Fatal(err)

@@ -11,14 +11,15 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 var packedTask = task{name: job.CausalLM, packed: true}
 
 // packRows puts the tokens of all rows of a batch into one row, a segment each, followed
 // by two tokens of padding.
-func packRows(in Input) Input {
-	out := Input{Rows: 1}
+func packRows(in shard.Batch) shard.Batch {
+	out := shard.Batch{Rows: 1}
 	for r := range in.Rows {
 		for i := r * in.Len; i < (r+1)*in.Len; i++ {
 			if in.Mask[i] == 0 {
@@ -123,7 +124,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 func TestSegmentsOutOfOrderAreRefused(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{}, packedTask)
 	for _, segments := range [][]int32{{1, 2, 1}, {2, 0, 1}, {1, -1, 1}} {
-		_, err := s.Loss(Input{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: segments})
+		_, err := s.Loss(shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: segments})
 		if err == nil || !strings.Contains(err.Error(), "comes after segment") {
 			t.Errorf("segments %v: %v", segments, err)
 		}

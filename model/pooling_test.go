@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 func TestPoolingFiles(t *testing.T) {
@@ -39,7 +40,7 @@ func FuzzPooling(f *testing.F) {
 // In a decoder, the states of a text's tokens are the last states of its beginnings.
 func TestPoolingsFollowTheirFormulas(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
-	in := Input{Rows: 2, Len: 3, Tokens: []int32{5, 0, 0, 5, 9, 0}, Mask: []int32{1, 0, 0, 1, 1, 0}}
+	in := shard.Batch{Rows: 2, Len: 3, Tokens: []int32{5, 0, 0, 5, 9, 0}, Mask: []int32{1, 0, 0, 1, 1, 0}}
 	states, d := features(t, m, "last", in), m.config.Width
 	for pooling, formula := range map[string]func(a, b float32) float32{
 		"mean":          func(a, b float32) float32 { return (a + b) / 2 },

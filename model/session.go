@@ -14,7 +14,6 @@ import (
 	"carillon/model/backend"
 	"carillon/model/precision"
 	"carillon/nn"
-	"carillon/shard"
 )
 
 // Param is a trainable tensor: elements [Offset, Offset+product of Shape) of the flat
@@ -25,32 +24,6 @@ type Param struct {
 	Offset int
 	Decay  bool    // subject to weight decay: neither a bias nor a norm's weight
 	Rate   float64 // factor of the learning rate; 0 means 1
-}
-
-// Input is a batch: Rows x Len numbers, row by row.
-type Input struct {
-	Rows, Len int
-	Tokens    []int32 // in [0, vocabulary)
-	Labels    []int32 // for causal_lm, masked_lm and token_cls: unshifted, as in Hugging Face; nn.IgnoreIndex (-100): no loss
-	Mask      []int32 // 0 for padding (left or right); for a token, the number of its example in a packed row, from 1
-
-	// Targets are, for classifiers, one number a row: the class, or the bits of a
-	// regression's float32. For multi_label, Rows x labels: 1 if the text has the label,
-	// else 0. For a model with a decoder, Rows x TargetLen: the ids that
-	// the decoder must predict. nn.IgnoreIndex (-100): no loss.
-	Targets []int32
-	// DecoderTokens, Rows x TargetLen, are the decoder's inputs: its start token, then
-	// the targets without the last.
-	DecoderTokens []int32
-	TargetLen     int // length of the decoder's rows; unused without a decoder
-}
-
-// InputOf returns a batch of a dataset. The slices are the batch's own.
-func InputOf(b *shard.Batch) Input {
-	return Input{
-		Rows: b.Rows, Len: b.Len, Tokens: b.Tokens, Labels: b.Labels, Mask: b.Mask,
-		Targets: b.Targets, DecoderTokens: b.DecoderTokens, TargetLen: b.TargetLen,
-	}
 }
 
 // Session is a model with a method in it, ready to train or to generate. All methods are

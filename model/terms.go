@@ -11,6 +11,7 @@ import (
 
 	"carillon/job"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // lossTerm is a loss that a language model minimizes besides its task's:
@@ -32,9 +33,9 @@ var lossTerms = []lossTerm{
 
 // terms are the loss terms of a session, and what they need.
 type terms struct {
-	weights []float64               // one for each of lossTerms
-	base    *Session                // the model without the method
-	texts   func() ([]Input, error) // the general texts; the first call moves base to the device, and writes them
+	weights []float64                     // one for each of lossTerms
+	base    *Session                      // the model without the method
+	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and writes them
 }
 
 // addTerms gives a session the terms that a spec asks for, if any. It moves nothing to the device.
@@ -52,7 +53,7 @@ func (s *Session) addTerms(spec job.Spec) error {
 		return err
 	}
 	all.base = s.model.newSession(noMethod{}, t, o)
-	all.texts = sync.OnceValues(func() ([]Input, error) {
+	all.texts = sync.OnceValues(func() ([]shard.Batch, error) {
 		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
 			return nil, err
 		}
@@ -63,7 +64,7 @@ func (s *Session) addTerms(spec job.Spec) error {
 }
 
 // termKeys returns the keys of the passes of the terms that are on, for a general text.
-func (s *Session) termKeys(text Input) (keys []programKey) {
+func (s *Session) termKeys(text shard.Batch) (keys []programKey) {
 	for i, weight := range s.terms.weights {
 		if key := s.key(gradients, text); weight > 0 {
 			key.term = i + 1
@@ -74,7 +75,7 @@ func (s *Session) termKeys(text Input) (keys []programKey) {
 }
 
 // startTerms runs the terms for b, the pass of a batch. The batch's random key chooses the general text.
-func (b *Backward) startTerms(batch Input, random job.RandomKey) error {
+func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
 	s := b.session
 	if s.terms == nil {
 		return nil
@@ -86,7 +87,8 @@ func (b *Backward) startTerms(batch Input, random job.RandomKey) error {
 	text := texts[job.NewRandomKey(uint64(random[0])<<32|uint64(random[1]), job.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
 	logits, err := s.terms.base.logitsFor(b.pass, text)
 	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
-	share := float64(s.task.lossTokens(batch)) / float64(s.task.lossTokens(text))
+	batch.Task = s.task.name
+	share := float64(batch.Predicted()) / float64(text.Predicted())
 	for _, key := range s.termKeys(text) {
 		if err == nil {
 			err = b.startTerm(key, text, logits, float32(share*s.terms.weights[key.term-1]))
@@ -95,7 +97,7 @@ func (b *Backward) startTerms(batch Input, random job.RandomKey) error {
 	return err
 }
 
-func (b *Backward) startTerm(key programKey, text Input, baseLogits compute.Buffer, factor float32) error {
+func (b *Backward) startTerm(key programKey, text shard.Batch, baseLogits compute.Buffer, factor float32) error {
 	r, err := b.session.startBatch(key, text, dropoutInput(job.RandomKey{}))
 	if err != nil {
 		return err
@@ -109,7 +111,7 @@ func (b *Backward) startTerm(key programKey, text Input, baseLogits compute.Buff
 }
 
 // logitsFor returns the logits [B, T, V] of a batch. They stay on the device until the owner is closed.
-func (s *Session) logitsFor(owner *pass, in Input) (logits compute.Buffer, err error) {
+func (s *Session) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
 	err = s.runBatch(allLogits, in, make([]uint32, in.Rows), func(r *pass) error {
 		all, err := r.outputs()
 		if err == nil {
@@ -119,21 +121,6 @@ func (s *Session) logitsFor(owner *pass, in Input) (logits compute.Buffer, err e
 		return err
 	})
 	return logits, err
-}
-
-// lossTokens returns how many tokens of a language model's batch have a loss.
-func (t task) lossTokens(in Input) (n int) {
-	for i, label := range in.Labels {
-		if label != nn.IgnoreIndex && i%in.Len > 0 && !t.hasDecoder {
-			n++
-		}
-	}
-	for _, target := range in.Targets {
-		if target != nn.IgnoreIndex {
-			n++
-		}
-	}
-	return n
 }
 
 // termLoss returns the loss of a term's pass, times its factor.

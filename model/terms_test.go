@@ -43,7 +43,7 @@ func klCases(t *testing.T) (cases []klCase) {
 }
 
 // start returns the case's tuned session, its batch, and its general text.
-func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s *Session, batch, text Input) {
+func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s *Session, batch, text shard.Batch) {
 	m := openModel(t, be, c.Model)
 	task := ownTask(m.arch)
 	change(&task)
@@ -67,7 +67,7 @@ func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s 
 		t.Fatal("texts were written without a tokenizer")
 	}
 	text = s.generalText(klIDs(6, 11), klIDs(24, 13), s.generalShape(32))
-	s.terms.texts = func() ([]Input, error) { return []Input{text}, nil }
+	s.terms.texts = func() ([]shard.Batch, error) { return []shard.Batch{text}, nil }
 	batch = s.generalText(klIDs(4, 7), klIDs(5, 3), s.generalShape(12))
 	copy(batch.Labels, slices.Repeat([]int32{shard.Ignore}, 4))
 	return s, batch, text

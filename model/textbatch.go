@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/model/backend"
+	"carillon/shard"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
@@ -15,7 +16,7 @@ import (
 // then each step reads one new token of each row.
 type textBatch struct {
 	session   *Session
-	in        Input              // the prompts, and the decoders' start tokens
+	in        shard.Batch        // the prompts, and the decoders' start tokens
 	beams     int                // rows generated for each prompt
 	slots     int                // tokens that the KV cache of a row has room for
 	positions []int32            // the position of each row's newest token
@@ -27,16 +28,14 @@ type textBatch struct {
 func (s *Session) newTextBatch(prompts [][]int32, rows, longest int, c GenerationConfig) *textBatch {
 	length := s.roundUp(longest)
 	b := &textBatch{session: s, beams: c.beams(), slots: s.roundUp(longest + c.MaxNewTokens), positions: make([]int32, rows*c.beams())}
-	b.in = Input{Rows: rows, Len: length, Tokens: make([]int32, rows*length), Mask: make([]int32, rows*length)}
+	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
-		copy(b.in.Tokens[r*length:], prompt)
-		for t := range prompt {
-			b.in.Mask[r*length+t] = 1
-		}
+		examples[r].Tokens = prompt
 		for beam := range b.beams {
 			b.positions[r*b.beams+beam] = int32(len(prompt) - 1)
 		}
 	}
+	b.in = shard.PadInputs(examples, rows, length)
 	if s.task.hasDecoder {
 		b.slots = s.roundUp(c.MaxNewTokens)
 		clear(b.positions)

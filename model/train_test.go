@@ -9,6 +9,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 	"carillon/train/optim"
 )
 
@@ -25,7 +26,7 @@ func checkFinal(t *testing.T, s *Session, w []float32, want fixture) {
 }
 
 // trainFive trains the fixture's five steps on a batch, and returns the weights.
-func trainFive(t *testing.T, s *Session, in Input, want fixture) []float32 {
+func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32 {
 	t.Helper()
 	tokens := want.facts.Tokens
 	w, g := want.initial(s), make([]float32, s.Size())

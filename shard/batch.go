@@ -1,39 +1,35 @@
 package shard
 
 import (
-	"encoding/binary"
 	"slices"
 
-	"carillon/internal/floatbytes"
 	"carillon/job"
 )
 
-// Batch is the input of one forward and backward pass: tensors of Rows x Len, row by row.
-// Its memory is used again when it is filled again.
+// Batch is the input of one forward and backward pass: tensors of Rows x Len, row by row. Its memory is used again when
+// it is filled again. For inference, Labels and Targets may be nil.
 type Batch struct {
+	Task      job.Task
 	Rows, Len int
 	Real      int     // rows with an example; they come first. 0: nothing to compute
 	Tokens    []int32 // [Rows*Len], 0 on padding
-	// Labels, [Rows*Len], are for job.NextTokens, job.MaskedTokens and job.TokenClasses. They are not shifted, as in
-	// Hugging Face. Ignore marks tokens without loss: prompts, padding and empty rows.
-	// For other tasks they are all Ignore.
+	// Labels, [Rows*Len], are for tasks with a label for each token. They are not shifted, as in Hugging Face. Ignore
+	// marks tokens without loss: prompts, padding and empty rows. For other tasks they are all Ignore.
 	Labels []int32
-	// Mask, [Rows*Len], is 0 on padding, else the number of the token's segment in
-	// its row, from 1.
+	// Mask, [Rows*Len], is 0 on padding, else the number of the token's segment in its row, from 1.
 	Mask []int32
-	// TargetLen is the width of Targets: 1 for job.OneClass and job.Number, the plan's
-	// for job.TargetTokens, the number of classes for job.ClassSet, else 0.
+	// TargetLen is the width of Targets: 1 for a class or a number, the number of classes for a set of classes, the
+	// length of a decoder's rows, else 0.
 	TargetLen int
-	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for
-	// job.ClassSet 1 for each class that the text has, else 0. Ignore on padding and empty rows.
+	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for a set of classes 1 for each class
+	// that the text has, else 0. Ignore on padding and empty rows.
 	Targets []int32
-	// DecoderTokens, [Rows*TargetLen], are the decoder's inputs for job.TargetTokens: the
-	// targets shifted right, with DecoderStart first and 0 for Ignore, as in Hugging
-	// Face's T5. Empty for other tasks.
+	// DecoderTokens, [Rows*TargetLen], are the inputs of an encoder-decoder model's decoder: the targets shifted right,
+	// with DecoderStart first and 0 for Ignore, as in Hugging Face's T5.
 	DecoderTokens []int32
 
-	task  job.Task
-	picks []pick // the examples of the real rows
+	picks []pick  // the examples of the real rows
+	words []int32 // memory for reading one of them
 }
 
 // Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. A step has the
@@ -47,7 +43,7 @@ func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
 	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {
-		case b.task.Output() == job.MaskedTokens:
+		case b.Task.Output() == job.MaskedTokens:
 			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
 			s.dropTokens(b, i, p, x.position)
@@ -74,7 +70,7 @@ func (s *Set) EvalBatches(p Plan) int {
 func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
-	if b.task.Output() != job.MaskedTokens {
+	if b.Task.Output() != job.MaskedTokens {
 		return
 	}
 	for i, x := range b.picks {
@@ -85,9 +81,12 @@ func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 // rows fills the first rows of b with its picks.
 func (s *Set) rows(b *Batch, p Plan) {
 	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
-	b.resetTargets(s.header.info, p)
-	for i, x := range b.picks {
-		s.fill(b, i, s.entry(x.example))
+	b.resetTargets(s.header.info, p.TargetLen)
+	for row, picked := range b.picks {
+		var x Example
+		x, b.words = s.read(s.entry(picked.example), b.words)
+		b.setTokens(row, x)
+		b.setLabels(row, x, s.header.info.DecoderStart)
 	}
 }
 
@@ -106,89 +105,6 @@ func bucket(buckets []int, n int) int {
 	return buckets[i]
 }
 
-// reset makes b a batch of padding.
-func (b *Batch) reset(rows, length, real int) {
-	b.Rows, b.Len, b.Real = rows, length, real
-	b.Tokens = filled(b.Tokens, rows*length, 0)
-	b.Labels = filled(b.Labels, rows*length, Ignore)
-	b.Mask = filled(b.Mask, rows*length, 0)
-}
-
-func (b *Batch) resetTargets(info Info, p Plan) {
-	decoder := 0
-	b.task = info.Task
-	switch b.task.Output() {
-	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
-		b.TargetLen = 0
-	case job.ClassSet:
-		b.TargetLen = info.Classes
-	case job.TargetTokens:
-		b.TargetLen, decoder = p.TargetLen, b.Rows*p.TargetLen
-	case job.OneClass, job.Number:
-		b.TargetLen = 1
-	}
-	b.Targets = filled(b.Targets, b.Rows*b.TargetLen, Ignore)
-	b.DecoderTokens = filled(b.DecoderTokens, decoder, 0)
-}
-
-// filled returns a slice of n values v. It uses dst's memory if that is large enough.
-func filled(dst []int32, n int, v int32) []int32 {
-	dst = slices.Grow(dst[:0], n)[:n]
-	for i := range dst {
-		dst[i] = v
-	}
-	return dst
-}
-
-// fill copies an example into a row of padding.
-func (s *Set) fill(b *Batch, row int, e entry) {
-	at := row * b.Len
-	tokens, words := b.Tokens[at:at+e.tokens], s.data[e.at:]
-	floatbytes.Get(tokens, words)
-	writeSegments(b.Mask[at:at+e.tokens], words[4*(e.tokens+e.labels):], e.starts)
-	target := b.Targets[row*b.TargetLen : (row+1)*b.TargetLen]
-	switch {
-	case b.task.Output() == job.ClassSet:
-		clear(target)
-		for i := range e.labels {
-			target[binary.LittleEndian.Uint32(words[4*(e.tokens+i):])] = 1
-		}
-	case b.TargetLen > 0:
-		floatbytes.Get(target[:e.labels], words[4*e.tokens:])
-	case e.labels == 0:
-		copy(b.Labels[at:], tokens)
-	default:
-		floatbytes.Get(b.Labels[at:at+e.labels], words[4*e.tokens:])
-	}
-	if len(b.DecoderTokens) > 0 {
-		s.ShiftRight(b.DecoderTokens[row*b.TargetLen:(row+1)*b.TargetLen], target)
-	}
-}
-
-// writeSegments writes the number of each token's segment into mask. starts holds n uint32:
-// where the second and later segments start.
-func writeSegments(mask []int32, starts []byte, n int) {
-	segment, next := int32(1), 0
-	for i := range mask {
-		if next < n && uint32(i) == binary.LittleEndian.Uint32(starts[4*next:]) {
-			segment++
-			next++
-		}
-		mask[i] = segment
-	}
-}
-
-// ShiftRight writes the decoder's input for target into dst, which must be all zeros. Both
-// have the same length, at least 1.
-func (s *Set) ShiftRight(dst, target []int32) {
-	dst[0] = s.header.info.DecoderStart
-	for i, id := range target[:len(target)-1] {
-		if id != Ignore {
-			dst[i+1] = id
-		}
-	}
-}
-
 // dropTokens replaces a random share of a row's tokens by Blank. The example's position decides
 // which. The first token of each segment stays, because it may mark the start of a text.
 func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
@@ -202,16 +118,15 @@ func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
 	}
 }
 
-// Predicted returns the number of labels with loss. job.NextTokens: those that are not Ignore,
-// except the first of each row, which has no token before it. job.MaskedTokens and job.TokenClasses: those
-// that are not Ignore. job.TargetTokens: targets that are not Ignore. Others: one per real row.
+// Predicted returns the number of predictions that have a loss: tokens, or rows for a task that is PerText. A row's first
+// token is not predicted as a next token, because there is none before it.
 func (b *Batch) Predicted() int64 {
-	if b.task.Output() == job.ClassSet {
+	if b.Task.Output() == job.ClassSet {
 		return int64(b.Real)
 	}
 	var n int64
 	for i, label := range b.Labels {
-		if label != Ignore && (b.task.Output() != job.NextTokens || i%b.Len != 0) {
+		if label != Ignore && (b.Task.Output() != job.NextTokens || i%b.Len != 0) {
 			n++
 		}
 	}

@@ -106,7 +106,7 @@ func (s *sessions) Concurrency() int {
 
 func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward, error) {
 	d := s.take()
-	backward, err := d.Start(model.InputOf(b), dropout)
+	backward, err := d.Start(*b, dropout)
 	if err != nil {
 		s.give(d)
 		return nil, s.failed(d, err)
@@ -117,7 +117,7 @@ func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward,
 func (s *sessions) Loss(b *shard.Batch) (float32, error) {
 	d := s.take()
 	defer s.give(d)
-	loss, err := d.Loss(model.InputOf(b))
+	loss, err := d.Loss(*b)
 	return loss, s.failed(d, err)
 }
 

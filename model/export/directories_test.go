@@ -14,6 +14,7 @@ import (
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/model/export"
+	"carillon/shard"
 )
 
 // Directories that PEFT and adapters wrote give the same logits here as there.
@@ -77,7 +78,7 @@ func adapted(t *testing.T, base string, spec job.Spec, tensors []safetensors.Ten
 	return s
 }
 
-func outputs(s *model.Session, in model.Input) ([]float32, error) {
+func outputs(s *model.Session, in shard.Batch) ([]float32, error) {
 	if s.Task() == job.SeqCls {
 		_, got, err := s.Evaluate(in)
 		return got, err
@@ -112,10 +113,10 @@ func readCase(t *testing.T, name string) map[string][]int32 {
 
 // batchOf returns the batch of a model's cases: three rows of 16 tokens, with targets of
 // 11 if the model has a decoder.
-func batchOf(t *testing.T, base string) model.Input {
+func batchOf(t *testing.T, base string) shard.Batch {
 	t.Helper()
 	c := readCase(t, base+"/base")
-	in := model.Input{Rows: 3, Len: 16, Tokens: c["input/input_ids"], Mask: c["input/attention_mask"]}
+	in := shard.Batch{Rows: 3, Len: 16, Tokens: c["input/input_ids"], Mask: c["input/attention_mask"]}
 	for i, kind := range c["input/token_type_ids"] {
 		in.Mask[i] *= kind + 1
 	}

@@ -13,6 +13,7 @@ import (
 	"carillon/model"
 	"carillon/model/backend/backendtest"
 	"carillon/model/export"
+	"carillon/shard"
 )
 
 // Each row of model.Families opens a directory of testdata, trains a step, and is exported
@@ -92,7 +93,7 @@ func trainStep(t *testing.T, dir string, spec job.Spec) (tensors []safetensors.T
 		t.Fatal(err)
 	}
 	defer s.Close()
-	in := model.Input{Rows: 1, Len: 4, Tokens: []int32{5, 6, 7, 8}, Labels: []int32{5, 6, 7, 8}, Mask: []int32{1, 1, 1, 1}, Targets: []int32{1}}
+	in := shard.Batch{Rows: 1, Len: 4, Tokens: []int32{5, 6, 7, 8}, Labels: []int32{5, 6, 7, 8}, Mask: []int32{1, 1, 1, 1}, Targets: []int32{1}}
 	if spec.TaskType == "" {
 		in.Targets, in.DecoderTokens, in.TargetLen = []int32{5, 6}, []int32{0, 5}, 2
 	}

@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend/backendtest"
+	"carillon/shard"
 )
 
 // In GPT-2, T5 and many others the token embeddings and the head have one weight. An adapter of PEFT that changes one of
@@ -112,7 +113,7 @@ func checkLogits(t *testing.T, what, dir string, spec job.Spec, tensors []safete
 			t.Fatal(err)
 		}
 	}
-	in := model.Input{Rows: 1, Len: 8, Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12}, Mask: slices.Repeat([]int32{1}, 8)}
+	in := shard.Batch{Rows: 1, Len: 8, Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12}, Mask: slices.Repeat([]int32{1}, 8)}
 	if s.Task() == job.Seq2SeqLM {
 		in.TargetLen, in.DecoderTokens = 3, []int32{0, 9, 4}
 	}

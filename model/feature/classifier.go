@@ -23,6 +23,7 @@ import (
 	"carillon/metrics"
 	"carillon/model"
 	"carillon/model/feature/linear"
+	"carillon/shard"
 )
 
 // Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
@@ -84,7 +85,7 @@ func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to 
 	}
 	width, done := t.Base.Width, from
 	out := make([]float32, (to-from)*width)
-	for batch, in := range model.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
+	for batch, in := range shard.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
 		t.Progress("encoding", done, t.Data.Len())
 		vectors, err := encoder.Features(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {

@@ -112,7 +112,7 @@ func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy
 	defer m.Close()
 	encoder := must(m.Encoder(c.Pooling))
 	defer encoder.Close()
-	for batch, in := range model.Batches(examples, j.Base.Context, math.MaxInt) {
+	for batch, in := range shard.Batches(examples, j.Base.Context, math.MaxInt) {
 		vectors := must(encoder.Features(in))
 		for r, i := range batch {
 			outputs, target := c.Outputs(vectors[r*c.Width():][:c.Width()]), float64(examples[i].Labels[0])

@@ -67,12 +67,12 @@ func trainAndEvaluate(t *testing.T, be *backend.Backend, j Job, task job.Task) {
 // tokenLoss returns a model's mean loss on the tokens of some examples.
 func tokenLoss(m *infer.Model, j Job, examples []shard.Example) float64 {
 	sum, tokens := 0.0, 0
-	for batch, in := range model.Batches(examples, j.Base.Context, len(examples)) {
-		if m.Task() == job.Seq2SeqLM {
-			in.SetTargets(examples, batch, j.Data.MaxTarget(), j.Data.Info().DecoderStart)
-		} else {
-			in.SetLabels(examples, batch)
+	for batch, in := range shard.Batches(examples, j.Base.Context, len(examples)) {
+		var picked []shard.Example
+		for _, i := range batch {
+			picked = append(picked, examples[i])
 		}
+		in = j.Data.Info().Pad(picked, in.Rows, in.Len, j.Data.MaxTarget())
 		sum += float64(must(must(m.Session()).Loss(in)))
 		tokens += len(slices.DeleteFunc(slices.Concat(in.Labels, in.Targets), func(label int32) bool { return label == shard.Ignore }))
 	}

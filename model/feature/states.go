@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"carillon/job"
-	"carillon/model"
 	"carillon/shard"
 )
 
@@ -52,13 +51,17 @@ func (t *training) tokensWithLoss(x shard.Example) (at []int, labels []int32) {
 }
 
 // states computes the vectors of the examples [from, to). hidden returns the states of all tokens of a batch.
-func (t *training) states(ctx context.Context, hidden func(model.Input) ([]float32, error), from, to int) ([]float32, error) {
+func (t *training) states(ctx context.Context, hidden func(shard.Batch) ([]float32, error), from, to int) ([]float32, error) {
 	examples, width, done := t.examples(from, to), t.Base.Width, from
 	byExample, target := make([][]float32, len(examples)), job.PaddedLength(t.Data.MaxTarget())
-	for batch, in := range model.Batches(examples, t.Base.Context, max(1, model.BatchTokens/target)) {
+	for batch, in := range shard.Batches(examples, t.Base.Context, max(1, shard.BatchTokens/target)) {
 		t.Progress("encoding", done, t.Data.Len())
 		if t.Spec.TaskType.Output() == job.TargetTokens {
-			in.SetTargets(examples, batch, target, t.Data.Info().DecoderStart)
+			var picked []shard.Example
+			for _, i := range batch {
+				picked = append(picked, examples[i])
+			}
+			in = t.Data.Info().Pad(picked, in.Rows, in.Len, target)
 		}
 		states, err := hidden(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {

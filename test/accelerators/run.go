@@ -18,6 +18,7 @@ import (
 	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/rounding"
+	"carillon/shard"
 )
 
 // result is what one step of a case takes.
@@ -154,10 +155,10 @@ func (r *run) part(lanes []*model.Backward, size int) (err error) {
 }
 
 // input returns a batch in which every token has a loss.
-func (r *run) input() model.Input {
+func (r *run) input() shard.Batch {
 	rows, length := r.spec.MicroBatchSize, r.spec.SequenceLen
 	ones := slices.Repeat([]int32{1}, rows*length)
-	in := model.Input{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
+	in := shard.Batch{Rows: rows, Len: length, Tokens: ones, Labels: ones, Mask: ones}
 	if r.session.Task().Output() == job.TargetTokens {
 		in.DecoderTokens, in.Targets, in.TargetLen = ones, ones, length
 	}

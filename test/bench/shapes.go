@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"carillon/job"
-	"carillon/model"
+	"carillon/shard"
 )
 
 // A shape is a model and the batch of a step. test/bench/methods.py has a model with the same
@@ -42,14 +42,14 @@ func (s shape) spec(method string) job.Spec {
 }
 
 // lane returns the batch of each lane. All are equal, because only their time counts.
-func (s shape) lane() model.Input {
+func (s shape) lane() shard.Batch {
 	s.rows /= s.lanes
 	return s.input()
 }
 
 // input returns the same batch as test/bench/methods.py.
-func (s shape) input() model.Input {
-	in := model.Input{Rows: s.rows, Len: s.length, Tokens: testTokens(s.rows*s.length, 13), Mask: make([]int32, s.rows*s.length)}
+func (s shape) input() shard.Batch {
+	in := shard.Batch{Rows: s.rows, Len: s.length, Tokens: testTokens(s.rows*s.length, 13), Mask: make([]int32, s.rows*s.length)}
 	for i := range in.Mask {
 		in.Mask[i] = 1
 	}

@@ -1,0 +1,143 @@
+package shard
+
+import (
+	"iter"
+	"slices"
+
+	"carillon/job"
+)
+
+// Batches yields batches without labels for inference, the longest examples first, and the indexes of their examples.
+// All batches have about the same number of tokens, and at most maxRows rows; the last rows of a batch may
+// be empty. longest is the model's longest row.
+func Batches(examples []Example, longest, maxRows int) iter.Seq2[[]int, Batch] {
+	return func(yield func([]int, Batch) bool) {
+		order := make([]int, len(examples))
+		for i := range order {
+			order[i] = i
+		}
+		slices.SortStableFunc(order, func(a, b int) int { return len(examples[b].Tokens) - len(examples[a].Tokens) })
+		for len(order) > 0 {
+			length := min(job.PaddedLength(len(examples[order[0]].Tokens)), longest)
+			rows := min(max(1, BatchTokens/length), maxRows)
+			batch := order[:min(rows, len(order))]
+			order = order[len(batch):]
+			picked := make([]Example, len(batch))
+			for row, i := range batch {
+				picked[row] = examples[i]
+			}
+			if !yield(batch, PadInputs(picked, rows, length)) {
+				return
+			}
+		}
+	}
+}
+
+// BatchTokens is about the number of tokens in one of Batches.
+const BatchTokens = 2048
+
+// PadInputs returns a batch without labels. The examples are in its first rows.
+func PadInputs(examples []Example, rows, length int) Batch {
+	var b Batch
+	b.reset(rows, length, len(examples))
+	b.Labels = nil
+	for row, x := range examples {
+		b.setTokens(row, x)
+	}
+	return b
+}
+
+// Pad is PadInputs with the examples' labels, exactly as in training. targetLen is the length of a decoder's rows.
+func (in Info) Pad(examples []Example, rows, length, targetLen int) Batch {
+	var b Batch
+	b.reset(rows, length, len(examples))
+	b.resetTargets(in, targetLen)
+	for row, x := range examples {
+		b.setTokens(row, x)
+		b.setLabels(row, x, in.DecoderStart)
+	}
+	return b
+}
+
+// reset makes b a batch of padding.
+func (b *Batch) reset(rows, length, real int) {
+	b.Rows, b.Len, b.Real = rows, length, real
+	b.Tokens = filled(b.Tokens, rows*length, 0)
+	b.Labels = filled(b.Labels, rows*length, Ignore)
+	b.Mask = filled(b.Mask, rows*length, 0)
+}
+
+// resetTargets gives b the targets of a task, all without a loss.
+func (b *Batch) resetTargets(info Info, targetLen int) {
+	b.Task = info.Task
+	decoder := 0
+	switch b.Task.Output() {
+	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
+		b.TargetLen = 0
+	case job.OneClass, job.Number:
+		b.TargetLen = 1
+	case job.ClassSet:
+		b.TargetLen = info.Classes
+	case job.TargetTokens:
+		b.TargetLen = targetLen
+		decoder = b.Rows * targetLen
+	}
+	b.Targets = filled(b.Targets, b.Rows*b.TargetLen, Ignore)
+	b.DecoderTokens = filled(b.DecoderTokens, decoder, 0)
+}
+
+// filled returns a slice of n values v. It uses dst's memory if that is large enough.
+func filled(dst []int32, n int, v int32) []int32 {
+	dst = slices.Grow(dst[:0], n)[:n]
+	for i := range dst {
+		dst[i] = v
+	}
+	return dst
+}
+
+// setTokens copies an example's tokens into a row of padding, and numbers its segments in the mask.
+func (b *Batch) setTokens(row int, x Example) {
+	at := row * b.Len
+	copy(b.Tokens[at:at+b.Len], x.Tokens)
+	before := 0 // starts up to here
+	for i := range x.Tokens {
+		for before < len(x.Starts) && int(x.Starts[before]) <= i {
+			before++
+		}
+		b.Mask[at+i] = int32(before + 1)
+	}
+}
+
+// setLabels copies an example's labels into a row of padding.
+func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
+	labels := b.Labels[row*b.Len:][:b.Len]
+	targets := b.Targets[row*b.TargetLen:][:b.TargetLen]
+	switch b.Task.Output() {
+	case job.NextTokens, job.MaskedTokens, job.TokenClasses:
+		if x.Labels == nil { // a plain text
+			x.Labels = x.Tokens
+		}
+		copy(labels, x.Labels)
+	case job.OneClass, job.Number:
+		copy(targets, x.Labels)
+	case job.ClassSet:
+		clear(targets)
+		for _, class := range x.Labels {
+			targets[class] = 1
+		}
+	case job.TargetTokens:
+		copy(targets, x.Labels)
+		shiftRight(b.DecoderTokens[row*b.TargetLen:][:b.TargetLen], targets, decoderStart)
+	}
+}
+
+// shiftRight writes the decoder's input for a target into dst, which must be all zeros. Both have the same length, at
+// least 1.
+func shiftRight(dst, target []int32, start int32) {
+	dst[0] = start
+	for i, id := range target[:len(target)-1] {
+		if id != Ignore {
+			dst[i+1] = id
+		}
+	}
+}
