@@ -11,6 +11,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/wire"
+	"carillon/eval"
 	"carillon/internal/diskspace"
 	"carillon/model"
 	"carillon/model/upload"
@@ -111,4 +112,33 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	return m.Hash(), m.Put(ctx, t.store, func(done, total int64) {
 		t.env.Progress("base model to the store, MB", int(done/1e6), int(total/1e6))
 	})
+}
+
+func (t *training) validation(ctx context.Context) (*eval.Data, error) {
+	if err := t.readSource(ctx); err != nil {
+		return nil, err
+	}
+	corpus, err := t.plan.Corpus(ctx, t.env)
+	if err != nil {
+		return nil, err
+	}
+	return eval.Validation(corpus, t.spec)
+}
+
+// readSource reads the data of a resumed job, which has trained on the store's copy. It must give the same tokens.
+func (t *training) readSource(ctx context.Context) error {
+	if t.run.Examples != nil {
+		return nil
+	}
+	path := t.run.Path(run.DataFile + ".new")
+	defer os.Remove(path)
+	now, err := t.writeShard(ctx, path)
+	if err != nil {
+		return err
+	}
+	if now.hash != t.data.hash {
+		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s)", now.hash, t.data.hash)
+	}
+	t.describeData(ctx)
+	return nil
 }

@@ -82,17 +82,15 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	defer t.close(ctx)
-	if t.probes, err = eval.ReadProbes(ctx, env, t.spec.Probes, t.spec.TaskType, t.spec.Input); err != nil {
-		return nil, err
-	}
-	if err := t.readWatched(ctx); err != nil {
+	evaluator, err := newEvaluator(ctx, t)
+	if err != nil {
 		return nil, err
 	}
 	if err = o.runner().train(ctx, t); !t.begun {
 		return nil, err
 	}
 	if err == nil && t.run.Export != "" {
-		err = t.finish(ctx)
+		err = evaluator.finish(ctx)
 	}
 	return t.run, t.end(ctx, err)
 }
@@ -109,11 +107,6 @@ type training struct {
 	lock  *flock.Flock
 
 	resumedStep uint64 // of the checkpoint that it continues from
-
-	probes []eval.Probe // for the result, without outputs
-	probed bool         // the result has its reference
-
-	watched []*eval.Data // one for each of spec.Watched
 
 	storeAddr string
 	store     objstore.Store

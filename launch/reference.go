@@ -62,22 +62,22 @@ func checkFits(need int64) error {
 }
 
 // probe writes the reference of the result with a model that is open anyway. If that fails, ensureReference says why.
-func (t *training) probe(ctx context.Context, m *eval.Model) {
-	t.probed = m.WriteReference(ctx, t.probes) == nil
+func (e *evaluator) probe(ctx context.Context, m *eval.Model) {
+	e.probed = m.WriteReference(ctx, e.probes) == nil
 }
 
 // ensureReference writes the reference of the result, unless probe has.
-func (t *training) ensureReference(ctx context.Context) error {
-	if t.probed {
+func (e *evaluator) ensureReference(ctx context.Context) error {
+	if e.probed {
 		return nil
 	}
-	err := t.checkRoom(1)
+	err := e.checkRoom(1)
 	if err == nil {
-		err = openAndProbe(ctx, t.env, t.run.Export, "", Probes{File: t.spec.Probes})
+		err = openAndProbe(ctx, e.env, e.run.Export, "", Probes{File: e.spec.Probes})
 	}
 	if err == nil {
 		return nil
 	}
-	t.keepWarning(noProbes(err).Text)
-	return eval.WriteHashes(t.run.Export, err)
+	e.keepWarning(noProbes(err).Text)
+	return eval.WriteHashes(e.run.Export, err)
 }

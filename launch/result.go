@@ -82,3 +82,5 @@ func (t *training) keepWarning(text string) {
 	t.run.Warnings = append(t.run.Warnings, text)
 	t.env.Emit(run.Warning{Text: text})
 }
+
+func (t *training) newHealth() run.Health { return run.Health{Weighted: t.spec.ClassWeights != nil} }
