@@ -118,7 +118,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
 			t.Parallel()
 			test := tt.file(t, 100, 12, "")
-			r := must(env.Train(t.Context(), must(env.Plan(t.Context(), tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
 			if r.Scores == nil || r.Task != tt.name || !reflect.DeepEqual(must(carillon.OpenRun(r.Dir)).Scores.Values, r.Scores.Values) {
 				t.Fatalf("the run is %+v", r)
 			}
@@ -152,7 +152,7 @@ func formsOf(t *testing.T, r *carillon.Run) []string {
 
 // checkModel checks a model on the run's validation file, and on texts longer than any in training and than the model takes.
 func (k task) checkModel(t *testing.T, name, test string, loss float64) {
-	m := must(env.Open(t.Context(), name))
+	m := must(carillon.Open(t.Context(), env, name))
 	defer m.Close()
 	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
 		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
@@ -230,9 +230,9 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 func TestBagOfWordsAgrees(t *testing.T) {
 	t.Parallel()
 	test := classes.file(t, 100, 12, "")
-	table := must(compare.Run(t.Context(), env, must(env.Plan(t.Context(), classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
+	table := must(compare.Run(t.Context(), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
 	for _, row := range table.Rows[1:] {
-		m := must(env.Open(t.Context(), row.Saved))
+		m := must(carillon.Open(t.Context(), env, row.Saved))
 		defer m.Close()
 		s := classes.checkFile(t, m, test, 12)
 		if _, hasAUC := s.Values[metrics.ROCAUC]; s.Values[metrics.Accuracy] != row.Quality || !hasAUC {
@@ -247,7 +247,7 @@ func TestBagOfWordsAgrees(t *testing.T) {
 
 func TestRecordsThatCannotBeMeasuredAreCounted(t *testing.T) {
 	t.Parallel()
-	m := must(env.Open(t.Context(), answers.recipe(t, "unused").Spec().BaseModel))
+	m := must(carillon.Open(t.Context(), env, answers.recipe(t, "unused").Spec().BaseModel))
 	defer m.Close()
 	file := answers.file(t, 0, 3, "")
 	text := append(must(os.ReadFile(file)), must(os.ReadFile(answers.file(t, 3, 2, strings.Repeat("zq ", 40))))...)
@@ -269,16 +269,16 @@ func isInputError(err error) bool {
 func TestBadInputHasItsType(t *testing.T) {
 	t.Parallel()
 	recipe := classes.recipe(t, classes.file(t, 100, 4, ""))
-	_, zero := carillon.Env{}.Plan(t.Context(), carillon.Recipe{})
+	_, zero := carillon.NewPlan(t.Context(), carillon.Env{}, carillon.Recipe{})
 	_, key := recipe.With("lanse=2")
-	_, long := env.Plan(t.Context(), must(recipe.With("sequence_len=65")))
+	_, long := carillon.NewPlan(t.Context(), env, must(recipe.With("sequence_len=65")))
 	_, file := carillon.LoadRecipe("none.yaml")
-	_, model := env.Open(t.Context(), t.TempDir())
-	_, noRun := env.Resume(t.Context(), recipe, nil)
-	_, noPlan := env.Train(t.Context(), &carillon.Plan{}, carillon.TrainOptions{})
-	_, noClient := env.Train(t.Context(), must(env.Plan(t.Context(), recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
+	_, model := carillon.Open(t.Context(), env, t.TempDir())
+	_, noRun := carillon.Resume(t.Context(), env, recipe, nil)
+	_, noPlan := carillon.Train(t.Context(), env, &carillon.Plan{}, carillon.TrainOptions{})
+	_, noClient := carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
 	_, noModel := carillon.Generate(t.Context(), []carillon.Request{{}}, carillon.GenerationConfig{})
-	m := must(env.Open(t.Context(), recipe.Spec().BaseModel))
+	m := must(carillon.Open(t.Context(), env, recipe.Spec().BaseModel))
 	must(0, m.Close())
 	_, closed := m.Predict(t.Context(), "the bell")
 	for i, err := range []error{zero, key, long, file, model, noRun, noPlan, noClient, noModel, closed} {
@@ -290,16 +290,15 @@ func TestBadInputHasItsType(t *testing.T) {
 
 func TestAPlanWithoutWeightsIsNotTrained(t *testing.T) {
 	t.Parallel()
-	recipe, looking := classes.recipe(t, classes.file(t, 100, 4, "")), env
-	looking.WeightsOptional = true
-	with := must(looking.Plan(t.Context(), recipe))
+	recipe := classes.recipe(t, classes.file(t, 100, 4, ""))
+	with := must(carillon.PreviewPlan(t.Context(), env, recipe))
 	must(0, os.Remove(filepath.Join(recipe.Spec().BaseModel, "model.safetensors")))
-	without := must(looking.Plan(t.Context(), recipe))
+	without := must(carillon.PreviewPlan(t.Context(), env, recipe))
 	if !reflect.DeepEqual(with.Spec, without.Spec) || !reflect.DeepEqual(with.Report(), without.Report()) {
 		t.Errorf("the plan is %+v, and without weights %+v", with.Spec, without.Spec)
 	}
-	_, planned := env.Plan(t.Context(), recipe)
-	_, trained := looking.Train(t.Context(), without, carillon.TrainOptions{})
+	_, planned := carillon.NewPlan(t.Context(), env, recipe)
+	_, trained := carillon.Train(t.Context(), env, without, carillon.TrainOptions{})
 	if !isInputError(planned) || !isInputError(trained) || planned.Error() != trained.Error() {
 		t.Errorf("planning: %v; training: %v; want one error", planned, trained)
 	}

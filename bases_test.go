@@ -32,7 +32,7 @@ func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string)
 			notes = append(notes, n.Text)
 		}
 	}
-	p := must(listening.Plan(t.Context(), recipe))
+	p := must(carillon.NewPlan(t.Context(), listening, recipe))
 	return p, strings.Join(slices.Concat(notes, p.Report().Warnings()), "\n")
 }
 
@@ -55,11 +55,11 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 			if !strings.Contains(said, tt.said) {
 				t.Errorf("the plan says:\n%s", said)
 			}
-			r := must(env.Train(t.Context(), p, carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(t.Context(), env, p, carillon.TrainOptions{Answers: -1}))
 			checkNodesAgree(t, r)
 			merged := filepath.Join(t.TempDir(), "merged")
 			must(export.Merge(merged, p.Spec.BaseModel, r.Export))
-			m := must(env.Open(t.Context(), merged))
+			m := must(carillon.Open(t.Context(), env, merged))
 			defer m.Close()
 			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name || !(max(got-*r.ValidationLoss, *r.ValidationLoss-got) < 1e-4) {
 				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.ValidationLoss)
@@ -82,7 +82,7 @@ func TestAnUnsupportedModelIsNotFetched(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/bart", map[string][]byte{"config.json": []byte(`{"model_type": "bart"}`), "model.safetensors": []byte("weights")})
 	recipe := must(classes.recipe(t, "unread.jsonl").With("base_model=me/bart"))
-	_, err := carillon.Env{}.Plan(t.Context(), recipe)
+	_, err := carillon.NewPlan(t.Context(), carillon.Env{}, recipe)
 	if asked := strings.Join(s.Requests(), " "); !isInputError(err) || !strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
 		t.Errorf("%v, after %s", err, asked)
 	}
@@ -97,7 +97,7 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 	}
 	s.Add("me/embedder", files)
 	for set, want := range map[string]string{"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder feature.pooling=mean": "mean"} {
-		p := must(carillon.Env{}.Plan(t.Context(), must(recipe.With(strings.Fields(set)...))))
+		p := must(carillon.NewPlan(t.Context(), carillon.Env{}, must(recipe.With(strings.Fields(set)...))))
 		if got := p.Spec.Feature.Pooling; got != want {
 			t.Errorf("%s: %s; want %s", set, got, want)
 		}
@@ -114,7 +114,7 @@ func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	if !strings.Contains(said, "its end of text, <|endoftext|>, is used instead") || !strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
 		t.Errorf("the template is %q, and the plan says:\n%s", p.Spec.ChatTemplate, said)
 	}
-	if diff := must(plan.Continue(t.Context(), run.Env(env), recipe, p.Spec)).Spec.IdentityDiff(p.Spec); diff != nil {
+	if diff := must(plan.Continue(t.Context(), env, recipe, p.Spec)).Spec.IdentityDiff(p.Spec); diff != nil {
 		t.Error(diff)
 	}
 }

@@ -18,13 +18,13 @@ func Example() {
 
 	recipe, err := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"}).With("max_steps=2", "lanes=1", "val_set_size=5", "output_dir="+out)
 	check(err)
-	plan, err := env.Plan(ctx, recipe)
+	plan, err := carillon.NewPlan(ctx, env, recipe)
 	check(err)
-	trained, err := env.Train(ctx, plan, carillon.TrainOptions{})
+	trained, err := carillon.Train(ctx, env, plan, carillon.TrainOptions{})
 	check(err)
 	fmt.Println(trained.State, "after", trained.Steps, "steps; evaluated on", trained.Scores.Examples, "examples")
 
-	model, err := env.Open(ctx, trained.Dir)
+	model, err := carillon.Open(ctx, env, trained.Dir)
 	check(err)
 	defer model.Close()
 	predictions, err := model.Predict(ctx, "Where is my parcel?")
@@ -36,9 +36,9 @@ func Example() {
 }
 
 // Any model is evaluated on any file, also one that was never trained here.
-func ExampleEnv_Open() {
+func ExampleOpen() {
 	ctx := context.Background()
-	model, err := carillon.Env{Backend: "go"}.Open(ctx, "demo/base")
+	model, err := carillon.Open(ctx, carillon.Env{Backend: "go"}, "demo/base")
 	check(err)
 	defer model.Close()
 	result, err := model.Evaluate(ctx, "eval/general.txt")
@@ -50,17 +50,17 @@ func ExampleEnv_Open() {
 }
 
 // A plan has the columns and the settings that the recipe leaves to the data. Mistakes show before anything is trained.
-func ExampleEnv_Plan() {
+func ExampleNewPlan() {
 	ctx, env := context.Background(), carillon.Env{}
 	recipe := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"})
-	plan, err := env.Plan(ctx, recipe)
+	plan, err := carillon.NewPlan(ctx, env, recipe)
 	check(err)
 	data := plan.Spec.Datasets[0]
 	fmt.Println(data.Type, "of", data.Input, "by", data.Output)
 
 	recipe, err = recipe.With("sequence_len=1000")
 	check(err)
-	if _, err = env.Plan(ctx, recipe); errors.As(err, new(*carillon.InputError)) {
+	if _, err = carillon.NewPlan(ctx, env, recipe); errors.As(err, new(*carillon.InputError)) {
 		fmt.Println("bad input:", err)
 	}
 	// Output:

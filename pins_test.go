@@ -14,7 +14,6 @@ import (
 	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
-	"carillon/run"
 )
 
 var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")
@@ -82,7 +81,7 @@ func (j pinnedJob) plan(t *testing.T, e carillon.Env) *carillon.Plan {
 	for i := range changes {
 		changes[i] = files.Replace(changes[i])
 	}
-	return must(e.Plan(t.Context(), j.task.recipe(t, j.task.file(t, 100, 4, ""), changes...)))
+	return must(carillon.NewPlan(t.Context(), e, j.task.recipe(t, j.task.file(t, 100, 4, ""), changes...)))
 }
 
 // pin is the first 16 hex digits of a job's three hashes.
@@ -123,7 +122,7 @@ func TestPinnedPlans(t *testing.T) {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
 			p, want := j.plan(t, env), pins[j.name]
-			shard := must(p.WriteShard(t.Context(), run.Env(env), filepath.Join(t.TempDir(), "data.shard")))
+			shard := must(p.WriteShard(t.Context(), env, filepath.Join(t.TempDir(), "data.shard")))
 			got := pin{fmt.Sprintf("%x", p.Spec.Identity(p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
 			if got != want {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -148,7 +147,7 @@ func TestPinnedAdapters(t *testing.T) {
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			r := must(onCPU.Train(t.Context(), j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(t.Context(), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
 			got := pin{r.Identity[:16], r.DataSHA256[:16], r.AdapterSHA256[:16]}
 
 			mu.Lock()

@@ -52,6 +52,8 @@ type (
 	Model = eval.Model
 	// Library opens models one after the other, with one copy of each base model.
 	Library = eval.Library
+	// OpenOptions name the base model for OpenAll, and its precision.
+	OpenOptions = eval.OpenOptions
 	// Adapter names one of several models for OpenAll.
 	Adapter = eval.Adapter
 	// Data is records with known answers, as Model.ReadFile and Model.ReadValidation return them.

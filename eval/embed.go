@@ -51,7 +51,7 @@ func (m *Model) openEmbedder() error {
 	encoder, err := m.weights.Weights().Encoder(cmp.Or(pooling, "mean"))
 	if err == nil {
 		m.loader.closers = append(m.loader.closers, encoder.Close)
-		m.embedder = &tokenHead{m.weights.Tokenizer(), m.weights.Weights().Config().Context, encoder.Features, normalized}
+		m.embedder = &tokenHead{m.weights.Tokenizer(), m.weights.Weights().Config().Context, m.loader.maxPromptTokens, encoder.Features, normalized}
 	}
 	return err
 }

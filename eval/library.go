@@ -10,10 +10,12 @@ import (
 // use the library and its models at a time.
 type Library struct{ loader *loader }
 
-// NewLibrary returns a library without models.
-func NewLibrary(env run.Env) *Library {
+// NewLibrary returns a library without models. Its models refuse a text of more than maxPromptTokens tokens; 0 is no
+// limit but their context.
+func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 	l := newLoader(env)
 	l.several, l.takesHeadless = true, true
+	l.maxPromptTokens = maxPromptTokens
 	return &Library{l}
 }
 

@@ -41,7 +41,7 @@ type Model struct {
 // use makes a network the model.
 func (m *Model) use(network *infer.Model) {
 	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
-	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), func(in shard.Batch) ([]float32, error) {
+	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, func(in shard.Batch) ([]float32, error) {
 		session, err := network.Session()
 		if err != nil {
 			return nil, err
@@ -138,10 +138,11 @@ type head interface {
 
 // tokenHead is a head on a model that reads tokens.
 type tokenHead struct {
-	tok     *tokenizer.Tokenizer
-	context int
-	compute func(shard.Batch) ([]float32, error) // the same number of values for each row
-	finish  func(row []float32) []float64
+	tok       *tokenizer.Tokenizer
+	context   int
+	maxTokens int                                  // a longer text is refused; 0: none is
+	compute   func(shard.Batch) ([]float32, error) // the same number of values for each row
+	finish    func(row []float32) []float64
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
@@ -150,8 +151,8 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 		return nil, nil, err
 	}
 	for i, x := range examples {
-		if most := env.MaxPromptTokens; most > 0 && len(x.Tokens) > most {
-			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; expected at most %d", i+1, len(x.Tokens), most))
+		if h.maxTokens > 0 && len(x.Tokens) > h.maxTokens {
+			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; expected at most %d", i+1, len(x.Tokens), h.maxTokens))
 		}
 	}
 	all, done := make([][]float64, len(inputs)), 0

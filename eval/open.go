@@ -47,23 +47,33 @@ type Adapter struct {
 
 // Open opens a model by its directory, file or name on the hub.
 func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
-	all, err := OpenAll(ctx, env, "", []Adapter{{Path: name}})
+	all, err := OpenAll(ctx, env, OpenOptions{}, []Adapter{{Path: name}})
 	if err != nil {
 		return nil, err
 	}
 	return all[0], nil
 }
 
-// OpenAll opens adapters that share one copy of their base model: base, or with "" the one that the first adapter
-// names. Without adapters it opens base itself, whatever that is. Closing one of the models closes all.
-func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) (all []*Model, err error) {
+// OpenOptions name the base model of the models that are opened together, and its precision.
+type OpenOptions struct {
+	// Base is the base model; "" is the one that the first adapter names.
+	Base string
+	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
+	Unquantized bool
+	// BaseBits quantizes a full model, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
+	BaseBits int
+}
+
+// OpenAll opens adapters that share one copy of their base model. Without adapters it opens o.Base itself, whatever that
+// is. Closing one of the models closes all.
+func OpenAll(ctx context.Context, env run.Env, o OpenOptions, adapters []Adapter) (all []*Model, err error) {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
 	}
 	l := newLoader(env)
-	l.base, l.several = base, len(adapters) > 1
+	l.options, l.base, l.several = o, o.Base, len(adapters) > 1
 	if len(adapters) == 0 {
-		l.base, adapters = "", []Adapter{{Path: base}}
+		l.base, adapters = "", []Adapter{{Path: o.Base}}
 	}
 	for _, a := range adapters {
 		m, err := l.open(ctx, a)
@@ -78,6 +88,7 @@ func OpenAll(ctx context.Context, env run.Env, base string, adapters []Adapter) 
 // loader holds what models share.
 type loader struct {
 	env     run.Env
+	options OpenOptions
 	base    string // of the adapters
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
@@ -86,7 +97,8 @@ type loader struct {
 	closers []func() error
 	closed  bool
 
-	takesHeadless bool // a model without a head is opened, for Embed
+	takesHeadless   bool // a model without a head is opened, for Embed
+	maxPromptTokens int  // the longest text that a model takes, whatever its context; 0: no such limit
 }
 
 func newLoader(env run.Env) *loader {
@@ -182,7 +194,7 @@ func (l *loader) close() (err error) {
 }
 
 func (l *loader) openWhole(ctx context.Context, m *Model) error {
-	b, err := l.openBase(ctx, m.Dir, l.quantized(m, l.env.BaseBits))
+	b, err := l.openBase(ctx, m.Dir, l.quantized(m, l.options.BaseBits))
 	if err != nil {
 		return err
 	}
@@ -206,9 +218,9 @@ func (l *loader) openWhole(ctx context.Context, m *Model) error {
 // quantized returns the bits of the base model for m, whose training has so many, and says so.
 func (l *loader) quantized(m *Model, bits int) int {
 	if bits > 0 {
-		l.note(m, job.BaseNote(bits, l.env.Unquantized))
+		l.note(m, job.BaseNote(bits, l.options.Unquantized))
 	}
-	if l.env.Unquantized {
+	if l.options.Unquantized {
 		return 0
 	}
 	return bits
@@ -273,7 +285,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	}
 	l.closers = append(l.closers, encoder.Close)
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
-	m.head = headFor(m.Task, &tokenHead{b.Tokenizer(), b.Weights().Config().Context, encoder.Features, c.Outputs})
+	m.head = headFor(m.Task, &tokenHead{b.Tokenizer(), b.Weights().Config().Context, l.maxPromptTokens, encoder.Features, c.Outputs})
 	return nil
 }
 

@@ -155,7 +155,7 @@ func (m *Model) problem(in schema.Input, o PredictOptions) string {
 	if in.Problem != "" || !m.Generates() {
 		return in.Problem
 	}
-	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.env.MaxPromptTokens)); ok {
+	if bad, ok := errors.AsType[*infer.PromptError](m.request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
 		return "the text " + bad.Reason
 	}
 	return ""

@@ -85,7 +85,7 @@ func (m *Model) trimAnswer(text string) string {
 }
 
 func (m *Model) answerOne(ctx context.Context, r infer.Request, config infer.GenerationConfig) (infer.Answer, error) {
-	if err := r.Check(config, m.loader.env.MaxPromptTokens); err != nil {
+	if err := r.Check(config, m.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
 	answers, err := infer.Generate(ctx, []infer.Request{r}, config)

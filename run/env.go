@@ -16,15 +16,6 @@ type Env struct {
 	Backend string
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
-	// WeightsOptional makes it a warning, not an error, if the base model of a new plan has no weights. Such a plan shows
-	// the data and the settings, but cannot be trained.
-	WeightsOptional bool
-	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
-	Unquantized bool
-	// BaseBits quantizes a full model that is opened, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
-	BaseBits int
-	// MaxPromptTokens is the longest text that an opened model predicts for, whatever its context; 0: no such limit.
-	MaxPromptTokens int
 	// OnEvent gets the progress, unless it is nil. Several goroutines may call it at once.
 	OnEvent func(Event) `json:"-"`
 }

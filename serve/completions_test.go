@@ -28,7 +28,7 @@ const short = "max_steps=3"
 
 // predicted returns what carillon predict prints as JSON.
 func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []response) {
-	m := must(env.Open(t.Context(), path))
+	m := must(carillon.Open(t.Context(), env, path))
 	defer m.Close()
 	var out bytes.Buffer
 	inputs, o := schema.Texts(texts...), carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}

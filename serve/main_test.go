@@ -68,7 +68,7 @@ func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n", base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
 	recipe := must(must(job.ParseRecipe("r.yaml", []byte(text))).With(set...))
-	return must(env.Train(t.Context(), must(env.Plan(t.Context(), recipe)), carillon.TrainOptions{}))
+	return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
 
 // testServer is a running server, and its client.

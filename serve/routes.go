@@ -174,7 +174,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 	e := httperr.Of(err)
 	if e.Status == http.StatusInternalServerError {
-		run.Env(s.env).Emit(run.Warning{Text: fmt.Sprintf("%s: %v", r.Pattern, err)})
+		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s: %v", r.Pattern, err)})
 	}
 	e.Message = s.jobs.WithoutPaths(e.Message)
 	return e

@@ -39,7 +39,6 @@ import (
 	"carillon/internal/durable"
 	"carillon/internal/hostmemory"
 	"carillon/job"
-	"carillon/run"
 	"carillon/serve/jobs"
 	"carillon/serve/keys"
 	"carillon/serve/models"
@@ -130,9 +129,7 @@ func (s *Server) open(ctx context.Context, c Config) error {
 	if !locked {
 		return cmp.Or(err, job.BadInput(fmt.Errorf("another server is using %s; expected a folder for each", c.Dir)))
 	}
-	answering := s.env
-	answering.MaxPromptTokens = cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)
-	if s.models, err = models.New(ctx, answering, c.Models); err != nil {
+	if s.models, err = models.New(ctx, s.env, c.Models, cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)); err != nil {
 		return err
 	}
 	s.jobs, err = jobs.Open(jobs.Config{Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster, PlanMemory: cmp.Or(c.PlanMemory, hostmemory.Total()/4)})
@@ -154,7 +151,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	web := &http.Server{
 		Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(run.Env(s.env), "", 0),
+		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(s.env, "", 0),
 	}
 	defer context.AfterFunc(ctx, func() { _ = web.Close() })() // Serve has its errors
 	g.Go(func() error { return s.jobs.Work(ctx) })

@@ -56,7 +56,7 @@ func (f estimateFlags) print(cmd *cobra.Command, env carillon.Env, v *view, p *c
 	if !cmd.Flags().Changed("machines") {
 		f.Count = max(1, p.Spec.Nodes)
 	}
-	p.Announce(run.Env(env))
+	p.Announce(env)
 	e, err := carillon.EstimateOn(p, f.Machines)
 	for _, text := range e.Warnings {
 		env.OnEvent(run.Warning{Text: text})

@@ -72,7 +72,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		return err
 	}
 	env, v := envFlags{}.env(cmd)
-	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m), Progress: run.Env(env).Progress}
+	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m), Progress: env.Progress}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
 	if v.end(); errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
 		r, err = export.FromStore(cmd.Context(), store, j, out, f.base)

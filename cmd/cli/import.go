@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"carillon"
+
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
@@ -36,7 +38,7 @@ func importRecipe(cmd *cobra.Command, path, out string) error {
 		return err
 	}
 	env, v := envFlags{}.env(cmd)
-	recipe, notes, err := env.Import(cmd.Context(), path, text)
+	recipe, notes, err := carillon.Import(cmd.Context(), env, path, text)
 	v.end()
 	if err != nil {
 		return err

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"carillon/run"
 )
 
 // initFlags are the flags of init.
@@ -60,13 +58,13 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	env, v := envFlags{}.env(cmd)
 	defer v.end()
-	env.WeightsOptional = true
+	f.weightsOptional = true
 	f.set = keysOf("method", f.method)
 	p, err := f.newPlan(cmd, env, file)
 	if err != nil {
 		return nil, err
 	}
-	p.Announce(run.Env(env))
+	p.Announce(env)
 	return p.Commented()
 }
 

@@ -41,8 +41,8 @@ func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Mode
 	if err != nil {
 		return nil, err
 	}
-	env.Unquantized, env.BaseBits = f.unquantized, f.baseBits
-	return env.OpenAll(cmd.Context(), f.base, adapters...)
+	o := carillon.OpenOptions{Base: f.base, Unquantized: f.unquantized, BaseBits: f.baseBits}
+	return carillon.OpenAll(cmd.Context(), env, o, adapters...)
 }
 
 // parse reads the values of --adapter: a directory, or several with names.

@@ -50,7 +50,7 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return usage(cmd, "--number %d: expected a number from 1", f.n)
 	}
 	env, v := envFlags{}.env(cmd)
-	env.WeightsOptional = true
+	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
 	if v.end(); err != nil {
 		return err

@@ -22,6 +22,8 @@ type recipeFlags struct {
 	replay  replayFlag
 	set     []string
 	swap    string
+
+	weightsOptional bool // the verb only looks at the plan
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
@@ -65,7 +67,14 @@ func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) 
 	if err != nil {
 		return nil, err
 	}
-	return env.Plan(cmd.Context(), recipe)
+	return f.planOf(cmd, env, recipe)
+}
+
+func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillon.Recipe) (*carillon.Plan, error) {
+	if f.weightsOptional {
+		return carillon.PreviewPlan(cmd.Context(), env, recipe)
+	}
+	return carillon.NewPlan(cmd.Context(), env, recipe)
 }
 
 func loadRecipe(path string) (carillon.Recipe, error) {

@@ -65,9 +65,9 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	case err != nil:
 		return nil, err
 	case f.resume:
-		return env.Resume(cmd.Context(), recipe, runner)
+		return carillon.Resume(cmd.Context(), env, recipe, runner)
 	}
-	return env.Plan(cmd.Context(), recipe)
+	return f.planOf(cmd, env, recipe)
 }
 
 func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Recipe, err error) {
@@ -98,10 +98,10 @@ func (f runFlags) trainOnly(cmd *cobra.Command, env carillon.Env, v *view, p *ca
 	if cmd.Flags().Changed("answers") && f.answers == 0 {
 		o.Answers = -1
 	}
-	p.Announce(run.Env(env))
+	p.Announce(env)
 	v.every = uint64(p.Spec.LoggingSteps)
 	defer v.end()
-	return env.Train(cmd.Context(), p, o)
+	return carillon.Train(cmd.Context(), env, p, o)
 }
 
 // printRun prints what Train has returned, and returns its error.

@@ -96,7 +96,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	}
 	env, v := f.env(cmd)
 	defer v.end()
-	env.WeightsOptional = f.estimate.devices != ""
+	f.weightsOptional = f.estimate.devices != ""
 	stop, err := f.watchSpotNotices(cmd, env)
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 		return f.trainAndStudy(cmd, env, v, p)
 	}
 	for _, dir := range trial.UnfinishedStudies(p.Spec.OutputDir) {
-		run.Env(env).Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})
+		env.Emit(run.Warning{Text: dir + " is not finished; add the same --folds and --shares to continue it"})
 	}
 	return f.train(cmd, env, v, p, f.local)
 }
@@ -166,7 +166,7 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 
 // printMemory prints a job's predicted memory use. It returns an error if the job would be refused.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
-	memory, err := env.PredictMemory(cmd.Context(), p, f.local)
+	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	if v.end(); memory.Nodes > 0 {
 		fmt.Fprintln(cmd.OutOrStdout(), memory.Table())
 	}

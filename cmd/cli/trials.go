@@ -11,7 +11,6 @@ import (
 	"carillon"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/run"
 	"carillon/study/trial"
 )
 
@@ -73,7 +72,7 @@ func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file stri
 	if err != nil {
 		return err
 	}
-	p.Announce(run.Env(env))
+	p.Announce(env)
 	table, err := try(env, p, f.Config)
 	if v.end(); err != nil {
 		return sayHowToContinue(cmd, err)

@@ -73,5 +73,5 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 func (f envFlags) writeReference(cmd *cobra.Command, dir, base string, probes carillon.Probes) error {
 	env, v := f.env(cmd)
 	defer v.end()
-	return env.WriteReference(cmd.Context(), dir, base, probes)
+	return carillon.WriteReference(cmd.Context(), env, dir, base, probes)
 }

@@ -41,7 +41,7 @@ func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 func locate(cmd *cobra.Command, names ...*string) error {
 	env, v := envFlags{}.env(cmd)
 	defer v.end()
-	return run.Env(env).Locate(cmd.Context(), names...)
+	return env.Locate(cmd.Context(), names...)
 }
 
 // locateResult is locate for one name, which may also be the directory of a run.

@@ -16,7 +16,6 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model/backend"
-	"carillon/run"
 	"carillon/run/report"
 )
 
@@ -75,11 +74,11 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 	return d.check(three, one)
 }
 
-func (d *demo) note(format string, args ...any) { run.Env(d.env).Note(fmt.Sprintf(format, args...)) }
+func (d *demo) note(format string, args ...any) { d.env.Note(fmt.Sprintf(format, args...)) }
 
 // choose returns the plan of the chat model, or where that cannot be trained, of the small model.
 func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
-	choice, err := backend.Choose(ctx, run.Env(d.env).BackendOptions(0))
+	choice, err := backend.Choose(ctx, d.env.BackendOptions(0))
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +121,7 @@ func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
 	if recipe.Name = "demo"; err != nil {
 		return nil, err
 	}
-	return d.env.Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, d.env, recipe)
 }
 
 func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carillon.Run, error) {
@@ -146,10 +145,10 @@ func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes i
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return nil, err
 	}
-	if p, err = (carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}).Plan(ctx, recipe); err != nil { // its notes are known
+	if p, err = carillon.NewPlan(ctx, carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}, recipe); err != nil { // its notes are known
 		return nil, err
 	}
-	r, err := d.env.Train(ctx, p, o)
+	r, err := carillon.Train(ctx, d.env, p, o)
 	if errors.Is(err, carillon.ErrStopped) { // a demo is not resumed
 		return nil, context.Canceled
 	}
@@ -175,7 +174,7 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 
 // answers returns two answers to each prompt: the base model's and the adapter's.
 func (d *demo) answers(ctx context.Context, r *carillon.Run) ([]carillon.Answer, error) {
-	tuned, err := d.env.Open(ctx, r.Dir)
+	tuned, err := carillon.Open(ctx, d.env, r.Dir)
 	if err != nil {
 		return nil, err
 	}

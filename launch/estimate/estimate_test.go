@@ -31,7 +31,7 @@ func llama1B(t *testing.T, set ...string) *plan.Plan {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := plan.Make(t.Context(), run.Env{WeightsOptional: true}, recipe)
+	p, err := plan.MakePreview(t.Context(), run.Env{}, recipe)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,17 +39,29 @@ type Plan struct {
 	Init   export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
 	Resume bool               // the job may have checkpoints, and continues from the newest one
 
-	noWeights error        // see CheckWeights
-	corpus    *data.Corpus // nil: not read yet
-	tokenized *data.Tokenized
+	weightsOptional bool         // see MakePreview
+	noWeights       error        // see CheckWeights
+	corpus          *data.Corpus // nil: not read yet
+	tokenized       *data.Tokenized
 }
 
 // Make makes the plan of a new job.
 func Make(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
+	return makeNew(ctx, env, recipe, false)
+}
+
+// MakePreview is Make, but only warns if the base model has no weights. Such a plan shows the data and the settings, and
+// cannot be trained.
+func MakePreview(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) {
+	return makeNew(ctx, env, recipe, true)
+}
+
+func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptional bool) (*Plan, error) {
 	p, err := locate(ctx, env, recipe)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+	p.weightsOptional = weightsOptional
 	for _, step := range []func(context.Context, run.Env) error{p.readData, p.choose, p.inspectNew, p.loadInit, p.tokenize} {
 		if err := step(ctx, env); err != nil {
 			return nil, job.BadInput(err)
@@ -98,10 +110,10 @@ func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) 
 	return p, env.Locate(ctx, &p.Spec.BaseModel)
 }
 
-// inspectNew is inspect for a new job, whose base model may lack its weights if env allows that.
+// inspectNew is inspect for a new job, whose base model may lack its weights in a preview.
 func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 	err := p.inspect(ctx, env)
-	if !env.WeightsOptional || !errors.Is(err, model.ErrNoWeights) {
+	if !p.weightsOptional || !errors.Is(err, model.ErrNoWeights) {
 		return err
 	}
 	p.noWeights = err
@@ -110,7 +122,7 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 }
 
 // CheckWeights returns an error if the plan cannot be trained, because it was made without the base model's weights
-// (run.Env.WeightsOptional).
+// (MakePreview).
 func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
 // inspect checks the method and the lengths against the base model.

@@ -66,7 +66,7 @@ func (q *Queue) addEvent(id string, e Event) {
 		err = errors.Join(unfit, err, f.Close())
 	}
 	if err != nil {
-		run.Env(q.Env).Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
+		q.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
 	}
 }
 

@@ -115,7 +115,7 @@ func (q *Queue) Preview(ctx context.Context, r Request, rows int) (string, error
 	if err != nil {
 		return "", err
 	}
-	shown, err := q.Env.PreviewInChild(ctx, recipe, rows, q.PlanMemory)
+	shown, err := carillon.PreviewInChild(ctx, q.Env, recipe, rows, q.PlanMemory)
 	return q.WithoutPaths(shown), err
 }
 

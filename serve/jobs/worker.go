@@ -65,8 +65,8 @@ func (q *Queue) train(ctx context.Context, j Job) (*carillon.Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Announce(run.Env(env))
-	r, err := env.Train(ctx, p, carillon.TrainOptions{Runner: q.runner()})
+	p.Announce(env)
+	r, err := carillon.Train(ctx, env, p, carillon.TrainOptions{Runner: q.runner()})
 	if cause := context.Cause(ctx); errors.Is(cause, errAsked) {
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
@@ -105,24 +105,24 @@ func (q *Queue) plan(ctx context.Context, env carillon.Env, j Job) (*carillon.Pl
 		return nil, err
 	}
 	if j.Chosen != nil {
-		if p, err := env.Resume(ctx, recipe, q.runner()); !errors.Is(err, carillon.ErrNoRun) {
+		if p, err := carillon.Resume(ctx, env, recipe, q.runner()); !errors.Is(err, carillon.ErrNoRun) {
 			return p, err
 		}
 	} else if recipe, err = q.firstRecipe(ctx, j, recipe); err != nil {
 		return nil, err
 	}
-	return env.Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, env, recipe)
 }
 
 // firstRecipe checks that a new job's data can be read without harm, and applies its multiplier.
 func (q *Queue) firstRecipe(ctx context.Context, j Job, recipe carillon.Recipe) (carillon.Recipe, error) {
 	q.setLive(j.ID, func(l *Live) { l.Task = "checking the data" })
-	_, err := q.Env.PreviewInChild(ctx, recipe, 1, q.PlanMemory)
+	_, err := carillon.PreviewInChild(ctx, q.Env, recipe, 1, q.PlanMemory)
 	by := cmp.Or(j.Asked().Multiplier, 1)
 	if err != nil || by == 1 {
 		return recipe, err
 	}
-	usual, err := q.Env.Plan(ctx, recipe)
+	usual, err := carillon.NewPlan(ctx, q.Env, recipe)
 	if err != nil {
 		return recipe, err
 	}

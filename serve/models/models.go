@@ -38,7 +38,7 @@ const (
 // Entry is a model that is offered.
 type Entry struct {
 	ID      string
-	Path    string // what carillon.Env.Open takes
+	Path    string // what carillon.Open takes
 	Created time.Time
 }
 
@@ -47,10 +47,11 @@ type Catalog struct {
 	// Missing, unless it is nil, is asked for the path of an id that is not listed. Set it before the first request.
 	Missing func(ctx context.Context, id string) (path string, err error)
 
-	env     carillon.Env
-	runs    []Entry
-	waiting httperr.Slots
-	turn    chan struct{} // full while a request is computed; it guards library, open and recent
+	env             carillon.Env
+	maxPromptTokens int
+	runs            []Entry
+	waiting         httperr.Slots
+	turn            chan struct{} // full while a request is computed; it guards library, open and recent
 
 	library *carillon.Library
 	open    map[string]*carillon.Model // by path
@@ -158,8 +159,12 @@ func (c *Catalog) load(ctx context.Context, id, path string) error {
 
 func (c *Catalog) reset() error {
 	err := c.library.Close()
-	c.library, c.open, c.recent = c.env.NewLibrary(), map[string]*carillon.Model{}, nil
+	c.newLibrary()
 	return err
+}
+
+func (c *Catalog) newLibrary() {
+	c.library, c.open, c.recent = carillon.NewLibrary(c.env, c.maxPromptTokens), map[string]*carillon.Model{}, nil
 }
 
 // Close waits for the request that is computed, and frees the models.

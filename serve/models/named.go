@@ -19,8 +19,9 @@ import (
 
 // New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
 // A model without a name has that of its folder, or its name on the hub.
-func New(ctx context.Context, env carillon.Env, named []carillon.Adapter) (*Catalog, error) {
-	c := &Catalog{env: env, waiting: make(httperr.Slots, maxWaiting), turn: make(chan struct{}, 1), library: env.NewLibrary(), open: map[string]*carillon.Model{}}
+func New(ctx context.Context, env carillon.Env, named []carillon.Adapter, maxPromptTokens int) (*Catalog, error) {
+	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens, waiting: make(httperr.Slots, maxWaiting), turn: make(chan struct{}, 1)}
+	c.newLibrary()
 	for _, a := range named {
 		if err := c.addNamed(ctx, a); err != nil {
 			return nil, job.BadInput(err)
@@ -44,7 +45,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {
 		c.runs = append(c.runs, e)
 	}
 	if _, err := run.ResultIn(e.Path); err != nil {
-		run.Env(c.env).Emit(run.Warning{Text: err.Error() + "; it is shown, but does not answer"})
+		c.env.Emit(run.Warning{Text: err.Error() + "; it is shown, but does not answer"})
 		return nil
 	}
 	c.Add(e)
@@ -58,7 +59,7 @@ func (c *Catalog) addBaseOf(ctx context.Context, e Entry) {
 		e, err = c.locate(ctx, carillon.Adapter{Path: base})
 	}
 	if err != nil {
-		run.Env(c.env).Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
+		c.env.Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
 	} else if !c.isTaken(e.ID) {
 		c.Add(e)
 	}
@@ -81,7 +82,7 @@ func (c *Catalog) isTaken(id string) bool {
 // locate returns an entry whose path holds from any directory, and names a model of the hub with its commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error) {
 	e, dir := Entry{Path: a.Path, Created: time.Now()}, a.Path
-	if err := run.Env(c.env).Locate(ctx, &dir); err != nil {
+	if err := c.env.Locate(ctx, &dir); err != nil {
 		return e, err
 	}
 	info, err := os.Stat(a.Path)

@@ -11,7 +11,6 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/model/backend"
-	"carillon/run"
 	"carillon/run/report"
 )
 
@@ -40,7 +39,7 @@ func (p *Pages) thisMachine() []string {
 
 // findDevices says what jobs on this machine would compute with.
 func (p *Pages) findDevices() string {
-	c, err := backend.Choose(context.Background(), run.Env(p.jobs.Env).BackendOptions(0))
+	c, err := backend.Choose(context.Background(), p.jobs.Env.BackendOptions(0))
 	switch {
 	case err != nil:
 		return err.Error()

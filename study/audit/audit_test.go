@@ -30,7 +30,7 @@ func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) 
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))
-	m := must(carillon.Env{}.Open(t.Context(), dir))
+	m := must(carillon.Open(t.Context(), carillon.Env{}, dir))
 	t.Cleanup(func() { m.Close() })
 	return m, must(eval.Validation(corpus, spec))
 }

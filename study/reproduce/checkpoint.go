@@ -72,7 +72,7 @@ func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 		x.result.add(Record, "the checkpoint of step %d has the digest %.12s, and the run has recorded %.12s", x.From, start.Digest, want)
 		return nil
 	}
-	run.Env(x.env).Progress("copying the checkpoint", 0, 0)
+	x.env.Progress("copying the checkpoint", 0, 0)
 	to, err := x.newStore(ctx)
 	if err == nil {
 		err = cmp.Or(checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name), x.putShard(ctx, to))

@@ -18,7 +18,7 @@ import (
 
 // compareData names the files and records that have changed. hash is the data hash of the plan.
 func (x *reproduction) compareData(ctx context.Context, hash string) error {
-	corpus, err := x.plan.Corpus(ctx, run.Env(x.env))
+	corpus, err := x.plan.Corpus(ctx, x.env)
 	if err != nil {
 		return err
 	}

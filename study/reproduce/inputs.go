@@ -18,7 +18,7 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err := os.MkdirAll(x.Out, 0o755); err != nil {
 		return err
 	}
-	hash, err := x.plan.WriteShard(ctx, run.Env(x.env), x.shardPath())
+	hash, err := x.plan.WriteShard(ctx, x.env, x.shardPath())
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (x *reproduction) compareBase(hash [32]byte, name string) {
 // compareBaseAlone is compareBase without a plan. A base model that is not found is not compared.
 func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	dir := spec.BaseModel
-	if run.Env(x.env).Locate(ctx, &dir) != nil {
+	if x.env.Locate(ctx, &dir) != nil {
 		return
 	}
 	if _, err := model.KindOf(dir); err != nil {

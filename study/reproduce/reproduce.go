@@ -124,7 +124,7 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	x.plan, err = x.env.Plan(ctx, recipe)
+	x.plan, err = carillon.NewPlan(ctx, x.env, recipe)
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -46,7 +46,7 @@ func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
 }
 
 func train(t *testing.T, recipe carillon.Recipe, o carillon.TrainOptions) *run.Run {
-	return must(env.Train(t.Context(), must(env.Plan(t.Context(), recipe)), o))
+	return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), o))
 }
 
 // expect reproduces a run, and wants some texts in the result.
@@ -144,7 +144,7 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 		"paused and resumed": func(t *testing.T) {
 			recipe := newRecipe(t)
 			expect(t, train(t, recipe, carillon.TrainOptions{PauseAfter: 3}), Options{}, true, "steps 1 to 3 ", weights)
-			expect(t, must(env.Train(t.Context(), must(env.Resume(t.Context(), recipe, nil)), carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
+			expect(t, must(carillon.Train(t.Context(), env, must(carillon.Resume(t.Context(), env, recipe, nil)), carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
 		},
 		"stopped": func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
@@ -155,7 +155,7 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 					stop()
 				}
 			}
-			r, err := watched.Train(ctx, must(env.Plan(ctx, newRecipe(t, "max_steps=9000", "save_steps=9000"))), carillon.TrainOptions{})
+			r, err := carillon.Train(ctx, watched, must(carillon.NewPlan(ctx, env, newRecipe(t, "max_steps=9000", "save_steps=9000"))), carillon.TrainOptions{})
 			if !errors.Is(err, carillon.ErrStopped) {
 				t.Fatal(err)
 			}

@@ -119,10 +119,10 @@ func (x *reproduction) train(ctx context.Context) error {
 		if s, ok := e.(run.Status); ok && s.Step != nil && x.want[s.Step.Step] != "" && x.want[s.Step.Step] != s.Step.Digest {
 			stop(errDiffers)
 		}
-		run.Env(x.env).Emit(e)
+		x.env.Emit(e)
 	}
 	o := x.trainOptions()
-	again, err := env.Train(training, x.plan, o)
+	again, err := carillon.Train(training, env, x.plan, o)
 	if ctx.Err() != nil || err != nil && (again == nil || training.Err() == nil) {
 		return errors.Join(ctx.Err(), withoutStop(err))
 	}

@@ -7,7 +7,6 @@ import (
 
 	"carillon"
 	"carillon/job"
-	"carillon/run"
 	"carillon/study/trial"
 )
 
@@ -35,12 +34,12 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 		return nil, err
 	}
 	best := s.table.Rows[0].Settings
-	run.Env(env).Note(s.table.table(s.Metric).String() + "\ntraining with " + best[0])
+	env.Note(s.table.table(s.Metric).String() + "\ntraining with " + best[0])
 	recipe, err := trial.Vary(p.Recipe, best...)
 	if err = cmp.Or(err, s.Publish(&s.table)); err != nil {
 		return nil, err
 	}
-	return env.Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, env, recipe)
 }
 
 // shortRun returns the changes for a job of rateSteps, with the batches of the whole one.

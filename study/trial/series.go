@@ -44,7 +44,7 @@ type Series struct {
 // Open begins a series of trials of a plan's recipe, or continues it. question is what else must be the same when it is
 // resumed, for people. common are changes for all trials.
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
-	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: run.Env(env), env: quiet(env, p.Report().Warnings())}
+	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: env, env: quiet(env, p.Report().Warnings())}
 	s.common = slices.Concat(common, s.holdingOut())
 	if cfg.Folds == 0 && p.Report().Validation == 0 {
 		return nil, job.BadInput(eval.ErrNoValidationSet)
@@ -128,7 +128,7 @@ func (s *Series) Path(name string) string { return filepath.Join(s.Dir, name) }
 
 // quiet returns an Env without the notes that each run would repeat. It passes on a warning once, unless it is known.
 func quiet(env carillon.Env, known []string) carillon.Env {
-	user, told := run.Env(env), &sync.Map{}
+	user, told := env, &sync.Map{}
 	for _, text := range known {
 		told.Store(text, true)
 	}

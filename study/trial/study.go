@@ -67,7 +67,7 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 	if err != nil {
 		return nil, err
 	}
-	return quiet(env, nil).Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, quiet(env, nil), recipe)
 }
 
 // Study trains the folds and the shares. whole is the run of the recipe itself, which is not trained again.

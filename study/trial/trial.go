@@ -118,7 +118,7 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 	if err != nil {
 		return nil, planError{err}
 	}
-	p, err := s.env.Plan(ctx, recipe)
+	p, err := carillon.NewPlan(ctx, s.env, recipe)
 	if _, isBad := errors.AsType[*carillon.InputError](err); isBad && ctx.Err() == nil {
 		return nil, planError{err}
 	}
@@ -137,7 +137,7 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error { outcomes = r; return nil }
 	limited, cancel := s.withTimeLimit(ctx)
 	defer cancel()
-	switch r, err = s.env.Train(limited, p, o); {
+	switch r, err = carillon.Train(limited, s.env, p, o); {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
 		err = fmt.Errorf("no step was made within the budget of %v", s.TimeLimit)
 	case err == nil && outcomes == nil && p.Report().Validation > 0:
@@ -176,7 +176,7 @@ func (s *Series) withTimeLimit(ctx context.Context) (context.Context, context.Ca
 
 // Evaluate evaluates a model on the validation examples of a plan, with what the metric needs.
 func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o eval.Options) (*carillon.Result, error) {
-	corpus, err := p.Corpus(ctx, run.Env(s.env))
+	corpus, err := p.Corpus(ctx, s.env)
 	if err != nil {
 		return nil, err
 	}
@@ -184,14 +184,15 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if err != nil {
 		return nil, err
 	}
-	env := s.env
+	open := carillon.OpenOptions{Base: model}
 	if model == p.Spec.BaseModel { // as the training has it
-		env.BaseBits = p.Spec.BaseBits()
+		open.BaseBits = p.Spec.BaseBits()
 	}
-	m, err := env.Open(ctx, model)
+	models, err := carillon.OpenAll(ctx, s.env, open)
 	if err != nil {
 		return nil, err
 	}
+	m := models[0]
 	defer m.Close()
 	return m.EvaluateData(ctx, validation, o.For(s.Metric, s.Answers))
 }

@@ -13,7 +13,7 @@ func (s *Series) planAsWritten(ctx context.Context, folder string, changes []str
 	if err != nil {
 		return nil, err
 	}
-	return s.env.Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, s.env, recipe)
 }
 
 // WriteBest writes the recipe with changes and all other settings to best.yaml, and returns that path.

@@ -67,7 +67,7 @@ func (r *Result) warn(format string, args ...any) {
 func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Result, error) {
 	dir, err := run.ResultIn(name)
 	if err == nil {
-		err = errors.Join(backend.CheckName(env.Backend), o.Server.check(), run.Env(env).Locate(ctx, &dir))
+		err = errors.Join(backend.CheckName(env.Backend), o.Server.check(), env.Locate(ctx, &dir))
 	}
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 	}
 	r := &Result{Model: name, Passed: true}
 	_, notLocal := os.Stat(name)
-	run.Env(env).Progress("hashing the files", 0, 0)
+	env.Progress("hashing the files", 0, 0)
 	if err := r.checkFiles(dir, want, notLocal != nil); err != nil {
 		return nil, err
 	}
@@ -94,8 +94,8 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Ref
 		r.warn("only the files are checked, because the model was stored without probes: %s", want.NoProbes)
 		return nil
 	}
-	run.Env(env).Progress("computing the probes", 0, 0)
-	models, err := env.OpenAll(ctx, o.Base, carillon.Adapter{Path: r.Model})
+	env.Progress("computing the probes", 0, 0)
+	models, err := carillon.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, carillon.Adapter{Path: r.Model})
 	if _, isInput := errors.AsType[*carillon.InputError](err); isInput && (!r.Passed || !errors.Is(err, carillon.ErrNoBase)) {
 		r.addUnopened(want, err)
 		return nil
@@ -107,7 +107,7 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Ref
 	if err := errors.Join(r.checkBase(m, want), r.checkProbes(ctx, m, want)); err != nil || o.Server.URL == "" {
 		return err
 	}
-	return r.checkServer(ctx, run.Env(env), m, want.Probes, o.Server)
+	return r.checkServer(ctx, env, m, want.Probes, o.Server)
 }
 
 // addUnopened records that the model does not open. If its own files are right, the base model is the reason.

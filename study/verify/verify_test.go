@@ -36,7 +36,7 @@ func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 	defer be.Close()
 	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
 	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength), os.WriteFile(probes, []byte("one bell\n"), 0o644)))
-	must(0, env.WriteReference(t.Context(), adapter, "", carillon.Probes{File: probes}))
+	must(0, carillon.WriteReference(t.Context(), env, adapter, "", carillon.Probes{File: probes}))
 	return adapter, base
 }
 
@@ -63,7 +63,7 @@ func TestOutputsHaveATolerance(t *testing.T) {
 // serve answers every completion with a model's greedy answer to the probe, cut to a share of its length.
 // test/system has the test with a real server.
 func serve(t *testing.T, dir string, share float64) Options {
-	m := must(env.Open(t.Context(), dir))
+	m := must(carillon.Open(t.Context(), env, dir))
 	defer m.Close()
 	probes := []eval.Probe{{Text: "one bell"}}
 	text := must(m.AnswerProbes(t.Context(), probes, min(must(m.Room(probes)), checkedTokens+spareTokens)))[0]

@@ -106,7 +106,7 @@ func (r *trial) train(ctx context.Context) (*run.Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	return env.Train(ctx, p, carillon.TrainOptions{Runner: r.runner, Answers: -1})
+	return carillon.Train(ctx, env, p, carillon.TrainOptions{Runner: r.runner, Answers: -1})
 }
 
 // coordinators returns one, or three if the drills need them.
@@ -119,7 +119,7 @@ func (r *trial) coordinators() int {
 
 func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
 	if r.recipe != nil {
-		return env.Plan(ctx, *r.recipe)
+		return carillon.NewPlan(ctx, env, *r.recipe)
 	}
 	text, err := r.Spec.YAML()
 	if err != nil {
@@ -130,9 +130,9 @@ func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, err
 	case err != nil:
 		return nil, err
 	case r.Resume:
-		return env.Resume(ctx, recipe, r.runner)
+		return carillon.Resume(ctx, env, recipe, r.runner)
 	}
-	return env.Plan(ctx, recipe)
+	return carillon.NewPlan(ctx, env, recipe)
 }
 
 func (r *trial) listener() func(run.Event) {

@@ -27,7 +27,6 @@ import (
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
-	"carillon/run"
 )
 
 // Line is a line of the report: a fact, or the result of a check.
@@ -92,7 +91,7 @@ func machine(ctx context.Context) string {
 
 // testBackend chooses the backend, and reports whether it can train.
 func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
-	o := run.Env(d.env).BackendOptions(0)
+	o := d.env.BackendOptions(0)
 	c, err := backend.Choose(ctx, o)
 	if err == nil && c.Fallback { // the user wants to know why the device, or XLA, is not used
 		d.check("backend", "", errors.New(c.Why))

@@ -69,16 +69,16 @@ func (r result) String() string {
 // train trains without a result, so that this process never opens the device.
 func (d *doctor) train(ctx context.Context, c backend.Choice, dir string, settings []string) (result, error) {
 	env := carillon.Env{Backend: c.Name, Offline: d.env.Offline}
-	run.Env(d.env).Progress("training", 0, 0)
+	d.env.Progress("training", 0, 0)
 	recipe, err := carillon.NewRecipe(dir, carillon.Dataset{Path: filepath.Join(dir, dataFile)}).With(settings...)
 	if err != nil {
 		return result{}, err
 	}
-	p, err := env.Plan(ctx, recipe)
+	p, err := carillon.NewPlan(ctx, env, recipe)
 	if err != nil {
 		return result{}, err
 	}
-	r, err := env.Train(ctx, p, carillon.TrainOptions{NoResult: true})
+	r, err := carillon.Train(ctx, env, p, carillon.TrainOptions{NoResult: true})
 	if err != nil {
 		return result{}, err
 	}
