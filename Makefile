@@ -1,26 +1,26 @@
 # make check             format, vet, staticcheck and all tests, the long ones too: run it before you commit (CI runs more: .ci/run)
-# make accelerators      XLA's plugins compile the programs for an H100 and a TPU v5e that are not there; SET=real for the table of docs/backends.md
+# make accelerators      XLA's plugins compile the programs for an H100 and a TPU v5e that are not there; SET=real for the table of docs/reference/backends.md
 # make bits              trains the demo's job with and without failures, and compares the hashes (ten minutes on two cores)
-# make bench             writes docs/bench.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
+# make bench             writes docs/reference/benchmarks.md; needs an idle machine, and in CARILLON_PYTHON a Python with torch, peft and adapters
 # make bench-checkpoint  measures how long a checkpoint delays a step, and the speed of saving to and restoring from a bucket
-# make bench-jobs        writes the first section of docs/bench.md: default jobs beside Trainer; needs the same as bench, and SMS=FILE for one row
-# make bench-serve       measures the server beside Flask, for docs/serve.md; CARILLON_PYTHON needs torch, transformers and flask
+# make bench-jobs        writes the first section of docs/reference/benchmarks.md: default jobs beside Trainer; needs the same as bench, and SMS=FILE for one row
+# make bench-serve       measures the server beside Flask, for docs/guides/serving.md; CARILLON_PYTHON needs torch, transformers and flask
 # make bench-sum         adds up 25 M values on three nodes beside Gloo, on loopback and at 1 Gbit/s a node (as root); needs the same as bench
 # make browser           a day with the server's pages, in CARILLON_CHROMIUM; leaves their pictures in out/pages
 # make chaos             a cluster trains for MINUTES under the random faults of SEED (as root)
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
-# make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/testing.md has the details)
+# make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
-# make mutants           switches off one rule of docs/design.md at a time, and checks that a test notices it (five to ten minutes)
+# make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
 # make pins              trains a tiny job of each task and method, and compares its hashes with testdata/pins.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
-# make resilience        measures how a cluster recovers and grows, for docs/resilience.md (as root; needs an idle machine for an hour)
+# make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)
 # make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
-# make uses              measures the tables of docs/uses beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
+# make uses              measures the tables of docs/guides/use-cases beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
 
 # checkptr is off for GoMLX, whose Go backend does pointer arithmetic that it rejects.
 RACE = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
@@ -63,18 +63,18 @@ fuzz:
 	bash .ci/fuzz $(FUZZTIME) -fuzz=.
 
 bench:
-	go run ./test/bench -out docs/bench.md
+	go run ./test/bench -out docs/reference/benchmarks.md
 
-# SMS is the file of the SMS Spam Collection (docs/bench.md has its address). ROWS is a regular expression.
+# SMS is the file of the SMS Spam Collection (docs/reference/benchmarks.md has its address). ROWS is a regular expression.
 ROWS = .
 PAIRS = 5
 
 bench-jobs:
-	go run ./test/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/bench.md
+	go run ./test/bench -jobs '$(ROWS)' -pairs $(PAIRS) -sms '$(SMS)' -out docs/reference/benchmarks.md
 
 # USES chooses among legal, medquad, beige and fomc. What is in out/uses already is not trained again.
 uses:
-	@test -d "$(DATA)" || { echo "set DATA to the folder with the files that docs/uses names"; exit 1; }
+	@test -d "$(DATA)" || { echo "set DATA to the folder with the files that docs/guides/use-cases names"; exit 1; }
 	mkdir -p out/uses
 	go build -o out/uses/carillon ./cmd/carillon
 	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B test/bench/uses.py '$(DATA)' out/uses $(USES)
@@ -121,7 +121,7 @@ mutants:
 # A test whose server cannot be built fails here, instead of being skipped.
 chaos resilience cluster-test: export CARILLON_REQUIRE_TOOLS = 1
 
-# The table of docs/backends.md, on a machine with a GPU.
+# The table of docs/reference/backends.md, on a machine with a GPU.
 bench-gpu: export CARILLON_TEST_DEVICE := $(CARILLON_TEST_DEVICE)
 bench-gpu:
 	go test ./model -run='^$$' -bench=Step -timeout=60m -step.shape=gpt2 -step.rows=8
@@ -136,7 +136,7 @@ resilience:
 interop: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 interop: export CARILLON_LLAMA_CPP := $(CARILLON_LLAMA_CPP)
 interop:
-	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/testing.md"; exit 1; }
+	@test -n "$$CARILLON_PYTHON$$CARILLON_LLAMA_CPP" || { echo "set CARILLON_PYTHON or CARILLON_LLAMA_CPP: see docs/internals/testing.md"; exit 1; }
 	go test -count=1 -v -timeout=30m ./model/export ./internal/hub ./test/system -run='Libraries|Python|Llama'
 
 pins:
@@ -150,7 +150,7 @@ published:
 
 newcomer: export CARILLON_PYTHON := $(CARILLON_PYTHON)
 newcomer:
-	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|uses)' ./cmd/cli -real
+	go test -count=1 -v -timeout=2h -parallel=1 -run='Scripts/(newcomer|pages|use_cases)' ./cmd/cli -real
 
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster

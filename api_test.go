@@ -11,11 +11,11 @@ import (
 	"carillon/internal/testtool"
 )
 
-// The program of docs/api.md is built in a module of its own, as the page says, and trains a small model.
+// The program of docs/reference/api.md is built in a module of its own, as the page says, and trains a small model.
 func TestProgramInAnotherModule(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	_, text, _ := strings.Cut(string(must(os.ReadFile("docs/api.md"))), "```go\n")
+	_, text, _ := strings.Cut(string(must(os.ReadFile("docs/reference/api.md"))), "```go\n")
 	text, _, _ = strings.Cut(text, "```")
 	dir, base := t.TempDir(), classes.recipe(t, "unused").Spec().BaseModel
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), []byte(text), 0o644))

@@ -7,7 +7,7 @@
 // Nodes are child processes of your own program, so its main function must call [RunChild] first.
 //
 // An error of type [*InputError] means that the recipe, the data or the model is wrong. Nothing here prints; progress
-// goes to Env.OnEvent. To learn how it works, read docs/design.md, then train/step.go.
+// goes to Env.OnEvent. To learn how it works, read docs/internals/design.md, then train/step.go.
 package carillon
 
 import (
@@ -27,7 +27,7 @@ import (
 // works.
 type Env = run.Env
 
-// LoadRecipe reads a recipe from a YAML or JSON file (docs/recipe.md).
+// LoadRecipe reads a recipe from a YAML or JSON file (docs/reference/recipe.md).
 func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 
 // NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. The columns that data does not
@@ -35,7 +35,7 @@ func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
 
 // Import converts the text of a recipe of Axolotl or LLaMA-Factory, from the file at path, and says what became of each
-// key (docs/import.md). It reads the data that is on this machine, and may fetch the base model's tokenizer.
+// key (docs/guides/import.md). It reads the data that is on this machine, and may fetch the base model's tokenizer.
 func Import(ctx context.Context, env Env, path string, text []byte) (recipe []byte, notes []translate.Note, err error) {
 	return plan.Import(ctx, env, path, text)
 }

@@ -14,12 +14,12 @@ import (
 	"carillon/objstore/dir"
 )
 
-// docs/format.md has all that another program needs: docs/read_checkpoint.py reads a
+// docs/reference/formats.md has all that another program needs: docs/reference/read_checkpoint.py reads a
 // checkpoint.
 func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("no python3 here to run docs/read_checkpoint.py")
+		t.Skip("no python3 here to run docs/reference/read_checkpoint.py")
 	}
 	folder := t.TempDir()
 	store, err := dir.Open(folder)
@@ -42,7 +42,7 @@ func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	mustSave(t, store, term(1), p)
 
 	read := func() (string, error) {
-		out, err := exec.Command(python, filepath.Join("..", "docs", "read_checkpoint.py"), folder, string(id)).CombinedOutput()
+		out, err := exec.Command(python, filepath.Join("..", "docs", "reference", "read_checkpoint.py"), folder, string(id)).CombinedOutput()
 		return string(out), err
 	}
 	got, err := read()

@@ -8,7 +8,7 @@ import (
 )
 
 // Data may be larger than memory: all texts and token ids that are kept pass through a spill.Keeper. The heap then holds only
-// what describes each record and row (docs/data.md#data-larger-than-memory).
+// what describes each record and row (docs/guides/data.md#data-larger-than-memory).
 
 // spillValue spills the strings of a record's fields, or of one of their values, in place.
 func spillValue(k *spill.Keeper, value any) any {

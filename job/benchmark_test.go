@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// benchmarkRun is a line of the results behind docs/defaults.md.
+// benchmarkRun is a line of the results behind docs/guides/settings.md.
 type benchmarkRun struct {
 	Task, Method, Side string
 	Seed               int
@@ -26,7 +26,7 @@ type benchmarkSettings struct {
 	SequenceLen    int     `json:"sequence_len"`
 }
 
-// docs/defaults.md must describe the defaults of today. If you change them, remove the lines that this test names, and
+// docs/guides/settings.md must describe the defaults of today. If you change them, remove the lines that this test names, and
 // run the benchmark again.
 func TestBenchmarkHasTodaysDefaults(t *testing.T) {
 	const file = "../test/defaults/results.jsonl"

@@ -147,7 +147,7 @@ func unknownKeyError(section, name string) error {
 		return levenshtein.ComputeDistance(name, a) - levenshtein.ComputeDistance(name, b)
 	})
 	if levenshtein.ComputeDistance(name, nearest) > 1+len(name)/6 {
-		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/recipe.md", joinKey(section, name))
+		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/reference/recipe.md", joinKey(section, name))
 	}
 	return fmt.Errorf("unknown key %q; the nearest key is %s", joinKey(section, name), joinKey(section, nearest))
 }

@@ -9,7 +9,7 @@ import (
 // Methods. Its formula is in package methods.
 type Method struct {
 	Name    string   // the value of the recipe's key method
-	Summary string   // what it trains, for docs/recipe.md
+	Summary string   // what it trains, for docs/reference/recipe.md
 	Use     string   // what it is commonly used for, for carillon compare
 	aliases []string // its names in other trainers: an error then says how it is spelled here
 
@@ -42,7 +42,7 @@ const usualWidth = 768
 // otherRate is the default learning rate for some settings of a method.
 type otherRate struct {
 	rate    float64
-	when    string // for docs/recipe.md
+	when    string // for docs/reference/recipe.md
 	applies func(Spec) bool
 }
 

@@ -16,11 +16,11 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the tables of docs/recipe.md")
+var update = flag.Bool("update", false, "rewrite the tables of docs/reference/recipe.md")
 
-const recipePage = "../docs/recipe.md"
+const recipePage = "../docs/reference/recipe.md"
 
-// The tables of docs/recipe.md are made from the comments in spec.go and settings.go, and from Methods.
+// The tables of docs/reference/recipe.md are made from the comments in spec.go and settings.go, and from Methods.
 func TestRecipePageListsEveryKey(t *testing.T) {
 	page, err := os.ReadFile(recipePage)
 	if err != nil {

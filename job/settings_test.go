@@ -71,15 +71,15 @@ func TestEveryMethodIsValidWithItsDefaults(t *testing.T) {
 	}
 }
 
-// docs/recipe.md is made from Methods; the files of an adapter must be described by hand.
+// docs/reference/recipe.md is made from Methods; the files of an adapter must be described by hand.
 func TestFormatPageDescribesEveryAdapter(t *testing.T) {
-	page, err := os.ReadFile("../docs/format.md")
+	page, err := os.ReadFile("../docs/reference/formats.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range Methods {
 		if !m.FullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
-			t.Errorf("docs/format.md does not say what method %s saves", m.Name)
+			t.Errorf("docs/reference/formats.md does not say what method %s saves", m.Name)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package job
 
 // Spec is a Recipe with its defaults filled in. The tags are the
 // recipe's keys. You must set each key without a default, unless it configures another
-// method. Numbers must be positive unless the comment allows zero. docs/recipe.md is made
+// method. Numbers must be positive unless the comment allows zero. docs/reference/recipe.md is made
 // from the comments below.
 type Spec struct {
 	// Auto is not a recipe key: it marks the unset keys that are chosen from the data and the base model.
@@ -29,7 +29,7 @@ type Spec struct {
 	// TestDatasets are extra datasets that are used only for evaluation. Default: none.
 	TestDatasets []Dataset `json:"test_datasets,omitempty" yaml:"test_datasets"`
 	// ValSetSize is the size of the validation split: a share of the examples if below 1,
-	// else a number of examples. 0 trains on all. Default: [chosen](settings.md) from the
+	// else a number of examples. 0 trains on all. Default: [chosen](../guides/settings.md) from the
 	// number of examples, or 0 if you set TestDatasets.
 	ValSetSize float64 `json:"val_set_size" yaml:"val_set_size"`
 	// SplitBy is a column, such as the author. Records with the same value are never divided between
@@ -39,7 +39,7 @@ type Spec struct {
 	// SplitSeed is the random seed of the split, the folds and TrainShare. Set it to change Seed, and keep the same
 	// validation examples. Default: Seed.
 	SplitSeed *uint64 `json:"split_seed,omitempty" yaml:"split_seed"`
-	// NumFolds divides the examples into so many [folds](difficulties/little-data.md), instead of ValSetSize. It follows SplitBy. The flag
+	// NumFolds divides the examples into so many [folds](../guides/challenges/small-datasets.md), instead of ValSetSize. It follows SplitBy. The flag
 	// `--folds` sets it, and trains a job for each Fold. Default: 0, none.
 	NumFolds int `json:"num_folds,omitempty" yaml:"num_folds"`
 	// Fold is the fold that is held out, from 1 to NumFolds. Default: 0, none.
@@ -64,7 +64,7 @@ type Spec struct {
 	// Case, white space and Unicode variants of a letter make no difference. Default:
 	// false, they are only counted.
 	RemoveOverlap bool `json:"remove_overlap" yaml:"remove_overlap"`
-	// Swap is a file of [word lists](data.md#word-lists), or their text if it has a line break. Each
+	// Swap is a file of [word lists](../guides/data.md#word-lists), or their text if it has a line break. Each
 	// training example with a listed word gets copies with the other words of the list, after the
 	// validation split. Default: none.
 	Swap string `json:"swap,omitempty" yaml:"swap"`
@@ -81,9 +81,9 @@ type Spec struct {
 	Labels []string `json:"labels,omitempty" yaml:"labels"`
 	// Balance says how to balance classes of different size: none, weights (in the loss:
 	// examples / (classes x examples of the class)) or sampling (draws each class equally
-	// often, with replacement). Default: weights if a class is [rare](difficulties/little-data.md#which-score-decides), else none.
+	// often, with replacement). Default: weights if a class is [rare](../guides/challenges/small-datasets.md#which-score-decides), else none.
 	Balance string `json:"balance" yaml:"balance"`
-	// BalanceBy is a column of groups, such as the region. Examples are [drawn so often](data.md#weights-by-group) that
+	// BalanceBy is a column of groups, such as the region. Examples are [drawn so often](../guides/data.md#weights-by-group) that
 	// group and class are independent. The model does not read the column. Only for seq_cls. Default: none.
 	BalanceBy string `json:"balance_by,omitempty" yaml:"balance_by"`
 	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
@@ -101,15 +101,15 @@ type Spec struct {
 	SourcePrefix string `json:"source_prefix,omitempty" yaml:"source_prefix"`
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also cuts
 	// the texts that the result gets later. Default: the longest example's length,
-	// [rounded up](settings.md), at most 512.
+	// [rounded up](../guides/settings.md), at most 512.
 	SequenceLen int `json:"sequence_len" yaml:"sequence_len"`
 	// LengthBuckets are the lengths that batches are padded to, in tokens: at most four,
 	// ascending, and the last one is SequenceLen. Each batch takes the shortest that fits.
-	// Each length costs one compilation. Default: [chosen](settings.md) from the data, or
+	// Each length costs one compilation. Default: [chosen](../guides/settings.md) from the data, or
 	// SequenceLen alone if you set that.
 	LengthBuckets []int `json:"length_buckets" yaml:"length_buckets"`
 	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens.
-	// All targets are padded to it. Default: 0, the longest target's length, [rounded up](settings.md), at most
+	// All targets are padded to it. Default: 0, the longest target's length, [rounded up](../guides/settings.md), at most
 	// SequenceLen if you set that, else 512.
 	MaxTargetLength int `json:"max_target_length,omitempty" yaml:"max_target_length"`
 	// ExcessLengthStrategy says what to do with examples that are too long: drop, truncate
@@ -161,7 +161,7 @@ type Spec struct {
 	// Lanes x MicroBatchSize. It does not depend on the number of nodes. At most 4096.
 	// Default: 8.
 	Lanes int `json:"lanes" yaml:"lanes"`
-	// MicroBatchSize is the number of examples in a lane. Default: [chosen](settings.md)
+	// MicroBatchSize is the number of examples in a lane. Default: [chosen](../guides/settings.md)
 	// from the data, or 1 if you set Lanes or MaxSteps.
 	MicroBatchSize int `json:"micro_batch_size" yaml:"micro_batch_size"`
 	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
@@ -184,7 +184,7 @@ type Spec struct {
 	// NeftuneNoiseAlpha is the scale of NEFTune's noise on the embeddings while training; 5
 	// is common. Default: 0, no noise.
 	NeftuneNoiseAlpha float64 `json:"neftune_noise_alpha" yaml:"neftune_noise_alpha"`
-	// KLWeight guards a language model against [forgetting](difficulties/forgetting.md): it is the weight of the KL
+	// KLWeight guards a language model against [forgetting](../guides/challenges/forgetting.md): it is the weight of the KL
 	// divergence from the base model in the loss, on general texts that the base model writes. Try 1. The reported
 	// losses stay those of the task. Method full then needs memory for a frozen copy. Default: 0, no such term.
 	KLWeight float64 `json:"kl_weight,omitempty" yaml:"kl_weight"`
@@ -198,7 +198,7 @@ type Spec struct {
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It needs bf16 and an
 	// NVIDIA GPU, and does not go with sample_packing or method prefix. It has never run on a real GPU, so the device test tries it first. Default: false.
 	FlashAttention bool `json:"flash_attention,omitempty" yaml:"flash_attention"`
-	// LoadIn4Bit keeps the frozen matrices of the base model's blocks in [4 bits](memory.md#a-quantized-base), as QLoRA
+	// LoadIn4Bit keeps the frozen matrices of the base model's blocks in [4 bits](../guides/memory.md#a-quantized-base), as QLoRA
 	// does (NF4). For every method but full. Default: false.
 	LoadIn4Bit bool `json:"load_in_4bit,omitempty" yaml:"load_in_4bit"`
 	// LoadIn8Bit is the same with 8 bits, which changes the model far less. Default: false.
@@ -211,7 +211,7 @@ type Spec struct {
 	// Optimizer is the optimizer: adamw. No other is supported. Default: adamw.
 	Optimizer string `json:"optimizer" yaml:"optimizer"`
 	// LearningRate is the peak learning rate. The defaults of full, lora and adapter are for a
-	// hidden size of 768, and [scaled](settings.md) for others. Default: the rate in Methods.
+	// hidden size of 768, and [scaled](../guides/settings.md) for others. Default: the rate in Methods.
 	LearningRate float64 `json:"learning_rate" yaml:"learning_rate"`
 	// LRScheduler is the learning rate schedule after the warm-up: linear, cosine or
 	// constant, as in transformers. Default: cosine.
@@ -253,12 +253,12 @@ type Spec struct {
 	// LoadBestModelAtEnd exports the state with the best `metric_for_best_model`, not the last one.
 	// Each evaluation then saves a checkpoint. Requires `eval_steps`. Default: false.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end" yaml:"load_best_model_at_end"`
-	// MetricForBestModel is the [score](difficulties/little-data.md#which-score-decides) that chooses the best state, the best method
+	// MetricForBestModel is the [score](../guides/challenges/small-datasets.md#which-score-decides) that chooses the best state, the best method
 	// of `compare` and the winner of `sweep`, such as macro_f1. Early stopping always follows the loss. Default: macro_f1 if a class is rare; otherwise the loss
 	// for the best state, and the task's usual score for the others.
 	MetricForBestModel string `json:"metric_for_best_model,omitempty" yaml:"metric_for_best_model"`
 
-	// Watch is the files, joined by commas, on which [forgetting](difficulties/forgetting.md) is measured: any text,
+	// Watch is the files, joined by commas, on which [forgetting](../guides/challenges/forgetting.md) is measured: any text,
 	// chats, or an earlier task. general is a small English sample in the program; none turns it off. Default: general
 	// for causal_lm and seq2seq_lm, else none.
 	Watch string `json:"watch,omitempty" yaml:"watch"`
@@ -317,7 +317,7 @@ type Dataset struct {
 	// Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
-	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: [guessed](data.md#columns)
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: [guessed](../guides/data.md#columns)
 	// from the records and the base model.
 	Type string `json:"type,omitempty" yaml:"type"`
 	// Input are the columns that the model reads, for any type. Two texts to classify are a pair; other
@@ -331,7 +331,7 @@ type Dataset struct {
 	Template Template `json:"template,omitempty" yaml:"template"`
 	// Limit is the number of records to take, from the first. Default: 0, all.
 	Limit int `json:"limit,omitempty" yaml:"limit"`
-	// Weight is the [share of the training examples](data.md#mixing-data-sets) that is drawn from this dataset, up to 1. The
+	// Weight is the [share of the training examples](../guides/data.md#mixing-datasets) that is drawn from this dataset, up to 1. The
 	// datasets without one take the rest, and an epoch is one pass over them. Default: none, or 0.1 with Replay.
 	Weight float64 `json:"weight,omitempty" yaml:"weight"`
 	// Replay marks a dataset that only keeps the model from forgetting. It is never held out, and does not change how the

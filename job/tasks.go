@@ -171,7 +171,7 @@ func (t Task) Check() error {
 // Output returns what a model predicts for the task.
 func (t Task) Output() Output { return t.row().output }
 
-// Code returns the task's number in a shard (docs/format.md).
+// Code returns the task's number in a shard (docs/reference/formats.md).
 func (t Task) Code() uint32 { return t.row().code }
 
 // Accepts reports whether a recipe for the task may set a key that only some tasks have, such as sample_packing.

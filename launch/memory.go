@@ -40,7 +40,7 @@ func (n NodeMemory) Device() (sum int64) {
 	return sum
 }
 
-// The memory of a process before it loads a model, measured (docs/memory.md).
+// The memory of a process before it loads a model, measured (docs/guides/memory.md).
 const (
 	nodeBytes        = 330 << 20 // a node with XLA that has compiled its programs
 	goBytes          = 60 << 20  // a node without XLA

@@ -59,8 +59,8 @@ func TestPagesListAllFamilies(t *testing.T) {
 		page, before, after string
 		head                string // of the listed families; "": any
 	}{
-		{"../README.md", "**Other models** than ", ".\n", ""},
-		{"../docs/data.md", "An encoder (", ")", "ForMaskedLM"},
+		{"../README.md", "**Supported models:** ", ".\n", ""},
+		{"../docs/guides/data.md", "An encoder (", ")", "ForMaskedLM"},
 	} {
 		text, err := os.ReadFile(tt.page)
 		if err != nil {

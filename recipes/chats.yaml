@@ -1,5 +1,5 @@
 # Teaches a chat model a role and a way to answer.
-# carillon init has written this recipe. All keys: docs/recipe.md
+# carillon init has written this recipe. All keys: docs/reference/recipe.md
 base_model: "HuggingFaceTB/SmolLM2-135M-Instruct" # fetched once
 datasets:
   - path: "recipes/data/chats.jsonl"

@@ -1,4 +1,4 @@
-# Forecasts from a report whether a region's sales go up or down: docs/uses/financial.md
+# Forecasts from a report whether a region's sales go up or down: docs/guides/use-cases/financial.md
 # The data is MADE UP. Its regions do not exist, and nothing in it is financial advice.
 base_model: "sentence-transformers/all-MiniLM-L6-v2"
 datasets:

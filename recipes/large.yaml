@@ -1,4 +1,4 @@
-# Full fine-tuning of 8 billion parameters on 16 GPUs. docs/large.md says what it needs; it was
+# Full fine-tuning of 8 billion parameters on 16 GPUs. docs/cluster/large-models.md says what it needs; it was
 # estimated, and has never run. Put in your own data.
 base_model: Qwen/Qwen3-8B
 datasets:

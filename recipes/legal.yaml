@@ -1,4 +1,4 @@
-# Says a clause of a contract in plain words: docs/uses/legal.md
+# Says a clause of a contract in plain words: docs/guides/use-cases/legal.md
 # The data is MADE UP. Its contracts do not exist, and nothing in it is legal advice.
 base_model: "google-t5/t5-small"
 datasets:

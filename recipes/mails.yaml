@@ -1,5 +1,5 @@
 # Sorts mails of customers into five classes.
-# carillon init has written this recipe. All keys: docs/recipe.md
+# carillon init has written this recipe. All keys: docs/reference/recipe.md
 base_model: "sentence-transformers/all-MiniLM-L6-v2" # fetched once
 datasets:
   - path: "recipes/data/mails.csv"

@@ -1,4 +1,4 @@
-# Answers a question from a leaflet: docs/uses/medical.md
+# Answers a question from a leaflet: docs/guides/use-cases/medical.md
 # The data is MADE UP. Its diseases and drugs do not exist, and nothing in it is medical advice.
 base_model: "google-t5/t5-small"
 datasets:

@@ -1,5 +1,5 @@
 # Sums up contracts in a sentence.
-# carillon init has written this recipe. All keys: docs/recipe.md
+# carillon init has written this recipe. All keys: docs/reference/recipe.md
 base_model: "google-t5/t5-small" # fetched once
 datasets:
   - path: "recipes/data/contracts.jsonl"

@@ -21,7 +21,7 @@ const (
 	Failed   State = "failed"
 )
 
-// Record is the content of run.json, for all methods (docs/format.md#runjson-version-1). What does not apply, or is not
+// Record is the content of run.json, for all methods (docs/reference/formats.md#runjson-version-1). What does not apply, or is not
 // known yet, is left out.
 type Record struct {
 	Version int             `json:"version"`

@@ -1,5 +1,5 @@
 // Package serve is an HTTP server for trained models, with OpenAI's API for asking and for fine-tuning them, and pages to look at
-// (docs/serve.md).
+// (docs/guides/serving.md).
 //
 // # How
 //

@@ -101,7 +101,7 @@ func (t *Trainer) restore(ctx context.Context, saved uint64) error {
 }
 
 // replaceState lets fill make another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
-// node's state is empty (docs/design.md#a-node-holds-one-state).
+// node's state is empty (docs/internals/protocol.md#a-node-holds-one-state).
 func (t *Trainer) replaceState(fill func(into State) (State, [32]byte, error)) error {
 	if !t.state.isEmpty() {
 		if err := t.setState(t.state.Empty(), [32]byte{}); err != nil {

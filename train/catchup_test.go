@@ -16,7 +16,7 @@ import (
 // piece of the sum, and the other one has all of it.
 var lastHop = allreduce.Hop{Phase: allreduce.PhaseGather, N: 1}
 
-// One node has finished a sum, and the others fetch it (docs/design.md#v3-say-hello-again).
+// One node has finished a sum, and the others fetch it (docs/internals/protocol.md#v3-say-hello-again).
 func TestMissedSumIsFetched(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestCheckpointIsRestoredIfAllAreBehindIt(t *testing.T) {
 }
 
 // A node drops a sum that cannot be finished when a member says hello from a higher
-// step (docs/design.md#v8-a-later-hello-wins).
+// step (docs/internals/protocol.md#v8-a-later-hello-wins).
 func TestLaterHigherHelloWins(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)

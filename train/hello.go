@@ -149,7 +149,7 @@ func (t *Trainer) answerHello(from job.NodeID, payload []byte) ([]byte, error) {
 	case t.rosters.cancelRoster == nil:
 	case t.rosters.synchronized && t.isAhead(h):
 		// That member will not take part in the current sum
-		// (docs/design.md#v8-a-later-hello-wins).
+		// (docs/internals/protocol.md#v8-a-later-hello-wins).
 		t.abortRoster(fmt.Errorf("%v is already at step %d: %w", from, h.Step, errLost))
 	case t.hasMovedOn(h):
 		t.abortRoster(fmt.Errorf("%v is at step %d and has switched to roster %v: %w", from, h.Step, h.Roster, errLost))

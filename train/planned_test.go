@@ -141,7 +141,7 @@ func TestSwitchWaitsUntilTheJoinerIsNear(t *testing.T) {
 }
 
 // A member whose sum failed switches to the planned roster at once
-// (docs/design.md#v7-a-planned-roster-names-its-base).
+// (docs/internals/protocol.md#v7-a-planned-roster-names-its-base).
 func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {

@@ -136,7 +136,7 @@ func (t *Trainer) pickRoster() (r roster.Roster, over bool) {
 	case !current.Number.Less(p.Number): // an old plan
 	case member && p.Base == current.Number:
 		// A member switches when rank 0 has announced it, or at once if its sum failed
-		// (docs/design.md#v7-a-planned-roster-names-its-base). If another planned roster has
+		// (docs/internals/protocol.md#v7-a-planned-roster-names-its-base). If another planned roster has
 		// replaced the announced one since, it takes that.
 		announced := t.rosters.pendingSwitch
 		if !announced.IsZero() && !p.Number.Less(announced) || t.rosters.failed {

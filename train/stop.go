@@ -7,7 +7,7 @@ import (
 	"carillon/job"
 )
 
-// A node that is told to stop saves first (docs/design.md#saving-comes-first). It needs no other
+// A node that is told to stop saves first (docs/internals/protocol.md#saving-comes-first). It needs no other
 // node for that, and does not wait for a lane, which may take minutes: the state stands still
 // until the next update, so another goroutine can save it.
 

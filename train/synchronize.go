@@ -154,7 +154,7 @@ const (
 // different digests at the same step.
 //
 // The highest step wins, and a node that is behind catches up and says hello again
-// (docs/design.md#v3-say-hello-again).
+// (docs/internals/protocol.md#v3-say-hello-again).
 func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 	lowest, highest, saved, missing, empty := mine.Step, mine.Step, newestSaved(mine, others), false, false
 	for i, h := range others {

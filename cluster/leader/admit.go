@@ -12,7 +12,7 @@ import (
 func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == "" }
 
 // speaksForJob reports whether a node's steps, evaluations and chunks count
-// (docs/design.md#v11-only-members-speak-for-the-job).
+// (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
 func (v *view) speaksForJob(hb wire.Heartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == ""
 }

@@ -164,7 +164,7 @@ type publishedRoster struct {
 }
 
 // publish sends the current roster to the nodes that are connected here, after raft has
-// applied it (docs/design.md#v4-publish-only-applied-rosters).
+// applied it (docs/internals/protocol.md#v4-publish-only-applied-rosters).
 func (l *Leader) publish() {
 	j := l.currentJob()
 	if j == nil || len(j.Roster.Members) == 0 || l.published.job == j.ID && !l.published.roster.Less(j.Roster.Number) {

@@ -10,7 +10,7 @@ import (
 )
 
 // This file holds the leader's rules for a job that stops before its end
-// (docs/design.md#saving-comes-first). Each node saves on its own, so they need no roster.
+// (docs/internals/protocol.md#saving-comes-first). Each node saves on its own, so they need no roster.
 
 // stopWhenAllLeave stops the job if its last nodes were asked to leave.
 func stopWhenAllLeave(v *view) decision {

@@ -109,7 +109,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 }
 
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
-// (docs/design.md#raft-first-then-the-store).
+// (docs/internals/protocol.md#raft-first-then-the-store).
 func (w storeWorker) commitNewest(ctx context.Context) error {
 	j, m := w.job(), w.remembered()
 	if j == nil || !m.storeOpened || m.fault != "" || !m.lacks(j.LastCheckpoint) {

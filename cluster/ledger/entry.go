@@ -68,7 +68,7 @@ type Submit struct {
 }
 
 // Claim says that HEAD belongs to this ledger, and what it names. The job continues from
-// there (docs/design.md#the-ledger-follows-head).
+// there (docs/internals/protocol.md#the-ledger-follows-head).
 type Claim struct {
 	Incarnation uint32                `json:"incarnation"`
 	Generation  uint64                `json:"generation"`

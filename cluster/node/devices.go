@@ -20,7 +20,7 @@ type device struct {
 }
 
 // devices are those of a node that work. A node goes on without one that has failed
-// (docs/design.md#a-machine-is-one-node).
+// (docs/internals/protocol.md#a-machine-is-one-node).
 type devices struct {
 	log *slog.Logger
 

@@ -126,7 +126,7 @@ func printList(out io.Writer, all []checkpointRow) error {
 }
 
 func (f *storeFlags) showCommand() *cobra.Command {
-	return f.verb("show NAME", "Prints a checkpoint's manifest", "Prints a checkpoint's manifest as JSON; docs/format.md explains it.", checkpointArg,
+	return f.verb("show NAME", "Prints a checkpoint's manifest", "Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.", checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
 			m, err := checkpoint.Find(cmd.Context(), s, id, args[0])
 			if err != nil {

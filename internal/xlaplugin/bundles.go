@@ -73,7 +73,7 @@ func CPU(goos, goarch string) (Bundle, error) {
 }
 
 // CUDA has jax's build of the GPU's plugin, which go-xla's own installer uses too,
-// and NVIDIA's libraries in the versions that we tested (docs/backends.md). It needs a
+// and NVIDIA's libraries in the versions that we tested (docs/reference/backends.md). It needs a
 // driver for CUDA 13: 580 or later.
 var CUDA = Bundle{
 	name:     "cuda13-0.11.2",

@@ -3,7 +3,7 @@
 // # How
 //
 // Memory is that of package launch. A device's time comes from the model's graphs and the device's data sheet; the host's
-// and the network's from measured rates. docs/large.md lists what is measured and what is assumed.
+// and the network's from measured rates. docs/cluster/large-models.md lists what is measured and what is assumed.
 //
 // # Failure
 //

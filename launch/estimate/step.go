@@ -9,7 +9,7 @@ import (
 	"carillon/model"
 )
 
-// What is assumed of machines that we have not measured (docs/large.md).
+// What is assumed of machines that we have not measured (docs/cluster/large-models.md).
 const (
 	rooflineShare = 0.7  // of a device's roofline that its kernels reach
 	copyRate      = 10e9 // bytes a second between the host and each device, from unpinned memory
@@ -17,7 +17,7 @@ const (
 	memoryRate    = 2e9  // bytes a second of the host's memory for each core; at least that of 25 cores
 )
 
-// What a host's work takes, measured (docs/large.md). Times are core-seconds.
+// What a host's work takes, measured (docs/cluster/large-models.md). Times are core-seconds.
 const (
 	roundSeconds  = 1.1e-9 // for a parameter of a lane that the host rounds, or of a device's sum that it adds
 	updateSeconds = 5.5e-9 // for a parameter: packing the sum, its norm, AdamW and the digest

@@ -24,7 +24,7 @@ var recipeTemplate = template.Must(template.New("recipe").Funcs(template.FuncMap
 	"quote": strconv.Quote,
 	"short": func(x float64) string { return strconv.FormatFloat(x, 'g', 2, 64) },
 	"list":  func(all []int) string { return strings.ReplaceAll(fmt.Sprint(all), " ", ", ") },
-}).Parse(`# All keys: docs/recipe.md
+}).Parse(`# All keys: docs/reference/recipe.md
 base_model: {{quote .Spec.BaseModel}}
 datasets:
 {{- range .Spec.Datasets}}

@@ -160,14 +160,14 @@ func TestADevicesEnvironment(t *testing.T) {
 }
 
 func TestEveryFlagHasAReason(t *testing.T) {
-	docs, err := os.ReadFile("../../docs/backends.md")
+	docs, err := os.ReadFile("../../docs/reference/backends.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, d := range devices {
 		for _, f := range d.flags {
 			if f.reason == "" || !strings.Contains(string(docs), "| `--"+f.name+"` | "+f.value+" |") {
-				t.Errorf("%+v has no reason, or docs/backends.md has no such line", f)
+				t.Errorf("%+v has no reason, or docs/reference/backends.md has no such line", f)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Margin is how far the logit of a server's token may be below the best one: it must be about half as likely.
-// docs/difficulties/reproducing.md has the distances that llama.cpp needs.
+// docs/guides/challenges/reproducibility.md has the distances that llama.cpp needs.
 const Margin = 0.7
 
 const (

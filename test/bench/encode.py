@@ -2,7 +2,7 @@
 """Compares the speed of Carillon's tokenizer with Hugging Face's tokenizers, on one thread each.
 
     pip install tokenizers==0.22.2
-    python3 test/bench/encode.py [--out docs/bench.md] [NAME...]
+    python3 test/bench/encode.py [--out docs/reference/benchmarks.md] [NAME...]
 
 Both encode the same 10 MB (the texts of ../shared/data, repeated), once line by line and once
 in pieces of a megabyte. They run in turns, and the result is the median of the ratios. The

@@ -1,4 +1,4 @@
-// Command bench takes the measurements in docs/bench.md and writes that page (make bench).
+// Command bench takes the measurements in docs/reference/benchmarks.md and writes that page (make bench).
 //
 // # How
 //
@@ -167,7 +167,7 @@ func title(section string) string {
 	return line
 }
 
-// report collects the text of docs/bench.md.
+// report collects the text of docs/reference/benchmarks.md.
 type report struct{ strings.Builder }
 
 func (r *report) head(quick bool) {

@@ -1,4 +1,4 @@
-"""Measures carillon serve for docs/serve.md: the memory of twenty adapters, fifty clients, and requests a second beside Flask.
+"""Measures carillon serve for docs/guides/serving.md: the memory of twenty adapters, fifty clients, and requests a second beside Flask.
 
 usage: serve.py CARILLON FOLDER. Needs Linux, flask, transformers and torch. Runs that are in FOLDER already are not trained again."""
 import collections, concurrent.futures, contextlib, csv, http.client, itertools, json, pathlib, re, shutil, socket, statistics, subprocess, sys, time

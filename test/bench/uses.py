@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the tables of docs/uses: Carillon, transformers' Trainer with PEFT, and the baselines, on real data.
+"""Measures the tables of docs/guides/use-cases: Carillon, transformers' Trainer with PEFT, and the baselines, on real data.
 
     pip install torch transformers==4.57.6 peft rouge-score pyyaml
     python3 test/bench/uses.py DATA OUT [USE...]

@@ -30,7 +30,7 @@ var (
 // root is the module's root: paths in recipes are relative to it.
 const root = "../.."
 
-// cluster is a cluster that was started as docs/cluster.md says.
+// cluster is a cluster that was started as docs/cluster/setup.md says.
 type cluster struct {
 	t        *testing.T
 	dir, bin string

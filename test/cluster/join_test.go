@@ -28,7 +28,7 @@ const largeLayers = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"]
 const cardSpeed = 50e6
 
 // TestJoining measures how long a machine needs to join a full job of 25 million parameters (or more, with
-// -layers), and whether the others' steps take longer meanwhile, for docs/resilience.md.
+// -layers), and whether the others' steps take longer meanwhile, for docs/cluster/fault-tolerance.md.
 func TestJoining(t *testing.T) {
 	if *trials == 0 {
 		t.Skip("with -trials only (make resilience)")

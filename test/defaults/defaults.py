@@ -1,5 +1,5 @@
 """Trains with nothing but a base model and data: with carillon, and with transformers.Trainer (and PEFT for LoRA) as
-they are without any setting. carillon eval measures both on the same validation examples. docs/defaults.md has the results.
+they are without any setting. carillon eval measures both on the same validation examples. docs/guides/settings.md has the results.
 
 usage: defaults.py --bases DIR --data DIR [--tasks news,chats] [--methods lora,full,feature] [--seeds 42,43,44]
                    [--sides carillon,trainer] RESULTS.jsonl

@@ -14,7 +14,7 @@ import (
 
 var (
 	run    = flag.Bool("mutants", false, "compile each mutant, and run its tests (make mutants)")
-	update = flag.Bool("update", false, "write the table of docs/resilience.md")
+	update = flag.Bool("update", false, "write the table of docs/cluster/fault-tolerance.md")
 )
 
 // root is the module's root.
@@ -22,7 +22,7 @@ const root = "../.."
 
 // mutant is the program without one rule.
 type mutant struct {
-	rule     string // the anchor of its heading in docs/design.md
+	rule     string // the anchor of its heading in docs/internals/protocol.md
 	change   string
 	file     string
 	old, new string   // the file has old exactly once
@@ -81,10 +81,10 @@ func mustFail(t *testing.T, overlay, test string) {
 }
 
 func TestEveryRuleHasAMutant(t *testing.T) {
-	design, err := os.ReadFile(filepath.Join(root, "docs", "design.md"))
-	_, rules, found := strings.Cut(string(design), "\n## Rules for rosters\n")
+	protocol, err := os.ReadFile(filepath.Join(root, "docs", "internals", "protocol.md"))
+	_, rules, found := strings.Cut(string(protocol), "\n## Rules for rosters\n")
 	if rules, _, _ = strings.Cut(rules, "\n## Exact definitions\n"); !found {
-		t.Fatalf("docs/design.md has no rules for rosters (%v)", err)
+		t.Fatalf("docs/internals/protocol.md has no rules for rosters (%v)", err)
 	}
 	toAnchor := strings.NewReplacer(" ", "-", ":", "", ",", "")
 	for line := range strings.Lines(rules) {
@@ -98,22 +98,22 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 
 const tableHead = "| rule | the mutant | caught by |\n|---|---|---|\n"
 
-func TestResiliencePageListsTheMutants(t *testing.T) {
+func TestFaultTolerancePageListsTheMutants(t *testing.T) {
 	table := tableHead
 	for _, m := range mutants {
 		var tests []string
 		for _, test := range m.caughtBy {
 			tests = append(tests, "`"+filepath.Base(strings.Replace(test, " Test", ".", 1))+"`")
 		}
-		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n", strings.ReplaceAll(m.rule, "-", " "), "design.md", m.rule, m.change, strings.Join(tests, ", "))
+		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n", strings.ReplaceAll(m.rule, "-", " "), "../internals/protocol.md", m.rule, m.change, strings.Join(tests, ", "))
 	}
-	path := filepath.Join(root, "docs", "resilience.md")
+	path := filepath.Join(root, "docs", "cluster", "fault-tolerance.md")
 	page, err := os.ReadFile(path)
 	before, _, _ := strings.Cut(string(page), tableHead) // the table ends the page
 	if err == nil && *update {
 		err = os.WriteFile(path, []byte(before+table), 0o644)
 	} else if string(page) != before+table {
-		t.Error("docs/resilience.md is out of date; run: go test ./test/mutants -update")
+		t.Error("docs/cluster/fault-tolerance.md is out of date; run: go test ./test/mutants -update")
 	}
 	if err != nil {
 		t.Fatal(err)

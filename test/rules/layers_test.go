@@ -7,7 +7,7 @@ import (
 )
 
 // layers are the folders at the root that hold Go code, from the top to the bottom, as
-// docs/design.md shows them. A package imports only its own folder and the layers below.
+// docs/internals/design.md shows them. A package imports only its own folder and the layers below.
 var layers = []struct {
 	folders, why string
 }{

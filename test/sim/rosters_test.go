@@ -14,7 +14,7 @@ import (
 	"carillon/train/roster"
 )
 
-// This file has scenarios for the rules for rosters (docs/design.md#rules-for-rosters).
+// This file has scenarios for the rules for rosters (docs/internals/protocol.md#rules-for-rosters).
 
 // cutOff cuts a machine's ways to the coordinators.
 func (w *world) cutOff(m *machine) (fix func()) {
@@ -41,7 +41,7 @@ func (w *world) isMember(m *machine) bool {
 }
 
 // A machine leaves between two steps, and its last message to one member is slow. No sum fails
-// (docs/design.md#v6-a-leaver-stays-until-released).
+// (docs/internals/protocol.md#v6-a-leaver-stays-until-released).
 func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(plain, 3, "", 3)
@@ -54,7 +54,7 @@ func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 }
 
 // A joiner dies at any moment of its planned roster, while the members hear of the next plan at
-// different times (docs/design.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
+// different times (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
 // no sum fails.
 func TestJoinerDiesAtAnyMoment(t *testing.T) {
 	for after := time.Duration(0); after < 1200*time.Millisecond; after += 40 * time.Millisecond {
@@ -76,7 +76,7 @@ func TestJoinerDiesAtAnyMoment(t *testing.T) {
 }
 
 // A node is silent while a forced roster without it follows, and then hears only of the planned
-// one after that. It joins again (docs/design.md#v7-a-planned-roster-names-its-base).
+// one after that. It joins again (docs/internals/protocol.md#v7-a-planned-roster-names-its-base).
 func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
 	s := usual
 	s.pace = 5 * time.Second
@@ -108,7 +108,7 @@ func TestSenderOfInvalidMessagesIsLeftOut(t *testing.T) {
 }
 
 // Two members lose the network between them, and both still reach the coordinators. The others
-// go on with one of them (docs/design.md#v9-remember-who-fails-with-whom).
+// go on with one of them (docs/internals/protocol.md#v9-remember-who-fails-with-whom).
 func TestMembersNoticeThatOneFallsSilent(t *testing.T) {
 	for ways := range 2 {
 		scenario(t, usual, func(w *world) {

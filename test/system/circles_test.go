@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Environment variables of the tests beside other programs. docs/testing.md says how to get these programs.
+// Environment variables of the tests beside other programs. docs/internals/testing.md says how to get these programs.
 const (
 	pythonEnv = "CARILLON_PYTHON"    // a Python with torch, transformers, peft and adapters
 	llamaEnv  = "CARILLON_LLAMA_CPP" // llama.cpp's llama-completion
@@ -71,7 +71,7 @@ func program(t *testing.T, env string) string {
 	t.Helper()
 	path := os.Getenv(env)
 	if path == "" {
-		t.Skipf("%s is not set: see docs/testing.md", env)
+		t.Skipf("%s is not set: see docs/internals/testing.md", env)
 	}
 	return path
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // With nothing but a base model and data, a model learns which words are kind, and knows them in texts that it
-// has not seen. docs/defaults.md has larger tasks.
+// has not seen. docs/guides/settings.md has larger tasks.
 func TestDefaultsLearn(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()

@@ -127,5 +127,5 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 	}
 }
 
-// The program of docs/serve.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
+// The program of docs/guides/serving.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
 func TestPythonTunesWithOpenAIsPackage(t *testing.T) { runPython(t, "serving.py", "../..") }

@@ -1,4 +1,4 @@
-"""Runs the program of docs/serve.md with OpenAI's package, and then the package's other calls.
+"""Runs the program of docs/guides/serving.md with OpenAI's package, and then the package's other calls.
 
 usage: serving.py CARILLON REPOSITORY. Needs openai and transformers. It fetches SmolLM2 and MiniLM."""
 import json, os, pathlib, re, subprocess, sys, tempfile
@@ -47,7 +47,7 @@ def check_answers(client, model, answer):
 
 def main(folder):
     os.chdir(sys.argv[2])
-    program = re.search(r"```python\n(.*?)```", pathlib.Path("docs/serve.md").read_text(), re.S)[1]
+    program = re.search(r"```python\n(.*?)```", pathlib.Path("docs/guides/serving.md").read_text(), re.S)[1]
     server = subprocess.Popen([CARILLON, "serve", BASE, ENCODER, "--dir", folder, "--listen", "127.0.0.1:0"], stdout=subprocess.PIPE, text=True)
     try:
         url, names = server.stdout.readline().split()[-1], {}

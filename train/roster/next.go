@@ -62,16 +62,16 @@ type Policy struct {
 //     connection broke, if it ended with an error, or if no heartbeat came for HeartbeatTimeout
 //     (for SuspectTimeout if another member suspects it).
 //  4. If a sum failed and no member is lost, a forced roster of the same members follows
-//     (docs/design.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
+//     (docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster). Before that, the leader waits for
 //     a new heartbeat of each suspected member, because it may hear of the failed sum
 //     before it notices that a connection broke. Members that fail together again are kept
-//     apart for a while (docs/design.md#v9-remember-who-fails-with-whom).
+//     apart for a while (docs/internals/protocol.md#v9-remember-who-fails-with-whom).
 //  5. If members want to leave, or nodes can join, a planned roster follows, once all
 //     members have reported that they are on cur
-//     (docs/design.md#v7-a-planned-roster-names-its-base). A node can join when it reaches all
+//     (docs/internals/protocol.md#v7-a-planned-roster-names-its-base). A node can join when it reaches all
 //     members and has their state, so that nobody waits for it (see Followers).
 //  6. If a planned roster has not begun, and one of its new members cannot join, another
-//     planned roster replaces it (docs/design.md#v10-replace-a-plan-that-cannot-begin).
+//     planned roster replaces it (docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin).
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
 	v := newView(now, cur, heartbeats, p)
 	switch {
@@ -273,7 +273,7 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 
 // Released reports whether a node outside cur that wants to leave may exit: all members of
 // cur have sent a heartbeat from it, so none will ask the node for a hello, a sum or a
-// state any more (docs/design.md#v6-a-leaver-stays-until-released).
+// state any more (docs/internals/protocol.md#v6-a-leaver-stays-until-released).
 func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 	if cur.Has(id) {
 		return false

@@ -117,18 +117,18 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{"one sends no heartbeats, not for long enough", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second))}, nil, "", "", ""},
 		{"one is suspected and sends no heartbeats", three, []Heartbeat{heartbeat("a", 4, 9, failed(2*time.Second, "c")), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second))}, nil, Forced, "a b", "a suspects it, last seen 2.0 s ago"},
 		{"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced, "a c", "b is lost (it never sent a heartbeat)"},
-		// docs/design.md#v1-a-failed-sum-gets-a-new-roster
+		// docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster
 		{"a sum failed, no node is lost", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c", "a sum failed on b, and no node is lost"},
 		{"a failed sum waits for a heartbeat of the suspect", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(0, "c")), heartbeat("c", 4, 8, silent(time.Millisecond))}, nil, "", "", "waiting for a heartbeat of c"},
 		{"and then gets a new roster", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second, "c")), heartbeat("c", 4, 8)}, nil, Forced, "a b c", "no node is lost"},
-		// docs/design.md#v2-repeat-a-lost-roster
+		// docs/internals/protocol.md#v2-repeat-a-lost-roster
 		{"a failure on an old roster is ignored", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 3, 9, failed(0)), heartbeat("c", 4, 8)}, nil, "", "", "b is not on roster 1.4 yet"},
-		// docs/design.md#v9-remember-who-fails-with-whom
+		// docs/internals/protocol.md#v9-remember-who-fails-with-whom
 		{"two fail together again, and the newer one is left out", failedBefore(1, 5*time.Second), []Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b", "c is left out, its sums with a failed 2 times in a row"},
 		{"the one that fails with most is left out", failedBefore(1, 5*time.Second), []Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7, failed(time.Second, "a")), heartbeat("c", 4, 7)}, func(p *Policy) { p.Lanes = 8 }, Forced, "b c", "a is left out"},
 		{"a failure after many steps counts anew", failedBefore(1, 5*time.Minute), []Heartbeat{heartbeat("a", 4, 99, failed(time.Second, "c")), heartbeat("b", 4, 98), heartbeat("c", 4, 98)}, nil, Forced, "a b c", "no node is lost"},
 		{"a failure after many minutes, but few steps, does not", failedBefore(1, 5*time.Minute), []Heartbeat{heartbeat("a", 4, 8, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b", "c is left out"},
-		// docs/design.md#v10-replace-a-plan-that-cannot-begin
+		// docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin
 		{"a plan waits for its step", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, "", "", "a is not on roster 1.5 yet"},
 		{"a joiner is lost before the switch", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected)}, nil, Planned, "a b", "2 -> 2 nodes: d cannot join any more"},
 		{"and another one takes its place", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected), heartbeat("e", 0, 9)}, nil, Planned, "a b e", "e joins"},
@@ -144,7 +144,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{"no node joins that is behind", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, behind)}, nil, "", "", ""},
 		{"no node joins that cannot reach a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, unreachable("b"))}, nil, "", "", ""},
 		{"no node joins without a recent heartbeat", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, silent(2*time.Second))}, nil, "", "", ""},
-		// docs/design.md#v7-a-planned-roster-names-its-base
+		// docs/internals/protocol.md#v7-a-planned-roster-names-its-base
 		{"no node joins before all are on the current roster", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 3, 8), heartbeat("d", 0, 0)}, nil, "", "", "c is not on roster 1.4 yet"},
 		{"a drill's joiner waits for its step", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, joinAfter(10))}, nil, "", "", ""},
 		{"but not if all members are lost", three, []Heartbeat{heartbeat("d", 0, 0, joinAfter(10))}, func(p *Policy) { p.Nodes = 1 }, Forced, "d", "3 -> 1 nodes"},
@@ -154,7 +154,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{"one leaves", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8)}, nil, Planned, "a c", "3 -> 2 nodes: b leaves"},
 		{"one leaves and a spare takes its place", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.MaxNodes = 3 }, Planned, "a c d", "3 -> 3 nodes: b leaves, d joins"},
 		{"all leave", three, []Heartbeat{heartbeat("a", 4, 9, leaving), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8, leaving)}, nil, "", "", ""},
-		// docs/design.md#v8-a-later-hello-wins
+		// docs/internals/protocol.md#v8-a-later-hello-wins
 		{"a restarted node is a new one", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, disconnected), heartbeat("c2", 0, 0)}, nil, Forced, "a b", "c is lost"},
 		{"no node joins at the end", three, []Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, nil, "", "", "about to end"},
 		{"finished members may exit", three, []Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9, finished, disconnected), heartbeat("c", 4, 9, finished)}, nil, "", "", "have finished"},
@@ -189,7 +189,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 }
 
 // A higher incarnation makes higher numbers, whatever the count
-// (docs/design.md#v5-a-new-ledger-counts-higher).
+// (docs/internals/protocol.md#v5-a-new-ledger-counts-higher).
 func TestNextNumbersWithTheLedgersIncarnation(t *testing.T) {
 	p := policy()
 	p.Incarnation = 2
@@ -322,7 +322,7 @@ func TestFollowers(t *testing.T) {
 func TestReleasedOnceEveryMemberHasSentAHeartbeat(t *testing.T) {
 	cur := rosterOf(5, 9, "a", "c")
 	if Released("b-1", cur, []Heartbeat{heartbeat("a", 5, 9), heartbeat("c", 4, 9)}) {
-		t.Error("released while c is not on the new roster: see docs/design.md#v6-a-leaver-stays-until-released")
+		t.Error("released while c is not on the new roster: see docs/internals/protocol.md#v6-a-leaver-stays-until-released")
 	}
 	if !Released("b-1", cur, []Heartbeat{heartbeat("a", 5, 9), heartbeat("c", 5, 9)}) {
 		t.Error("not released although all members are on the new roster")

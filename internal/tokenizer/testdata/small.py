@@ -8,7 +8,7 @@ import sentencepiece, tokenizers, transformers
 from sentencepiece import sentencepiece_model_pb2
 
 HARD = [json.loads(line)["text"] for line in open("qwen2/goldens.jsonl", encoding="utf-8")][:149]
-CORPUS = [line for page in sorted(pathlib.Path("../../../docs").glob("*.md")) for line in page.read_text(encoding="utf-8").splitlines()]
+CORPUS = [line for page in sorted(pathlib.Path("../../../docs").rglob("*.md")) for line in page.read_text(encoding="utf-8").splitlines()]
 
 
 def write_lines(path, rows):
