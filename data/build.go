@@ -43,7 +43,7 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if err := t.mix(ctx, c, env); err != nil {
 		return nil, err
 	}
-	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.PlanOf(spec), spec.TotalSteps(t.Report.EpochRows()), t.pools...); err != nil {
+	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), spec.TotalSteps(t.Report.EpochRows()), t.pools...); err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 	return t, nil

@@ -222,7 +222,7 @@ func TestBuildAndReadAShard(t *testing.T) {
 	}
 	defer s.Close()
 	var b shard.Batch
-	p := shard.Plan{Seed: 7, Lanes: 2, MicroBatch: 2, Buckets: []int{8}}
+	p := shard.Sampler{Seed: 7, Lanes: 2, MicroBatch: 2, Buckets: []int{8}}
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)
 	}

@@ -205,13 +205,13 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 		e.Members = append(e.Members, m.Name)
 	}
 	for _, n := range s.Nodes {
-		e.Nodes = append(e.Nodes, n.Name+" "+cmp.Or(n.Task, n.State))
-		if n.Task != "" {
-			e.Tasks = append(e.Tasks, n.Name+" "+n.Task)
+		e.Nodes = append(e.Nodes, n.Name+" "+cmp.Or(n.Activity, n.State))
+		if n.Activity != "" {
+			e.Activities = append(e.Activities, n.Name+" "+n.Activity)
 		}
 	}
 	if s.Step < w.lostUntil {
-		e.Tasks = append(e.Tasks, fmt.Sprintf("repeating step %d", s.Step+1))
+		e.Activities = append(e.Activities, fmt.Sprintf("repeating step %d", s.Step+1))
 	}
 	if s.Record != nil {
 		e.Step, e.Unit = new(train.NewMetrics(*s.Record)), s.Record.Unit()

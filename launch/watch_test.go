@@ -57,7 +57,7 @@ func TestLostStepsAreReportedOnce(t *testing.T) {
 	if len(notes) != 1 || !strings.Contains(notes[0], "steps 6 to 12 are lost") {
 		t.Errorf("notes: %q", notes)
 	}
-	if tasks := w.statusEvent(w.status).Tasks; !slices.Equal(tasks, []string{"repeating step 7"}) {
+	if tasks := w.statusEvent(w.status).Activities; !slices.Equal(tasks, []string{"repeating step 7"}) {
 		t.Errorf("tasks: %q", tasks)
 	}
 }

@@ -14,7 +14,7 @@ type Note struct{ Text string }
 // Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
 type Warning struct{ Text string }
 
-// Progress says how far a long task is. Total is 0 if it is unknown.
+// Progress says how far a long activity is. Total is 0 if it is unknown.
 type Progress struct {
 	What        string
 	Done, Total int
@@ -34,7 +34,7 @@ type Status struct {
 	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label
 	Members        []string       // the nodes that train
 	Nodes          []string       // all nodes, each with its state
-	Tasks          []string       // the nodes that evaluate, save, or fetch the state, each with its progress
+	Activities     []string       // the nodes that evaluate, save, or fetch the state, each with its progress
 }
 
 // Saved says that a checkpoint is complete.

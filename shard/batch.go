@@ -37,8 +37,8 @@ type Batch struct {
 // length, equal ones by position: lane 0 gets the longest, and empty rows come last.
 //
 // The lanes of a step share one sort, and need no new memory after the first steps. Calls with
-// different b may run at the same time. The plan must have passed Check.
-func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
+// different b may run at the same time. The sampler must have passed Check.
+func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	b.picks = s.lanePicks(b.picks, p, step, lane)
 	s.rows(b, p)
 	for i, x := range b.picks {
@@ -51,8 +51,8 @@ func (s *Set) Batch(b *Batch, p Plan, step uint64, lane int) {
 	}
 }
 
-// EvalLen returns how many validation examples the plan evaluates.
-func (s *Set) EvalLen(p Plan) int {
+// EvalLen returns how many validation examples the sampler evaluates.
+func (s *Set) EvalLen(p Sampler) int {
 	if p.EvalExamples > 0 {
 		return min(p.EvalExamples, s.ValidationLen())
 	}
@@ -61,13 +61,13 @@ func (s *Set) EvalLen(p Plan) int {
 
 // EvalBatches returns the number of evaluation batches: batch j, in
 // [0, EvalBatches), belongs to lane j mod V.
-func (s *Set) EvalBatches(p Plan) int {
+func (s *Set) EvalBatches(p Sampler) int {
 	return (s.EvalLen(p) + p.MicroBatch - 1) / p.MicroBatch
 }
 
 // EvalBatch fills b with evaluation batch j. The evaluated examples are sorted as those of a step
 // are. Neither they nor their masked tokens depend on the seed. The last batch may have empty rows.
-func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
+func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
 	if b.Task.Output() != job.MaskedTokens {
@@ -79,7 +79,7 @@ func (s *Set) EvalBatch(b *Batch, p Plan, j int) {
 }
 
 // rows fills the first rows of b with its picks.
-func (s *Set) rows(b *Batch, p Plan) {
+func (s *Set) rows(b *Batch, p Sampler) {
 	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
 	b.resetTargets(s.header.info, p.TargetLen)
 	for row, picked := range b.picks {
@@ -91,7 +91,7 @@ func (s *Set) rows(b *Batch, p Plan) {
 }
 
 // length returns the length of a batch of examples.
-func (p Plan) length(picks []pick) int {
+func (p Sampler) length(picks []pick) int {
 	longest := 0
 	for _, x := range picks {
 		longest = max(longest, x.tokens)
@@ -107,7 +107,7 @@ func bucket(buckets []int, n int) int {
 
 // dropTokens replaces a random share of a row's tokens by Blank. The example's position decides
 // which. The first token of each segment stays, because it may mark the start of a text.
-func (s *Set) dropTokens(b *Batch, row int, p Plan, position uint64) {
+func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	key := job.NewRandomKey(p.Seed, job.ForTokenDropout, position)
 	at := row * b.Len
 	tokens, mask := b.Tokens[at:at+b.Len], b.Mask[at:at+b.Len]

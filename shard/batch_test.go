@@ -23,10 +23,10 @@ func TestBatchDependsOnlyOnThePosition(t *testing.T) {
 	s := build(t, pairs(53))
 	var wide, narrow Batch
 	for _, step := range []uint64{0, 1, 5, 10_000_000} {
-		s.Batch(&wide, Plan{Lanes: 1, MicroBatch: 16, Seed: 3, Buckets: []int{7}}, step, 0)
+		s.Batch(&wide, Sampler{Lanes: 1, MicroBatch: 16, Seed: 3, Buckets: []int{7}}, step, 0)
 		var rows []int32
 		for lane := range 8 {
-			s.Batch(&narrow, Plan{Lanes: 8, MicroBatch: 2, Seed: 3, Buckets: []int{7}}, step, lane)
+			s.Batch(&narrow, Sampler{Lanes: 8, MicroBatch: 2, Seed: 3, Buckets: []int{7}}, step, lane)
 			rows = append(rows, firstTokens(&narrow)...)
 		}
 		if !slices.Equal(firstTokens(&wide), rows) {
@@ -41,7 +41,7 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 		{Tokens: []int32{8, 9}},
 	})
 	var b Batch
-	s.Batch(&b, Plan{Lanes: 1, MicroBatch: 3, Epochs: 1, Buckets: []int{2, 4, 8}}, 0, 0)
+	s.Batch(&b, Sampler{Lanes: 1, MicroBatch: 3, Epochs: 1, Buckets: []int{2, 4, 8}}, 0, 0)
 	if b.Rows != 3 || b.Len != 4 || b.Real != 2 {
 		t.Fatalf("%d rows of %d, %d real; want 3 of 4, 2 real", b.Rows, b.Len, b.Real)
 	}
@@ -77,7 +77,7 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 
 func TestEachLaneHasItsOwnBucket(t *testing.T) {
 	s := build(t, pairs(53))
-	p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{2, 4, 7}}
+	p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{2, 4, 7}}
 	var b Batch
 	seen := map[int]bool{}
 	for step := range uint64(20) {
@@ -101,7 +101,7 @@ func TestEachLaneHasItsOwnBucket(t *testing.T) {
 func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 	s := build(t, pairs(53))
 	var b Batch
-	p := Plan{Lanes: 2, MicroBatch: 4, Epochs: 0.5, Buckets: []int{7}} // ends after 22 examples
+	p := Sampler{Lanes: 2, MicroBatch: 4, Epochs: 0.5, Buckets: []int{7}} // ends after 22 examples
 	var real []int
 	for step := range uint64(4) {
 		for lane := range 2 {
@@ -121,7 +121,7 @@ func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 	s := build(t, pairs(53)) // 10 held out
 	for _, tt := range []struct{ limit, want, batches int }{{0, 10, 4}, {7, 7, 3}, {100, 10, 4}} {
-		p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, EvalExamples: tt.limit}
+		p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, EvalExamples: tt.limit}
 		var b Batch
 		var all []int32
 		for j := range s.EvalBatches(p) {
@@ -147,27 +147,27 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 
 func TestCheckRefuses(t *testing.T) {
 	s := build(t, pairs(20))
-	good := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}}
+	good := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}}
 	if err := s.Check(good); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
 		want   string
-		change func(*Plan)
+		change func(*Sampler)
 	}{
-		{"lanes 0", func(p *Plan) { p.Lanes = 0 }},
-		{"micro_batch_size 0", func(p *Plan) { p.MicroBatch = 0 }},
-		{"length_buckets []", func(p *Plan) { p.Buckets = nil }},
-		{"ascending", func(p *Plan) { p.Buckets = []int{7, 4} }},
-		{"longest example has 7", func(p *Plan) { p.Buckets = []int{4} }},
-		{"num_epochs NaN", func(p *Plan) { p.Epochs = math.NaN() }},
-		{"eval_examples -1", func(p *Plan) { p.EvalExamples = -1 }},
-		{"mlm_probability 0.1: the shard's task is causal_lm", func(p *Plan) { p.MLMProbability = 0.1 }},
-		{"causal_lm, which has no classes", func(p *Plan) { p.Balanced = true }},
-		{"token_dropout 1", func(p *Plan) { p.TokenDropout = 1 }},
-		{"token_dropout -0.1", func(p *Plan) { p.TokenDropout = -0.1 }},
-		{"token_dropout NaN", func(p *Plan) { p.TokenDropout = math.NaN() }},
-		{"no token that can replace others", func(p *Plan) { p.TokenDropout = 0.1 }},
+		{"lanes 0", func(p *Sampler) { p.Lanes = 0 }},
+		{"micro_batch_size 0", func(p *Sampler) { p.MicroBatch = 0 }},
+		{"length_buckets []", func(p *Sampler) { p.Buckets = nil }},
+		{"ascending", func(p *Sampler) { p.Buckets = []int{7, 4} }},
+		{"longest example has 7", func(p *Sampler) { p.Buckets = []int{4} }},
+		{"num_epochs NaN", func(p *Sampler) { p.Epochs = math.NaN() }},
+		{"eval_examples -1", func(p *Sampler) { p.EvalExamples = -1 }},
+		{"mlm_probability 0.1: the shard's task is causal_lm", func(p *Sampler) { p.MLMProbability = 0.1 }},
+		{"causal_lm, which has no classes", func(p *Sampler) { p.Balanced = true }},
+		{"token_dropout 1", func(p *Sampler) { p.TokenDropout = 1 }},
+		{"token_dropout -0.1", func(p *Sampler) { p.TokenDropout = -0.1 }},
+		{"token_dropout NaN", func(p *Sampler) { p.TokenDropout = math.NaN() }},
+		{"no token that can replace others", func(p *Sampler) { p.TokenDropout = 0.1 }},
 	} {
 		p := good
 		tt.change(&p)
@@ -180,7 +180,7 @@ func TestCheckRefuses(t *testing.T) {
 func TestCheckRefusesLongTargets(t *testing.T) {
 	targets := samples()[3]
 	s := buildAs(t, targets.info, targets.examples)
-	err := s.Check(Plan{Lanes: 1, MicroBatch: 1, Buckets: []int{7}, TargetLen: 3})
+	err := s.Check(Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{7}, TargetLen: 3})
 	if err == nil || !strings.Contains(err.Error(), "max_target_length 3: the longest target has 4 tokens") {
 		t.Errorf("err = %v", err)
 	}
@@ -188,16 +188,16 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 
 func TestPlanOf(t *testing.T) {
 	spec := job.Spec{Seed: 4, Lanes: 8, MicroBatchSize: 2, NumEpochs: 1.5, SequenceLen: 64, EvalExamples: 128}
-	if p := PlanOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 || !slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
-		t.Errorf("plan %+v", p)
+	if p := SamplerOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 || !slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
+		t.Errorf("sampler %+v", p)
 	}
 	spec.MaxSteps, spec.LengthBuckets = 10, []int{32, 64}
-	if p := PlanOf(spec); p.Epochs != 0 || !slices.Equal(p.Buckets, []int{32, 64}) {
-		t.Errorf("with max_steps and length_buckets: plan %+v", p)
+	if p := SamplerOf(spec); p.Epochs != 0 || !slices.Equal(p.Buckets, []int{32, 64}) {
+		t.Errorf("with max_steps and length_buckets: sampler %+v", p)
 	}
 	spec.MaxTargetLength, spec.Balance, spec.TokenDropout, spec.MLMProbability = 16, "sampling", 0.25, 0.5
-	if p := PlanOf(spec); p.TargetLen != 16 || !p.Balanced || p.TokenDropout != 0.25 || p.MLMProbability != 0.5 {
-		t.Errorf("with max_target_length, balance, token_dropout and mlm_probability: plan %+v", p)
+	if p := SamplerOf(spec); p.TargetLen != 16 || !p.Balanced || p.TokenDropout != 0.25 || p.MLMProbability != 0.5 {
+		t.Errorf("with max_target_length, balance, token_dropout and mlm_probability: sampler %+v", p)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestPlanOf(t *testing.T) {
 func TestBatchDoesNotAllocate(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
-		p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
+		p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
 		p.setMaskingOrDropout(tt.info, 0.1)
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)

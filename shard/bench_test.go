@@ -93,7 +93,7 @@ func BenchmarkBatch(b *testing.B) {
 			for _, step := range []uint64{0, 10_000_000} {
 				b.Run(fmt.Sprintf("%v/%d_MB/step_%d", info.Task, size/1_000_000, step), func(b *testing.B) {
 					b.ReportAllocs()
-					p := Plan{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == job.SeqCls}
+					p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{128}, Balanced: info.Task == job.SeqCls}
 					p.setMaskingOrDropout(info, 0.15)
 					var batch Batch
 					for i := uint64(0); b.Loop(); i++ {

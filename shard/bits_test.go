@@ -11,7 +11,7 @@ import (
 // job's identity. They date from format 4.
 func TestBatchesNeverChange(t *testing.T) {
 	s := build(t, append(pairs(53), Example{Tokens: []int32{900, 901, 902}})) // the last is text
-	p := Plan{Seed: 42, Lanes: 8, MicroBatch: 2, Epochs: 2.5, Buckets: []int{2, 4, 7}, EvalExamples: 7}
+	p := Sampler{Seed: 42, Lanes: 8, MicroBatch: 2, Epochs: 2.5, Buckets: []int{2, 4, 7}, EvalExamples: 7}
 	for _, tt := range []struct {
 		name, want string
 		run        func(b *Batch, add func())

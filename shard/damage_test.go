@@ -190,7 +190,7 @@ func FuzzParse(f *testing.F) {
 // last word.
 func readAll(t *testing.T, s *Set) {
 	var b Batch
-	p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == job.SeqCls}
+	p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{s.MaxLen()}, TargetLen: s.MaxTarget(), Balanced: s.Info().Task == job.SeqCls}
 	p.setMaskingOrDropout(s.Info(), 0.5)
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 func TestBatchesOfSeveralLabelsAndOfTokenLabels(t *testing.T) {
 	const no = Ignore
-	p := Plan{Lanes: 1, MicroBatch: 3, Buckets: []int{3}}
+	p := Sampler{Lanes: 1, MicroBatch: 3, Buckets: []int{3}}
 	sets := buildAs(t, Info{Task: job.MultiLabel, Vocab: 9, Classes: 3, Blank: -1}, []Example{{Tokens: []int32{1}, Labels: []int32{0, 2}}, {Tokens: []int32{2, 3}}})
 	if b := inFileOrder(t, sets, p); !slices.Equal(b.Targets, []int32{1, 0, 1, 0, 0, 0, no, no, no}) || b.Predicted() != 2 {
 		t.Errorf("targets %v, of which %d rows have a loss", b.Targets, b.Predicted())

@@ -87,14 +87,14 @@ func ValidationMaskKey(tokens []int32) job.RandomKey {
 }
 
 // maskRow masks tokens of one row of a batch. job.MaskedTokens only.
-func (s *Set) maskRow(b *Batch, row int, p Plan, key job.RandomKey) {
+func (s *Set) maskRow(b *Batch, row int, p Sampler, key job.RandomKey) {
 	at := row * b.Len
 	m := Masking{Probability: p.MLMProbability, Token: s.header.info.Blank, Vocab: s.header.info.Vocab}
 	m.Apply(key, b.Tokens[at:at+b.Len], b.Labels[at:at+b.Len])
 }
 
-// checkMasking checks the plan's masking and token dropout against the task.
-func (info Info) checkMasking(p Plan) error {
+// checkMasking checks the sampler's masking and token dropout against the task.
+func (info Info) checkMasking(p Sampler) error {
 	switch masked := info.Task.Output() == job.MaskedTokens; {
 	case masked && !(p.MLMProbability > 0 && p.MLMProbability <= 1):
 		return fmt.Errorf("mlm_probability %v: expected more than 0, and 1 or less", p.MLMProbability)

@@ -13,7 +13,7 @@ import (
 )
 
 // setMaskingOrDropout sets mlm_probability or token_dropout, whichever the task allows.
-func (p *Plan) setMaskingOrDropout(info Info, share float64) {
+func (p *Sampler) setMaskingOrDropout(info Info, share float64) {
 	switch {
 	case info.Task == job.MaskedLM:
 		p.MLMProbability = share
@@ -88,7 +88,7 @@ func TestMaskingShares(t *testing.T) {
 	x := maskable(0, 1000, false)
 	s := maskedSet(t, x)
 	for _, share := range []float64{0.15, 0.4, 1} {
-		p := Plan{Seed: 3, Lanes: 2, MicroBatch: 2, Buckets: []int{1024}, MLMProbability: share}
+		p := Sampler{Seed: 3, Lanes: 2, MicroBatch: 2, Buckets: []int{1024}, MLMProbability: share}
 		if err := s.Check(p); err != nil {
 			t.Fatal(err)
 		}
@@ -121,15 +121,15 @@ func countOf(all []int32, v int32) (n int) {
 // between positions.
 func TestMaskingFollowsThePosition(t *testing.T) {
 	s := maskedSet(t, maskable(0, 200, false))
-	plan := func(lanes, rows int) Plan {
-		return Plan{Seed: 3, Lanes: lanes, MicroBatch: rows, Buckets: []int{202}, MLMProbability: 0.15}
+	sampler := func(lanes, rows int) Sampler {
+		return Sampler{Seed: 3, Lanes: lanes, MicroBatch: rows, Buckets: []int{202}, MLMProbability: 0.15}
 	}
 	var wide, narrow Batch
 	seen := map[string]bool{}
 	for step := range uint64(3) {
-		s.Batch(&wide, plan(1, 6), step, 0)
+		s.Batch(&wide, sampler(1, 6), step, 0)
 		for lane := range 3 {
-			s.Batch(&narrow, plan(3, 2), step, lane)
+			s.Batch(&narrow, sampler(3, 2), step, lane)
 			at := 2 * 202 * lane
 			if !slices.Equal(wide.Tokens[at:at+2*202], narrow.Tokens) || !slices.Equal(wide.Labels[at:at+2*202], narrow.Labels) {
 				t.Errorf("step %d: lane %d masks other tokens than the same rows of a single lane", step, lane)
@@ -142,7 +142,7 @@ func TestMaskingFollowsThePosition(t *testing.T) {
 	if len(seen) != 18 {
 		t.Errorf("%d different masks in 18 rows, want 18", len(seen))
 	}
-	s.Batch(&narrow, Plan{Seed: 4, Lanes: 1, MicroBatch: 1, Buckets: []int{202}, MLMProbability: 0.15}, 0, 0)
+	s.Batch(&narrow, Sampler{Seed: 4, Lanes: 1, MicroBatch: 1, Buckets: []int{202}, MLMProbability: 0.15}, 0, 0)
 	if seen[text(narrow.Labels)] {
 		t.Error("another seed masks the same tokens")
 	}
@@ -159,7 +159,7 @@ func text(row []int32) string {
 // or the other examples.
 func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 	held := []Example{maskable(0, 60, true), maskable(100, 50, true), maskable(200, 40, true)}
-	masks := func(p Plan, examples ...Example) map[string]string {
+	masks := func(p Sampler, examples ...Example) map[string]string {
 		s := maskedSet(t, append(examples, maskable(0, 60, false))...)
 		out := map[string]string{}
 		for j := range s.EvalBatches(p) {
@@ -173,8 +173,8 @@ func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 		}
 		return out
 	}
-	a := masks(Plan{Seed: 1, Lanes: 2, MicroBatch: 2, Buckets: []int{62}, MLMProbability: 0.15}, held...)
-	b := masks(Plan{Seed: 2, Lanes: 1, MicroBatch: 1, Buckets: []int{42, 64}, MLMProbability: 0.15}, held[2], held[0])
+	a := masks(Sampler{Seed: 1, Lanes: 2, MicroBatch: 2, Buckets: []int{62}, MLMProbability: 0.15}, held...)
+	b := masks(Sampler{Seed: 2, Lanes: 1, MicroBatch: 1, Buckets: []int{42, 64}, MLMProbability: 0.15}, held[2], held[0])
 	if len(a) != 3 || len(b) != 2 {
 		t.Fatalf("%d and %d examples, want 3 and 2", len(a), len(b))
 	}
@@ -188,7 +188,7 @@ func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 // Even in the shortest text a token is selected, but never a special one.
 func TestEachRowHasAMaskedToken(t *testing.T) {
 	s := maskedSet(t, maskable(0, 1, false), maskable(5, 2, false), maskable(9, 1, true))
-	p := Plan{Seed: 3, Lanes: 1, MicroBatch: 2, Buckets: []int{4}, MLMProbability: 0.01}
+	p := Sampler{Seed: 3, Lanes: 1, MicroBatch: 2, Buckets: []int{4}, MLMProbability: 0.01}
 	var b Batch
 	for step := range uint64(100) {
 		s.Batch(&b, p, step, 0)
@@ -206,7 +206,7 @@ func TestEachRowHasAMaskedToken(t *testing.T) {
 func TestTheFirstTokenCanBeMasked(t *testing.T) {
 	s := maskedSet(t, Example{Tokens: []int32{firstWord}, Labels: []int32{firstWord}})
 	var b Batch
-	s.Batch(&b, Plan{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, MLMProbability: 0.15}, 0, 0)
+	s.Batch(&b, Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, MLMProbability: 0.15}, 0, 0)
 	if b.Predicted() != 1 || b.Labels[0] != firstWord {
 		t.Errorf("%d predicted of labels %v", b.Predicted(), b.Labels)
 	}
@@ -223,7 +223,7 @@ func TestCheckRefusesMasking(t *testing.T) {
 		{math.NaN(), 0, "mlm_probability NaN"},
 		{0.15, 0.1, "token_dropout 0.1: the shard's task is masked_lm, which already masks tokens"},
 	} {
-		err := s.Check(Plan{Lanes: 1, MicroBatch: 1, Buckets: []int{5}, MLMProbability: tt.share, TokenDropout: tt.dropout})
+		err := s.Check(Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{5}, MLMProbability: tt.share, TokenDropout: tt.dropout})
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
@@ -233,7 +233,7 @@ func TestCheckRefusesMasking(t *testing.T) {
 // The masks decide a job's weights, so these hashes may change only with the format of the job's identity.
 func TestMasksNeverChange(t *testing.T) {
 	s := maskedSet(t, maskable(0, 40, false), maskable(50, 30, false), maskable(90, 40, true))
-	p := Plan{Seed: 42, Lanes: 2, MicroBatch: 2, Buckets: []int{42}, MLMProbability: 0.15}
+	p := Sampler{Seed: 42, Lanes: 2, MicroBatch: 2, Buckets: []int{42}, MLMProbability: 0.15}
 	var b Batch
 	hash := func() string {
 		sum := sha256.New()

@@ -49,12 +49,12 @@ func TestPoolsHaveTheirSharesInEveryStretch(t *testing.T) {
 
 func TestEachPoolHasItsOwnPasses(t *testing.T) {
 	s, err := Parse(pooled(t))
-	if err != nil || s.EpochLen() != 55 || s.endPosition(Plan{Epochs: 2}) != 110 {
+	if err != nil || s.EpochLen() != 55 || s.endPosition(Sampler{Epochs: 2}) != 110 {
 		t.Fatalf("%v; want two epochs of 55 positions", err)
 	}
 	var drawn [3][]int
 	for position := range uint64(55 * 17) {
-		example := s.example(Plan{Seed: 7}, position)
+		example := s.example(Sampler{Seed: 7}, position)
 		pool := int(s.Example(example).Tokens[0])
 		if len(drawn[pool]) < threePools[pool].Examples && FirstPositionIn(7, threePools, pool, example-int(s.mix.first[pool])) != position {
 			t.Errorf("example %d comes first at %d, but FirstPositionIn says otherwise", example, position)

@@ -37,22 +37,22 @@ func numberedSet(t testing.TB, n int) *shard.Set {
 
 // simulation is a job whose nodes join and fail.
 type simulation struct {
-	set    *shard.Set
-	plan   shard.Plan
-	step   uint64
-	cur    roster.Roster
-	nodes  []string // names of the running nodes
-	lost   []string // members of cur that have failed
-	named  int      // number of names given to nodes
-	batch  shard.Batch
-	lanes  [][]int32 // the examples of each lane at this step
-	seen   [][]int32 // the examples of each finished step
-	void   int       // steps that a forced roster cancelled
-	rounds int       // number of rosters
+	set     *shard.Set
+	sampler shard.Sampler
+	step    uint64
+	cur     roster.Roster
+	nodes   []string // names of the running nodes
+	lost    []string // members of cur that have failed
+	named   int      // number of names given to nodes
+	batch   shard.Batch
+	lanes   [][]int32 // the examples of each lane at this step
+	seen    [][]int32 // the examples of each finished step
+	void    int       // steps that a forced roster cancelled
+	rounds  int       // number of rosters
 }
 
-func newSimulation(set *shard.Set, plan shard.Plan, nodes int) *simulation {
-	s := &simulation{set: set, plan: plan}
+func newSimulation(set *shard.Set, sampler shard.Sampler, nodes int) *simulation {
+	s := &simulation{set: set, sampler: sampler}
 	for range nodes {
 		s.join()
 	}
@@ -89,17 +89,17 @@ func (s *simulation) next(leaving int, failed bool) roster.Roster {
 		}
 		heartbeats = append(heartbeats, b)
 	}
-	p := roster.Policy{Incarnation: 1, Lanes: s.plan.Lanes, Nodes: len(s.nodes), MinNodes: 1, HeartbeatTimeout: time.Second, SuspectTimeout: time.Second}
+	p := roster.Policy{Incarnation: 1, Lanes: s.sampler.Lanes, Nodes: len(s.nodes), MinNodes: 1, HeartbeatTimeout: time.Second, SuspectTimeout: time.Second}
 	next, _ := roster.Next(now, s.cur, heartbeats, p)
 	return next
 }
 
 // attempt fills the lanes of the roster's first n members.
 func (s *simulation) attempt(n int) {
-	s.lanes = make([][]int32, s.plan.Lanes)
+	s.lanes = make([][]int32, s.sampler.Lanes)
 	for _, m := range s.cur.Members[:n] {
 		for _, lane := range m.Lanes {
-			s.set.Batch(&s.batch, s.plan, s.step, lane)
+			s.set.Batch(&s.batch, s.sampler, s.step, lane)
 			for i := range s.batch.Real {
 				s.lanes[lane] = append(s.lanes[lane], s.batch.Tokens[i*s.batch.Len])
 			}
@@ -125,10 +125,10 @@ func (s *simulation) advance(leaving int, failed bool, computed int) {
 	}
 }
 
-// steps returns how many steps the plan's epochs take.
+// steps returns how many steps the sampler's epochs take.
 func (s *simulation) steps() uint64 {
-	perStep := s.plan.Lanes * s.plan.MicroBatch
-	return uint64((int(float64(s.set.Len())*s.plan.Epochs+1) + perStep - 1) / perStep)
+	perStep := s.sampler.Lanes * s.sampler.MicroBatch
+	return uint64((int(float64(s.set.Len())*s.sampler.Epochs+1) + perStep - 1) / perStep)
 }
 
 // epochError returns a message if an epoch does not have every example exactly once, else "". A step may hold
@@ -154,15 +154,15 @@ func epochError(steps [][]int32, n int, epochs float64) string {
 
 func TestEachEpochHasEveryExampleOnceAtAnyNumberOfNodes(t *testing.T) {
 	set := numberedSet(t, 43)
-	for _, plan := range []shard.Plan{{Lanes: 1, MicroBatch: 1}, {Lanes: 8, MicroBatch: 2}, {Lanes: 3, MicroBatch: 5}, {Lanes: 64, MicroBatch: 2}} {
-		plan.Seed, plan.Epochs, plan.Buckets = 9, 3, []int{3}
-		for nodes := range plan.Lanes {
-			s := newSimulation(set, plan, nodes+1)
+	for _, sampler := range []shard.Sampler{{Lanes: 1, MicroBatch: 1}, {Lanes: 8, MicroBatch: 2}, {Lanes: 3, MicroBatch: 5}, {Lanes: 64, MicroBatch: 2}} {
+		sampler.Seed, sampler.Epochs, sampler.Buckets = 9, 3, []int{3}
+		for nodes := range sampler.Lanes {
+			s := newSimulation(set, sampler, nodes+1)
 			for s.step < s.steps() {
 				s.advance(-1, false, 0)
 			}
 			if f := epochError(s.seen, 43, 3); f != "" {
-				t.Errorf("%d lanes of %d on %d nodes: %s", plan.Lanes, plan.MicroBatch, nodes+1, f)
+				t.Errorf("%d lanes of %d on %d nodes: %s", sampler.Lanes, sampler.MicroBatch, nodes+1, f)
 			}
 			if len(s.cur.Members) != nodes+1 {
 				t.Fatalf("the roster has %d members, want %d", len(s.cur.Members), nodes+1)
@@ -181,14 +181,14 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 	steps, void, rounds := uint64(0), 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		set := sets[rapid.SampledFrom([]int{1, 2, 7, 43, 128, 257}).Draw(t, "examples")]
-		plan := shard.Plan{
+		sampler := shard.Sampler{
 			Seed:       rapid.Uint64().Draw(t, "seed"),
 			Lanes:      rapid.IntRange(1, 12).Draw(t, "lanes"),
 			MicroBatch: rapid.IntRange(1, 4).Draw(t, "rows"),
 			Epochs:     float64(rapid.IntRange(1, 10).Draw(t, "quarters")) / 4,
 			Buckets:    []int{1, 3},
 		}
-		s := newSimulation(set, plan, rapid.IntRange(1, 8).Draw(t, "nodes"))
+		s := newSimulation(set, sampler, rapid.IntRange(1, 8).Draw(t, "nodes"))
 		for s.step < s.steps() {
 			event, which := rapid.IntRange(0, 7).Draw(t, "event"), rapid.IntRange(0, 8).Draw(t, "which")
 			leaving := -1
@@ -206,14 +206,14 @@ func TestEachEpochHasEveryExampleOnceUnderAnyRosterChange(t *testing.T) {
 			}
 			s.advance(leaving, event == 5, which)
 		}
-		alone := newSimulation(set, plan, 1)
+		alone := newSimulation(set, sampler, 1)
 		for alone.step < alone.steps() {
 			alone.advance(-1, false, 0)
 		}
 		if !slices.EqualFunc(s.seen, alone.seen, slices.Equal) {
 			t.Fatalf("examples %v; one node alone has %v", s.seen, alone.seen)
 		}
-		if f := epochError(s.seen, set.Len(), plan.Epochs); f != "" {
+		if f := epochError(s.seen, set.Len(), sampler.Epochs); f != "" {
 			t.Fatal(f)
 		}
 		steps, void, rounds = steps+s.step, void+s.void, rounds+s.rounds

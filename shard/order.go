@@ -49,7 +49,7 @@ func longestFirst(a, b pick) int {
 }
 
 // lanePicks returns the examples of a lane at a step. It uses dst's memory.
-func (s *Set) lanePicks(dst []pick, p Plan, step uint64, lane int) []pick {
+func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	size := uint64(p.Lanes) * uint64(p.MicroBatch)
 	first, end := step*size, s.endPosition(p)
 	of := span{first: first, n: int(min(size, end-min(end, first))), seed: p.Seed, balanced: p.Balanced}
@@ -59,7 +59,7 @@ func (s *Set) lanePicks(dst []pick, p Plan, step uint64, lane int) []pick {
 }
 
 // evalPicks returns the examples of evaluation batch j. It uses dst's memory.
-func (s *Set) evalPicks(dst []pick, p Plan, j int) []pick {
+func (s *Set) evalPicks(dst []pick, p Sampler, j int) []pick {
 	return s.evaluations.batch(dst, span{n: s.EvalLen(p)}, j, p.MicroBatch, func(k uint64) pick {
 		return s.pick(k, s.evalExample(int(k)))
 	})

@@ -15,7 +15,7 @@ func TestAStepIsSortedByLength(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range uint64(12) {
 		wg.Go(func() {
-			p, step := Plan{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}, i/2
+			p, step := Sampler{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}, i/2
 			var got, want []int32
 			for position := 15 * step; position < min(15*step+15, 86); position++ {
 				_, example := s.Epoch(p.Seed, position)
@@ -49,7 +49,7 @@ func TestTheLanesOfAStepSortOnce(t *testing.T) {
 // With one row in a step nothing is sorted. A sorted step has the same rows, with the same replaced tokens.
 func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 	examples := []Example{maskable(0, 20, false), maskable(30, 40, false), maskable(80, 30, false)}
-	for s, p := range map[*Set]Plan{
+	for s, p := range map[*Set]Sampler{
 		maskedSet(t, examples...):                            {MLMProbability: 0.3},
 		buildAs(t, Info{Vocab: 2000, Blank: 1999}, examples): {TokenDropout: 0.3},
 	} {

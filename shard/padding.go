@@ -13,7 +13,7 @@ const maxCountedRows = 1 << 18
 
 // CountPadding counts the tokens of the batches that a job of some steps makes of the shard that Build would
 // write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
-func CountPadding(info Info, examples []Example, p Plan, steps uint64, pools ...Pool) (Padding, error) {
+func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
 	s, err := indexOf(info, examples, pools)
 	if err == nil {
 		err = s.Check(p)
@@ -33,7 +33,7 @@ func CountPadding(info Info, examples []Example, p Plan, steps uint64, pools ...
 }
 
 // add counts a lane's batch. A lane without examples computes nothing.
-func (c *Padding) add(s *Set, p Plan, picks []pick) {
+func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 	if len(picks) == 0 {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 func TestPaddingIsThatOfTheBatches(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
-		p := Plan{Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 1.3, Buckets: []int{2, 4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
+		p := Sampler{Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 1.3, Buckets: []int{2, 4, 7}, TargetLen: 5, Balanced: tt.info.Task == job.SeqCls}
 		p.setMaskingOrDropout(tt.info, 0.1)
 		const steps = 20
 		var want Padding

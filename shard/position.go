@@ -46,7 +46,7 @@ func (s *Set) Epoch(seed, p uint64) (epoch uint64, example int) {
 }
 
 // example returns the training example of a position.
-func (s *Set) example(p Plan, position uint64) int {
+func (s *Set) example(p Sampler, position uint64) int {
 	if s.mix.pools() > 0 {
 		return s.mix.example(p.Seed, position)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // inFileOrder returns a batch with the set's first training examples, in the file's order.
-func inFileOrder(t *testing.T, s *Set, p Plan) *Batch {
+func inFileOrder(t *testing.T, s *Set, p Sampler) *Batch {
 	t.Helper()
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 		{Tokens: []int32{219, 40}, Labels: []int32{241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1}},
 		{Tokens: []int32{199, 181}, Labels: []int32{153, 71, 56, 73, 1}},
 	})
-	b := inFileOrder(t, s, Plan{Lanes: 1, MicroBatch: 4, Buckets: []int{3}, TargetLen: 11})
+	b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 4, Buckets: []int{3}, TargetLen: 11})
 	if want := []int32{
 		160, 241, 214, 92, 207, 142, 244, 1, no, no, no,
 		241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1,
@@ -63,7 +63,7 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 
 func TestDecoderTokensBeginWithDecoderStart(t *testing.T) {
 	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{{Tokens: []int32{1}, Labels: []int32{8, 9}}})
-	b := inFileOrder(t, s, Plan{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, TargetLen: 2})
+	b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, TargetLen: 2})
 	if want := []int32{7, 8}; !slices.Equal(b.DecoderTokens, want) {
 		t.Errorf("decoder's inputs %v, want %v", b.DecoderTokens, want)
 	}
@@ -81,7 +81,7 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 			{Tokens: []int32{5, 6, 7}, Labels: tt.labels[:1], Starts: []int32{2}}, // a pair of texts
 			{Tokens: []int32{8, 9}, Labels: tt.labels[1:]},
 		})
-		b := inFileOrder(t, s, Plan{Lanes: 1, MicroBatch: 3, Buckets: []int{4}})
+		b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 3, Buckets: []int{4}})
 		if want := append(slices.Clone(tt.labels), Ignore); b.TargetLen != 1 || !slices.Equal(b.Targets, want) {
 			t.Errorf("%v: targets of %d: %v, want %v", tt.info.Task, b.TargetLen, b.Targets, want)
 		}
@@ -105,7 +105,7 @@ func TestTheMaskNumbersTheSegments(t *testing.T) {
 		{Tokens: []int32{1, 2, 3, 4, 5, 6}, Labels: []int32{Ignore, 2, Ignore, Ignore, 5, 6}, Starts: []int32{2, 3}},
 		{Tokens: []int32{7, 8}, Validation: true},
 	})
-	p := Plan{Lanes: 1, MicroBatch: 2, Buckets: []int{8}}
+	p := Sampler{Lanes: 1, MicroBatch: 2, Buckets: []int{8}}
 	b := inFileOrder(t, s, p)
 	if want := []int32{1, 1, 2, 3, 3, 3, 0, 0}; !slices.Equal(b.Mask[:8], want) {
 		t.Errorf("mask %v, want %v", b.Mask[:8], want)
@@ -127,7 +127,7 @@ func TestABatchCanBeReusedForAnotherTask(t *testing.T) {
 	for range 2 {
 		for _, tt := range samples() {
 			s := buildAs(t, tt.info, tt.examples)
-			p := Plan{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, TargetLen: 4}
+			p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, TargetLen: 4}
 			s.Batch(&used, p, 1, 1)
 			fresh = Batch{}
 			s.Batch(&fresh, p, 1, 1)
@@ -159,7 +159,7 @@ func unbalanced(t testing.TB) *Set {
 
 func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
 	s := unbalanced(t)
-	p := Plan{Seed: 5, Lanes: 4, MicroBatch: 5, Buckets: []int{2}, Balanced: true}
+	p := Sampler{Seed: 5, Lanes: 4, MicroBatch: 5, Buckets: []int{2}, Balanced: true}
 	class, member := map[int32]int{}, map[int32]int{}
 	var b Batch
 	const steps = 1000
@@ -194,7 +194,7 @@ func TestBalancedDrawsClassesEquallyOften(t *testing.T) {
 func TestBalancedNeverChanges(t *testing.T) {
 	s := unbalanced(t)
 	var b Batch
-	s.Batch(&b, Plan{Seed: 42, Lanes: 1, MicroBatch: 8, Buckets: []int{2}, Balanced: true}, 10_000_000, 0)
+	s.Batch(&b, Sampler{Seed: 42, Lanes: 1, MicroBatch: 8, Buckets: []int{2}, Balanced: true}, 10_000_000, 0)
 	var got []int32
 	for i := range b.Real {
 		got = append(got, b.Tokens[2*i+1])
@@ -207,10 +207,10 @@ func TestBalancedNeverChanges(t *testing.T) {
 func TestBalancedFollowsThePositionAndEndsWithTheEpochs(t *testing.T) {
 	s := unbalanced(t)
 	var wide, narrow Batch
-	s.Batch(&wide, Plan{Seed: 5, Lanes: 1, MicroBatch: 12, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, 0)
+	s.Batch(&wide, Sampler{Seed: 5, Lanes: 1, MicroBatch: 12, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, 0)
 	var rows []int32
 	for lane := range 4 {
-		s.Batch(&narrow, Plan{Seed: 5, Lanes: 4, MicroBatch: 3, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, lane)
+		s.Batch(&narrow, Sampler{Seed: 5, Lanes: 4, MicroBatch: 3, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, lane)
 		rows = append(rows, narrow.Tokens[:2*narrow.Real]...)
 	}
 	if wide.Real != 4 || !slices.Equal(wide.Tokens[:8], rows) {
@@ -234,7 +234,7 @@ func long(t testing.TB) *Set {
 
 func TestTokenDropoutReplacesItsShare(t *testing.T) {
 	s := long(t)
-	p := Plan{Seed: 3, Lanes: 2, MicroBatch: 1, Buckets: []int{1024}}
+	p := Sampler{Seed: 3, Lanes: 2, MicroBatch: 1, Buckets: []int{1024}}
 	var plain, b Batch
 	s.Batch(&plain, p, 0, 0)
 	for _, share := range []float64{0.1, 0.5, 0.99} {
@@ -269,9 +269,9 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 func TestTokenDropoutFollowsThePosition(t *testing.T) {
 	s := long(t)
 	var wide, narrow Batch
-	s.Batch(&wide, Plan{Seed: 3, Lanes: 1, MicroBatch: 4, Buckets: []int{1000}, TokenDropout: 0.3}, 5, 0)
+	s.Batch(&wide, Sampler{Seed: 3, Lanes: 1, MicroBatch: 4, Buckets: []int{1000}, TokenDropout: 0.3}, 5, 0)
 	for lane := range 4 {
-		s.Batch(&narrow, Plan{Seed: 3, Lanes: 4, MicroBatch: 1, Buckets: []int{1000}, TokenDropout: 0.3}, 5, lane)
+		s.Batch(&narrow, Sampler{Seed: 3, Lanes: 4, MicroBatch: 1, Buckets: []int{1000}, TokenDropout: 0.3}, 5, lane)
 		if row := wide.Tokens[1000*lane : 1000*(lane+1)]; !slices.Equal(row, narrow.Tokens) {
 			t.Errorf("position %d of the step differs between one lane and four", lane)
 		}

@@ -38,20 +38,20 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allreduce.Counters, err error) {
 	var batches []int
 	for _, lane := range lanes {
-		for i := lane; i < t.cfg.Data.EvalBatches(t.cfg.Plan); i += t.cfg.Spec.Lanes {
+		for i := lane; i < t.cfg.Data.EvalBatches(t.cfg.Sampler); i += t.cfg.Spec.Lanes {
 			batches = append(batches, i)
 		}
 	}
-	defer t.task.Begin("evaluating", 0, int64(len(batches)))()
+	defer t.activity.Begin("evaluating", 0, int64(len(batches)))()
 	var mu sync.Mutex // guards counters
 	err = t.concurrently(ctx, len(batches), func(i int) error {
 		var b shard.Batch
-		t.cfg.Data.EvalBatch(&b, t.cfg.Plan, batches[i])
+		t.cfg.Data.EvalBatch(&b, t.cfg.Sampler, batches[i])
 		loss, err := t.cfg.Model.Loss(&b)
 		if err != nil {
 			return fmt.Errorf("evaluation batch %d: %w", batches[i], err)
 		}
-		t.task.Add(1)
+		t.activity.Add(1)
 		mu.Lock()
 		defer mu.Unlock()
 		(&laneGradient{loss: loss, tokens: b.Predicted(), examples: int64(b.Real)}).addTo(&counters)

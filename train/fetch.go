@@ -22,7 +22,7 @@ type fetcher struct {
 	links     Links
 	updater   *updater
 	work      *atomic.Uint64 // raised for each answer with data
-	task      *Task
+	activity  *Activity
 	sliceSize int           // parameters per slice
 	partial   *partialState // the state that is being fetched, or nil
 	answered  sync.Map      // job.NodeID to the time.Time of its last answer

@@ -139,8 +139,8 @@ func TestHalfAStateIsNotUsed(t *testing.T) {
 		s.until("step 9", old.at(9))
 		late.trainer.SetOrders(Orders{Follow: true})
 		s.until("half the state", func() bool { return old.slicesAsked() > 100 })
-		if task := late.trainer.Status().Task; !strings.HasPrefix(task, "fetching the state: ") {
-			t.Errorf("its task is %q", task)
+		if activity := late.trainer.Status().Activity; !strings.HasPrefix(activity, "fetching the state: ") {
+			t.Errorf("its activity is %q", activity)
 		}
 		if _, _, _, err := fresh.trainer.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState, sliceRequest{To: 4}); err == nil {
 			t.Error("it gives a slice of half a state")

@@ -114,7 +114,7 @@ func (t *Trainer) forward(l *laneGradient, step uint64) error {
 		return nil
 	}
 	var batch shard.Batch
-	t.cfg.Data.Batch(&batch, t.cfg.Plan, step, l.lane)
+	t.cfg.Data.Batch(&batch, t.cfg.Sampler, step, l.lane)
 	if l.examples, l.tokens = int64(batch.Real), batch.Predicted(); l.examples > 0 {
 		backward, err := t.cfg.Model.Start(&batch, job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(l.lane)))
 		if err != nil {

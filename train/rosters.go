@@ -43,7 +43,7 @@ type Status struct {
 	Holding  uint64          // drills: rank 0 waits after this step for a joiner
 	Eval     checkpoint.Eval // the last finished evaluation
 
-	Task      string    // the text of its Task
+	Activity  string    // the text of its Activity
 	Following Following // if this node is no member
 }
 
@@ -61,7 +61,7 @@ func (t *Trainer) Status() Status {
 		Stopped:   t.orders.stopped,
 		Holding:   t.orders.holding,
 		Eval:      t.orders.lastEval,
-		Task:      t.task.String(),
+		Activity:  t.activity.String(),
 		Following: t.rosters.following,
 	}
 }

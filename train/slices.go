@@ -163,7 +163,7 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into Sta
 		f.partial = newPartialState(into, f.sliceSize)
 	}
 	p := f.partial
-	defer f.task.Begin("fetching the state", int64(p.here), int64(len(p.steps)))()
+	defer f.activity.Begin("fetching the state", int64(p.here), int64(len(p.steps)))()
 	for !p.isComplete() {
 		if err := f.fetchSlices(ctx, from, p); err != nil {
 			return State{}, hash, err
@@ -232,7 +232,7 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 	if err := p.add(i, at, data); err != nil {
 		return false, fmt.Errorf("fetch the state of %v: %w", peer.ID, err)
 	}
-	f.task.Add(1)
+	f.activity.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return at.step <= p.Step+1, nil

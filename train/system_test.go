@@ -140,7 +140,7 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	m.BeforeExchange = m.strike
 	cfg := Config{
 		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(), Limits: Limits{s.slice, s.kept},
-		Model: &m.fakeModel, Data: s.data, Plan: shard.PlanOf(s.spec), Links: m, Reporter: m, Saver: m,
+		Model: &m.fakeModel, Data: s.data, Sampler: shard.SamplerOf(s.spec), Links: m, Reporter: m, Saver: m,
 		Restore:   m.restore,
 		HoldAfter: s.holds,
 		Kill:      m.kill,

@@ -121,7 +121,7 @@ type Config struct {
 
 	Model    Model
 	Data     *shard.Set
-	Plan     shard.Plan
+	Sampler  shard.Sampler
 	Links    Links
 	Reporter Reporter
 	Saver    Saver
@@ -156,7 +156,7 @@ type Trainer struct {
 	stateLock chan struct{} // full while the state changes, or is given to the Saver
 	onDevice  [32]byte      // digest of the state whose parameters the device has
 	work      atomic.Uint64 // rises with each piece of data that comes, and each lane: the others wait as long as it does
-	task      Task
+	activity  Activity
 	news      atomic.Uint64 // counts the progress of this node and of others
 
 	mu        sync.Mutex           // guards the fields below
@@ -187,7 +187,7 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 	}
-	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, task: &t.task, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
+	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, activity: &t.activity, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
 	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, keptSums(u.size()))}
 	t.orders.final = cfg.Spec.LastStep(cfg.Steps)
 	var hash [32]byte

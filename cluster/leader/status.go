@@ -56,18 +56,18 @@ type Status struct {
 
 // NodeStatus is a node in a Status.
 type NodeStatus struct {
-	ID     job.NodeID       `json:"id"`
-	Name   string           `json:"name"`
-	Host   string           `json:"host"`
-	PID    int              `json:"pid"`
-	State  string           `json:"state"`          // one word
-	Task   string           `json:"task,omitempty"` // such as "saving step 100: 40 %"
-	Rank   int              `json:"rank"`           // -1: not in the roster
-	Lanes  []int            `json:"lanes"`
-	Roster job.RosterNumber `json:"roster"` // the one the node is on
-	Step   uint64           `json:"step"`
-	Silent float64          `json:"silent_seconds"`
-	Error  string           `json:"error,omitempty"`
+	ID       job.NodeID       `json:"id"`
+	Name     string           `json:"name"`
+	Host     string           `json:"host"`
+	PID      int              `json:"pid"`
+	State    string           `json:"state"`              // one word
+	Activity string           `json:"activity,omitempty"` // such as "saving step 100: 40 %"
+	Rank     int              `json:"rank"`               // -1: not in the roster
+	Lanes    []int            `json:"lanes"`
+	Roster   job.RosterNumber `json:"roster"` // the one the node is on
+	Step     uint64           `json:"step"`
+	Silent   float64          `json:"silent_seconds"`
+	Error    string           `json:"error,omitempty"`
 
 	KeptOut string `json:"kept_out,omitempty"` // which members do not answer it, or it them
 
@@ -242,7 +242,7 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	case !v.alive(n):
 		s.State = StateLost
 	default:
-		s.Task = wire.Shorten(hb.Task, maxErrorSize)
+		s.Activity = wire.Shorten(hb.Activity, maxErrorSize)
 	}
 	return s
 }

@@ -104,8 +104,8 @@ func (s *sessions) test() ([32]byte, error) {
 	for _, d := range s.working() {
 		all = append(all, d.Session)
 	}
-	plan := shard.PlanOf(s.spec)
-	sums, errs := model.Fingerprints(all, plan.MicroBatch, plan.Buckets, plan.TargetLen, plan.Seed, s.Concurrency()/len(all))
+	sampler := shard.SamplerOf(s.spec)
+	sums, errs := model.Fingerprints(all, sampler.MicroBatch, sampler.Buckets, sampler.TargetLen, sampler.Seed, s.Concurrency()/len(all))
 	for i, session := range all {
 		if errs[i] == nil && session.RoundsOnDevice() {
 			errs[i] = session.CheckRounding(q)

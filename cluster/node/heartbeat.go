@@ -21,7 +21,7 @@ const heartbeatInterval = 100 * time.Millisecond
 
 // report is the content of the next heartbeat.
 type report struct {
-	task train.Task // what it reads from the store
+	activity train.Activity // what it reads from the store
 
 	mu           sync.Mutex // guards the fields below
 	state        string     // for people
@@ -147,7 +147,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
 		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
-		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Task: n.report.task.String(), Error: n.report.failure,
+		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Activity: n.report.activity.String(), Error: n.report.failure,
 		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
 		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
@@ -161,7 +161,7 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		b.Ready, b.Roster, b.Step, b.Digest = true, s.Roster, s.Step, hex.EncodeToString(s.Digest[:])
 		b.Failed, b.Suspects, b.Finished, b.Stopped, b.Holding = s.Failed, s.Suspects, s.Finished, s.Stopped, s.Holding
 		b.Following, b.Unreachable = s.Following.Roster, s.Following.Unreachable
-		b.Task = cmp.Or(b.Task, s.Task)
+		b.Activity = cmp.Or(b.Activity, s.Activity)
 		if s.Following.TooSlow {
 			b.State = "too slow to join"
 		}

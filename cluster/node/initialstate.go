@@ -59,9 +59,9 @@ func (l stateLoader) restore(ctx context.Context, into train.State, received fun
 
 // newest returns the newest checkpoint.
 func (l stateLoader) newest(ctx context.Context, into train.State, received func()) (train.State, error) {
-	task := &l.node.report.task
-	defer task.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
-	s, err := loadCheckpoint(ctx, objstore.Counted(l.store, func(n int) { task.Add(int64(n)); received() }), l.info, into)
+	activity := &l.node.report.activity
+	defer activity.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
+	s, err := loadCheckpoint(ctx, objstore.Counted(l.store, func(n int) { activity.Add(int64(n)); received() }), l.info, into)
 	return s, l.node.noteDamage(ctx, l.store, err)
 }
 

@@ -181,7 +181,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,
 		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
-		Model: m, Data: data, Plan: shard.PlanOf(spec), Links: n.Links, Reporter: n, Saver: saver,
+		Model: m, Data: data, Sampler: shard.SamplerOf(spec), Links: n.Links, Reporter: n, Saver: saver,
 		Restore: states.restore,
 		KillAt:  drillStep(n.cfg.Drills, job.DrillKill, n.cfg.Name), Kill: n.Kill,
 		HoldAfter: holdAfter(n.cfg.Drills),
@@ -252,12 +252,12 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 		n.log.Warn("cannot use the shard in the cache; fetching it again", "error", err)
 	}
 	key := checkpoint.ShardKey(hash)
-	r, object, err := objstore.Counted(store, func(bytes int) { n.report.task.Add(int64(bytes)) }).Get(ctx, key, 0, -1)
+	r, object, err := objstore.Counted(store, func(bytes int) { n.report.activity.Add(int64(bytes)) }).Get(ctx, key, 0, -1)
 	if err != nil {
 		return nil, fmt.Errorf("fetch shard %.16s from the store: %w", hash, err)
 	}
 	defer r.Close()
-	defer n.report.task.Begin("fetching the data", 0, object.Size)()
+	defer n.report.activity.Begin("fetching the data", 0, object.Size)()
 	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
 		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
 	}

@@ -196,8 +196,8 @@ func (s *saver) report(hb *wire.Heartbeat) {
 	defer s.mu.Unlock()
 	for _, c := range s.copies {
 		hb.Chunks = append(hb.Chunks, c.nextChunks()...)
-		if c.uploads > 0 && hb.Task == "" {
-			hb.Task = train.TaskText(fmt.Sprintf("saving step %d", c.whole.Step), int64(len(c.chunks)), int64(len(c.started)))
+		if c.uploads > 0 && hb.Activity == "" {
+			hb.Activity = train.ActivityText(fmt.Sprintf("saving step %d", c.whole.Step), int64(len(c.chunks)), int64(len(c.started)))
 		}
 	}
 	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError

@@ -73,7 +73,7 @@ type Heartbeat struct {
 	Devices           []string         `json:"devices,omitempty"`            // machines only
 	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
 	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …
-	Task              string           `json:"task,omitempty"`               // for people: what it does besides steps, and how far it is
+	Activity          string           `json:"activity,omitempty"`           // for people: what it does besides steps, and how far it is
 	Error             string           `json:"error,omitempty"`              // the error that ended this node, or a machine's last node
 	RefusedCount      uint64           `json:"refused_count,omitempty"`      // connections and messages that this node has refused
 }
@@ -97,7 +97,7 @@ func Shorten(text string, size int) string {
 // textSize returns the size of the texts that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices)
-	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Task, hb.Error, hb.StoreError, hb.Submission}, hb.Devices...) {
+	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Submission}, hb.Devices...) {
 		n += len(s)
 	}
 	return n

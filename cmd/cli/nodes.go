@@ -26,7 +26,7 @@ func nodesCommand() *cobra.Command {
 						fmt.Fprintf(w, "  error: %s\n", m.Error)
 					}
 					for _, n := range m.Nodes {
-						fmt.Fprintf(w, "  %s\t%s\tstep %d\tlanes %s\t%s\n", n.Name, n.State, n.Step, formatLanes(n.Lanes), cmp.Or(n.Error, n.KeptOut, n.Task))
+						fmt.Fprintf(w, "  %s\t%s\tstep %d\tlanes %s\t%s\n", n.Name, n.State, n.Step, formatLanes(n.Lanes), cmp.Or(n.Error, n.KeptOut, n.Activity))
 					}
 				}
 			})

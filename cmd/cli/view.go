@@ -161,8 +161,8 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	if s.ValidationLoss != nil {
 		line += fmt.Sprintf("  held-out %.4f", *s.ValidationLoss)
 	}
-	if len(s.Tasks) > 0 {
-		line += "  (" + strings.Join(s.Tasks, ", ") + ")"
+	if len(s.Activities) > 0 {
+		line += "  (" + strings.Join(s.Activities, ", ") + ")"
 	}
 	if left := v.pace.Left(now, m.Step, s.Steps); left > 0 {
 		line += "  " + run.FormatLeft(left) + " left"

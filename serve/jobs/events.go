@@ -109,7 +109,9 @@ func (l *listener) hear(event run.Event) {
 	case run.RosterChanged:
 		l.addRoster(e)
 	case run.Progress:
-		l.q.setLive(l.id, func(live *Live) { live.Task = l.q.WithoutPaths(train.TaskText(e.What, int64(e.Done), int64(e.Total))) })
+		l.q.setLive(l.id, func(live *Live) {
+			live.Activity = l.q.WithoutPaths(train.ActivityText(e.What, int64(e.Done), int64(e.Total)))
+		})
 	case run.Status:
 		l.hearStatus(e)
 	}

@@ -76,8 +76,8 @@ type Job struct {
 // Live is the progress of the job that is running.
 type Live struct {
 	run.Status
-	Task string // what is done besides steps
-	Left time.Duration
+	Activity string // what is done besides steps
+	Left     time.Duration
 }
 
 // HasEnded reports whether a job's status stays as it is.

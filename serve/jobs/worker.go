@@ -85,7 +85,7 @@ func (q *Queue) stopInCluster(ctx context.Context, id, reason string) error {
 	for tick := time.Tick(time.Second); q.Cluster != nil && ctx.Err() == nil; <-tick {
 		all, err := q.Cluster.Jobs(ctx)
 		if err != nil { // the cluster is electing a leader, or cannot be reached
-			q.setLive(id, func(l *Live) { l.Task = "waiting for the cluster: " + err.Error() })
+			q.setLive(id, func(l *Live) { l.Activity = "waiting for the cluster: " + err.Error() })
 			continue
 		}
 		if !slices.ContainsFunc(all, func(s leader.JobSummary) bool {
@@ -116,7 +116,7 @@ func (q *Queue) plan(ctx context.Context, env carillon.Env, j Job) (*carillon.Pl
 
 // firstRecipe checks that a new job's data can be read without harm, and applies its multiplier.
 func (q *Queue) firstRecipe(ctx context.Context, j Job, recipe carillon.Recipe) (carillon.Recipe, error) {
-	q.setLive(j.ID, func(l *Live) { l.Task = "checking the data" })
+	q.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
 	_, err := carillon.PreviewInChild(ctx, q.Env, recipe, 1, q.PlanMemory)
 	by := cmp.Or(j.Asked().Multiplier, 1)
 	if err != nil || by == 1 {

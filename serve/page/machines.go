@@ -57,7 +57,7 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table) error {
 		var nodes []string
 		for _, n := range m.Nodes {
 			if n.State != leader.StateLost { // the machine's state says if that matters
-				nodes = append(nodes, fmt.Sprintf("%s at step %d", cmp.Or(n.Error, n.KeptOut, n.Task, n.State), n.Step))
+				nodes = append(nodes, fmt.Sprintf("%s at step %d", cmp.Or(n.Error, n.KeptOut, n.Activity, n.State), n.Step))
 			}
 		}
 		t.Rows = append(t.Rows, []string{m.Name, cmp.Or(m.Error, m.State), strings.Join(m.Devices, " "), strings.Join(nodes, ", ")})

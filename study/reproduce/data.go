@@ -128,14 +128,14 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 		return ""
 	}
 	defer now.Close()
-	plans := [2]shard.Plan{shard.PlanOf(spec), shard.PlanOf(x.plan.Spec)}
+	samplers := [2]shard.Sampler{shard.SamplerOf(spec), shard.SamplerOf(x.plan.Spec)}
 	if !recorded {
-		plans[0] = plans[1]
+		samplers[0] = samplers[1]
 	}
-	if x.isFitted() || plans[0].Lanes != plans[1].Lanes || then.Check(plans[0]) != nil || now.Check(plans[1]) != nil {
+	if x.isFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
 		return ""
 	}
-	step := firstOtherBatch([2]*shard.Set{then, now}, plans, x.want.last())
+	step := firstOtherBatch([2]*shard.Set{then, now}, samplers, x.want.last())
 	if step == 0 {
 		return "; no step of the run gets another batch"
 	}
@@ -146,12 +146,12 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 }
 
 // firstOtherBatch returns the first step up to last, from 1, in which two sets give a lane different rows; 0: none.
-func firstOtherBatch(sets [2]*shard.Set, plans [2]shard.Plan, last uint64) uint64 {
+func firstOtherBatch(sets [2]*shard.Set, samplers [2]shard.Sampler, last uint64) uint64 {
 	var a, b shard.Batch
 	for step := range last {
-		for lane := range plans[0].Lanes {
-			sets[0].Batch(&a, plans[0], step, lane)
-			sets[1].Batch(&b, plans[1], step, lane)
+		for lane := range samplers[0].Lanes {
+			sets[0].Batch(&a, samplers[0], step, lane)
+			sets[1].Batch(&b, samplers[1], step, lane)
 			if !slices.Equal(a.Tokens, b.Tokens) || !slices.Equal(a.Labels, b.Labels) || !slices.Equal(a.Targets, b.Targets) || !slices.Equal(a.Mask, b.Mask) {
 				return step + 1
 			}

@@ -73,16 +73,16 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 
 func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
-	plan, task := shard.PlanOf(t.Spec), set.Info().Task
+	sampler, task := shard.SamplerOf(t.Spec), set.Info().Task
 	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
 	for step := range t.Steps {
-		for lane := range plan.Lanes {
-			set.Batch(&b, plan, uint64(step), lane)
+		for lane := range sampler.Lanes {
+			set.Batch(&b, sampler, uint64(step), lane)
 			t.Steps[step] = append(t.Steps[step], examplesOf(&b, task)...)
 		}
 	}
-	for i := range set.EvalBatches(plan) {
-		set.EvalBatch(&b, plan, i)
+	for i := range set.EvalBatches(sampler) {
+		set.EvalBatch(&b, sampler, i)
 		t.Validation = append(t.Validation, examplesOf(&b, task)...)
 	}
 }

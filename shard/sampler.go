@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// Plan holds the settings of a recipe that decide the batches.
-type Plan struct {
+// Sampler holds the settings of a recipe that decide the batches.
+type Sampler struct {
 	Seed       uint64
 	Lanes      int
 	MicroBatch int // rows of a lane
@@ -36,10 +36,10 @@ type Plan struct {
 	TargetLen int
 }
 
-// PlanOf returns the plan of a recipe. sequence_len is the default for length_buckets and
+// SamplerOf returns the sampler of a recipe. sequence_len is the default for length_buckets and
 // max_target_length. With max_steps, num_epochs is ignored.
-func PlanOf(spec job.Spec) Plan {
-	p := Plan{
+func SamplerOf(spec job.Spec) Sampler {
+	p := Sampler{
 		Seed:           spec.Seed,
 		Lanes:          spec.Lanes,
 		MicroBatch:     spec.MicroBatchSize,
@@ -60,9 +60,9 @@ func PlanOf(spec job.Spec) Plan {
 	return p
 }
 
-// Check returns an error if the plan does not fit this set. Batch and EvalBatch need a plan
+// Check returns an error if the sampler does not fit this set. Batch and EvalBatch need a sampler
 // that has passed it.
-func (s *Set) Check(p Plan) error {
+func (s *Set) Check(p Sampler) error {
 	switch {
 	case p.Lanes < 1 || p.MicroBatch < 1:
 		return fmt.Errorf("lanes %d, micro_batch_size %d: expected at least 1 for both", p.Lanes, p.MicroBatch)
@@ -79,7 +79,7 @@ func (s *Set) Check(p Plan) error {
 }
 
 // checkChanges checks the settings that change training rows at random.
-func (s *Set) checkChanges(p Plan) error {
+func (s *Set) checkChanges(p Sampler) error {
 	info := s.Info()
 	switch {
 	case p.Balanced && info.Task.Output() != job.OneClass:
@@ -93,7 +93,7 @@ func (s *Set) checkChanges(p Plan) error {
 }
 
 // endPosition returns the first position after the last epoch.
-func (s *Set) endPosition(p Plan) uint64 {
+func (s *Set) endPosition(p Sampler) uint64 {
 	if p.Epochs == 0 {
 		return math.MaxUint64
 	}

@@ -1,0 +1,43 @@
+package train
+
+import (
+	"fmt"
+	"sync"
+)
+
+// Activity is what a node does besides steps, for people. It is safe for concurrent use; the zero value is no activity.
+type Activity struct {
+	mu          sync.Mutex // guards the fields below
+	what        string
+	done, total int64
+}
+
+// Begin begins an activity of so many units, such as bytes. Call end when it is over.
+func (a *Activity) Begin(what string, done, total int64) (end func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.what, a.done, a.total = what, done, total
+	return func() { a.Begin("", 0, 0) }
+}
+
+// Add counts units that are done.
+func (a *Activity) Add(n int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.done += n
+}
+
+// String returns a text such as "evaluating: 40 %", or "" if there is no activity.
+func (a *Activity) String() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return ActivityText(a.what, a.done, a.total)
+}
+
+// ActivityText is the text of an Activity with these values.
+func ActivityText(what string, done, total int64) string {
+	if total == 0 {
+		return what
+	}
+	return fmt.Sprintf("%s: %d %%", what, 100*min(done, total)/total)
+}
