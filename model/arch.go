@@ -12,43 +12,10 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/support/exceptions"
 
+	"carillon/families"
 	"carillon/job"
 	"carillon/nn"
 )
-
-// architecture is a family of models: its graph, in the stages between which methods and
-// heads act.
-type architecture interface {
-	Describe() nn.Traits
-	// Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]), without
-	// position and type embeddings.
-	Embed(p nn.Params, ids *Node) *Node
-	// Hidden returns the last hidden states [B, T, d] of a sequence; the encoder's states
-	// where there is a decoder.
-	Hidden(p nn.Params, s nn.Sequence) *Node
-	// Logits returns the language model head's output [..., V] for hidden states [...,
-	// d].
-	Logits(p nn.Params, x *Node) *Node
-}
-
-// classifier is an architecture with a classification head.
-type classifier interface {
-	// Classes returns the names of the classes that the base model distinguishes, by
-	// number: one name for a regression, none for other models.
-	Classes() []string
-	// HeadTask returns the task_type of the base model's head, or "" if it is no classifier's.
-	HeadTask() job.Task
-	// Score returns the n outputs [B, n] of the classification head for the hidden states
-	// x [B, T, d] of s.
-	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
-}
-
-// seq2seq is an architecture with an encoder and a decoder.
-type seq2seq interface {
-	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B,
-	// Td]). memory [B, T, d] is the encoder's output for s.
-	Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node
-}
 
 // inputs are the nodes of a batch.
 type inputs struct {
@@ -89,7 +56,7 @@ type outline struct {
 }
 
 // outlineOf returns the outline of a task's loss.
-func outlineOf(be compute.Backend, arch architecture, method nn.Method, t task) (outline, error) {
+func outlineOf(be compute.Backend, arch families.Architecture, method nn.Method, t task) (outline, error) {
 	return outlineOfGraph(be, method, t, func(p nn.Params, in inputs) { t.loss(arch, p, in) })
 }
 

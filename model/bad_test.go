@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
@@ -146,7 +147,7 @@ func TestHugeSizesAreRefused(t *testing.T) {
 	}
 	for _, path := range configs {
 		config := layers.ReplaceAllString(readFile(t, path), `"$1": 1000000`)
-		if _, _, err := parseConfig([]byte(config)); err == nil || !strings.Contains(err.Error(), "is 1000000; it must be between") {
+		if _, _, err := families.Parse([]byte(config)); err == nil || !strings.Contains(err.Error(), "is 1000000; it must be between") {
 			t.Errorf("%s with a million layers: %v", path, err)
 		}
 	}

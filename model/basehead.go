@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/families"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/nn"
@@ -24,13 +25,13 @@ const (
 )
 
 // useOfHead decides what becomes of the base model's head.
-func (t task) useOfHead(arch architecture) headUse {
+func (t task) useOfHead(arch families.Architecture) headUse {
 	switch own := ownTask(arch); {
 	case arch.Describe().OtherHead != "":
 		return replacedHead
 	case own.outputs == 0:
 		return noHead
-	case t.name == own.name && t.outputs == own.outputs && standFor(own.labels, t.labels) && !t.newHead:
+	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && standFor(own.labels, t.labels) && !t.newHead:
 		return keptHead
 	case own.name.Output() == job.Number && t.name.Output() == job.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
@@ -58,14 +59,14 @@ func numbered(labels []string) bool {
 // model, whose task is own.
 func (t task) checkOrder(own task) error {
 	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
-	if t.name == own.name && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
+	if t.name.Output() == own.name.Output() && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
 		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; give the recipe's labels the base model's order", own, t)
 	}
 	return nil
 }
 
 // headNote tells people what becomes of the base model's head. It is "" if there is none.
-func (t task) headNote(arch architecture, method job.Method) string {
+func (t task) headNote(arch families.Architecture, method job.Method) string {
 	head := "the base model's head for " + cmp.Or(arch.Describe().OtherHead, ownTask(arch).String())
 	switch {
 	case t.baseHead == noHead:

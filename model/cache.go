@@ -4,6 +4,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/families"
 	"carillon/nn"
 )
 
@@ -74,10 +75,10 @@ func repeatRows(x *Node, n int) *Node {
 }
 
 // stepHidden returns the hidden states [B, 1, d] of a generation step's tokens.
-func (t task) stepHidden(arch architecture, p nn.Params, in runNodes) *Node {
+func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *Node {
 	token, position := ExpandDims(in.row(0), 1), ExpandDims(in.row(1), 1)
 	if t.hasDecoder {
-		return arch.(seq2seq).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
+		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
 	}
 	s := nn.Sequence{X: arch.Embed(p, token), Positions: position, Mask: OnesLike(token)}
 	s = nn.ChangeInputs(p, s)

@@ -138,7 +138,6 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 		{"gpt2", job.Spec{}, nil},
 		{"gpt2", job.Spec{TaskType: job.SeqCls}, []string{"at least two labels"}},
 		{"gpt2", job.Spec{TaskType: job.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}}, []string{"class_weights", "3 labels"}},
-		{"gpt2", job.Spec{TaskType: job.Regression, SamplePacking: true}, []string{"sample_packing"}},
 		{"gpt2", job.Spec{TaskType: job.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method, tt.spec.BaseModel = "full", "testdata/"+tt.dir

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model/backend"
@@ -128,7 +129,7 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), text, 0o644); err != nil {
 		b.Fatal(err)
 	}
-	_, arch, err := parseConfig(text)
+	_, arch, err := families.Parse(text)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/nn"
+	"carillon/objectives"
 )
 
 // Drift compares a language model with another one on some tokens. All numbers are nats, summed over the tokens.
@@ -64,6 +65,6 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 
 // driftNode returns the fields of Drift [3] for logits [n, V].
 func driftNode(logits *Node, in runNodes) *Node {
-	sums := []*Node{nn.ClassLoss(logits, in.labels, nil), nn.ClassLoss(in.baseLogits, in.labels, nil), nn.SumLabelled(nn.Divergence(logits, in.baseLogits), in.labels)}
+	sums := []*Node{objectives.CrossEntropy(logits, in.labels, nil), objectives.CrossEntropy(in.baseLogits, in.labels, nil), objectives.SumLabelled(objectives.KL(logits, in.baseLogits), in.labels)}
 	return Stack(sums, 0)
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/families"
 )
 
 func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
@@ -15,7 +17,7 @@ func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 		"BertForMaskedLM":             maskedConfigs["roberta"],
 	} {
 		config := regexp.MustCompile(`\["\w+"\]`).ReplaceAllString(config, `["`+class+`"]`)
-		modelType, _, err := parseConfig([]byte(config + "}"))
+		modelType, _, err := families.Parse([]byte(config + "}"))
 		if want := `architecture "` + class + `" is not known for ` + modelType + "; known are ["; err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
@@ -71,7 +73,7 @@ func TestPagesListAllFamilies(t *testing.T) {
 		listed := strings.Split(strings.ToLower(strings.NewReplacer("-", "", " and ", ", ").Replace(list)), ", ")
 		slices.Sort(listed)
 		var want []string
-		for modelType, f := range Families {
+		for modelType, f := range families.ByModelType {
 			if tt.head == "" || f.Heads[0] == tt.head {
 				want = append(want, strings.ReplaceAll(modelType, "-", ""))
 			}

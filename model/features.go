@@ -7,6 +7,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/job"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -31,7 +32,7 @@ func (m *Model) Encoder(pooling string) (*Encoder, error) {
 
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
 func (m *Model) frozenSession() (*Session, error) {
-	t := task{name: languageTask(m.arch)}.forArchitecture(m.arch)
+	t := task{name: job.MaskedTokens.DefaultTask()}.forArchitecture(m.arch) // the task of a bare encoder
 	t.hasDecoder = false
 	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { m.hidden(p, in) })
 	if err != nil {

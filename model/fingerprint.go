@@ -131,7 +131,7 @@ func (s *Session) fingerprintDecoder(key job.RandomKey, in *shard.Batch, target 
 
 // fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near 1 once standardized.
 func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
-	if !t.hasTargets() {
+	if !t.name.PerText() {
 		return nil
 	}
 	n, values := rows, t.outputs

@@ -65,17 +65,19 @@ func (s *Session) checkInput(in shard.Batch) error {
 	if err := cmp.Or(checkIDs(in.Tokens, in.Len, vocab), s.task.checkPadding(in)); err != nil {
 		return err
 	}
-	switch {
-	case s.task.name.Output() == job.ClassSet:
-		return s.task.checkLabelSets(in)
-	case s.task.name.Output() == job.TokenClasses:
-		return s.task.checkTokenClasses(in)
-	case s.task.outputs > 0:
-		return s.task.checkTargets(in)
-	case s.task.hasDecoder:
+	switch s.task.name.Output() {
+	case job.NextTokens, job.MaskedTokens:
+		return errors.Join(checkLabels(in.Labels, in.Len, vocab), s.task.checkSegments(in))
+	case job.TargetTokens:
 		return checkDecoder(in, vocab)
+	case job.OneClass, job.Number:
+		return s.task.checkTargets(in)
+	case job.ClassSet:
+		return s.task.checkLabelSets(in)
+	case job.TokenClasses:
+		return s.task.checkTokenClasses(in)
 	}
-	return errors.Join(checkLabels(in.Labels, in.Len, vocab), s.task.checkSegments(in))
+	return s.task.name.Check()
 }
 
 // checkIDs refuses tokens outside the vocabulary; length is the row length.
@@ -192,14 +194,14 @@ func targetsOrNone(in shard.Batch, n int) []int32 {
 
 // fillLabels fills in the label of each token, or the target of each row.
 func (t task) fillLabels(labels []int32, in shard.Batch) {
-	if !t.hasTargets() && copy(labels, in.Labels) > 0 {
+	if !t.name.PerText() && copy(labels, in.Labels) > 0 {
 		return
 	}
 	for i := range labels {
 		labels[i] = nn.IgnoreIndex
 	}
 	for r := range in.Targets {
-		if t.hasTargets() && t.name.Output() != job.ClassSet {
+		if t.name.PerText() && t.name.Output() != job.ClassSet {
 			labels[r*in.Len] = t.standardized(in.Targets[r])
 		}
 	}

@@ -2,10 +2,12 @@ package model
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 
 	"carillon/data/guess"
+	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/tokenizer"
@@ -36,7 +38,7 @@ func KindOf(dir string) (guess.Base, error) {
 	if err != nil {
 		return 0, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
-	if _, is := arch.(seq2seq); is {
+	if _, is := arch.(families.EncoderDecoder); is {
 		return guess.EncoderDecoder, nil
 	}
 	if !arch.Describe().Causal {
@@ -50,19 +52,19 @@ func KindOf(dir string) (guess.Base, error) {
 
 // CheckConfig returns an error if the model that a config.json describes is not supported.
 func CheckConfig(config []byte) error {
-	if _, _, err := parseConfig(config); err != nil {
+	if _, _, err := families.Parse(config); err != nil {
 		return configError(err)
 	}
 	return nil
 }
 
 // architectureIn returns the architecture of the model in dir, or nil and why it is not supported.
-func architectureIn(dir string) (architecture, error) {
+func architectureIn(dir string) (families.Architecture, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
 		return nil, err
 	}
-	_, arch, err := parseConfig(data)
+	_, arch, err := families.Parse(data)
 	if err != nil {
 		return nil, configError(err)
 	}
@@ -200,4 +202,16 @@ func OpenTokenizerFor(dir string, c Config) (*tokenizer.Tokenizer, error) {
 		return nil, fmt.Errorf("%s: the tokenizer has %d tokens, and the model's vocab_size is %d", dir, tok.VocabSize(), c.Vocab)
 	}
 	return tok, err
+}
+
+// OpenTokenizer opens the tokenizer of a Hugging Face directory. If its files do not name
+// the tokenizer's class, it follows from the model_type in config.json.
+func OpenTokenizer(dir string) (*tokenizer.Tokenizer, error) {
+	var config struct {
+		ModelType string `json:"model_type"`
+	}
+	if data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config); err == nil {
+		_ = json.Unmarshal(data, &config) // tokenizer.Open reports the error
+	}
+	return tokenizer.Open(dir, families.TokenizerClass(config.ModelType))
 }

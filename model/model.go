@@ -42,6 +42,7 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/job"
@@ -89,7 +90,7 @@ type Model struct {
 	programs    *backend.Programs // those that are no unit's
 	engine      *backend.Backend  // owns compute; nil in some tests
 	config      Config
-	arch        architecture
+	arch        families.Architecture
 	options     Options
 	hash        func() ([sha256.Size]byte, error) // reads all files, once
 	params      []nn.Decl                         // parameters that the files hold
@@ -124,7 +125,7 @@ func open(be compute.Backend, dir string, opts Options) (*Model, error) {
 	}
 	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey][]compute.Buffer{}, programs: backend.NewPrograms(be)}
 	m.hash = sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) })
-	if m.config.Type, m.arch, err = parseConfig(data); err != nil {
+	if m.config.Type, m.arch, err = families.Parse(data); err != nil {
 		return nil, configError(err)
 	}
 	if err := m.checkDepth(); err != nil {

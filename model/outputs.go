@@ -6,6 +6,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/nn"
+	"carillon/objectives"
 )
 
 // runNodes are the inputs that all programs of a run get.
@@ -60,14 +61,14 @@ func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 			return []*Node{s.termLoss(p, in, key)}
 		}
 		loss, outputs := s.task.loss(arch, p, in.inputs)
-		if outputs == nil || key.kind == gradients {
+		if !s.task.name.HasHead() || key.kind == gradients {
 			return []*Node{loss}
 		}
 		return []*Node{loss, outputs}
 	case tokenEmbeddings:
 		return []*Node{arch.Embed(p, in.tokens)}
 	case headGradients:
-		return []*Node{nn.ClassLoss(arch.Logits(p, in.states), in.labels, nil)}
+		return []*Node{objectives.CrossEntropy(arch.Logits(p, in.states), in.labels, nil)}
 	case headLogits:
 		return []*Node{arch.Logits(p, in.states)}
 	case headDrift:

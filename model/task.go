@@ -6,8 +6,10 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/families"
 	"carillon/job"
 	"carillon/nn"
+	"carillon/objectives"
 )
 
 // task is what a session does with its model, and the settings that change the graph.
@@ -15,9 +17,9 @@ type task struct {
 	name       job.Task
 	labels     []string  // a classifier's classes, by number
 	outputs    int       // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights    []float32 // seq_cls: factor of each class's loss; nil: 1
-	scale      job.Scale // regression: the head predicts standardized targets
-	newHead    bool      // regression: the base model's head is not known to have the targets' unit
+	weights    []float32 // factor of each class's loss; nil: 1
+	scale      job.Scale // the head of a regression predicts standardized targets
+	newHead    bool      // the base model's head is not known to have the targets' unit
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
@@ -29,12 +31,12 @@ type task struct {
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
-func ownTask(arch architecture) task {
-	if c, ok := arch.(classifier); ok {
+func ownTask(arch families.Architecture) task {
+	if c, ok := arch.(families.Classifier); ok {
 		switch labels := c.Classes(); len(labels) {
 		case 0:
 		case 1:
-			return task{name: job.Regression, outputs: 1}.forArchitecture(arch)
+			return task{name: c.HeadTask(), outputs: 1}.forArchitecture(arch)
 		default:
 			return task{name: c.HeadTask(), labels: labels, outputs: len(labels)}.forArchitecture(arch)
 		}
@@ -43,32 +45,35 @@ func ownTask(arch architecture) task {
 }
 
 // languageTask returns the task of the architecture's language model head.
-func languageTask(arch architecture) job.Task {
-	switch _, decodes := arch.(seq2seq); {
+func languageTask(arch families.Architecture) job.Task {
+	switch _, decodes := arch.(families.EncoderDecoder); {
 	case decodes:
-		return job.Seq2SeqLM
+		return job.TargetTokens.DefaultTask()
 	case arch.Describe().Causal:
-		return job.CausalLM
+		return job.NextTokens.DefaultTask()
 	}
-	return job.MaskedLM
+	return job.MaskedTokens.DefaultTask()
 }
 
 // forArchitecture sets the fields that depend on the architecture.
-func (t task) forArchitecture(arch architecture) task {
-	_, t.hasDecoder = arch.(seq2seq)
+func (t task) forArchitecture(arch families.Architecture) task {
+	_, t.hasDecoder = arch.(families.EncoderDecoder)
 	t.segmentIDs = !arch.Describe().Causal
 	return t
 }
 
 // taskOf returns a spec's task. A spec without one has the task that the base model was
 // made for.
-func taskOf(spec job.Spec, arch architecture) (task, error) {
+func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	own := ownTask(arch)
 	t := own
 	if other := arch.Describe().OtherHead; other != "" && spec.TaskType == "" {
 		return t, fmt.Errorf("the model's head (%s) is not supported; the model can be the base of a training", other)
 	}
 	if spec.TaskType != "" {
+		if err := spec.TaskType.Check(); err != nil {
+			return t, err
+		}
 		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels)}
 	}
 	switch {
@@ -91,7 +96,7 @@ func taskOf(spec job.Spec, arch architecture) (task, error) {
 }
 
 // check returns an error if the task is invalid or does not fit the architecture.
-func (t task) check(arch architecture) error {
+func (t task) check(arch families.Architecture) error {
 	if err := t.checkArchitecture(arch); err != nil {
 		return err
 	}
@@ -100,27 +105,26 @@ func (t task) check(arch architecture) error {
 		return fmt.Errorf("task_type %s needs at least two labels; there are %d", t.name, t.outputs)
 	case len(t.weights) > 0 && len(t.weights) != len(t.labels):
 		return fmt.Errorf("class_weights: %d weights for %d labels; expected one for each", len(t.weights), len(t.labels))
-	case t.packed && t.name.Output() != job.NextTokens:
-		return fmt.Errorf("sample_packing is true with task_type %s; only %s examples are packed", t.name, job.CausalLM)
 	}
 	return nil
 }
 
 // checkArchitecture returns an error if no model of the architecture can do the task.
-func (t task) checkArchitecture(arch architecture) error {
-	_, classifies := arch.(classifier)
+func (t task) checkArchitecture(arch families.Architecture) error {
+	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
 	switch {
-	case t.name == own || classifies && t.name.HasHead():
+	case t.name.Output() == own.Output() || classifies && t.name.HasHead():
 		return nil
 	case t.hasDecoder:
-		return fmt.Errorf("task_type %s: a model with an encoder and a decoder supports only %s", t.name, own)
+		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
 	case t.name.Output() == job.TargetTokens:
-		return fmt.Errorf("task_type %s needs a model with an encoder and a decoder", t.name)
-	case t.name.Output() == job.NextTokens:
-		return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder, for %s, %s or %s; to train it on texts, set task_type: %s", t.name, job.SeqCls, job.Regression, own, own)
+		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
+	case arch.Describe().Causal:
+		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels", t.name, own)
 	}
-	return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s, %s or %s", t.name, own, job.SeqCls, job.Regression)
+	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder: "+
+		"use data with labels, or set task_type: %s to train it on texts", t.name, own)
 }
 
 // String names the task in an error: "seq_cls with 2 labels (bad, good)".
@@ -136,15 +140,12 @@ func (t task) String() string {
 	return fmt.Sprintf("%s with %d labels (%s)", t.name, t.outputs, list)
 }
 
-// hasTargets reports whether the head reads a text as a whole, so that rows have targets and tokens no labels.
-func (t task) hasTargets() bool { return t.outputs > 0 && t.name.Output() != job.TokenClasses }
-
 // hidden returns the input of the model's head, and the sequence as the method changed
 // it.
-func (t task) hidden(arch architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
+func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
 		X: arch.Embed(p, in.tokens), Positions: in.positions, Mask: in.mask,
-		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.hasTargets(),
+		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText(),
 	}
 	if !s.Classify {
 		s.Labels = in.labels
@@ -155,34 +156,37 @@ func (t task) hidden(arch architecture, p nn.Params, in inputs) (*Node, nn.Seque
 	s = nn.ChangeInputs(p, s)
 	x := arch.Hidden(p, s)
 	if t.hasDecoder {
-		x = arch.(seq2seq).Decode(p, in.decoderTokens, x, s)
+		x = arch.(families.EncoderDecoder).Decode(p, in.decoderTokens, x, s)
 	}
 	return x, s
 }
 
-// loss returns the summed loss, and the outputs [B, outputs] of a classifier's or
-// regression's head ([B, T, outputs] for token_cls, nil for a language model).
-func (t task) loss(arch architecture, p nn.Params, in inputs) (loss, outputs *Node) {
+// loss returns the summed loss, and the outputs of the head that it was computed from (see objectives.Inputs).
+func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
+	objective, err := objectives.Of(t.name)
+	if err != nil {
+		panic(err) // as GoMLX does while it builds a graph; try returns it
+	}
 	x, s := t.hidden(arch, p, in)
-	if t.outputs == 0 {
-		tokens := t.predicted(s, in)
-		if in.part != nil {
-			tokens = in.part.labels(tokens)
-		}
-		return nn.ClassLoss(arch.Logits(p, x), tokens, nil), nil
-	}
-	if t.name.Output() == job.TokenClasses {
-		outputs = t.scoreTokens(arch.Describe(), p, x, in.tokens.Shape().Dim(1))
-		return nn.ClassLoss(outputs, in.labels, nil), outputs
-	}
-	outputs = arch.(classifier).Score(p, x, s, t.outputs)
+	var targets *Node
 	switch t.name.Output() {
-	case job.Number:
-		return nn.SquaredLoss(outputs, in.targets()), outputs
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+		targets = t.predicted(s, in)
+		if in.part != nil {
+			targets = in.part.labels(targets)
+		}
+		outputs = arch.Logits(p, x)
+	case job.TokenClasses:
+		outputs = t.scoreTokens(arch.Describe(), p, x, in.tokens.Shape().Dim(1))
+		targets = in.labels
+	case job.OneClass, job.Number:
+		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
+		targets = in.targets()
 	case job.ClassSet:
-		return nn.BinaryLoss(outputs, in.labelSets), outputs
+		outputs = arch.(families.Classifier).Score(p, x, s, t.outputs)
+		targets = in.labelSets
 	}
-	return nn.ClassLoss(outputs, in.targets(), t.weights), outputs
+	return objective(objectives.Inputs{Outputs: outputs, Targets: targets, ClassWeights: t.weights}), outputs
 }
 
 // scoreTokens returns the logits [B, length, outputs] of the last hidden states of x. Those before them are a
@@ -198,10 +202,13 @@ func (t task) scoreTokens(traits nn.Traits, p nn.Params, x *Node, length int) *N
 // hidden states, int32 [B, T].
 func (t task) predicted(s nn.Sequence, in inputs) *Node {
 	switch t.name.Output() {
-	case job.TargetTokens:
-		return in.decoderLabels
+	case job.NextTokens:
+		return nn.NextTokens(s.Labels)
 	case job.MaskedTokens:
 		return s.Labels
+	case job.TargetTokens:
+		return in.decoderLabels
+	case job.OneClass, job.ClassSet, job.TokenClasses, job.Number:
 	}
-	return nn.NextTokens(s.Labels)
+	panic(fmt.Errorf("task_type %s predicts no tokens", t.name))
 }

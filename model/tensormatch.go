@@ -7,6 +7,7 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/nn"
@@ -21,7 +22,7 @@ type fileParams struct {
 }
 
 // fileParamsOf returns the parameters that files of an architecture may hold.
-func fileParamsOf(be compute.Backend, arch architecture) (p fileParams, err error) {
+func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams, err error) {
 	own := ownTask(arch)
 	declared := func(t task, headless bool) (decls []nn.Decl) {
 		if err == nil {
@@ -39,7 +40,7 @@ func fileParamsOf(be compute.Backend, arch architecture) (p fileParams, err erro
 	}
 	p.required = declared(own, arch.Describe().Bare || arch.Describe().OtherHead != "")
 	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
-	if _, ok := arch.(classifier); ok {
+	if _, ok := arch.(families.Classifier); ok {
 		two, three := declared(classifierTask(2, arch), false), declared(classifierTask(3, arch), false)
 		// Parameters whose shape depends on the number of classes are not the base model's.
 		p.optional = append(p.optional, slices.DeleteFunc(two, func(d nn.Decl) bool { return !contains(three, d) })...)
@@ -49,8 +50,8 @@ func fileParamsOf(be compute.Backend, arch architecture) (p fileParams, err erro
 }
 
 // classifierTask returns the task of a classifier with n classes.
-func classifierTask(n int, arch architecture) task {
-	return task{name: job.SeqCls, outputs: n}.forArchitecture(arch)
+func classifierTask(n int, arch families.Architecture) task {
+	return task{name: job.OneClass.DefaultTask(), outputs: n}.forArchitecture(arch)
 }
 
 // contains reports whether decls has a parameter with d's name and shape.
@@ -70,7 +71,7 @@ type tensorMatch struct {
 
 // match assigns tensors to parameters. Its error names all tensors and parameters that
 // have no partner.
-func (p fileParams) match(arch architecture, tensors []safetensors.Info) (*tensorMatch, error) {
+func (p fileParams) match(arch families.Architecture, tensors []safetensors.Info) (*tensorMatch, error) {
 	m := &tensorMatch{traits: arch.Describe(), params: map[string]nn.Decl{}, tensors: map[string]string{}, unused: map[string]string{}, copies: map[string]string{}}
 	for _, d := range slices.Concat(p.optional, p.required) {
 		m.params[d.Name] = d

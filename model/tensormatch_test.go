@@ -116,11 +116,11 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 		want string
 	}{
 		{"t5", "", ""}, {"t5", job.Seq2SeqLM, ""},
-		{"t5", job.CausalLM, "an encoder and a decoder supports only seq2seq_lm"},
-		{"t5", job.SeqCls, "an encoder and a decoder supports only seq2seq_lm"},
+		{"t5", job.CausalLM, "an encoder-decoder model supports only seq2seq_lm"},
+		{"t5", job.SeqCls, "an encoder-decoder model supports only seq2seq_lm"},
 		{"bert-cls", job.CausalLM, "this model is an encoder"},
 		{"gpt2", job.MaskedLM, "masked_lm needs an encoder"},
-		{"llama", job.Seq2SeqLM, "needs a model with an encoder and a decoder"},
+		{"llama", job.Seq2SeqLM, "needs an encoder-decoder model"},
 	} {
 		spec := job.Spec{Method: "full", BaseModel: "testdata/" + tt.dir, TaskType: tt.task}
 		_, err := Inspect(spec)

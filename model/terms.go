@@ -11,6 +11,7 @@ import (
 
 	"carillon/job"
 	"carillon/nn"
+	"carillon/objectives"
 	"carillon/shard"
 )
 
@@ -28,7 +29,7 @@ type lossTerm struct {
 
 // lossTerms are all terms. Their gradients are added in this order.
 var lossTerms = []lossTerm{
-	{func(s job.Spec) float64 { return s.KLWeight }, nn.Divergence},
+	{func(s job.Spec) float64 { return s.KLWeight }, objectives.KL},
 }
 
 // terms are the loss terms of a session, and what they need.
@@ -128,7 +129,7 @@ func (s *Session) termLoss(p nn.Params, in runNodes, key programKey) *Node {
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
 	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
 	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)
-	return Mul(nn.SumLabelled(each, Slice(s.task.predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
+	return Mul(objectives.SumLabelled(each, Slice(s.task.predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
 }
 
 // addTerms adds the memory of the terms' passes, which run beside that of the task.

@@ -93,21 +93,6 @@ func PaddingMask(s Sequence, lead int) *Node {
 	return hideUnless(ExpandDims(GreaterThan(s.Mask, ZerosLike(s.Mask)), 1), lead)
 }
 
-// Rotate applies rotary position embeddings to x [B, H, T, hd]: it rotates the pairs
-// (x[i], x[i+hd/2]) by the angles with the given cosines and sines [B, 1, T, hd/2] (Su et
-// al., 2021, https://arxiv.org/abs/2104.09864).
-func Rotate(x, cos, sin *Node) *Node {
-	return customGradient(x, func(x *Node) []*Node { return []*Node{rotatePairs(x, cos, sin)} },
-		func(_, dy []*Node) *Node { return rotatePairs(dy[0], cos, Neg(sin)) })[0]
-}
-
-func rotatePairs(x, cos, sin *Node) *Node {
-	half := x.Shape().Dim(3) / 2
-	a := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(0, half))
-	b := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(half))
-	return Concatenate([]*Node{Sub(Mul(a, cos), Mul(b, sin)), Add(Mul(b, cos), Mul(a, sin))}, 3)
-}
-
 // Attention returns softmax(scale·q·kᵀ + bias)·v [B, H, T, hd] for q [B, H, T, hd], k and
 // v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
 // https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV

@@ -9,7 +9,9 @@
 package llama
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"carillon/nn"
@@ -19,28 +21,28 @@ import (
 // names. A pointer is nil where the file says null; missing fields have the default of
 // the model_type.
 type Config struct {
-	ModelType             string   `json:"model_type"`
-	VocabSize             int      `json:"vocab_size"`
-	HiddenSize            int      `json:"hidden_size"`
-	IntermediateSize      int      `json:"intermediate_size"`
-	NumHiddenLayers       int      `json:"num_hidden_layers"`
-	NumAttentionHeads     int      `json:"num_attention_heads"`
-	NumKeyValueHeads      *int     `json:"num_key_value_heads"` // nil: as many as num_attention_heads
-	HeadDim               *int     `json:"head_dim"`            // nil: hidden_size / num_attention_heads
-	HiddenAct             string   `json:"hidden_act"`
-	MaxPositionEmbeddings int      `json:"max_position_embeddings"`
-	InitializerRange      float64  `json:"initializer_range"`
-	RMSNormEps            float64  `json:"rms_norm_eps"`
-	TieWordEmbeddings     bool     `json:"tie_word_embeddings"`
-	AttentionBias         bool     `json:"attention_bias"` // llama, qwen3: q, k, v and o
-	MLPBias               bool     `json:"mlp_bias"`       // llama
-	SlidingWindow         *int     `json:"sliding_window"` // nil: none
-	UseSlidingWindow      bool     `json:"use_sliding_window"`
-	MaxWindowLayers       int      `json:"max_window_layers"`
-	LayerTypes            []string `json:"layer_types"`
-	RopeTheta             float64  `json:"rope_theta"`
-	RopeScaling           *rope    `json:"rope_scaling"`
-	RopeParameters        *rope    `json:"rope_parameters"` // transformers 5: rope_theta and rope_scaling in one
+	ModelType             string         `json:"model_type"`
+	VocabSize             int            `json:"vocab_size"`
+	HiddenSize            int            `json:"hidden_size"`
+	IntermediateSize      int            `json:"intermediate_size"`
+	NumHiddenLayers       int            `json:"num_hidden_layers"`
+	NumAttentionHeads     int            `json:"num_attention_heads"`
+	NumKeyValueHeads      *int           `json:"num_key_value_heads"` // nil: as many as num_attention_heads
+	HeadDim               *int           `json:"head_dim"`            // nil: hidden_size / num_attention_heads
+	HiddenAct             string         `json:"hidden_act"`
+	MaxPositionEmbeddings int            `json:"max_position_embeddings"`
+	InitializerRange      float64        `json:"initializer_range"`
+	RMSNormEps            float64        `json:"rms_norm_eps"`
+	TieWordEmbeddings     bool           `json:"tie_word_embeddings"`
+	AttentionBias         bool           `json:"attention_bias"` // llama, qwen3: q, k, v and o
+	MLPBias               bool           `json:"mlp_bias"`       // llama
+	SlidingWindow         *int           `json:"sliding_window"` // nil: none
+	UseSlidingWindow      bool           `json:"use_sliding_window"`
+	MaxWindowLayers       int            `json:"max_window_layers"`
+	LayerTypes            []string       `json:"layer_types"`
+	RopeTheta             float64        `json:"rope_theta"`
+	RopeScaling           *nn.RopeConfig `json:"rope_scaling"`
+	RopeParameters        *nn.RopeConfig `json:"rope_parameters"` // transformers 5: rope_theta and rope_scaling in one
 	nn.Head
 }
 
@@ -114,7 +116,7 @@ func newModel(c Config, v variant) (m Model, err error) {
 	if m.windows, err = c.windowsOf(v); err != nil {
 		return m, err
 	}
-	m.invFreq, err = c.inverseFrequencies(m.headDim)
+	m.rope, err = c.rotary(m.headDim)
 	return m, err
 }
 
@@ -187,4 +189,12 @@ var unsupported = map[string]string{
 	"num_experts": "", "num_local_experts": "", "mlp_only_layers": "", "no_rope_layers": "", "rope_interleaved": "",
 	"attention_chunk_size": "", "use_bidirectional_attention": "", "is_causal": "true", "alibi": "",
 	"add_cross_attention": "", "is_encoder_decoder": "", "pruned_heads": "", "quantization_config": "", "compression_config": "",
+}
+
+// rotary returns the rotary embedding for heads of a size.
+func (c Config) rotary(headDim int) (nn.Rotary, error) {
+	if c.RopeParameters != nil && c.RopeScaling != nil {
+		return nn.Rotary{}, errors.New("both rope_scaling and rope_parameters are set; expected one")
+	}
+	return cmp.Or(c.RopeParameters, c.RopeScaling, &nn.RopeConfig{}).Rotary(c.RopeTheta, headDim, c.MaxPositionEmbeddings)
 }

@@ -116,8 +116,8 @@ func TestInverseFrequencies(t *testing.T) {
 			continue
 		}
 		for i, want := range tt.want {
-			if d := math.Abs(m.invFreq[i]/want - 1); d > 1e-4 {
-				t.Errorf("%v: angle %d is %v, want %v", tt.changes, i, m.invFreq[i], want)
+			if d := math.Abs(m.rope.Frequencies[i]/want - 1); d > 1e-4 {
+				t.Errorf("%v: angle %d is %v, want %v", tt.changes, i, m.rope.Frequencies[i], want)
 			}
 		}
 	}
@@ -150,7 +150,7 @@ func FuzzParseConfig(f *testing.F) {
 	f.Add(`{"model_type":"qwen3","rope_scaling":{"type":"llama3"},"head_dim":null}`)
 	f.Fuzz(func(t *testing.T, config string) {
 		m, err := ParseConfig([]byte(config))
-		if err == nil && (m.NumAttentionHeads%m.kvHeads != 0 || len(m.invFreq) != m.headDim/2 || len(m.windows) != m.NumHiddenLayers) {
+		if err == nil && (m.NumAttentionHeads%m.kvHeads != 0 || len(m.rope.Frequencies) != m.headDim/2 || len(m.windows) != m.NumHiddenLayers) {
 			t.Errorf("%s was read as %+v", config, m)
 		}
 	})

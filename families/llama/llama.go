@@ -17,8 +17,8 @@ type Model struct {
 	qkvBias, outBias bool // whether the attention projections have biases
 	mlpBias          bool
 	qkNorm           bool
-	windows          []int     // sliding window of each layer, in keys; 0: none
-	invFreq          []float64 // angles per position [hd/2]
+	windows          []int // sliding window of each layer, in keys; 0: none
+	rope             nn.Rotary
 }
 
 var invFreqBuffer = regexp.MustCompile(`^model\.layers\.\d+\.self_attn\.rotary_emb\.inv_freq$`)
@@ -45,7 +45,7 @@ func (m Model) Score(p nn.Params, hidden *Node, s nn.Sequence, n int) *Node {
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In("model")
 	c := attentionContext{s: s}
-	c.cos, c.sin = m.angles(s.Positions)
+	c.cos, c.sin = m.rope.Angles(s.Positions)
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.kvHeads, HeadDim: m.headDim}
 	x := nn.Blocks(p, stack, func(i int, in []*Node) *Node { return m.block(p.In("layers", i), i, in[0], c) }, s.X)
 	return nn.RMSNorm(p.In("norm"), x, m.RMSNormEps)

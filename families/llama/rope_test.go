@@ -20,7 +20,7 @@ func TestAnglesOfFarPositions(t *testing.T) {
 	positions := [][]int32{{0, 1, 511, 512, 513, 4095}, {131071, 99999, 131072, 200000, 262143, 7}}
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(at *Node) []*Node {
-			cos, sin := m.angles(at)
+			cos, sin := m.rope.Angles(at)
 			return []*Node{cos, sin}
 		})
 		out, err := exec.Call(positions)
@@ -29,7 +29,7 @@ func TestAnglesOfFarPositions(t *testing.T) {
 		}
 		cos, sin := tensors.MustCopyFlatData[float32](out[0]), tensors.MustCopyFlatData[float32](out[1])
 		for i := range cos {
-			at, f := positions[i/(6*32)][i/32%6], m.invFreq[i%32]
+			at, f := positions[i/(6*32)][i/32%6], m.rope.Frequencies[i%32]
 			s, c := math.Sincos(float64(at) * f)
 			if math.Abs(float64(cos[i])-c) > 2e-7 || math.Abs(float64(sin[i])-s) > 2e-7 {
 				t.Fatalf("position %d, angle %d: cosine %v and sine %v, want %v and %v", at, i%32, cos[i], sin[i], c, s)

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model"
 )
 
 // The names that AdapterHub gives an adapter's files. It loads ours with
@@ -218,7 +218,7 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 
 // classSuffix returns the end of the name of the model's class.
 func (a AdapterInfo) classSuffix(modelType string) string {
-	if f, ok := model.Families[modelType]; ok && !a.Spec.TaskType.HasHead() {
+	if f, ok := families.ByModelType[modelType]; ok && !a.Spec.TaskType.HasHead() {
 		return f.Heads[0]
 	}
 	return a.Spec.TaskType.HF().Class

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model"
 )
 
 // openHub reads an AdapterHub directory of bottlenecks, with a classifier's head if there
@@ -85,9 +85,9 @@ func taskFromClass(class string) job.Task {
 // renamed gives bottlenecks the names that we train. In AdapterHub's files the norm
 // before a bottleneck has two names, of which we use one.
 func renamed(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tensor, err error) {
-	family, ok := model.Families[c.ModelType]
+	family, ok := families.ByModelType[c.ModelType]
 	if !ok {
-		return nil, fmt.Errorf("model_type is %q; supported are %q", c.ModelType, slices.Sorted(maps.Keys(model.Families)))
+		return nil, fmt.Errorf("model_type is %q; supported are %q", c.ModelType, slices.Sorted(maps.Keys(families.ByModelType)))
 	}
 	infix := ".adapters." + *c.Name + "."
 	for _, t := range tensors {

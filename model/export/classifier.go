@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -96,7 +97,7 @@ func lastLayer(head []safetensors.Tensor) safetensors.Tensor {
 func className(config map[string]json.RawMessage, purpose string) (string, error) {
 	var modelType string
 	_ = json.Unmarshal(config["model_type"], &modelType) // an error leaves it empty: unknown
-	family, ok := model.Families[modelType]
+	family, ok := families.ByModelType[modelType]
 	if !ok {
 		return "", fmt.Errorf("config.json: model_type is %s, which is not supported %s", config["model_type"], purpose)
 	}
@@ -109,7 +110,7 @@ func setTask(config map[string]json.RawMessage, spec job.Spec) error {
 	var modelType string
 	_ = json.Unmarshal(config["model_type"], &modelType) // className returns the error
 	purpose, values := "ForMaskedLM", map[string]any{}
-	if family, ok := model.Families[modelType]; ok {
+	if family, ok := families.ByModelType[modelType]; ok {
 		purpose = family.Heads[0]
 	}
 	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/families"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
@@ -16,10 +17,10 @@ import (
 	"carillon/shard"
 )
 
-// Each row of model.Families opens a directory of testdata, trains a step, and is exported
+// Each row of families.ByModelType opens a directory of testdata, trains a step, and is exported
 // as a model that opens again: a classifier, if the family has one.
 func TestEachFamilyIsTrainedAndExported(t *testing.T) {
-	for modelType, family := range model.Families {
+	for modelType, family := range families.ByModelType {
 		t.Run(modelType, func(t *testing.T) {
 			base := dirOf(t, modelType, family.Class+family.Heads[0])
 			spec := job.Spec{Method: "full", TaskType: job.SeqCls, Labels: []string{"bad", "good", "odd"}}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -195,7 +196,7 @@ func traits(dir string) (nn.Traits, error) {
 	if err != nil {
 		return nn.Traits{}, err
 	}
-	names, err := model.TraitsOf(config)
+	names, err := families.TraitsOf(config)
 	if err != nil {
 		return names, fmt.Errorf("%s: %s: %w", dir, configFile, err)
 	}

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -28,20 +29,36 @@ type metadata struct {
 	BaseBits   int      `json:"base_bits,omitempty"`   // the training had the base model in so many bits
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
+	// Task is set only if the head and MultiLabel suggest another task with the same output.
+	Task job.Task `json:"task_type,omitempty"`
 	job.InputFormat
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
 
 // writeModelMetadata writes the metadata of a full model, if there is anything to say.
 func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
-	m := metadata{Version: metadataVersion, BaseBits: spec.BaseBits(), InputFormat: spec.Input, Mixed: spec.Mixed}
-	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 {
+	m := metadata{Version: metadataVersion, BaseBits: spec.BaseBits(), Task: taskToRecord(spec), InputFormat: spec.Input, Mixed: spec.Mixed}
+	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 && m.Task == "" {
 		return nil
 	}
 	if !spec.ReinitWeights {
 		m.BaseName = hub.Portable(baseDir)
 	}
 	return writeConfig(filepath.Join(dir, metadataFile), m)
+}
+
+// taskToRecord returns the spec's task, or "" if a reader would assume it anyway.
+func taskToRecord(spec job.Spec) job.Task {
+	if spec.TaskType == spec.TaskType.Output().DefaultTask() {
+		return ""
+	}
+	return spec.TaskType
+}
+
+// ReadTask returns the task that the full model in dir was trained for, or "" if its config.json says enough.
+func ReadTask(dir string) (job.Task, error) {
+	m, err := metadataIn(dir)
+	return m.Task, err
 }
 
 // ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for the results of
@@ -78,7 +95,11 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	if err := writeChatTemplate(dir, a.Spec); err != nil || a.BaseSHA256 == "" {
 		return err
 	}
-	return writeConfig(filepath.Join(dir, metadataFile), metadata{metadataVersion, a.BaseSHA256, "", a.Spec.BaseBits(), a.Spec.Labels, a.Spec.TaskType.Output() == job.ClassSet, a.Spec.Input, a.Spec.Mixed})
+	return writeConfig(filepath.Join(dir, metadataFile), metadata{
+		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.Spec.BaseBits(),
+		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType.Output() == job.ClassSet, Task: taskToRecord(a.Spec),
+		InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
+	})
 }
 
 // readMetadata adds the metadata of an adapter, if it has any.
@@ -105,8 +126,9 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
 	if a.Spec.TaskType.Output() == job.OneClass && n.MultiLabel {
-		a.Spec.TaskType = job.MultiLabel
+		a.Spec.TaskType = job.ClassSet.DefaultTask()
 	}
+	a.Spec.TaskType = cmp.Or(n.Task, a.Spec.TaskType)
 	if a.Spec.TaskType.HasClasses() && len(n.Labels) > 0 {
 		a.Spec.Labels = n.Labels
 	}
@@ -123,6 +145,9 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	}
 	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
 		return n, fmt.Errorf("template is %q; expected %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
+	}
+	if n.Task != "" && n.Task.Check() != nil {
+		return n, n.Task.Check()
 	}
 	return n, job.CheckBaseBits(n.BaseBits)
 }

@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -35,7 +36,11 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 // Alone returns the model without an adapter. Without a task it has the task that it was made for. A head that it
 // lacks for another task, or for other labels, is random.
 func (b *Base) Alone(task job.Task, labels []string) (*Model, error) {
-	slot, err := b.slotFor(job.Spec{TaskType: task, Labels: labels})
+	recorded, err := export.ReadTask(b.dir)
+	if err != nil {
+		return nil, err
+	}
+	slot, err := b.slotFor(job.Spec{TaskType: cmp.Or(task, recorded), Labels: labels})
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package llama
+package nn
 
 import (
 	"bytes"
@@ -10,9 +10,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// rope is rope_scaling or rope_parameters of config.json: it changes the angles of rotary
-// positions.
-type rope struct {
+// RopeConfig is rope_scaling or rope_parameters of config.json: it changes the angles of rotary position embeddings.
+type RopeConfig struct {
 	RopeType                      string   `json:"rope_type"`
 	Type                          string   `json:"type"` // in older files
 	RopeTheta                     *float64 `json:"rope_theta"`
@@ -24,8 +23,8 @@ type rope struct {
 }
 
 // UnmarshalJSON refuses unknown fields: each of them would change the angles.
-func (r *rope) UnmarshalJSON(data []byte) error {
-	type plain rope
+func (r *RopeConfig) UnmarshalJSON(data []byte) error {
+	type plain RopeConfig
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode((*plain)(r)); err != nil {
@@ -35,37 +34,34 @@ func (r *rope) UnmarshalJSON(data []byte) error {
 }
 
 // name returns the kind of scaling.
-func (r rope) name() string { return cmp.Or(r.RopeType, r.Type, "default") }
+func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default") }
 
-// inverseFrequencies returns the angle per position for each pair of a head's numbers.
-func (c Config) inverseFrequencies(headDim int) ([]float64, error) {
-	r, theta := rope{}, c.RopeTheta
-	switch {
-	case c.RopeParameters != nil && c.RopeScaling != nil:
-		return nil, fmt.Errorf("both rope_scaling and rope_parameters are set; expected one")
-	case c.RopeParameters != nil:
-		r = *c.RopeParameters
-	case c.RopeScaling != nil:
-		r = *c.RopeScaling
-	}
+// Rotary computes the angles of rotary position embeddings; [Rotate] applies them.
+type Rotary struct {
+	Frequencies []float64 // [hd/2]: the angle per position, in radians, for each pair of a head's dimensions
+	Context     int       // the model's longest sequence, in tokens
+}
+
+// Rotary returns the rotary embedding for heads of a size. theta is the base, unless r has its own.
+func (r RopeConfig) Rotary(theta float64, headDim, context int) (Rotary, error) {
 	if r.RopeTheta != nil {
 		theta = *r.RopeTheta
 	}
 	if !(theta > 1 && theta < 1e12) {
-		return nil, fmt.Errorf("rope_theta is %v; it must lie between 1 and 1e12", theta)
+		return Rotary{}, fmt.Errorf("rope_theta is %v; it must lie between 1 and 1e12", theta)
 	}
 	if r.PartialRotaryFactor != nil && *r.PartialRotaryFactor != 1 {
-		return nil, fmt.Errorf("partial_rotary_factor is %v; expected 1", *r.PartialRotaryFactor)
+		return Rotary{}, fmt.Errorf("partial_rotary_factor is %v; expected 1", *r.PartialRotaryFactor)
 	}
 	frequencies := make([]float64, headDim/2)
 	for i := range frequencies {
 		frequencies[i] = math.Pow(theta, -2*float64(i)/float64(headDim))
 	}
-	return frequencies, r.scale(frequencies)
+	return Rotary{frequencies, context}, r.scale(frequencies)
 }
 
 // scale scales the angles per position.
-func (r rope) scale(frequencies []float64) error {
+func (r RopeConfig) scale(frequencies []float64) error {
 	switch r.name() {
 	case "default":
 		return nil
@@ -88,7 +84,7 @@ func (r rope) scale(frequencies []float64) error {
 // scaleLlama3 is Llama 3.1's scaling. It divides frequencies with fewer than
 // low_freq_factor waves in the original context by factor, keeps those with more than
 // high_freq_factor waves, and interpolates between.
-func (r rope) scaleLlama3(frequencies []float64) error {
+func (r RopeConfig) scaleLlama3(frequencies []float64) error {
 	if !(r.LowFreqFactor > 0 && r.HighFreqFactor > r.LowFreqFactor && r.OriginalMaxPositionEmbeddings >= 1) {
 		return fmt.Errorf("rope_type llama3 has low_freq_factor %v, high_freq_factor %v and original_max_position_embeddings %v; expected 0 < low < high and at least 1",
 			r.LowFreqFactor, r.HighFreqFactor, r.OriginalMaxPositionEmbeddings)
@@ -102,17 +98,17 @@ func (r rope) scaleLlama3(frequencies []float64) error {
 	return nil
 }
 
-// angles returns the cosines and sines [B, 1, T, hd/2] of positions (int32 [B, T], up to
+// Angles returns the cosines and sines [B, 1, T, hd/2] of positions (int32 [B, T], up to
 // twice the context). Large angles are inexact in a device's own cosine. So each angle is the sum
 // of three, one for each digit of the position, from small tables computed here in float64. Each
 // block's program has the tables, and they are half of its text if they are larger.
-func (m Model) angles(positions *Node) (cos, sin *Node) {
+func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 	g, b, t := positions.Graph(), positions.Shape().Dim(0), positions.Shape().Dim(1)
-	base := int(math.Ceil(math.Cbrt(float64(2*m.MaxPositionEmbeddings + 1))))
+	base := int(math.Ceil(math.Cbrt(float64(2*r.Context + 1))))
 	for step := 1; step <= base*base; step *= base {
 		rest := Div(positions, Scalar(g, positions.DType(), base))
 		digit := ExpandDims(Sub(positions, MulScalar(rest, base)), -1)
-		tableCos, tableSin := m.table(float64(step), base)
+		tableCos, tableSin := r.table(float64(step), base)
 		c, s := Gather(Const(g, tableCos), digit), Gather(Const(g, tableSin), digit) // [B, T, hd/2]
 		if cos == nil {
 			cos, sin = c, s
@@ -121,18 +117,33 @@ func (m Model) angles(positions *Node) (cos, sin *Node) {
 		}
 		positions = rest
 	}
-	return Reshape(cos, b, 1, t, m.headDim/2), Reshape(sin, b, 1, t, m.headDim/2)
+	return Reshape(cos, b, 1, t, len(r.Frequencies)), Reshape(sin, b, 1, t, len(r.Frequencies))
 }
 
 // table returns the cosines and sines [rows, hd/2] of the positions 0, step, 2·step…
-func (m Model) table(step float64, rows int) (cos, sin [][]float32) {
+func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
 	for row := range rows {
-		c, s := make([]float32, m.headDim/2), make([]float32, m.headDim/2)
-		for i, f := range m.invFreq {
+		c, s := make([]float32, len(r.Frequencies)), make([]float32, len(r.Frequencies))
+		for i, f := range r.Frequencies {
 			sin, cos := math.Sincos(step * float64(row) * f)
 			c[i], s[i] = float32(cos), float32(sin)
 		}
 		cos, sin = append(cos, c), append(sin, s)
 	}
 	return cos, sin
+}
+
+// Rotate applies rotary position embeddings to x [B, H, T, hd]: it rotates the pairs
+// (x[i], x[i+hd/2]) by the angles with the given cosines and sines [B, 1, T, hd/2] (Su et
+// al., 2021, https://arxiv.org/abs/2104.09864).
+func Rotate(x, cos, sin *Node) *Node {
+	return customGradient(x, func(x *Node) []*Node { return []*Node{rotatePairs(x, cos, sin)} },
+		func(_, dy []*Node) *Node { return rotatePairs(dy[0], cos, Neg(sin)) })[0]
+}
+
+func rotatePairs(x, cos, sin *Node) *Node {
+	half := x.Shape().Dim(3) / 2
+	a := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(0, half))
+	b := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(half))
+	return Concatenate([]*Node{Sub(Mul(a, cos), Mul(b, sin)), Add(Mul(b, cos), Mul(a, sin))}, 3)
 }

@@ -1,4 +1,4 @@
-package nn
+package objectives
 
 import (
 	"math"
@@ -7,20 +7,31 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/nn"
 )
+
+func TestEveryTaskHasALoss(t *testing.T) {
+	for _, task := range job.Tasks() {
+		if _, err := Of(task); err != nil {
+			t.Error(err)
+		}
+	}
+}
 
 // Losses of rows and their gradients equal the formulas; rows without a label add nothing
 // to either.
 func TestLossesOfRows(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		logits := [][]float32{{1, 2, 3}, {0, 0, 0}, {5, -1, 0.5}}
-		target := []int32{2, IgnoreIndex, 1}
-		checkRows(t, be, logits, target, func(x, target *Node) *Node { return ClassLoss(x, target, nil) }, []float64{1, 0, 1}, nll)
-		checkRows(t, be, logits, target, func(x, target *Node) *Node { return ClassLoss(x, target, []float32{3, 0.5, 2}) }, []float64{2, 0, 0.5}, nll)
-		values := []int32{int32(math.Float32bits(0.25)), IgnoreIndex, int32(math.Float32bits(-3))}
-		checkRows(t, be, [][]float32{{1}, {9}, {-2}}, values, SquaredLoss, []float64{1, 0, 1}, square)
+		target := []int32{2, nn.IgnoreIndex, 1}
+		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, nil) }, []float64{1, 0, 1}, nll)
+		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, []float32{3, 0.5, 2}) }, []float64{2, 0, 0.5}, nll)
+		values := []int32{int32(math.Float32bits(0.25)), nn.IgnoreIndex, int32(math.Float32bits(-3))}
+		squared := func(x, target *Node) *Node { return squaredError(Inputs{Outputs: x, Targets: target}) }
+		checkRows(t, be, [][]float32{{1}, {9}, {-2}}, values, squared, []float64{1, 0, 1}, square)
 	})
 }
 
@@ -70,18 +81,4 @@ func nll(x []float32, class int32) (value float64, derivatives []float64) {
 func square(x []float32, target int32) (float64, []float64) {
 	d := float64(x[0] - math.Float32frombits(uint32(target)))
 	return d * d, []float64{2 * d}
-}
-
-func TestLastTokens(t *testing.T) {
-	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
-		out, err := CallOnce(be.Compute(), LastTokens, [][]int32{{1, 1, 0, 0}, {0, 1, 1, 2}, {0, 0, 0, 0}, {1, 0, 0, 0}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for r, got := range tensors.MustCopyFlatData[int32](out) {
-			if want := []int32{1, 3, 0, 0}[r]; got != want {
-				t.Errorf("row %d: %d, want %d", r, got, want)
-			}
-		}
-	})
 }

@@ -1,11 +1,14 @@
-package model
+// Package families lists the supported model families, such as BERT and Llama, and says what a family must implement.
+//
+// A family is a folder here, which reads its config.json and builds its graph from the layers of package nn, and a row in
+// [ByModelType]. It knows no fine-tuning method and no loss.
+package families
 
 import (
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -13,8 +16,6 @@ import (
 	"carillon/families/gpt2"
 	"carillon/families/llama"
 	"carillon/families/t5"
-	"carillon/internal/bounded"
-	"carillon/internal/tokenizer"
 	"carillon/nn"
 )
 
@@ -30,12 +31,11 @@ type Family struct {
 	// Tokenizer is the tokenizer's class, if the model's directory does not name it.
 	Tokenizer string
 	// parse reads a config.json, and refuses what the graph does not support.
-	parse func(config []byte) (architecture, error)
+	parse func(config []byte) (Architecture, error)
 }
 
-// Families is the only list of model families, by the model_type of their config.json. A
-// new family is a folder beside this file and a row here.
-var Families = map[string]Family{
+// ByModelType is the only list of model families. The keys are the model_type of config.json.
+var ByModelType = map[string]Family{
 	"bert":        {"Bert", append(encoders, "ForPreTraining"), "bert.", "BertTokenizer", parser(bert.ParseConfig)},
 	"roberta":     {"Roberta", encoders, "roberta.", "RobertaTokenizer", parser(bert.ParseConfig)},
 	"xlm-roberta": {"XLMRoberta", encoders, "roberta.", "XLMRobertaTokenizer", parser(bert.ParseConfig)},
@@ -59,12 +59,17 @@ var otherTokenizers = map[string]string{
 	"mixtral": "LlamaTokenizer", "mt5": "T5Tokenizer",
 }
 
-func parser[A architecture](parse func([]byte) (A, error)) func([]byte) (architecture, error) {
-	return func(config []byte) (architecture, error) { return parse(config) }
+// TokenizerClass returns the class of a model_type's tokenizer in transformers, or "" if it is not known.
+func TokenizerClass(modelType string) string {
+	return cmp.Or(ByModelType[modelType].Tokenizer, otherTokenizers[modelType])
 }
 
-// parseConfig returns the model_type and the architecture of a config.json.
-func parseConfig(config []byte) (modelType string, arch architecture, err error) {
+func parser[A Architecture](parse func([]byte) (A, error)) func([]byte) (Architecture, error) {
+	return func(config []byte) (Architecture, error) { return parse(config) }
+}
+
+// Parse returns the model_type and the architecture of a config.json.
+func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	var head struct {
 		ModelType     string   `json:"model_type"`
 		Architectures []string `json:"architectures"`
@@ -72,9 +77,9 @@ func parseConfig(config []byte) (modelType string, arch architecture, err error)
 	if err := json.Unmarshal(config, &head); err != nil {
 		return "", nil, err
 	}
-	f, ok := Families[head.ModelType]
+	f, ok := ByModelType[head.ModelType]
 	if !ok {
-		return "", nil, fmt.Errorf("model_type %q is not known; known are %q", head.ModelType, slices.Sorted(maps.Keys(Families)))
+		return "", nil, fmt.Errorf("model_type %q is not known; known are %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
 	}
 	if arch, err = f.parse(config); err == nil {
 		err = f.checkClasses(head.ModelType, head.Architectures, arch.Describe().OtherHead != "")
@@ -98,21 +103,9 @@ func (f Family) checkClasses(modelType string, classes []string, otherHead bool)
 
 // TraitsOf returns the traits of the model that a config.json describes.
 func TraitsOf(config []byte) (nn.Traits, error) {
-	_, arch, err := parseConfig(config)
+	_, arch, err := Parse(config)
 	if err != nil {
 		return nn.Traits{}, err
 	}
 	return arch.Describe(), nil
-}
-
-// OpenTokenizer opens the tokenizer of a Hugging Face directory. If its files do not name
-// the tokenizer's class, it follows from the model_type in config.json.
-func OpenTokenizer(dir string) (*tokenizer.Tokenizer, error) {
-	var config struct {
-		ModelType string `json:"model_type"`
-	}
-	if data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config); err == nil {
-		_ = json.Unmarshal(data, &config) // tokenizer.Open reports the error
-	}
-	return tokenizer.Open(dir, cmp.Or(Families[config.ModelType].Tokenizer, otherTokenizers[config.ModelType]))
 }

@@ -1,0 +1,42 @@
+package families
+
+import (
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+	"carillon/nn"
+)
+
+// Architecture is the graph of a model, in the stages between which methods and
+// heads act.
+type Architecture interface {
+	Describe() nn.Traits
+	// Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]), without
+	// position and type embeddings.
+	Embed(p nn.Params, ids *Node) *Node
+	// Hidden returns the last hidden states [B, T, d] of a sequence; the encoder's states
+	// where there is a decoder.
+	Hidden(p nn.Params, s nn.Sequence) *Node
+	// Logits returns the language model head's output [..., V] for hidden states [...,
+	// d].
+	Logits(p nn.Params, x *Node) *Node
+}
+
+// Classifier is an architecture with a classification head.
+type Classifier interface {
+	// Classes returns the names of the classes that the base model distinguishes, by
+	// number: one name for a regression, none for other models.
+	Classes() []string
+	// HeadTask returns the task_type of the base model's head, or "" if it is no classifier's.
+	HeadTask() job.Task
+	// Score returns the n outputs [B, n] of the classification head for the hidden states
+	// x [B, T, d] of s.
+	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
+}
+
+// EncoderDecoder is an architecture with an encoder and a decoder.
+type EncoderDecoder interface {
+	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B,
+	// Td]). memory [B, T, d] is the encoder's output for s.
+	Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node
+}

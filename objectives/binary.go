@@ -1,0 +1,22 @@
+package objectives
+
+import (
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+)
+
+var _ = register(job.MultiLabel, binaryCrossEntropy)
+
+// binaryCrossEntropy returns the binary cross-entropy of logits [B, C] for targets int32 [B, C] of 0
+// and 1: the mean of each row, summed. Divided by B it is PyTorch's BCEWithLogitsLoss.
+// Targets that are IgnoreIndex have no loss.
+func binaryCrossEntropy(in Inputs) *Node {
+	logits, targets := in.Outputs, in.Targets
+	zero := ZerosLike(logits)
+	wrong := Where(GreaterThan(targets, ZerosLike(targets)), Neg(logits), logits) // the logit of the wrong answer
+	top := StopGradient(Max(wrong, zero))
+	softplus := Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(wrong, top))))) // its gradient is right at 0, too
+	sum := ReduceAllSum(Where(GreaterOrEqual(targets, ZerosLike(targets)), softplus, zero))
+	return DivScalar(sum, float32(logits.Shape().Dim(1)))
+}

@@ -1,0 +1,49 @@
+// Package objectives has the loss of each task, as a graph.
+//
+// Each file has one formula, and registers it for the tasks that minimize it. Package model runs the head that a task's
+// job.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once, after all lanes
+// were added, so that the result does not depend on how the lanes are spread over the nodes.
+package objectives
+
+import (
+	"fmt"
+
+	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/job"
+)
+
+// Inputs are what a loss is computed from. Their shapes follow from the task's job.Output:
+//
+//	                                        Outputs          Targets
+//	NextTokens, MaskedTokens, TargetTokens  [B, T, V]        [B, T] token ids
+//	TokenClasses                            [B, T, classes]  [B, T] classes
+//	OneClass                                [B, classes]     [B] classes
+//	ClassSet                                [B, classes]     [B, classes] 0 or 1
+//	Number                                  [B, 1]           [B] the bits of a standardized float32
+//
+// With a large vocabulary the loss is computed in chunks: B is then 1, and T a range of the batch's tokens.
+type Inputs struct {
+	Outputs      *Node     // float32: logits, or the predicted number
+	Targets      *Node     // int32, aligned with Outputs; nn.IgnoreIndex: no loss
+	ClassWeights []float32 // [classes]: the recipe's class_weights, or nil
+}
+
+// Loss returns the summed loss of a batch, a float32 scalar.
+type Loss func(Inputs) *Node
+
+var losses = map[job.Task]Loss{}
+
+func register(task job.Task, loss Loss) Loss {
+	losses[task] = loss
+	return loss
+}
+
+// Of returns the loss of a task.
+func Of(task job.Task) (Loss, error) {
+	loss, ok := losses[task]
+	if !ok {
+		return nil, fmt.Errorf("task_type %q has no loss", task)
+	}
+	return loss, nil
+}
