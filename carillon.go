@@ -89,8 +89,8 @@ func WriteReference(ctx context.Context, env Env, dir, base string, probes Probe
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 
-// Open opens a model: the directory of a run, an adapter or a full model, a GGUF file, or a name on the Hugging Face
-// Hub. Close it when you are done.
+// Open opens a model: the directory of a run, an adapter or a full model, or a name on the Hugging Face Hub.
+// Close it when you are done.
 func Open(ctx context.Context, env Env, name string) (*Model, error) {
 	return eval.Open(ctx, env, name)
 }

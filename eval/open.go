@@ -3,7 +3,7 @@
 //
 // # How
 //
-// Open finds out what a name is: a run, an adapter, a full model, a GGUF file, a classifier of method feature, a bag
+// Open finds out what a name is: a run, an adapter, a full model, a classifier of method feature, a bag
 // of words, or one of these on the Hugging Face Hub. Evaluate predicts as Predict does, and returns one Outcome for each
 // record. Scores, groups and comparisons are functions of the outcomes.
 //

@@ -17,8 +17,8 @@ type Spec struct {
 	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
 
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or
-	// USER/NAME@REVISION), a directory in Hugging Face's format (config.json, model.safetensors,
-	// tokenizer.json), or a GGUF file.
+	// USER/NAME@REVISION), or a directory in Hugging Face's format (config.json, model.safetensors,
+	// tokenizer.json).
 	BaseModel string `json:"base_model" yaml:"base_model"`
 	// ReinitWeights trains from random weights. Only the configuration and the tokenizer of
 	// BaseModel are used. Requires method full. Default: false.

@@ -47,7 +47,7 @@ func (e Env) Hub() hub.Client {
 	return client
 }
 
-// Locate replaces each name of a model by the folder of its files, which it fetches or unpacks. "" and folders stay.
+// Locate replaces each name of a model by the folder of its files, which it fetches if necessary. "" and folders stay.
 func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 	for _, name := range names {
 		if *name != "" && err == nil {

@@ -29,7 +29,7 @@ size of the model. "carillon train FILE --base MODEL" does the same and trains a
 		Args: arguments(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, a directory or a GGUF file")
+	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`: a name on the Hugging Face Hub, or a directory")
 	f.columns.addAll(cmd)
 	f.replay.add(cmd)
 	cmd.Flags().StringVar(&f.method, "method", "lora", "the training `method`")

@@ -23,7 +23,7 @@ type modelFlags struct {
 const baseName = "base"
 
 func (f *modelFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.base, "base", "", "the `model`: a run, a directory, a GGUF file or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
+	cmd.Flags().StringVar(&f.base, "base", "", "the `model`: a run, a directory or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
 	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil, "a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
 	unquantizedFlag(cmd, &f.unquantized)
 	f.envFlags.add(cmd)

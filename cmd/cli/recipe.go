@@ -27,7 +27,7 @@ type recipeFlags struct {
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, a directory or a GGUF file")
+	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if FILE is data: a name on the Hugging Face Hub, or a directory")
 	f.columns.addAll(cmd)
 	cmd.Flags().StringVar(&f.swap, "swap", "", "`file` of word lists, such as \"he, she\": train on swapped copies of the examples, too")
 	f.replay.add(cmd)

@@ -3,10 +3,11 @@ package gguf
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
-	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,30 +25,12 @@ func fromJSON(t testing.TB, path string, into any) {
 	}
 }
 
-// The numbers are those of llama.cpp's Python package (testdata/blocks.py).
-func TestBlocks(t *testing.T) {
-	var all []struct {
-		Type    string
-		ID      kind
-		Bytes   []byte
-		Numbers []float32
-	}
-	fromJSON(t, "testdata/blocks.json", &all)
-	if len(all) != len(blocks)-1 { // all but F32
-		t.Errorf("%d types; want %d", len(all), len(blocks)-1)
-	}
-	for _, tt := range all {
-		got := make([]float32, len(tt.Numbers))
-		if err := read(tt.ID, got, tt.Bytes); err != nil || tt.ID.String() != tt.Type {
-			t.Errorf("%s: %v", tt.Type, err)
-		}
-		for i, want := range tt.Numbers {
-			if math.Abs(float64(got[i]-want)) > 1e-6*(1+math.Abs(float64(want))) {
-				t.Errorf("%s: number %d is %v; want %v", tt.Type, i, got[i], want)
-				break
-			}
-		}
-	}
+func writeJSON(dir, name string, value any) error {
+	return os.WriteFile(filepath.Join(dir, name), must(json.Marshal(value)), 0o644)
+}
+
+// The bytes are those of llama.cpp's Python package (testdata/q8.py).
+func TestQuantization(t *testing.T) {
 	var q8 struct {
 		Numbers []float32
 		Bytes   []byte
@@ -91,9 +74,9 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 	return dir
 }
 
-// A model that becomes a GGUF file and comes back has the same configuration, tokens and weights. Tests with llama.cpp itself
+// A GGUF file has the model's configuration, tokens and weights. Tests with llama.cpp itself
 // are in test/system.
-func TestRoundTrip(t *testing.T) {
+func TestWrite(t *testing.T) {
 	llama3Scaling := func(c map[string]any) {
 		c["rope_scaling"] = map[string]any{"rope_type": "llama3", "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}
 		c["rope_theta"] = 500000
@@ -108,106 +91,163 @@ func TestRoundTrip(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := makeModel(t, tt.model, tt.tokenizer, tt.change)
-			file, back := filepath.Join(t.TempDir(), "model.gguf"), filepath.Join(t.TempDir(), "back")
-			if _, err := Write(dir, file, Options{Weights: tt.weights}); err != nil {
-				t.Fatal(err)
+			path := filepath.Join(t.TempDir(), "model.gguf")
+			must(Write(dir, path, Options{Weights: tt.weights}))
+			f, arch := open(path), strings.Replace(tt.model, "mistral", "llama", 1)
+			if !Is(path) || f.values["general.architecture"] != arch {
+				t.Fatalf("architecture %v", f.values["general.architecture"])
 			}
-			note, err := Unpack(file, back)
-			if err != nil || (note != "") != (tt.weights == "q8_0") {
-				t.Fatalf("%q, %v", note, err)
-			}
-			compareWeights(t, dir, back, tt.within)
-			var before, after map[string]any
-			fromJSON(t, filepath.Join(dir, "config.json"), &before)
-			fromJSON(t, filepath.Join(back, "config.json"), &after)
-			for _, key := range []string{"hidden_size", "intermediate_size", "num_hidden_layers", "num_attention_heads", "num_key_value_heads", "rms_norm_eps", "vocab_size", "tie_word_embeddings", "rope_scaling"} {
-				if want := before[key]; want != nil && !reflect.DeepEqual(after[key], want) {
-					t.Errorf("%s is %v; want %v", key, after[key], want)
+			var config map[string]any
+			fromJSON(t, filepath.Join(dir, "config.json"), &config)
+			for key, name := range map[string]string{
+				"embedding_length": "hidden_size", "feed_forward_length": "intermediate_size", "block_count": "num_hidden_layers",
+				"attention.head_count": "num_attention_heads", "attention.head_count_kv": "num_key_value_heads",
+				"attention.layer_norm_rms_epsilon": "rms_norm_eps", "vocab_size": "vocab_size",
+			} {
+				if got, want := f.values[arch+"."+key], float64(float32(config[name].(float64))); got != want {
+					t.Errorf("%s is %v; want %v", key, got, want)
 				}
 			}
-			var tokenizer struct {
-				Added []struct{ Content string } `json:"added_tokens"`
+			compareWeights(t, dir, f, tt.within)
+			if _, scaled := f.tensors[ropeFactors]; scaled != (tt.change != nil) {
+				t.Errorf("the file has %s: %t", ropeFactors, scaled)
 			}
-			fromJSON(t, filepath.Join(back, "tokenizer.json"), &tokenizer)
-			if len(tokenizer.Added) != 2 || tokenizer.Added[1].Content != " </s>\n" {
-				t.Errorf("added tokens %q", tokenizer.Added)
+			tokens := f.values["tokenizer.ggml.tokens"].([]any)
+			if tokens[255] != " </s>\n" || f.values["tokenizer.ggml.eos_token_id"] != 255.0 {
+				t.Errorf("added tokens %q", tokens[254:])
 			}
-			if text, err := os.ReadFile(filepath.Join(back, "chat_template.jinja")); err != nil || string(text) != "\n{{ messages }} " {
-				t.Errorf("chat template %q, %v", text, err)
+			if text := f.values[templateKey]; text != "\n{{ messages }} " {
+				t.Errorf("chat template %q", text)
 			}
 		})
 	}
 }
 
-func compareWeights(t *testing.T, dir, back string, within float64) {
+func compareWeights(t *testing.T, dir string, f file, within float64) {
 	t.Helper()
-	a, err := safetensors.OpenDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Close()
-	b, err := safetensors.OpenDir(back)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	for _, info := range b.Tensors() {
-		x, y := make([]float32, info.Size()), make([]float32, info.Size())
-		if err := a.Float32(info.Name, x); err != nil {
-			t.Fatal(err)
+	weights := must(safetensors.OpenDir(dir))
+	defer weights.Close()
+	for _, info := range weights.Tensors() {
+		want, got := make([]float32, info.Size()), f.tensors[must(rename(info.Name))]
+		must(0, weights.Float32(info.Name, want))
+		if !slices.Equal(got.Shape, info.Shape) {
+			t.Fatalf("%s has shape %v; want %v", info.Name, got.Shape, info.Shape)
 		}
-		if err := b.Float32(info.Name, y); err != nil {
-			t.Fatal(err)
+		if isRotated(f.values["general.architecture"].(string), info.Name) {
+			want = swapHalves(want, info.Shape[0], info.Shape[0]/int(f.values["llama.attention.key_length"].(float64)))
 		}
-		largest := 0.0
-		for i := range x {
-			largest = max(largest, math.Abs(float64(x[i])))
-		}
-		for i := range x {
-			if d := math.Abs(float64(x[i] - y[i])); d > within*largest {
-				t.Errorf("%s: number %d is %v; want %v", info.Name, i, y[i], x[i])
+		largest := float64(max(slices.Max(want), -slices.Min(want)))
+		for i := range want {
+			if math.Abs(float64(want[i]-got.Data[i])) > within*largest {
+				t.Errorf("%s: number %d is %v; want %v", info.Name, i, got.Data[i], want[i])
 				break
 			}
 		}
 	}
-	if len(b.Tensors()) < 10 {
-		t.Errorf("%d tensors", len(b.Tensors()))
+}
+
+func TestHalvesOfAHeadBecomePairs(t *testing.T) {
+	got := swapHalves([]float32{0, 1, 2, 3, 4, 5, 10, 11, 12, 13, 14, 15}, 12, 2)
+	if want := []float32{0, 3, 1, 4, 2, 5, 10, 13, 11, 14, 12, 15}; !slices.Equal(got, want) {
+		t.Errorf("got %v; want %v", got, want)
 	}
 }
 
-func TestBrokenFiles(t *testing.T) {
-	dir := makeModel(t, "qwen3", "qwen2", nil)
+func TestOtherFamiliesAreRefused(t *testing.T) {
+	err := Check("../../model/testdata/gpt2")
+	if err == nil || !strings.Contains(err.Error(), "of the families llama, mistral, qwen2 and qwen3, not gpt2") {
+		t.Errorf("GPT-2: %v", err)
+	}
+}
+
+// transformers 5 has rope_theta and rope_scaling in one.
+func TestRopeParameters(t *testing.T) {
+	dir := makeModel(t, "llama", "llama3", func(c map[string]any) {
+		delete(c, "rope_theta")
+		c["rope_parameters"] = map[string]any{"rope_type": "llama3", "rope_theta": 500000.0, "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}
+	})
 	path := filepath.Join(t.TempDir(), "model.gguf")
 	if _, err := Write(dir, path, Options{Weights: "f16"}); err != nil {
 		t.Fatal(err)
 	}
-	whole, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+	f := open(path)
+	if _, ok := f.tensors[ropeFactors]; !ok || f.values["llama.rope.freq_base"] != 500000.0 {
+		t.Errorf("factors %t, base %v", ok, f.values["llama.rope.freq_base"])
 	}
+}
+
+func TestHostileConfigurationsAreNotWritten(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		data []byte
-		want string
+		key   string
+		value int
+		want  string
 	}{
-		{"another file", []byte("PK\x03\x04"), `starts with "PK\x03\x04"; expected GGUF`},
-		{"cut in the head", whole[:2000], "broken, or cut short"},
-		{"cut in the weights", whole[:len(whole)-100], "it is cut short: tensor"},
-		{"another version", append([]byte("GGUF\x09"), whole[5:]...), "version 9 of the format"},
-		{"another architecture", bytes.Replace(whole, []byte("qwen3"), []byte("bert3"), 1), `its architecture is "bert3"; expected llama (Mistral, too), qwen2 or qwen3`},
+		{"num_attention_heads", 0, "num_attention_heads is 0"},
+		{"num_key_value_heads", 1 << 20, "rows for 1048576 heads"},
+		{"vocab_size", -1, "vocab_size is -1"},
+		{"vocab_size", 1 << 50, "vocab_size is"},
+		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
 	} {
-		if err := os.WriteFile(path, tt.data, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		out := filepath.Join(t.TempDir(), "out")
-		if _, err := Unpack(path, out); err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) {
-			t.Errorf("%s: error %v; want %q", tt.name, err, tt.want)
-		}
-		if left, _ := os.ReadDir(filepath.Dir(out)); len(left) > 0 {
-			t.Errorf("%s: %v is left", tt.name, left)
+		dir := makeModel(t, "llama", "llama3", func(c map[string]any) { c[tt.key] = tt.value })
+		if _, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"}); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s %d: error %v; want %q", tt.key, tt.value, err, tt.want)
 		}
 	}
-	if _, err := Write(filepath.Join("../../model/testdata", "gpt2"), path, Options{Weights: "f16"}); err == nil || !strings.Contains(err.Error(), "of the families llama, mistral, qwen2 and qwen3, not gpt2") {
-		t.Errorf("GPT-2: %v", err)
+}
+
+// Each form in which transformers keeps chat templates reaches the file.
+func TestEveryFormOfChatTemplate(t *testing.T) {
+	list := []namedTemplate{{"tool use", "T"}, {"default", "D"}}
+	for name, tt := range map[string]struct {
+		inConfig any
+		files    map[string]string
+		want     string
+	}{
+		"none":                  {nil, nil, "map[]"},
+		"a text":                {"D", nil, "map[default:D]"},
+		"a list":                {list, nil, "map[default:D tool_use:T]"},
+		"a list, no default":    {list[:1], nil, "map[tool_use:T]"},
+		"a file replaces them":  {list, map[string]string{templateFile: "F"}, "map[default:F]"},
+		"a folder of templates": {nil, map[string]string{templateFile: "F", TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
+	} {
+		dir, path := makeModel(t, "qwen3", "qwen2", nil), filepath.Join(t.TempDir(), "m.gguf")
+		must(0, writeJSON(dir, "tokenizer_config.json", object{"chat_template": tt.inConfig}))
+		for file, text := range tt.files {
+			must(0, os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
+			must(0, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644))
+		}
+		must(Write(dir, path, Options{Weights: "f16"}))
+		if got := fmt.Sprint(templatesIn(path)); got != tt.want {
+			t.Errorf("%s: the file has %s; want %s", name, got, tt.want)
+		}
+	}
+}
+
+// templatesIn returns the chat templates that a file lists.
+func templatesIn(path string) map[string]any {
+	f, all := open(path), map[string]any{}
+	if text, ok := f.values["tokenizer.chat_template"]; ok {
+		all["default"] = text
+	}
+	names, _ := f.values["tokenizer.chat_templates"].([]any)
+	for _, name := range names {
+		all[name.(string)] = f.values["tokenizer.chat_template."+name.(string)]
+	}
+	return all
+}
+
+// llama.cpp adds a space after every special token, or never.
+func TestSpaceBeforeTheFirstWordOnly(t *testing.T) {
+	for _, tt := range []struct {
+		scheme             string
+		chat, space, noted bool
+	}{{"always", true, true, false}, {"never", false, false, false}, {"first", false, true, true}, {"first", true, false, true}} {
+		dir, path := makeModel(t, "llama", "llama3", nil), filepath.Join(t.TempDir(), "m.gguf")
+		must(0, writeJSON(dir, "tokenizer.json", object{"pre_tokenizer": object{"type": "Metaspace", "prepend_scheme": tt.scheme}, "model": object{"type": "BPE", "byte_fallback": true}}))
+		note := must(Write(dir, path, Options{Weights: "f16", Chat: tt.chat}))
+		f := open(path)
+		if space := f.values["tokenizer.ggml.add_space_prefix"]; space != tt.space || (note != "") != tt.noted {
+			t.Errorf("%+v: space %v, note %q", tt, space, note)
+		}
 	}
 }

@@ -34,19 +34,19 @@ var names = [][2]string{
 
 var layerNumber = regexp.MustCompile(`\.(\d+)\.`)
 
-// rename converts a name from one column of names to the other.
-func rename(name string, from int) (string, error) {
+// rename converts a name from Hugging Face's to GGUF's.
+func rename(name string) (string, error) {
 	number := ""
 	general := name
 	if found := layerNumber.FindStringSubmatch(name); found != nil {
 		number = found[1]
 		general = strings.Replace(name, found[0], ".#.", 1)
 	}
-	i := slices.IndexFunc(names, func(pair [2]string) bool { return pair[from] == general })
+	i := slices.IndexFunc(names, func(pair [2]string) bool { return pair[1] == general })
 	if i < 0 {
 		return "", fmt.Errorf("tensor %s is unknown", name)
 	}
-	return strings.Replace(names[i][1-from], "#", number, 1), nil
+	return strings.Replace(names[i][0], "#", number, 1), nil
 }
 
 // checkHeads returns an error if swapHalves cannot divide the rows of a tensor among the heads.
@@ -62,19 +62,15 @@ func checkHeads(name string, shape []int, heads int) error {
 }
 
 // swapHalves reorders the rows of a query or key weight [heads·d, columns]: llama.cpp rotates neighbouring rows of a Llama
-// model, transformers the first half with the second. toPairs is for GGUF files.
-func swapHalves(x []float32, rows, heads int, toPairs bool) []float32 {
+// model, transformers the first half with the second.
+func swapHalves(x []float32, rows, heads int) []float32 {
 	columns, d := len(x)/rows, rows/heads
 	out := make([]float32, len(x))
 	for row := range rows {
 		head, at := row/d, row%d
 		half, pair := at/(d/2), at%(d/2) // its place in transformers
 		there := head*d + 2*pair + half
-		if toPairs {
-			copy(out[there*columns:][:columns], x[row*columns:][:columns])
-		} else {
-			copy(out[row*columns:][:columns], x[there*columns:][:columns])
-		}
+		copy(out[there*columns:][:columns], x[row*columns:][:columns])
 	}
 	return out
 }

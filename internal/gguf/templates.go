@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"carillon/internal/bounded"
-	"carillon/internal/durable"
 )
 
 // TemplatesDir is the folder of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
@@ -89,26 +88,6 @@ func describeTemplates(m *metadata, all map[string]string) error {
 	}
 	if len(others) > 0 {
 		m.add(templateKey+"s", others)
-	}
-	return nil
-}
-
-// writeTemplates writes a file's only chat template to dir. Several go into config, that of the tokenizer, so that their
-// names need not be names of files.
-func (s source) writeTemplates(dir string, config object) error {
-	var list []namedTemplate
-	for _, key := range slices.Sorted(maps.Keys(s.values)) {
-		if name, ok := strings.CutPrefix(key, templateKey+"."); ok && s.text(key) != "" {
-			list = append(list, namedTemplate{name, s.text(key)})
-		}
-	}
-	if text := s.text(templateKey); text != "" && len(list) == 0 {
-		return durable.WriteFile(filepath.Join(dir, templateFile), []byte(text), 0o644)
-	} else if text != "" {
-		list = append(list, namedTemplate{defaultTemplate, text})
-	}
-	if len(list) > 0 {
-		config["chat_template"] = list
 	}
 	return nil
 }

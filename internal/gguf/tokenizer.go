@@ -4,14 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
-	"path/filepath"
+	"os"
 	"slices"
 	"strings"
-
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"carillon/internal/durable"
 )
 
 // The types of tokens.
@@ -45,128 +40,185 @@ func splitBy(expression string) object {
 
 // preTokenizers are the values of tokenizer.ggml.pre, and what they mean in a tokenizer.json.
 var preTokenizers = map[string]object{
-	"gpt-2": byteLevel(true), "default": byteLevel(true),
-	"llama-bpe": splitBy(llama3Split), "llama3": splitBy(llama3Split), "llama-v3": splitBy(llama3Split), "smaug-bpe": splitBy(llama3Split),
-	"qwen2": splitBy(qwen2Split), "deepseek-r1-qwen": splitBy(qwen2Split),
-	"smollm": sequence(object{"type": "Digits", "individual_digits": true}, byteLevel(true)),
+	"gpt-2":     byteLevel(true),
+	"llama-bpe": splitBy(llama3Split),
+	"qwen2":     splitBy(qwen2Split),
+	"smollm":    sequence(object{"type": "Digits", "individual_digits": true}, byteLevel(true)),
 }
 
-func writeJSON(dir, name string, value any) error {
-	text, err := json.MarshalIndent(value, "", "  ")
-	if err != nil {
+// tokenizerFile is the part of a tokenizer.json that a GGUF file has, too.
+type tokenizerFile struct {
+	Added []struct {
+		ID      int    `json:"id"`
+		Content string `json:"content"`
+		Special bool   `json:"special"`
+	} `json:"added_tokens"`
+	Normalizer   json.RawMessage `json:"normalizer"`
+	PreTokenizer json.RawMessage `json:"pre_tokenizer"`
+	Post         json.RawMessage `json:"post_processor"`
+	Model        struct {
+		Type         string            `json:"type"`
+		Vocab        map[string]int    `json:"vocab"`
+		Merges       []json.RawMessage `json:"merges"`
+		ByteFallback bool              `json:"byte_fallback"`
+		Unknown      *string           `json:"unk_token"`
+	} `json:"model"`
+}
+
+// describeTokenizer adds the tokenizer and the chat template. size is the model's vocab_size, which may be larger.
+func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
+	var f tokenizerFile
+	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, name), append(text, '\n'), 0o644)
+	if f.Model.Type != "BPE" {
+		return fmt.Errorf("tokenizer.json has a model of type %s; a GGUF file can have BPE", f.Model.Type)
+	}
+	tokens, types := make([]string, size), slices.Repeat([]int32{unusedToken}, size)
+	set := func(id int, text string, kind int32) error {
+		if id < 0 || id >= size {
+			return fmt.Errorf("token %q has id %d, and the model has %d tokens", text, id, size)
+		}
+		tokens[id], types[id] = text, kind
+		return nil
+	}
+	var errs []error
+	isUnknown := func(text string) bool { return f.Model.Unknown != nil && *f.Model.Unknown == text }
+	for text, id := range f.Model.Vocab {
+		kind := int32(normalToken)
+		switch {
+		case isUnknown(text):
+			kind = unknownToken
+		case f.Model.ByteFallback && len(text) == 6 && strings.HasPrefix(text, "<0x"):
+			kind = byteToken
+		}
+		errs = append(errs, set(id, text, kind))
+	}
+	for _, a := range f.Added {
+		kind := int32(userToken)
+		switch {
+		case isUnknown(a.Content):
+			kind = unknownToken
+		case a.Special:
+			kind = controlToken
+		}
+		errs = append(errs, set(a.ID, a.Content, kind))
+	}
+	for id := range tokens {
+		if tokens[id] == "" {
+			tokens[id] = fmt.Sprintf("[PAD%d]", id)
+		}
+	}
+	merges := f.merges()
+	if f.Model.ByteFallback {
+		m.add("tokenizer.ggml.model", "llama")
+		m.add("tokenizer.ggml.scores", scoresOf(tokens, merges))
+		f.describeSpace(m, chat)
+	} else {
+		pre, err := preTokenizerName(f.PreTokenizer)
+		errs = append(errs, err)
+		m.add("tokenizer.ggml.model", "gpt2")
+		m.add("tokenizer.ggml.pre", pre)
+		m.add("tokenizer.ggml.merges", merges)
+	}
+	m.add("tokenizer.ggml.tokens", tokens)
+	m.add("tokenizer.ggml.token_type", types)
+	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
 }
 
-// writeTokenizer writes the tokenizer's files, with the chat template.
-func (s source) writeTokenizer(dir string) error {
-	tokens, _ := s.values["tokenizer.ggml.tokens"].([]string)
-	types, _ := s.values["tokenizer.ggml.token_type"].([]float64)
-	if len(tokens) == 0 || len(types) != 0 && len(types) != len(tokens) {
-		return fmt.Errorf("it has %d tokens with %d types", len(tokens), len(types))
+// describeSpace says whether SentencePiece's space comes before a text. llama.cpp then adds one after each special token
+// too, and so cannot follow a tokenizer that adds only the first (transformers' legacy: false).
+func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
+	has := func(word string) bool { return strings.Contains(string(f.PreTokenizer), `"`+word+`"`) }
+	space := strings.Contains(string(f.Normalizer), `"Prepend"`) || has("Metaspace") && !has("never")
+	switch onlyFirst := has("Metaspace") && has("first"); {
+	case onlyFirst && chat:
+		space, m.note = false, "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it adds none, which is right after the special tokens of a conversation"
+	case onlyFirst:
+		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it also adds one after each special token in a text"
 	}
-	if id := slices.IndexFunc(types, func(t float64) bool { return !isWhole(t, 0, byteToken) }); id >= 0 {
-		return fmt.Errorf("tokenizer.ggml.token_type is %v for token %d; expected a whole number from 0 to %d", types[id], id, byteToken)
-	}
-	config := object{"clean_up_tokenization_spaces": false}
-	for role, key := range map[string]string{"bos_token": "bos", "eos_token": "eos", "unk_token": "unknown", "pad_token": "padding"} {
-		if id, ok := s.number("tokenizer.ggml." + key + "_token_id"); ok && isWhole(id, 0, len(tokens)-1) {
-			config[role] = tokens[int(id)]
+	m.add("tokenizer.ggml.add_space_prefix", space)
+}
+
+// merges returns the merges as "a b"; newer files have ["a", "b"].
+func (f tokenizerFile) merges() []string {
+	all := make([]string, len(f.Model.Merges))
+	for i, raw := range f.Model.Merges {
+		var pair []string
+		if json.Unmarshal(raw, &all[i]) != nil && json.Unmarshal(raw, &pair) == nil {
+			all[i] = strings.Join(pair, " ")
 		}
 	}
-	for _, key := range []string{"add_bos_token", "add_eos_token"} {
-		if on, ok := s.values["tokenizer.ggml."+key].(bool); ok {
-			config[key] = on
+	return all
+}
+
+// scoresOf returns the scores of SentencePiece's tokens: the earlier a merge makes one, the higher.
+func scoresOf(tokens, merges []string) []float32 {
+	first := map[string]int{}
+	for i, merge := range merges {
+		if text := strings.Replace(merge, " ", "", 1); first[text] == 0 {
+			first[text] = i + 1
 		}
 	}
-	if pre := s.text("tokenizer.ggml.pre"); config["add_bos_token"] == nil && slices.Contains([]string{"llama-bpe", "llama3", "llama-v3"}, pre) {
-		config["add_bos_token"] = true // llama.cpp's default for these
+	scores := make([]float32, len(tokens))
+	for id, token := range tokens {
+		scores[id] = -float32(first[token])
 	}
-	if err := s.writeTemplates(dir, config); err != nil {
+	return scores
+}
+
+// preTokenizerName returns the value of tokenizer.ggml.pre for a pre-tokenizer.
+func preTokenizerName(raw json.RawMessage) (string, error) {
+	for name, known := range preTokenizers { // their signatures differ
+		want, err := json.Marshal(known)
+		if err == nil && signature(want) == signature(raw) {
+			return name, nil
+		}
+	}
+	return "", fmt.Errorf("llama.cpp has no name for the pre_tokenizer %.200s", raw)
+}
+
+// signature returns what a pre-tokenizer does, without options that change no token.
+func signature(raw json.RawMessage) string {
+	var p struct {
+		Type    string            `json:"type"`
+		Parts   []json.RawMessage `json:"pretokenizers"`
+		Pattern struct{ Regex string }
+		Digits  bool  `json:"individual_digits"`
+		Prefix  bool  `json:"add_prefix_space"`
+		Regex   *bool `json:"use_regex"`
+	}
+	_ = json.Unmarshal(raw, &p) // anything else has another signature
+	if p.Type != "Sequence" {
+		return fmt.Sprint(p.Type, p.Pattern.Regex, p.Digits, p.Prefix, p.Type == "ByteLevel" && (p.Regex == nil || *p.Regex), ";")
+	}
+	text := ""
+	for _, part := range p.Parts {
+		text += signature(part)
+	}
+	return text
+}
+
+// describeRoles adds the special tokens by role, and the chat template.
+func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) error {
+	var config map[string]json.RawMessage
+	if err := readJSON(dir, "tokenizer_config.json", &config); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	var err error
-	switch kind := s.text("tokenizer.ggml.model"); kind {
-	case "gpt2":
-		config["tokenizer_class"] = "PreTrainedTokenizerFast"
-		err = s.writeByteLevel(dir, tokens, types, config)
-	case "llama":
-		config["tokenizer_class"], config["legacy"] = "LlamaTokenizer", true
-		if s.values["tokenizer.ggml.add_space_prefix"] == false {
-			config["add_prefix_space"] = false
+	text := func(key string) string {
+		var s string
+		var token struct{ Content string }
+		if json.Unmarshal(config[key], &s) != nil && json.Unmarshal(config[key], &token) == nil {
+			s = token.Content
 		}
-		err = s.writeSentencePiece(dir, tokens, types)
-	default:
-		err = fmt.Errorf("its tokenizer is of type %q; expected gpt2 or llama", kind)
+		return s
 	}
-	return errors.Join(err, writeJSON(dir, "tokenizer_config.json", config))
-}
-
-// writeByteLevel writes the tokenizer.json of a byte-level BPE.
-func (s source) writeByteLevel(dir string, tokens []string, types []float64, config object) error {
-	pre := s.text("tokenizer.ggml.pre")
-	split, ok := preTokenizers[pre]
-	if !ok {
-		return fmt.Errorf("tokenizer.ggml.pre %q is not supported; expected gpt-2, llama-bpe, qwen2 or smollm", pre)
-	}
-	vocab, added := object{}, []object{}
-	for id, token := range tokens {
-		if types != nil && (types[id] == controlToken || types[id] == userToken) {
-			added = append(added, object{"id": id, "content": token, "special": types[id] == controlToken, "single_word": false, "lstrip": false, "rstrip": false, "normalized": false})
-		} else if types == nil || types[id] != unusedToken {
-			vocab[token] = id
+	for _, role := range [][2]string{{"bos_token", "bos"}, {"eos_token", "eos"}, {"unk_token", "unknown"}, {"pad_token", "padding"}} {
+		if id := slices.Index(tokens, text(role[0])); id >= 0 && text(role[0]) != "" {
+			m.add("tokenizer.ggml."+role[1]+"_token_id", id)
 		}
 	}
-	merges := [][]string{}
-	all, _ := s.values["tokenizer.ggml.merges"].([]string)
-	for _, merge := range all {
-		merges = append(merges, strings.SplitN(merge, " ", 2))
-	}
-	file := object{
-		"version": "1.0", "truncation": nil, "padding": nil, "added_tokens": added, "normalizer": nil, "pre_tokenizer": split, "post_processor": nil, "decoder": byteLevel(true),
-		"model": object{"type": "BPE", "dropout": nil, "unk_token": nil, "continuing_subword_prefix": nil, "end_of_word_suffix": nil, "fuse_unk": false, "byte_fallback": false, "ignore_merges": pre == "llama-bpe", "vocab": vocab, "merges": merges},
-	}
-	if strings.HasPrefix(pre, "qwen2") {
-		file["normalizer"] = object{"type": "NFC"}
-	}
-	if bos, ok := config["bos_token"].(string); ok && config["add_bos_token"] == true {
-		id := slices.Index(tokens, bos)
-		before := object{"SpecialToken": object{"id": bos, "type_id": 0}}
-		a, b := object{"Sequence": object{"id": "A", "type_id": 0}}, object{"Sequence": object{"id": "B", "type_id": 1}}
-		file["post_processor"] = object{"type": "TemplateProcessing", "single": []object{before, a}, "pair": []object{before, a, before, b},
-			"special_tokens": object{bos: object{"id": bos, "ids": []int{id}, "tokens": []string{bos}}}}
-	}
-	return writeJSON(dir, "tokenizer.json", file)
-}
-
-// writeSentencePiece writes the tokenizer.model of a BPE with scores
-// (https://github.com/google/sentencepiece/blob/master/src/sentencepiece_model.proto).
-func (s source) writeSentencePiece(dir string, tokens []string, types []float64) error {
-	scores, _ := s.values["tokenizer.ggml.scores"].([]float64)
-	if len(scores) != len(tokens) || len(types) != len(tokens) {
-		return fmt.Errorf("it has %d tokens with %d scores and %d types", len(tokens), len(scores), len(types))
-	}
-	var model []byte
-	for id, token := range tokens {
-		piece := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), token)
-		piece = protowire.AppendFixed32(protowire.AppendTag(piece, 2, protowire.Fixed32Type), math.Float32bits(float32(scores[id])))
-		piece = protowire.AppendVarint(protowire.AppendTag(piece, 3, protowire.VarintType), uint64(types[id]))
-		model = protowire.AppendBytes(protowire.AppendTag(model, 1, protowire.BytesType), piece)
-	}
-	prefix := uint64(1)
-	if s.values["tokenizer.ggml.add_space_prefix"] == false {
-		prefix = 0
-	}
-	numbers := func(fields map[protowire.Number]uint64) (message []byte) {
-		for _, field := range []protowire.Number{3, 4, 5, 35} {
-			if v, ok := fields[field]; ok {
-				message = protowire.AppendVarint(protowire.AppendTag(message, field, protowire.VarintType), v)
-			}
-		}
-		return message
-	}
-	model = protowire.AppendBytes(protowire.AppendTag(model, 2, protowire.BytesType), numbers(map[protowire.Number]uint64{3: 2, 35: 1}))           // BPE with byte fallback
-	model = protowire.AppendBytes(protowire.AppendTag(model, 3, protowire.BytesType), numbers(map[protowire.Number]uint64{3: prefix, 4: 0, 5: 1})) // a space before the text, none removed, marks for spaces
-	return durable.WriteFile(filepath.Join(dir, "tokenizer.model"), model, 0o644)
+	m.add("tokenizer.ggml.add_bos_token", string(config["add_bos_token"]) == "true" || config["add_bos_token"] == nil && text("bos_token") != "" && strings.Contains(string(f.Post), `"`+text("bos_token")+`"`))
+	templates, err := readTemplates(dir, config["chat_template"])
+	return errors.Join(err, describeTemplates(m, templates))
 }

@@ -1,3 +1,6 @@
+// Package gguf writes a Hugging Face model directory as one file for llama.cpp, with weights, configuration, tokenizer and
+// chat templates (https://github.com/ggml-org/ggml/blob/master/docs/gguf.md). It supports the families Llama, Mistral, Qwen2
+// and Qwen3. It does not read such files.
 package gguf
 
 import (
@@ -9,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +24,30 @@ import (
 
 // Types are the types of weights that Write makes.
 var Types = []string{"f16", "q8_0"}
+
+// magic is the start of every file.
+const magic = "GGUF"
+
+// Is reports whether a regular file begins like a GGUF file. Its name does not matter: Ollama names files by their hashes.
+func Is(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	start, _ := io.ReadAll(io.LimitReader(f, int64(len(magic))))
+	return string(start) == magic
+}
+
+// The types of metadata, by their numbers in files.
+const (
+	uint32Value  = 4
+	int32Value   = 5
+	float32Value = 6
+	boolValue    = 7
+	stringValue  = 8
+	arrayValue   = 9
+)
 
 // alignment is the byte alignment of tensors in a file.
 const alignment = 32
@@ -102,6 +130,9 @@ func Check(dir string) error {
 	return err
 }
 
+// architectures maps the supported values of model_type to their names in GGUF files.
+var architectures = map[string]string{"llama": "llama", "mistral": "llama", "qwen2": "qwen2", "qwen3": "qwen3"}
+
 // describeModel reads a model's configuration, and returns the name of its family in GGUF files.
 func describeModel(dir string) (c modelConfig, arch string, err error) {
 	if err := readJSON(dir, "config.json", &c); err != nil {
@@ -113,11 +144,8 @@ func describeModel(dir string) (c modelConfig, arch string, err error) {
 	if c.Scaling != nil {
 		c.Theta = cmp.Or(c.Scaling.Theta, c.Theta)
 	}
-	arch = c.ModelType
-	if arch == "mistral" {
-		arch = "llama"
-	}
-	if families[arch] == "" {
+	arch = architectures[c.ModelType]
+	if arch == "" {
 		return c, arch, fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s", dir, c.ModelType)
 	}
 	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
@@ -180,7 +208,7 @@ func write(m *metadata, dir, path string, o Options) error {
 			if err := checkHeads(t.from, t.shape, heads); err != nil {
 				return nil, err
 			}
-			x = swapHalves(x, t.shape[0], heads, true)
+			x = swapHalves(x, t.shape[0], heads)
 		}
 		return x, nil
 	})
@@ -208,7 +236,7 @@ func (c modelConfig) tensors(arch string, base *safetensors.Dir, matrices kind) 
 		if c.Tied && t.Name == "lm_head.weight" || strings.HasSuffix(t.Name, ".rotary_emb.inv_freq") {
 			continue
 		}
-		name, err := rename(t.Name, 1)
+		name, err := rename(t.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -266,20 +294,3 @@ func writeFile(w io.Writer, m metadata, tensors []outgoing, value func(t outgoin
 }
 
 func aligned(n int) int { return (n + alignment - 1) / alignment * alignment }
-
-func encode(to kind, x []float32) (data []byte, err error) {
-	if to == q8_0 {
-		return appendQ8(nil, x), nil
-	}
-	for _, v := range x {
-		if to == f32 {
-			data = binary.LittleEndian.AppendUint32(data, math.Float32bits(v))
-			continue
-		}
-		if v > 65504 || v < -65504 {
-			return nil, fmt.Errorf("it has %v, which is too large for f16; expected q8_0", v)
-		}
-		data = binary.LittleEndian.AppendUint16(data, safetensors.ToFloat16(v))
-	}
-	return data, nil
-}

@@ -107,12 +107,9 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// Portable undoes Locate. It returns NAME@COMMIT for the folder of a model in the cache, the file's path for that of a GGUF
-// file, and any other path unchanged. Results name their base model like this, because a cache may be emptied.
+// Portable undoes Locate. It returns NAME@COMMIT for the folder of a model in the cache, and any other path unchanged.
+// Results name their base model like this, because a cache may be emptied.
 func Portable(dir string) string {
-	if file := sourceOf(dir); file != "" {
-		return file
-	}
 	absolute, err := filepath.Abs(dir)
 	parts := strings.Split(filepath.ToSlash(absolute), "/")
 	if n := len(parts); err == nil && n >= 3 && parts[n-2] == "snapshots" {

@@ -107,6 +107,8 @@ func TestWhatTheHubRefuses(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/gated", model())
 	s.Add("me/pickles", map[string][]byte{"config.json": []byte("{}"), "pytorch_model.bin": []byte("x")})
+	s.Add("me/bell-GGUF", map[string][]byte{"bell-q8_0.gguf": []byte("GGUF")})
+	s.Add("me/config-GGUF", map[string][]byte{"config.json": []byte("{}"), "Q8_0/bell.gguf": []byte("GGUF")})
 	s.Add("me/damaged", model())
 	s.Gated["me/gated"] = true
 	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
@@ -120,6 +122,8 @@ func TestWhatTheHubRefuses(t *testing.T) {
 		{"me/gated@old", "gated"},
 		{"me/pickles@old", "me/pickles has no revision old: expected a branch, a tag or a commit"},
 		{"me/pickles", "me/pickles has its weights as pickles only"},
+		{"me/bell-GGUF", "me/bell-GGUF is a GGUF model, which cannot be loaded; use the model that it was converted from"},
+		{"me/config-GGUF", "me/config-GGUF is a GGUF model"},
 		{"me/damaged", "what was sent is not the published file"},
 		{"none", "there is no directory none; on the Hugging Face Hub, names look like"},
 		{"./none", "there is no directory ./none"},

@@ -12,30 +12,37 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Locate returns the folder of a model or an adapter: name itself if there is such a folder, the contents of a GGUF file,
-// or a snapshot of the hub's repository of that name, which may be an old short one such as bert-base-uncased.
+// Locate returns the folder of a model or an adapter: name itself if there is such a folder, or a snapshot of the
+// hub's repository of that name, which may be an old short one such as bert-base-uncased.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
-	if info, err := os.Stat(name); err == nil {
-		if info.Mode().IsRegular() && (path.Ext(name) == ".gguf" || gguf.Is(name)) {
-			return c.unpack(name)
-		}
+	info, err := os.Stat(name)
+	switch {
+	case err == nil && info.Mode().IsRegular() && gguf.Is(name):
+		return "", ggufError(name)
+	case err == nil:
 		return name, nil
 	}
 	repo, ok := ParseName(Model, withOwner(name))
-	if !ok && path.Ext(name) == ".gguf" {
-		return "", fmt.Errorf("there is no file %s", name)
-	}
 	if !ok {
 		return "", fmt.Errorf("there is no directory %s; on the Hugging Face Hub, names look like openai-community/gpt2", name)
 	}
-	weights, pickles := false, false
+	var weights, pickles, ggufs bool
 	dir, err = c.Snapshot(ctx, repo, func(file string) bool {
 		weights = weights || file == safetensors.SingleFile || file == safetensors.IndexFile || slices.Contains(adapterWeights, file)
 		pickles = pickles || !strings.Contains(file, "/") && path.Ext(file) == ".bin"
+		ggufs = ggufs || path.Ext(file) == ".gguf"
 		return IsModelFile(file)
 	})
+	if ggufs && !weights { // Snapshot may have failed because it found no file to fetch
+		return "", ggufError(name)
+	}
 	if err == nil && pickles && !weights {
 		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; expected a repository with .safetensors files", name)
 	}
 	return dir, err
+}
+
+func ggufError(name string) error {
+	return fmt.Errorf("%s is a GGUF model, which cannot be loaded; use the model that it was converted from: "+
+		"a directory or a Hub repository with .safetensors files (load_in_4bit quantizes it)", name)
 }

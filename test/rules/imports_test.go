@@ -91,7 +91,7 @@ var (
 	flagInText = regexp.MustCompile(`"[^"]*[ (]--[a-z][^"]*"`)
 	terminal   = regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\blog\.(Print|Fatal)`)
 	// Commands are not libraries. The other files name flags of zstd and llama.cpp, and a model card shows a command.
-	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|^internal/gguf/parse.go$|^run/report/card.go$`)
+	mayNameFlags = regexp.MustCompile(`^cmd/|^child.go|/command.go$|/decompress.go$|^run/report/card.go$`)
 )
 
 // A program that uses a library has neither its terminal nor its flags. cmd/cli/hints.go adds flags to errors.
