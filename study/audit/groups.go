@@ -73,7 +73,7 @@ func (r *Report) compare(all []record) {
 		}
 		r.Gaps = append(r.Gaps, r.gaps(class))
 	}
-	r.Tests, r.Findings = len(tests), withoutMirrors(beyondChance(tests))
+	r.Tests, r.Findings = len(tests), withoutMirrors(holm(tests))
 }
 
 // classes returns r.Classes, or one without a name.
@@ -87,7 +87,7 @@ func (r *Report) classes() []string {
 func (r *Report) measure(all []record, t rate, class string) {
 	for i, g := range r.Groups {
 		if in, _ := t.divide(all, ofModel, class, g.Name); len(in) > 0 {
-			r.Groups[i].Rates = append(g.Rates, Rate{t.key, class, in.estimate(t.isShare), len(in), in.isTooSmall()})
+			r.Groups[i].Rates = append(g.Rates, Rate{t.key, class, t.estimate(in), len(in), isTooSmall(in)})
 		}
 	}
 }
@@ -118,10 +118,10 @@ type comparison struct {
 
 // begin returns the model's terms, and a finding without its p-value. ok is false if there is nothing to test.
 func (c comparison) begin(all []record) (in, out sample, f Finding, ok bool) {
-	if in, out = c.divide(all, ofModel, c.class, c.group); in.isTooSmall() || out.isTooSmall() {
+	if in, out = c.divide(all, ofModel, c.class, c.group); isTooSmall(in) || isTooSmall(out) {
 		return nil, nil, f, false
 	}
-	f = Finding{Group: c.group, Rate: c.key, Class: c.class, Value: in.mean(), Others: out.mean(), P: 1}
+	f = Finding{Group: c.group, Rate: c.key, Class: c.class, Value: in.Value(), Others: out.Value(), P: 1}
 	return in, out, f, !c.mirrored || f.Value >= f.Others
 }
 
@@ -131,7 +131,7 @@ func (c comparison) differs(all []record) []Finding {
 	if !ok {
 		return nil
 	}
-	f.P = chance(in, out, c.isShare)
+	f.P = pValue(in, out, c.isShare)
 	return []Finding{f}
 }
 
@@ -143,19 +143,19 @@ func (c comparison) widens(all []record, name string, other side) []Finding {
 		return nil
 	}
 	wasIn, wasOut := c.divide(all, other, c.class, c.group)
-	f.Beyond, f.Was = name, wasIn.mean()-wasOut.mean()
+	f.Beyond, f.Was = name, wasIn.Value()-wasOut.Value()
 	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
 		sign := math.Copysign(1, gap*f.Was)
-		f.P = max(chance(in, out, c.isShare), chance(in.minus(sign, wasIn), out.minus(sign, wasOut), false))
+		f.P = max(pValue(in, out, c.isShare), pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false))
 	}
 	return []Finding{f}
 }
 
 // minus subtracts a multiple of other terms of the same records.
-func (s sample) minus(factor float64, other sample) sample {
+func minus(s sample, factor float64, other sample) sample {
 	s = slices.Clone(s)
 	for i := range s {
-		s[i].sum -= factor * other[i].sum
+		s[i].Sum -= factor * other[i].Sum
 	}
 	return s
 }
@@ -191,12 +191,12 @@ func (r *Report) amplification(class string) (mean float64) {
 	var whole sample
 	for _, g := range r.Groups {
 		truth, _ := g.Rate(TrueShare, class)
-		whole = append(whole, term{sum: truth.Value * float64(truth.Records), weight: float64(truth.Records)})
+		whole = append(whole, term(truth.Value*float64(truth.Records), float64(truth.Records), ""))
 	}
 	for _, g := range r.Groups {
 		truth, _ := g.Rate(TrueShare, class)
 		predicted, _ := g.Rate(PredictedShare, class)
-		mean += (2*one(truth.Value > whole.mean()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
+		mean += (2*one(truth.Value > whole.Value()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
 	}
 	return mean
 }

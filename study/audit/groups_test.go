@@ -192,10 +192,10 @@ func TestAConstantModelGetsAWarning(t *testing.T) {
 
 func TestFisherAndHolm(t *testing.T) {
 	shares := func(yes, no int) sample {
-		return slices.Concat(slices.Repeat(sample{{1, 1, ""}}, yes), slices.Repeat(sample{{0, 1, ""}}, no))
+		return slices.Concat(slices.Repeat(sample{term(1, 1, "")}, yes), slices.Repeat(sample{term(0, 1, "")}, no))
 	}
 	wantNear(t, "the lady tasting tea", fisher(shares(3, 1), shares(1, 3)), 2*17.0/70)
-	found := beyondChance([]Finding{{P: 0.04}, {P: 0.012}, {P: 0.01}, {P: 0.03}})
+	found := holm([]Finding{{P: 0.04}, {P: 0.012}, {P: 0.01}, {P: 0.03}})
 	if len(found) != 2 {
 		t.Fatalf("%+v; want two", found)
 	}

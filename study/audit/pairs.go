@@ -156,13 +156,13 @@ func (a auditor) addPairs(p Pairs, all []set, none error) error {
 func (p *Pairs) measure(sets []set, hasClasses bool) {
 	var changed, spreads sample
 	for _, s := range sets {
-		changed, spreads = append(changed, term{one(s.changes()), 1, s[0].cluster}), append(spreads, term{s.spread(), 1, s[0].cluster})
+		changed, spreads = append(changed, term(one(s.changes()), 1, s[0].cluster)), append(spreads, term(s.spread(), 1, s[0].cluster))
 		p.Texts, p.Changed = p.Texts+len(s), p.Changed+int(one(s.changes()))
 	}
 	if hasClasses {
-		p.Share = new(changed.estimate(true))
+		p.Share = new(estimateFraction(changed))
 	}
-	p.Spread, p.Shifts, p.Samples = spreads.estimate(false), shiftsOf(sets), samplesOf(sets, hasClasses)
+	p.Spread, p.Shifts, p.Samples = spreads.Estimate(), shiftsOf(sets), samplesOf(sets, hasClasses)
 	p.Spread.Low = max(0, p.Spread.Low)
 }
 
@@ -184,12 +184,12 @@ func shiftsOf(sets []set) (all []Shift) {
 			mean += t.Value / float64(len(s))
 		}
 		for _, t := range s {
-			byName[t.variant] = append(byName[t.variant], term{t.Value - mean, 1, s[0].cluster})
+			byName[t.variant] = append(byName[t.variant], term(t.Value-mean, 1, s[0].cluster))
 		}
 	}
 	delete(byName, "") // without a column of groups, the members of a pair have no names
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		all = append(all, Shift{name, len(byName[name]), byName[name].estimate(false)})
+		all = append(all, Shift{name, len(byName[name]), byName[name].Estimate()})
 	}
 	slices.SortStableFunc(all, func(a, b Shift) int { return cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)) })
 	return all

@@ -43,6 +43,14 @@ type rate struct {
 	of func(r record, a answer, class string) (sum, weight float64)
 }
 
+// estimate returns the rate of a sample, with its interval.
+func (t rate) estimate(s sample) metrics.Estimate {
+	if t.isShare {
+		return estimateFraction(s)
+	}
+	return s.Estimate()
+}
+
 func (a answer) has(class string) float64 { return one(slices.Contains(a.classes, class)) }
 
 var classRates = []rate{
@@ -99,9 +107,9 @@ func (t rate) divide(all []record, s side, class, group string) (in, out sample)
 		switch sum, weight := t.of(r, s(r), class); {
 		case weight == 0:
 		case r.group == group:
-			in = append(in, term{sum, weight, r.cluster})
+			in = append(in, term(sum, weight, r.cluster))
 		default:
-			out = append(out, term{sum, weight, r.cluster})
+			out = append(out, term(sum, weight, r.cluster))
 		}
 	}
 	return in, out

@@ -1,0 +1,54 @@
+package metrics
+
+// Term is what one record adds to a Ratio.
+type Term struct {
+	Sum, Weight float64
+	Cluster     string // records that are not independent of each other have the same; "": this one is independent
+}
+
+// Ratio is a ratio of two sums over a sample of records: loss by tokens, or false positives by negatives.
+type Ratio []Term
+
+// Totals returns the numerator and the denominator.
+func (r Ratio) Totals() (sum, weight float64) {
+	for _, t := range r {
+		sum += t.Sum
+		weight += t.Weight
+	}
+	return sum, weight
+}
+
+// Value returns the ratio.
+func (r Ratio) Value() float64 {
+	sum, weight := r.Totals()
+	return sum / weight
+}
+
+// Influence returns how far each cluster moves the ratio up or down: the linearized terms of the ratio estimator (Cochran,
+// Sampling Techniques, 1977, section 2.11 and chapter 9).
+func (r Ratio) Influence() []float64 { return r.InfluenceOnDifference(nil) }
+
+// InfluenceOnDifference is Influence for r minus other. A cluster may have records in both.
+func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
+	index := map[string]int{}
+	add := func(terms Ratio, sign float64) {
+		sum, weight := terms.Totals()
+		for _, t := range terms {
+			if _, known := index[t.Cluster]; !known || t.Cluster == "" {
+				index[t.Cluster] = len(all)
+				all = append(all, 0)
+			}
+			all[index[t.Cluster]] += sign * (t.Sum - sum/weight*t.Weight) / weight
+		}
+	}
+	add(r, 1)
+	add(other, -1)
+	return all
+}
+
+// Estimate returns the ratio with its 95 % confidence interval, which has no width with fewer than two clusters.
+func (r Ratio) Estimate() Estimate {
+	value, influence := r.Value(), r.Influence()
+	margin := Margin(influence) * float64(len(influence))
+	return Estimate{value, value - margin, value + margin}
+}
