@@ -12,16 +12,13 @@ import (
 	"carillon/model"
 )
 
-// Classes returns the true and the predicted labels of a measured outcome of seq_cls or multi_label, as the model spells
-// them. Other tasks have none.
+// Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil
+// unless the task classifies whole texts.
 func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
-	switch r.Task.Output() {
-	case job.OneClass:
-		return []string{r.Labels[int(o.target)]}, []string{o.Prediction.Class}
-	case job.ClassSet:
-		return o.labels, o.Prediction.Labels
+	if !r.Task.PerText() {
+		return nil, nil
 	}
-	return nil, nil
+	return headScorerOf(r.Task).classes(o, r.Labels)
 }
 
 // Shown returns an outcome's example for people: its input, and a language model's expected answer.

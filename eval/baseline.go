@@ -2,9 +2,7 @@ package eval
 
 import (
 	"slices"
-	"strings"
 
-	"carillon/job"
 	"carillon/metrics"
 )
 
@@ -50,32 +48,4 @@ func (r *Result) scoreBaselines(s *metrics.Scores) {
 	if slices.ContainsFunc(r.measured(), hasSecondSentence) {
 		s.FirstSentence = scoresOf(firstSentence).Values
 	}
-}
-
-// scorePredictions computes the metrics that need no probabilities.
-func (r *Result) scorePredictions(s *metrics.Scores) {
-	switch r.Task.Output() {
-	case job.OneClass:
-		truth, predicted := r.columns(func(o *Outcome) float64 { return float64(r.numberOf(o.Prediction.Class)) })
-		c := metrics.NewConfusion(len(r.Labels)+1, truth, predicted)
-		s.Values.Set(metrics.Accuracy, c.Accuracy())
-		s.Values.Set(metrics.MacroF1, c.MacroF1())
-		s.Values.Set(metrics.Matthews, c.Matthews())
-	case job.Number:
-		s.Values = metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value }))
-	case job.ClassSet:
-		r.scoreLabelSets(s)
-	case job.TokenClasses:
-		r.scoreWords(s)
-	default:
-		r.scoreAnswers(s)
-	}
-}
-
-// numberOf returns the number of a class. All unknown classes have the one after the last.
-func (r *Result) numberOf(class string) int {
-	if i := slices.IndexFunc(r.Labels, func(name string) bool { return strings.EqualFold(name, strings.TrimSpace(class)) }); i >= 0 {
-		return i
-	}
-	return len(r.Labels)
 }

@@ -182,7 +182,7 @@ func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Res
 		after.Outcomes[row.outcome].Loss += d.Loss
 		divergence.Outcomes[row.outcome].Loss += max(0, d.KL) // only rounding makes it negative
 	}
-	kl = divergence.lossEstimate()
+	kl = new(divergence.losses().Estimate())
 	kl.Low = max(0, kl.Low)
 	return before, after, kl, nil
 }
@@ -206,11 +206,6 @@ func (r *Result) clone() *Result {
 	return &c
 }
 
-func (r *Result) lossEstimate() *metrics.Estimate {
-	mean, margin := r.meanLoss(), metrics.Margin(r.deviations())
-	return &metrics.Estimate{Value: mean, Low: mean - margin, High: mean + margin}
-}
-
 // lossChange returns by how much the loss has grown on the records that both results have measured, or nil if there are none.
 func lossChange(before, after *Result) *metrics.Estimate {
 	change := after.clone()
@@ -221,5 +216,5 @@ func lossChange(before, after *Result) *metrics.Estimate {
 	if len(change.measured()) == 0 {
 		return nil
 	}
-	return change.lossEstimate()
+	return new(change.losses().Estimate())
 }

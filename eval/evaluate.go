@@ -6,13 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
-	"strings"
 
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/infer"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -57,14 +54,9 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 		return nil, job.BadInput(err)
 	}
 	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline, Metric: d.spec.MetricForBestModel}
-	if m.Task.HasLabelLists() {
-		err = m.evaluateLabelLists(ctx, r)
-	} else if m.Task.HasHead() {
-		err = m.evaluateLabelled(ctx, r)
-	} else {
-		err = m.evaluateLosses(ctx, r, o.Shots)
-	}
-	if d.dropCut(r); err == nil && o.Answers > 0 && m.Generates() {
+	err = scorerOf(m.Task).measure(ctx, m, r, o)
+	d.dropCut(r)
+	if err == nil && o.Answers > 0 && m.Generates() {
 		err = m.evaluateAnswers(ctx, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
@@ -138,65 +130,4 @@ func (m *Model) taskOf(d *Data) (job.Task, error) {
 		return m.Task, nil
 	}
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
-}
-
-// evaluateLabelled predicts the classes or numbers.
-func (m *Model) evaluateLabelled(ctx context.Context, r *Result) error {
-	var inputs []schema.Input
-	for _, o := range r.measured() {
-		if o.target = o.Example.Value; m.Task.Output() == job.OneClass {
-			o.target = float64(m.classOf(o.Example.Label))
-		}
-		if m.Task.Output() == job.OneClass && o.target < 0 {
-			o.LeftOut = fmt.Sprintf("the model has no class %q", o.Example.Label)
-			continue
-		}
-		inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: o.Example.Text2, Record: o.Example.Record})
-	}
-	predictions, err := m.classify(ctx, inputs)
-	if err != nil {
-		return err
-	}
-	for i, o := range r.measured() {
-		o.Prediction, o.Loss, o.Tokens = predictions[i], metrics.ExampleLoss(predictions[i].outputs, o.target), 1
-	}
-	return nil
-}
-
-// classOf returns the number of a class, or -1. Case matters only if the model has classes that differ by it.
-func (m *Model) classOf(label string) int {
-	if i := slices.Index(m.Labels, label); i >= 0 {
-		return i
-	}
-	return slices.IndexFunc(m.Labels, func(name string) bool { return strings.EqualFold(name, label) })
-}
-
-// evaluateAnswers answers the first prompts.
-func (m *Model) evaluateAnswers(ctx context.Context, r *Result, o Options) error {
-	var requests []infer.Request
-	var askers [][]*Outcome // by request
-	config, numbers := infer.GenerationConfig{}, map[string]int{}
-	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
-	for _, out := range r.measured() {
-		prompt, conversation, reference, ok := out.Example.Question()
-		if _, known := numbers[out.question()]; !ok || !known && len(requests) == o.Answers {
-			continue
-		} else if !known {
-			numbers[out.question()], askers = len(requests), append(askers, nil)
-			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
-		}
-		askers[numbers[out.question()]] = append(askers[numbers[out.question()]], out)
-		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
-	}
-	m.loader.env.Progress("answering", 0, len(requests))
-	predictions, err := m.answer(ctx, requests, config)
-	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
-		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
-	}
-	for i, p := range predictions {
-		for _, out := range askers[i] {
-			out.Answered, out.Prediction.Answer, out.Prediction.AnswerCut = true, p.Answer, p.AnswerCut
-		}
-	}
-	return err
 }

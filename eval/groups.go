@@ -66,14 +66,9 @@ func (r *Result) Mistakes(n int) (all []run.Sample) {
 	})
 	slices.SortStableFunc(wrong, func(a, b *Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
 	for _, o := range wrong[:min(n, len(wrong))] {
-		x, p := o.Example, o.Prediction
-		s := run.Sample{From: x.From, Input: shorten(strings.TrimSpace(x.Text + "\n" + x.Text2)), Expected: fmt.Sprintf("%.6g", x.Value), Output: fmt.Sprintf("%.6g", p.Value)}
-		if r.Task.Output() == job.OneClass {
-			s.Expected, s.Output = x.Label, fmt.Sprintf("%s (%.2f)", p.Class, slices.Max(p.Probabilities))
-		}
-		if r.Task.HasLabelLists() {
-			s.Expected, s.Output = r.describe(x, o.labels), r.describe(x, p.Labels)
-		}
+		x := o.Example
+		s := run.Sample{From: x.From, Input: shorten(strings.TrimSpace(x.Text + "\n" + x.Text2))}
+		s.Expected, s.Output = headScorerOf(r.Task).mistake(o, r.Labels)
 		all = append(all, s)
 	}
 	return all

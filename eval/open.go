@@ -5,7 +5,8 @@
 //
 // Open finds out what a name is: a run, an adapter, a full model, a classifier of method feature, a bag
 // of words, or one of these on the Hugging Face Hub. Evaluate predicts as Predict does, and returns one Outcome for each
-// record. Scores, groups and comparisons are functions of the outcomes.
+// record. Scores, groups and comparisons are functions of the outcomes. What differs between tasks is in their scorers,
+// one in each file task_NAME.go.
 //
 // A length that the user set for the training cuts all texts. Otherwise only the model's own limit does. Both are counted.
 //
@@ -272,6 +273,9 @@ func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (
 
 func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	c, err := feature.Load(m.Dir)
+	if err == nil && !c.Task.HasHead() {
+		err = fmt.Errorf("task_type is %q; expected a classification or regression task", c.Task)
+	}
 	if err != nil {
 		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
 	}
@@ -306,6 +310,6 @@ func (l *loader) openWords(_ context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	m.Task, m.Labels, m.Input, m.head = job.SeqCls, c.Labels, c.InputFormat, wordsHead{c}
+	m.Task, m.Labels, m.Input, m.head = job.OneClass.DefaultTask(), c.Labels, c.InputFormat, wordsHead{c}
 	return nil
 }

@@ -5,12 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
-	"strconv"
 	"strings"
-
-	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -37,17 +32,10 @@ type Prediction struct {
 
 // Describe puts one of the model's predictions into words.
 func (m *Model) Describe(p Prediction) string {
-	switch task := m.Task; {
-	case p.LeftOut != "":
+	if p.LeftOut != "" {
 		return "[left out: " + p.LeftOut + "]"
-	case task.Output() == job.OneClass:
-		return fmt.Sprintf("%s (%.4f)", p.Class, slices.Max(p.Probabilities))
-	case task.HasLabelLists():
-		return p.Found(m.Labels)
-	case task.Output() == job.Number:
-		return strconv.FormatFloat(p.Value, 'f', -1, 32)
 	}
-	return p.MarkedAnswer()
+	return scorerOf(m.Task).describe(p, m.Labels)
 }
 
 // PredictOptions say how a language model answers.
@@ -115,7 +103,7 @@ func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
 // PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is an
 // error if all are.
 func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	if err := cmp.Or(m.checkOpen(), m.checkPredicts()); err != nil || len(inputs) == 0 {
+	if err := m.checkOpen(); err != nil || len(inputs) == 0 {
 		return nil, err
 	}
 	all, usable := make([]Prediction, len(inputs)), []schema.Input{}
@@ -128,20 +116,13 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Pred
 	if len(usable) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s: %s", cmp.Or(inputs[0].From, "text 1"), all[0].LeftOut))
 	}
-	made, err := m.predict(ctx, usable, o)
+	made, err := scorerOf(m.Task).predict(ctx, m, usable, o)
 	for i := 0; i < len(all) && err == nil; i++ {
 		if all[i].LeftOut == "" {
 			all[i], made = made[0], made[1:]
 		}
 	}
 	return all, err
-}
-
-func (m *Model) checkPredicts() error {
-	if m.Task.Output() == job.MaskedTokens {
-		return job.BadInput(fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task))
-	}
-	return nil
 }
 
 // problem says why the model cannot take an input, or is "".
@@ -171,17 +152,6 @@ func (m *Model) request(in schema.Input, o PredictOptions) infer.Request {
 	return r
 }
 
-func (m *Model) predict(ctx context.Context, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
-	if m.Task.HasHead() {
-		return m.classify(ctx, inputs)
-	}
-	requests := make([]infer.Request, len(inputs))
-	for i, in := range inputs {
-		requests[i] = m.request(in, o)
-	}
-	return m.answer(ctx, requests, o.GenerationConfig)
-}
-
 func (m *Model) answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
@@ -189,34 +159,4 @@ func (m *Model) answer(ctx context.Context, requests []infer.Request, config inf
 		all[i] = Prediction{Answer: m.trimAnswer(a.Text), TextCut: a.PromptCut, AnswerCut: a.Cut}
 	}
 	return all, err
-}
-
-func (m *Model) classify(ctx context.Context, inputs []schema.Input) ([]Prediction, error) {
-	outputs, cut, err := m.head.outputs(ctx, m.loader.env, inputs, m.Input)
-	all := make([]Prediction, len(outputs))
-	for i, row := range outputs {
-		if sum := floats.Sum(row); sum-sum != 0 {
-			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
-		}
-		all[i] = m.prediction(inputs[i], row)
-		all[i].TextCut = cut[i]
-	}
-	return all, err
-}
-
-// prediction makes a prediction of a head's outputs for a text.
-func (m *Model) prediction(in schema.Input, outputs []float64) Prediction {
-	switch m.Task.Output() {
-	case job.Number:
-		return Prediction{Value: outputs[0], outputs: outputs}
-	case job.ClassSet:
-		return m.labelSetPrediction(outputs)
-	case job.TokenClasses:
-		return m.wordsPrediction(in, outputs)
-	}
-	sum, p := floats.LogSumExp(outputs), make([]float64, len(outputs))
-	for i, x := range outputs {
-		p[i] = math.Exp(x - sum)
-	}
-	return Prediction{Class: m.Labels[floats.MaxIdx(outputs)], Probabilities: p, outputs: outputs}
 }

@@ -2,11 +2,6 @@ package eval
 
 import (
 	"fmt"
-	"maps"
-	"math"
-	"slices"
-
-	"gonum.org/v1/gonum/floats"
 
 	"carillon/data/schema"
 	"carillon/job"
@@ -19,7 +14,7 @@ type Outcome struct {
 	LeftOut    string         // why it was not measured; the fields below are empty then
 	Prediction Prediction
 	Answered   bool    // a language model's Prediction has an answer
-	Loss       float64 // in nats, summed over Tokens; a regression's squared error
+	Loss       float64 // the task's loss, summed over Tokens; a cross-entropy is in nats
 	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
 	Bytes      int     // the text of these tokens
 
@@ -64,26 +59,15 @@ func (r *Result) Scores() metrics.Scores {
 		return s
 	}
 	if r.predictionsOnly {
-		r.scorePredictions(&s)
+		scorerOf(r.Task).scorePredictions(r, &s)
 		return s
 	}
-	loss, margin := r.meanLoss(), metrics.Margin(r.deviations())
-	if s.Values.Set(metrics.Loss, loss); margin > 0 {
-		s.Intervals[metrics.Loss] = [2]float64{max(0, loss-margin), loss + margin}
+	loss := r.losses().Estimate()
+	s.Values.Set(metrics.Loss, loss.Value)
+	if loss.High > loss.Low {
+		s.Intervals[metrics.Loss] = [2]float64{max(0, loss.Low), loss.High}
 	}
-	switch r.Task.Output() {
-	case job.OneClass:
-		r.scoreClasses(&s)
-	case job.ClassSet:
-		r.scoreLabelSets(&s)
-	case job.TokenClasses:
-		r.scoreWords(&s)
-	case job.Number:
-		maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
-	default:
-		r.scoreTokens(&s)
-		r.scoreAnswers(&s)
-	}
+	scorerOf(r.Task).score(r, &s)
 	r.scoreBaselines(&s)
 	return s
 }
@@ -100,22 +84,10 @@ func (r *Result) count(s *metrics.Scores) {
 	}
 }
 
-// sums adds up the measured outcomes.
-func (r *Result) sums() (all Outcome) {
+// losses returns the loss per token of the measured outcomes, which count as independent.
+func (r *Result) losses() (all metrics.Ratio) {
 	for _, o := range r.measured() {
-		all.Loss, all.Tokens, all.Bytes = all.Loss+o.Loss, all.Tokens+o.Tokens, all.Bytes+o.Bytes
-	}
-	return all
-}
-
-func (r *Result) meanLoss() float64 { return r.sums().Loss / float64(r.sums().Tokens) }
-
-// deviations returns how far each measured example pulls the mean loss up or down: the linearized terms of a ratio of
-// two sums (Cochran, Sampling Techniques, 1977, section 2.11).
-func (r *Result) deviations() (all []float64) {
-	mean, meanTokens := r.meanLoss(), float64(r.sums().Tokens)/float64(len(r.measured()))
-	for _, o := range r.measured() {
-		all = append(all, (o.Loss-mean*float64(o.Tokens))/meanTokens)
+		all = append(all, metrics.Term{Sum: o.Loss, Weight: float64(o.Tokens)})
 	}
 	return all
 }
@@ -126,41 +98,6 @@ func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) 
 		targets, others = append(targets, o.target), append(others, of(o))
 	}
 	return targets, others
-}
-
-// isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
-func (r *Result) isRight(o *Outcome) bool {
-	if r.Task.Output() == job.OneClass {
-		return o.Prediction.Class == r.Labels[int(o.target)]
-	}
-	return slices.Equal(o.Prediction.Labels, o.labels)
-}
-
-func (r *Result) scoreClasses(s *metrics.Scores) {
-	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(floats.MaxIdx(o.Prediction.outputs)) })
-	c := metrics.NewConfusion(len(r.Labels), truth, predicted)
-	low, high := metrics.Interval(c.Accuracy(), s.Examples)
-	s.Labels, s.Confusion, s.Intervals[metrics.Accuracy] = r.Labels, c, [2]float64{low, high}
-	s.Values.Set(metrics.Accuracy, c.Accuracy())
-	s.Values.Set(metrics.MacroF1, c.MacroF1())
-	s.Values.Set(metrics.Matthews, c.Matthews())
-	if len(r.Labels) == 2 {
-		_, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.outputs[1] - o.Prediction.outputs[0] })
-		isSecond := make([]bool, len(truth))
-		for i, class := range truth {
-			isSecond[i] = class == 1
-		}
-		s.Values.Set(metrics.ROCAUC, metrics.AUC(scores, isSecond))
-	}
-}
-
-func (r *Result) scoreTokens(s *metrics.Scores) {
-	all := r.sums()
-	s.Tokens = all.Tokens
-	s.Values.Set(metrics.Perplexity, math.Exp(r.meanLoss()))
-	if r.Task.Output() == job.NextTokens { // other tasks predict no continuous text
-		s.Values.Set(metrics.BitsPerByte, all.Loss/math.Ln2/float64(all.Bytes))
-	}
 }
 
 // Answered returns the outcomes with an answer, grouped by their prompt.
@@ -177,23 +114,4 @@ func (r *Result) Answered() (groups [][]*Outcome) {
 		groups[i] = append(groups[i], o)
 	}
 	return groups
-}
-
-func (r *Result) scoreAnswers(s *metrics.Scores) {
-	var answers []string
-	var references [][]string
-	for i, group := range r.Answered() {
-		first := group[0]
-		answers, references = append(answers, first.Prediction.Answer), append(references, nil)
-		for _, o := range group {
-			_, _, reference, _ := o.Example.Question()
-			references[i] = append(references[i], reference)
-		}
-		if first.Prediction.AnswerCut {
-			s.CutAnswers++
-		}
-	}
-	if s.Answers = len(answers); s.Answers > 0 {
-		maps.Copy(s.Values, metrics.OfTexts(answers, references))
-	}
 }

@@ -46,7 +46,7 @@ func (r *Result) fields(o Outcome) (all []newField) {
 	if o.LeftOut != "" {
 		return []newField{{"left_out", o.LeftOut}, {"left_out_at", o.Example.From}}
 	}
-	if o.Answered || r.Task.HasHead() {
+	if r.hasPrediction(&o) {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
 	if r.Task.HasClasses() { // the record may have the class's number, or its name in other letters
@@ -63,19 +63,7 @@ func (p Prediction) fields(task job.Task, labels []string) (all []newField) {
 	if p.LeftOut != "" {
 		return []newField{{"left_out", p.LeftOut}}
 	}
-	switch task.Output() {
-	case job.Number:
-		all = []newField{{"prediction", p.Value}}
-	case job.OneClass:
-		each := p.byLabel(labels)
-		all = []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {jsonOnly, each}}
-	case job.ClassSet:
-		all = []newField{{"prediction", p.Labels}, {jsonOnly, p.byLabel(labels)}}
-	case job.TokenClasses:
-		all = []newField{{"words", p.Words}, {"prediction", p.Labels}, {"entities", p.Entities}}
-	default:
-		all = []newField{{"answer", p.Answer}}
-	}
+	all = scorerOf(task).fields(p, labels)
 	if p.TextCut {
 		all = append(all, newField{"text_cut", true})
 	}

@@ -119,7 +119,7 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 	}
 	r := e.run
 	r.Scores, r.Mistakes, r.Samples = e.scoresOf(result), result.Mistakes(keptMistakes), result.Samples(keptSamples)
-	r.ValidationLoss = new(e.spec.TargetScale.Loss(r.Scores.Values[metrics.Loss]))
+	r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	switch {
 	case e.OnResult != nil:
 		return e.OnResult(m, result)

@@ -10,7 +10,7 @@ import (
 
 // The names of metrics.
 const (
-	Loss        = "loss" // nats per token or example; for a regression, the mean squared error
+	Loss        = "loss" // the task's loss per token or example; a cross-entropy is in nats
 	Perplexity  = "perplexity"
 	BitsPerByte = "bits_per_byte" // comparable between tokenizers
 

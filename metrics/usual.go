@@ -8,7 +8,7 @@ import (
 
 // KeysFor returns the keys of the metrics that a model with a task and these labels can have, the usual one first.
 func KeysFor(task job.Task, labels []string) []string {
-	hasNoEntities := task.Output() == job.TokenClasses && !MarkEntities(labels)
+	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
 	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
 		isOfEntities := key == EntityF1 || key == Precision || key == Recall
 		return key == ROCAUC && len(labels) != 2 || isOfEntities && hasNoEntities

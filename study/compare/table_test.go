@@ -76,7 +76,7 @@ func TestAdviseCountsExamples(t *testing.T) {
 
 // withDeviations returns an evaluation whose examples' losses differ so from their mean.
 func withDeviations(all ...float64) *eval.Result {
-	r := &eval.Result{}
+	r := &eval.Result{Task: job.CausalLM}
 	for i, d := range all {
 		r.Outcomes = append(r.Outcomes, eval.Outcome{Example: schema.Example{From: fmt.Sprint(i)}, Loss: 2 + d, Tokens: 1})
 	}

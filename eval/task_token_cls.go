@@ -3,6 +3,7 @@ package eval
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -18,6 +19,11 @@ import (
 	"carillon/shard"
 )
 
+var _ = addScorer(job.TokenCls, wordScorer{})
+
+// wordScorer scores a model that predicts a label for each word.
+type wordScorer struct{ withLabelLists }
+
 // Entity is a run of words with one type. It is what transformers' pipeline token-classification finds with
 // aggregation_strategy="first". If the labels mark no entities, such as parts of speech, each word is one.
 type Entity struct {
@@ -30,7 +36,7 @@ type Entity struct {
 
 // headFor returns the head that a task needs.
 func headFor(task job.Task, h *tokenHead) head {
-	if task.Output() == job.TokenClasses {
+	if task.HasHead() && !task.PerText() {
 		return taggingHead{h}
 	}
 	return h
@@ -68,15 +74,15 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	return all, make([]bool, len(inputs)), nil
 }
 
-// wordsPrediction makes a prediction of the logits [words, labels] of an input.
-func (m *Model) wordsPrediction(in schema.Input, outputs []float64) Prediction {
+// decode makes a prediction of the logits [words, labels] of an input.
+func (wordScorer) decode(in schema.Input, outputs []float64, labels []string) Prediction {
 	p := Prediction{Words: in.WordsOrSplit(), Entities: []Entity{}, outputs: outputs}
-	for logits := range slices.Chunk(outputs, len(m.Labels)) {
+	for logits := range slices.Chunk(outputs, len(labels)) {
 		best := floats.MaxIdx(logits)
-		p.Labels, p.Probabilities = append(p.Labels, m.Labels[best]), append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
+		p.Labels, p.Probabilities = append(p.Labels, labels[best]), append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
 	}
 	starts := startsOf(p.Words, in.Text)
-	for _, s := range spansOf(p.Labels, m.Labels) {
+	for _, s := range spansOf(p.Labels, labels) {
 		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
 		start, mean := utf8.RuneCountInString(in.Text[:starts[s.From]]), floats.Sum(p.Probabilities[s.From:s.To])/float64(s.To-s.From)
 		p.Entities = append(p.Entities, Entity{s.Type, text, start, start + utf8.RuneCountInString(text), math.Round(mean*1e4) / 1e4})
@@ -108,16 +114,18 @@ func spansOf(tags, labels []string) (all []metrics.Span) {
 	return all
 }
 
-// wordsLoss returns the cross-entropy of an outcome's words, summed.
-func (m *Model) wordsLoss(o *Outcome) (sum float64) {
-	n := len(m.Labels)
+// loss returns the cross-entropy of an outcome's words, summed.
+func (wordScorer) loss(o *Outcome, labels []string) (sum float64, words int) {
+	n := len(labels)
 	for i, label := range o.labels {
-		sum += metrics.ExampleLoss(o.Prediction.outputs[i*n:][:n], float64(slices.Index(m.Labels, label)))
+		sum += metrics.ExampleLoss(o.Prediction.outputs[i*n:][:n], float64(slices.Index(labels, label)))
 	}
-	return sum
+	return sum, len(o.labels)
 }
 
-func (r *Result) scoreWords(s *metrics.Scores) {
+func (t wordScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
+
+func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var truth, predicted [][]metrics.Span
 	right := 0
 	for _, o := range r.measured() {
@@ -134,4 +142,27 @@ func (r *Result) scoreWords(s *metrics.Scores) {
 	if metrics.MarkEntities(r.Labels) {
 		setMicroAverages(s, metrics.EntityF1)
 	}
+}
+
+func (wordScorer) describe(p Prediction, _ []string) string {
+	var all []string
+	for _, e := range p.Entities {
+		all = append(all, fmt.Sprintf("%s %q (%.4f)", e.Type, e.Text, e.Probability))
+	}
+	return listOrNone(all)
+}
+
+func (wordScorer) mistake(o *Outcome, labels []string) (expected, output string) {
+	entities := func(tags []string) string {
+		var all []string
+		for _, s := range spansOf(tags, labels) {
+			all = append(all, s.Type+" "+strings.Join(o.Example.Words[s.From:s.To], " "))
+		}
+		return shorten(listOrNone(all))
+	}
+	return entities(o.labels), entities(o.Prediction.Labels)
+}
+
+func (wordScorer) fields(p Prediction, _ []string) []newField {
+	return []newField{{"words", p.Words}, {"prediction", p.Labels}, {"entities", p.Entities}}
 }

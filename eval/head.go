@@ -1,0 +1,112 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"gonum.org/v1/gonum/floats"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// headScorer is the scorer of a task with a classification or regression head. It embeds withHead. labels are the model's.
+type headScorer interface {
+	scorer
+	// setTarget translates the answer of an outcome's example for the model, or leaves the outcome out.
+	setTarget(o *Outcome, labels []string)
+	// decode makes a prediction of the head's outputs for an input.
+	decode(in schema.Input, outputs []float64, labels []string) Prediction
+	// loss returns Outcome.Loss and Outcome.Tokens, given the target and the prediction.
+	loss(o *Outcome, labels []string) (sum float64, tokens int)
+	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
+	classes(o *Outcome, labels []string) (truth, predicted []string)
+	// mistake returns the true and the predicted answer as text.
+	mistake(o *Outcome, labels []string) (expected, output string)
+}
+
+// headScorerOf returns the scorer of a task that has a head.
+func headScorerOf(task job.Task) headScorer { return scorerOf(task).(headScorer) }
+
+// withHead has the methods that are the same for each headScorer.
+type withHead struct{}
+
+func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) error {
+	task := headScorerOf(m.Task)
+	var inputs []schema.Input
+	for _, o := range r.measured() {
+		task.setTarget(o, m.Labels)
+		if x := o.Example; o.LeftOut == "" {
+			inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
+		}
+	}
+	predictions, err := h.predict(ctx, m, inputs, PredictOptions{})
+	if err != nil {
+		return err
+	}
+	for i, o := range r.measured() {
+		o.Prediction = predictions[i]
+		o.Loss, o.Tokens = task.loss(o, m.Labels)
+	}
+	return nil
+}
+
+func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ PredictOptions) ([]Prediction, error) {
+	outputs, cut, err := m.head.outputs(ctx, m.loader.env, inputs, m.Input)
+	all := make([]Prediction, len(outputs))
+	for i, row := range outputs {
+		if sum := floats.Sum(row); sum-sum != 0 {
+			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
+		}
+		all[i] = headScorerOf(m.Task).decode(inputs[i], row, m.Labels)
+		all[i].TextCut = cut[i]
+	}
+	return all, err
+}
+
+// isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
+func (r *Result) isRight(o *Outcome) bool {
+	return slices.Equal(headScorerOf(r.Task).classes(o, r.Labels))
+}
+
+// classOf returns the number of a class, or -1. Case matters only if the model has classes that differ by it.
+func classOf(label string, labels []string) int {
+	if i := slices.Index(labels, label); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(labels, func(name string) bool { return strings.EqualFold(name, label) })
+}
+
+// withLabelLists is withHead for a task whose examples have a list of labels.
+type withLabelLists struct{ withHead }
+
+func (withLabelLists) setTarget(o *Outcome, labels []string) {
+	var own []string
+	for _, label := range o.Example.Labels {
+		class := classOf(label, labels)
+		if class < 0 {
+			o.LeftOut = fmt.Sprintf("the model has no label %q", label)
+			return
+		}
+		own = append(own, labels[class])
+	}
+	o.labels = own
+}
+
+func (withLabelLists) classes(o *Outcome, _ []string) (truth, predicted []string) {
+	return o.labels, o.Prediction.Labels
+}
+
+// setMicroAverages sets precision, recall and F1 of all tallies together. f1 is the name of the last.
+func setMicroAverages(s *metrics.Scores, f1 string) {
+	all := s.Tallies.Sum().Score()
+	s.Values.Set(metrics.Precision, all.Precision)
+	s.Values.Set(metrics.Recall, all.Recall)
+	s.Values.Set(f1, all.F1)
+}
+
+func listOrNone(all []string) string { return cmp.Or(strings.Join(all, ", "), "(none)") }

@@ -1,0 +1,60 @@
+package eval
+
+import (
+	"fmt"
+	"maps"
+	"strconv"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+// numberScorer scores a model that predicts one number for a text. Such tasks differ only in their loss.
+type numberScorer struct {
+	withHead
+	lossOf func(predicted, target float64) float64
+}
+
+func (numberScorer) setTarget(o *Outcome, _ []string) { o.target = o.Example.Value }
+
+func (numberScorer) decode(_ schema.Input, outputs []float64, _ []string) Prediction {
+	return Prediction{Value: outputs[0], outputs: outputs}
+}
+
+func (t numberScorer) loss(o *Outcome, _ []string) (float64, int) {
+	return t.lossOf(o.Prediction.Value, o.target), 1
+}
+
+func (numberScorer) classes(*Outcome, []string) (truth, predicted []string) { return nil, nil }
+
+func (t numberScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
+
+func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
+	maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
+}
+
+func (numberScorer) describe(p Prediction, _ []string) string {
+	return strconv.FormatFloat(p.Value, 'f', -1, 32)
+}
+
+func (numberScorer) mistake(o *Outcome, _ []string) (expected, output string) {
+	return fmt.Sprintf("%.6g", o.Example.Value), fmt.Sprintf("%.6g", o.Prediction.Value)
+}
+
+func (numberScorer) fields(p Prediction, _ []string) []newField {
+	return []newField{{"prediction", p.Value}}
+}
+
+// StandardizedLoss returns the mean loss as the training computes it: for numbers, on targets that are standardized by scale.
+func (r *Result) StandardizedLoss(scale job.Scale) float64 {
+	t, ok := scorerOf(r.Task).(numberScorer)
+	if !ok {
+		return r.losses().Value()
+	}
+	standardized := r.clone()
+	for _, o := range standardized.measured() {
+		o.Loss = t.lossOf(scale.Standardize(o.Prediction.Value), scale.Standardize(o.target))
+	}
+	return standardized.losses().Value()
+}

@@ -1,0 +1,36 @@
+package eval
+
+import (
+	"math"
+	"testing"
+
+	"carillon/job"
+)
+
+func TestEachTaskHasAScorer(t *testing.T) {
+	for _, task := range job.Tasks() {
+		s, ok := scorers[task]
+		if !ok {
+			t.Errorf("%s has no scorer: call addScorer in eval/task_%[1]s.go", task)
+		}
+		if _, isForHead := s.(headScorer); ok && isForHead != task.HasHead() {
+			t.Errorf("%s: its scorer is a headScorer: %v; expected %v", task, isForHead, task.HasHead())
+		}
+	}
+}
+
+func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
+	usual := scorers[job.Regression]
+	defer addScorer(job.Regression, usual)
+	r := &Result{Task: job.Regression, Outcomes: []Outcome{
+		{Prediction: Prediction{Value: 14}, target: 10, Tokens: 1},
+		{Prediction: Prediction{Value: 12}, target: 20, Tokens: 1},
+	}}
+	absolute := numberScorer{lossOf: func(predicted, target float64) float64 { return math.Abs(predicted - target) }}
+	for expected, s := range map[float64]scorer{10: usual, 3: absolute} {
+		addScorer(job.Regression, s)
+		if got := r.StandardizedLoss(job.Scale{Mean: 15, Std: 2}); got != expected {
+			t.Errorf("the standardized loss is %v; expected %v", got, expected)
+		}
+	}
+}

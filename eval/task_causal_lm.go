@@ -1,0 +1,23 @@
+package eval
+
+import (
+	"math"
+
+	"carillon/job"
+	"carillon/metrics"
+)
+
+var _ = addScorer(job.CausalLM, causalScorer{})
+
+// causalScorer scores a language model that predicts continuous text, whose loss can be given per byte.
+type causalScorer struct{ tokenScorer }
+
+func (t causalScorer) score(r *Result, s *metrics.Scores) {
+	t.tokenScorer.score(r, s)
+	nats, bytes := 0.0, 0
+	for _, o := range r.measured() {
+		nats += o.Loss
+		bytes += o.Bytes
+	}
+	s.Values.Set(metrics.BitsPerByte, nats/math.Ln2/float64(bytes))
+}

@@ -1,0 +1,19 @@
+package eval
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+var _ = addScorer(job.MaskedLM, maskedScorer{})
+
+// maskedScorer scores a model that predicts masked tokens. It has a loss, but makes no prediction for a text.
+type maskedScorer struct{ tokenScorer }
+
+func (maskedScorer) predict(_ context.Context, m *Model, _ []schema.Input, _ PredictOptions) ([]Prediction, error) {
+	err := fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task)
+	return nil, job.BadInput(err)
+}

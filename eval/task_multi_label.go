@@ -1,0 +1,83 @@
+package eval
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+)
+
+var _ = addScorer(job.MultiLabel, labelSetScorer{})
+
+// labelSetScorer scores a model that predicts any number of labels for a text.
+type labelSetScorer struct{ withLabelLists }
+
+// setTarget puts the labels into the model's order, which predictions have too.
+func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
+	t.withLabelLists.setTarget(o, labels)
+	o.labels = slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return !slices.Contains(o.labels, label) })
+}
+
+func (labelSetScorer) decode(_ schema.Input, logits []float64, labels []string) Prediction {
+	p := Prediction{Labels: []string{}, outputs: logits}
+	for i, x := range logits {
+		p.Probabilities = append(p.Probabilities, 1/(1+math.Exp(-x)))
+		if x > 0 {
+			p.Labels = append(p.Labels, labels[i])
+		}
+	}
+	return p
+}
+
+func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
+	return metrics.LabelSetLoss(o.Prediction.outputs, among(labels, o.labels)), 1
+}
+
+func (t labelSetScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
+
+func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
+	s.Labels, s.Tallies = r.Labels, make(metrics.Tallies, len(r.Labels))
+	right := 0
+	for _, o := range r.measured() {
+		predicted := among(r.Labels, o.Prediction.Labels)
+		for i, occurs := range among(r.Labels, o.labels) {
+			s.Tallies[i].Add(occurs, predicted[i])
+		}
+		if r.isRight(o) {
+			right++
+		}
+	}
+	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Examples))
+	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
+	setMicroAverages(s, metrics.MicroF1)
+}
+
+// among says for each of all labels whether it is one of some.
+func among(all, some []string) []bool {
+	has := make([]bool, len(all))
+	for i, label := range all {
+		has[i] = slices.Contains(some, label)
+	}
+	return has
+}
+
+func (labelSetScorer) describe(p Prediction, labels []string) string {
+	var all []string
+	for i, has := range among(labels, p.Labels) {
+		if has {
+			all = append(all, fmt.Sprintf("%s (%.4f)", labels[i], p.Probabilities[i]))
+		}
+	}
+	return listOrNone(all)
+}
+
+func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) {
+	return listOrNone(o.labels), listOrNone(o.Prediction.Labels)
+}
+
+func (labelSetScorer) fields(p Prediction, labels []string) []newField {
+	return []newField{{"prediction", p.Labels}, {jsonOnly, p.byLabel(labels)}}
+}

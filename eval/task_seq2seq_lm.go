@@ -1,0 +1,7 @@
+package eval
+
+import (
+	"carillon/job"
+)
+
+var _ = addScorer(job.Seq2SeqLM, tokenScorer{})

@@ -1,0 +1,93 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/metrics"
+	"carillon/model/infer"
+)
+
+// tokenScorer scores a language model: by its loss on tokens, and by its answers if it has generated any.
+type tokenScorer struct{}
+
+func (tokenScorer) measure(ctx context.Context, m *Model, r *Result, o Options) error {
+	return m.evaluateLosses(ctx, r, o.Shots)
+}
+
+func (t tokenScorer) score(r *Result, s *metrics.Scores) {
+	for _, o := range r.measured() {
+		s.Tokens += o.Tokens
+	}
+	s.Values.Set(metrics.Perplexity, math.Exp(r.losses().Value()))
+	t.scorePredictions(r, s)
+}
+
+func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
+	var answers []string
+	var references [][]string
+	for i, group := range r.Answered() {
+		first := group[0]
+		answers, references = append(answers, first.Prediction.Answer), append(references, nil)
+		for _, o := range group {
+			_, _, reference, _ := o.Example.Question()
+			references[i] = append(references[i], reference)
+		}
+		if first.Prediction.AnswerCut {
+			s.CutAnswers++
+		}
+	}
+	if s.Answers = len(answers); s.Answers > 0 {
+		maps.Copy(s.Values, metrics.OfTexts(answers, references))
+	}
+}
+
+func (tokenScorer) predict(ctx context.Context, m *Model, inputs []schema.Input, o PredictOptions) ([]Prediction, error) {
+	requests := make([]infer.Request, len(inputs))
+	for i, in := range inputs {
+		requests[i] = m.request(in, o)
+	}
+	return m.answer(ctx, requests, o.GenerationConfig)
+}
+
+func (tokenScorer) describe(p Prediction, _ []string) string { return p.MarkedAnswer() }
+
+func (tokenScorer) fields(p Prediction, _ []string) []newField {
+	return []newField{{"answer", p.Answer}}
+}
+
+// evaluateAnswers answers the first prompts.
+func (m *Model) evaluateAnswers(ctx context.Context, r *Result, o Options) error {
+	var requests []infer.Request
+	var askers [][]*Outcome // by request
+	config, numbers := infer.GenerationConfig{}, map[string]int{}
+	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
+	for _, out := range r.measured() {
+		prompt, conversation, reference, ok := out.Example.Question()
+		if _, known := numbers[out.question()]; !ok || !known && len(requests) == o.Answers {
+			continue
+		} else if !known {
+			numbers[out.question()], askers = len(requests), append(askers, nil)
+			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
+		}
+		askers[numbers[out.question()]] = append(askers[numbers[out.question()]], out)
+		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
+	}
+	m.loader.env.Progress("answering", 0, len(requests))
+	predictions, err := m.answer(ctx, requests, config)
+	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
+		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
+	}
+	for i, p := range predictions {
+		for _, out := range askers[i] {
+			out.Answered, out.Prediction.Answer, out.Prediction.AnswerCut = true, p.Answer, p.AnswerCut
+		}
+	}
+	return err
+}
