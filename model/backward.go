@@ -48,7 +48,7 @@ func (s *Session) startTask(in shard.Batch, dropout job.RandomKey, once bool) (*
 		return nil, err
 	}
 	s.mu.RLock()
-	r, err := s.startBatch(s.key(gradients, in), in, dropoutInput(dropout))
+	r, err := s.startBatch(s.task.key(programKey{kind: gradients}, in), in, dropoutInput(dropout))
 	if err != nil {
 		s.mu.RUnlock()
 		return nil, err
@@ -62,7 +62,7 @@ func (s *Session) startTask(in shard.Batch, dropout job.RandomKey, once bool) (*
 
 func newBackward(r *pass, once bool) *Backward {
 	r.once = once
-	return &Backward{pass: r, parts: len(r.session.parts), pending: map[int][]packGradient{}}
+	return &Backward{pass: r, parts: len(r.session.trainables.parts), pending: map[int][]packGradient{}}
 }
 
 func (b *Backward) runForward() (err error) {
@@ -75,7 +75,7 @@ func (b *Backward) runForward() (err error) {
 // the part. Pieces lie in the engine's memory, so add may not keep them. Next returns the loss of the
 // batch, summed over its labelled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
-	from := b.session.parts[b.parts-1].from
+	from := b.session.trainables.parts[b.parts-1].from
 	return b.nextOfAll(b.session.toHost(func(at int, piece []float32) { add(at-from, piece) }))
 }
 
@@ -92,7 +92,7 @@ func (b *Backward) nextOfAll(take taker) (loss float32, err error) {
 func (b *Backward) next(take taker) (loss float32, err error) {
 	defer backend.Computing()()
 	b.parts--
-	if b.parts == len(b.session.parts)-1 {
+	if b.parts == len(b.session.trainables.parts)-1 {
 		b.prefetchNext()
 		err = b.last(b.dy, take)
 	}
@@ -106,7 +106,7 @@ func (b *Backward) next(take taker) (loss float32, err error) {
 
 // hasNext reports whether another unit belongs to the current part.
 func (b *Backward) hasNext() bool {
-	return b.visits > 0 && !before(b.visited[b.visits-1].unit, b.session.parts[b.parts].unit)
+	return b.visits > 0 && !before(b.visited[b.visits-1].unit, b.session.trainables.parts[b.parts].unit)
 }
 
 // prefetchNext prefetches what the next unit needs. Between two parts other lanes run, so only the weights then.
@@ -127,8 +127,8 @@ func (b *Backward) Close() error {
 // last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the
 // gradients.
 func (b *Backward) last(x []compute.Buffer, take taker) error {
-	u := b.session.lastUnit(b.key.kind)
-	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.wanted(u, len(x))}
+	u := b.session.units.last(b.key.kind)
+	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.units.wanted(u, len(x))}
 	sums, err := b.zeros(b.session.sumShapes(key, backend.ShapesOf(x)))
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (b *Backward) last(x []compute.Buffer, take taker) error {
 // unit computes a unit's input gradient from its output gradient. An input that the blocks of
 // a stack share has one gradient, which accumulates over the blocks.
 func (b *Backward) unit(v visit, take taker) error {
-	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.wanted(v.unit, len(v.in))}
+	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.units.wanted(v.unit, len(v.in))}
 	missing, err := b.zeros(backend.ShapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
 	if err != nil {
 		return err
@@ -167,25 +167,13 @@ func (b *Backward) unit(v visit, take taker) error {
 	return errors.Join(b.drop(append(dy, v.saved()...)...), b.fetch(v.unit, p, all[key.wanted:], take))
 }
 
-// wanted returns how many of a unit's n inputs need a gradient. A block always returns
-// the gradient of x, so that all blocks of a stack have the same program.
-func (s *Session) wanted(u nn.Unit, n int) int {
-	switch start := (nn.Unit{Stack: u.Stack, Layer: nn.Between}); {
-	case u.Layer == nn.Between && !before(s.lowest, u):
-		return 0
-	case u.Layer != nn.Between && before(start, s.lowest):
-		return 1
-	}
-	return n
-}
-
 // fetch gives take the gradients of the packs that a unit reads. A shared pack's gradients wait for its last use in
 // the backward pass, because it belongs to that unit's part.
 func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take taker) (err error) {
 	for k, i := range p.packs {
 		var g packGradient
 		g, outputs = outputs[:p.packOutputs[k]], outputs[p.packOutputs[k]:]
-		pack := b.session.packs[i]
+		pack := b.session.trainables.packs[i]
 		if b.pending[i] = append(b.pending[i], g); !pack.last(u) {
 			b.park(g...)
 			continue
@@ -197,6 +185,3 @@ func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take t
 	}
 	return err
 }
-
-// before reports whether unit a runs before unit b.
-func before(a, b nn.Unit) bool { return compareUnits(a, b) < 0 }

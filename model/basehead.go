@@ -9,7 +9,6 @@ import (
 
 	"carillon/families"
 	"carillon/job"
-	"carillon/methods"
 	"carillon/nn"
 )
 
@@ -81,16 +80,6 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 		return head + " is replaced by a new one: it is not known to predict in the unit of these targets"
 	}
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
-}
-
-// fromBase returns the part of a trainable parameter that starts with the base model's values: all of dst, nothing,
-// or in a widened head the last row.
-func (s *Session) fromBase(d nn.Decl, dst []float32) []float32 {
-	i := slices.IndexFunc(s.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
-	if d.Added || i < 0 || s.task.baseHead == replacedHead && methods.InHead(d.Name) {
-		return nil
-	}
-	return dst[len(dst)-s.model.params[i].Size():]
 }
 
 // lacksPooler reports whether a graph with these parameters has a pooler that the files lack, as those of a BERT for

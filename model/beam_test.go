@@ -10,6 +10,7 @@ import (
 
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/model/decoding"
 )
 
 // beamRun is a result of transformers' beam search.
@@ -56,9 +57,9 @@ func openBeams(t *testing.T, name string) []beamRun {
 // check generates the text in a batch with a shorter prompt.
 func (run beamRun) check(t *testing.T, s *Session) {
 	t.Helper()
-	c := GenerationConfig{
+	c := decoding.Config{
 		MaxNewTokens: 12, StopToken: run.Stop,
-		Decoding: Decoding{NumBeams: run.NumBeams, LengthPenalty: run.LengthPenalty, EarlyStopping: run.EarlyStopping, RepetitionPenalty: run.RepetitionPenalty},
+		Strategy: decoding.Strategy{NumBeams: run.NumBeams, LengthPenalty: run.LengthPenalty, EarlyStopping: run.EarlyStopping, RepetitionPenalty: run.RepetitionPenalty},
 	}
 	var streamed []int32
 	c.OnToken = func(prompt int, token int32) {
@@ -76,7 +77,7 @@ func (run beamRun) check(t *testing.T, s *Session) {
 }
 
 func TestBadGenerationConfigsAreRefused(t *testing.T) {
-	for want, c := range map[string]Decoding{
+	for want, c := range map[string]decoding.Strategy{
 		"num_beams -1": {NumBeams: -1}, "length penalty NaN": {LengthPenalty: math.NaN()}, `early stopping "yes"`: {EarlyStopping: "yes"},
 		"temperature 0.5 with 3 beams": {NumBeams: 3, Temperature: 0.5}, "top-p 2": {Temperature: 1, TopP: 2},
 	} {
@@ -89,7 +90,7 @@ func TestBadGenerationConfigsAreRefused(t *testing.T) {
 // Beam search ends without a panic if all logits are NaN.
 func TestBeamsSurviveNaN(t *testing.T) {
 	nan := float32(math.NaN())
-	s := newBeamSearch(sampler{config: GenerationConfig{MaxNewTokens: 3, StopToken: -1, Decoding: Decoding{NumBeams: 2}}})
+	s := newBeamSearch(sampler{config: decoding.Config{MaxNewTokens: 3, StopToken: -1, Strategy: decoding.Strategy{NumBeams: 2}}})
 	for range 5 {
 		if s.done() {
 			break

@@ -11,6 +11,7 @@ import (
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend/backendtest"
+	"carillon/model/cost"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -103,7 +104,7 @@ func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	products := map[dtypes.DType]int{}
 	s.eachProgram(programKey{kind: gradients, rows: 1, len: 8}, func(p builtProgram) {
 		g, outputs := p.graph, p.outputs
-		for _, n := range newLiveness(g.Nodes(), outputs, asOnCPU).nodes {
+		for _, n := range cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).nodes {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++
 				products[n.Inputs()[1].DType()]++

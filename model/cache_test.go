@@ -8,6 +8,7 @@ import (
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/model/decoding"
 	"carillon/shard"
 )
 
@@ -42,7 +43,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 // checkSteps extends two texts of each prompt, which change rows.
 func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
-	batch := s.newTextBatch(prompts, len(prompts), len(prompts[1]), GenerationConfig{MaxNewTokens: 9, Decoding: Decoding{NumBeams: 2}})
+	batch := s.newTextBatch(prompts, len(prompts), len(prompts[1]), decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}})
 	defer func() {
 		if err := backend.Free(slices.Concat(append(batch.cache, batch.mask)...)...); err != nil {
 			t.Error(err)
@@ -80,7 +81,7 @@ func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 	for r, more := range added {
 		text := slices.Clone(prompts[r/2])
 		if s.task.hasDecoder {
-			answer := append([]int32{s.decoderStart()}, more...)
+			answer := append([]int32{s.model.decoderStart()}, more...)
 			last[r] = int32(len(answer) - 1)
 			in.TargetLen = length
 			in.DecoderTokens = append(append(in.DecoderTokens, answer...), make([]int32, length-len(answer))...)

@@ -2,6 +2,8 @@ package model
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/gomlx/compute"
@@ -10,6 +12,18 @@ import (
 	"carillon/model/backend"
 	"carillon/nn"
 )
+
+// programCache compiles the programs of a session when they are first needed, and keeps them.
+type programCache struct {
+	session *Session
+	mu      sync.Mutex // guards the maps
+	sets    map[programKey]*programSet
+	numbers map[[2]uint32]compute.Buffer // see number
+}
+
+func newProgramCache(s *Session) *programCache {
+	return &programCache{session: s, sets: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
+}
 
 // programSet holds the programs of runs with one programKey. Different sets are compiled at the same time.
 type programSet struct {
@@ -26,25 +40,25 @@ type blockProgram struct {
 }
 
 // program returns the program for a key, and compiles it on first use.
-func (s *Session) program(key unitKey, v values[compute.Buffer]) (*program, error) {
-	set := s.programSet(key.programKey)
+func (c *programCache) program(key unitKey, v values[compute.Buffer]) (*program, error) {
+	set := c.programSet(key.programKey)
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	return s.findProgram(set, key, v)
+	return c.findProgram(set, key, v)
 }
 
-func (s *Session) programSet(key programKey) *programSet {
-	s.caches.Lock()
-	defer s.caches.Unlock()
-	if s.programs[key] == nil {
-		s.programs[key] = &programSet{programs: map[unitKey]*program{}, blocks: map[blockProgram]int{}}
+func (c *programCache) programSet(key programKey) *programSet {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sets[key] == nil {
+		c.sets[key] = &programSet{programs: map[unitKey]*program{}, blocks: map[blockProgram]int{}}
 	}
-	return s.programs[key]
+	return c.sets[key]
 }
 
 // findProgram is program while set.mu is held. Blocks with equal programs share their gradient
 // program, too.
-func (s *Session) findProgram(set *programSet, key unitKey, v values[compute.Buffer]) (p *program, err error) {
+func (c *programCache) findProgram(set *programSet, key unitKey, v values[compute.Buffer]) (p *program, err error) {
 	if p, ok := set.programs[key]; ok {
 		return p, nil
 	}
@@ -52,12 +66,12 @@ func (s *Session) findProgram(set *programSet, key unitKey, v values[compute.Buf
 	if own != nil && own.like != key.Layer {
 		first := key
 		first.Layer = own.like
-		if p, err = s.findProgram(set, first, v); err != nil {
+		if p, err = c.findProgram(set, first, v); err != nil {
 			return nil, err
 		}
 		p = &program{executable: p.executable, packs: own.packs, packOutputs: p.packOutputs, frozen: own.frozen, like: own.like}
-	} else if p, err = s.compile(key, v); err == nil {
-		p.like = s.firstLike(set, key, p)
+	} else if p, err = c.compile(key, v); err == nil {
+		p.like = c.firstLike(set, key, p)
 	} else {
 		return nil, err
 	}
@@ -66,11 +80,11 @@ func (s *Session) findProgram(set *programSet, key unitKey, v values[compute.Buf
 }
 
 // firstLike returns the first block of the stack whose program is equal to p, the program for key.
-func (s *Session) firstLike(set *programSet, key unitKey, p *program) int {
-	if s.model.engine == nil || key.gradient || key.Layer == nn.Between {
+func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
+	if c.session.model.engine == nil || key.gradient || key.Layer == nn.Between {
 		return key.Layer
 	}
-	b := blockProgram{key.Stack, !before(key.Unit, s.lowest), s.model.engine.ProgramID(p.executable)}
+	b := blockProgram{key.Stack, !before(key.Unit, c.session.units.lowest), c.session.model.engine.ProgramID(p.executable)}
 	if b.id == 0 {
 		return key.Layer
 	}
@@ -80,11 +94,11 @@ func (s *Session) firstLike(set *programSet, key unitKey, p *program) int {
 	return set.blocks[b]
 }
 
-func (s *Session) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
-	g, p := NewGraph(s.model.compute, "unit"), &program{}
+func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
+	g, p := NewGraph(c.session.model.compute, "unit"), &program{}
 	err := try(func() error {
 		shapes := values[shapeOf]{backend.ShapesOf(v.in), backend.ShapesOf(v.cache), backend.ShapesOf(v.kept), backend.ShapesOf(v.dy)}
-		if err := g.Compile(s.build(g, key, shapes, p)...); err != nil {
+		if err := g.Compile(c.session.build(g, key, shapes, p)...); err != nil {
 			return err
 		}
 		p.executable = g.Executable()
@@ -103,4 +117,34 @@ func (set *programSet) free() {
 			p.executable.Finalize()
 		}
 	}
+}
+
+// number returns a unit's input of that name: a block's number in its stack, or the part of the loss,
+// and the first dropout site. It stays on the device.
+func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := [2]uint32{uint32(layer), site}
+	if b, ok := c.numbers[key]; ok {
+		return b, nil
+	}
+	b, err := c.session.model.compute.BufferFromFlatData(0, key[:], numberShape)
+	if err != nil {
+		return nil, oneLine{err}
+	}
+	c.numbers[key] = b
+	return b, nil
+}
+
+// close frees all programs and numbers.
+func (c *programCache) close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, set := range c.sets {
+		set.free()
+	}
+	err := backend.Free(slices.Collect(maps.Values(c.numbers))...)
+	clear(c.sets)
+	clear(c.numbers)
+	return err
 }

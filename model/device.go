@@ -28,8 +28,8 @@ func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
 	for _, d := range s.frozenOf[u] {
 		next = append(next, s.model.frozen(d, s.task.bf16)...)
 	}
-	for _, i := range s.packsOf(u) {
-		next = append(next, s.weights[i])
+	for _, i := range s.trainables.packsOf(u) {
+		next = append(next, s.trainables.weights[i])
 	}
 	s.model.device.Prefetch(append(next, saved...))
 }
@@ -41,21 +41,13 @@ func (r *pass) park(all ...compute.Buffer) {
 	}
 }
 
-// unitAfter returns the unit that runs after u, which is not the last one.
-func (s *Session) unitAfter(u nn.Unit) nn.Unit {
-	if u.Layer+1 < s.stacks[u.Stack].Count {
-		return nn.Unit{Stack: u.Stack, Layer: u.Layer + 1}
-	}
-	return nn.Unit{Stack: u.Stack + 1, Layer: nn.Between}
-}
-
 // roundingLimit is the size of a gradient above which a device rounds it itself. Tests change it.
 var roundingLimit = 1 << 25
 
 // RoundsOnDevice reports whether a training must use Keep and rounding.SumLanes, instead of Next and the host's quantizer. That
 // follows from the model, the method and the kind of backend, so it is the same for all nodes.
 func (s *Session) RoundsOnDevice() bool {
-	return backend.IsDevice(s.model.backendKind) && s.size > roundingLimit
+	return backend.IsDevice(s.model.backendKind) && s.trainables.size > roundingLimit
 }
 
 func (s *Session) rounder() rounding.Rounder {
@@ -65,7 +57,7 @@ func (s *Session) rounder() rounding.Rounder {
 // Keep is Next, but the part's gradient stays on the device. With bf16 it is rounded to bfloat16, after the gradients of
 // tied parameters and of the loss terms were added. The caller closes it, or gives it to rounding.SumLanes.
 func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
-	s, p := b.session, b.session.parts[b.parts-1]
+	s, p := b.session, b.session.trainables.parts[b.parts-1]
 	var pieces []compute.Buffer
 	var places []int // where in the part each piece begins
 	loss, err = b.nextOfAll(func(pack pack, piece packGradient) error {

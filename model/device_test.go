@@ -18,6 +18,7 @@ import (
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 	"carillon/model/backend/offload"
+	"carillon/model/decoding"
 	"carillon/model/rounding"
 	"carillon/nn"
 	"carillon/shard"
@@ -69,7 +70,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	if onHost {
 		sumPart = sumOnHost
 	}
-	for _, p := range slices.Backward(s.parts) {
+	for _, p := range slices.Backward(s.trainables.parts) {
 		sum := make([]int32, p.to-p.from)
 		sumPart(t, q, sum, lanes, noise)
 		all = append(all, sum...)
@@ -137,7 +138,7 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 				check(t, s.Upload(disturbed(s, job.RandomKey{7})))
 				sums := laneSums(t, s, false)
 				stats := be.Offload().Stats()
-				texts, err := s.Generate([][]int32{{1, 2, 3}}, GenerationConfig{MaxNewTokens: 3, StopToken: -1})
+				texts, err := s.Generate([][]int32{{1, 2, 3}}, decoding.Config{MaxNewTokens: 3, StopToken: -1})
 				check(t, err)
 				return sums, texts, stats
 			}
@@ -173,7 +174,7 @@ func TestADeviceKeepsOnlyWeights(t *testing.T) {
 
 func TestReadBackFindsAChangedBF16(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "gpt2"), methods.Full{}, task{name: job.CausalLM, bf16: true})
-	p := s.params[slices.IndexFunc(s.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
+	p := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
 	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
 	for _, wantEqual := range []bool{true, false} {
 		got, err := s.ReadBack(p.Name)

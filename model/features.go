@@ -16,18 +16,17 @@ import (
 // for concurrent use.
 type Encoder struct {
 	session *Session
-	pooling programKind
+	pooling string
 }
 
 // Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
 // recipe's feature.pooling says. Of a model with a decoder it runs only the encoder.
 func (m *Model) Encoder(pooling string) (*Encoder, error) {
-	kind, ok := poolingNames[pooling]
-	if !ok {
-		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(poolingNames)))
+	if poolings[pooling] == nil {
+		return nil, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(poolings)))
 	}
 	s, err := m.frozenSession()
-	return &Encoder{s, kind}, err
+	return &Encoder{s, pooling}, err
 }
 
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
@@ -52,7 +51,7 @@ func (e *Encoder) Width() int { return e.session.model.config.Width }
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
 // Mask. Pooling cls needs padding on the right.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) {
-	return e.session.firstOutput(e.pooling, shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask})
+	return e.session.firstOutput(programKey{kind: pooled, pooling: e.pooling}, shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask})
 }
 
 // Close frees the compiled programs. The model owns the parameters.

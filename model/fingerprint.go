@@ -30,32 +30,39 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
 	key, sums, errs := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows)), make([][sha256.Size]byte, len(all)), make([]error, len(all))
 	err := all[0].Reset()
-	disturb(all[0].flat, key) // no copy: they may fill half of the memory
+	disturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
 	var devices sync.WaitGroup
 	for i, s := range all {
-		devices.Go(func() { sums[i], errs[i] = s.hashGradients(key, rows, lengths, target, workers) })
+		devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
 	}
 	devices.Wait()
 	err = cmp.Or(err, all[0].Reset())
 	for i, s := range all {
-		errs[i] = cmp.Or(err, errs[i], s.Upload(s.flat))
+		errs[i] = cmp.Or(err, errs[i], s.Upload(s.trainables.flat))
 	}
 	return sums, errs
 }
 
+// testBatch makes the random batches of a fingerprint, and hashes their gradients.
+type testBatch struct {
+	session      *Session
+	key          job.RandomKey
+	rows, target int // target is the length of the decoder's rows
+}
+
 // hashGradients hashes the gradients of a batch of each length.
-func (s *Session) hashGradients(key job.RandomKey, rows int, lengths []int, target, workers int) (sum [sha256.Size]byte, err error) {
-	if err := s.Upload(s.flat); err != nil {
+func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]byte, err error) {
+	if err := t.session.Upload(t.session.trainables.flat); err != nil {
 		return sum, err
 	}
 	sums := make([][]byte, len(lengths))
 	err = parallel.Each(len(lengths), workers, func(i int) (err error) {
-		sums[i], err = s.hashGradient(s.fingerprintInput(key, rows, lengths[i], target), key)
+		sums[i], err = t.hashGradient(t.input(lengths[i]))
 		return err
 	})
-	if err == nil && s.terms != nil {
-		texts, _ := s.terms.texts()  // the gradients had them
-		for _, text := range texts { // a single token that is sampled differently makes another job
+	if err == nil && t.session.terms != nil {
+		texts, _ := t.session.terms.texts() // the gradients had them
+		for _, text := range texts {        // a single token that is sampled differently makes another job
 			sums = append(sums, floatbytes.Of(text.Tokens), floatbytes.Of(text.Targets))
 		}
 	}
@@ -64,13 +71,13 @@ func (s *Session) hashGradients(key job.RandomKey, rows int, lengths []int, targ
 
 // hashGradient hashes the gradient of a batch and its loss. It runs each program once: blocks with an
 // equal one are left out.
-func (s *Session) hashGradient(in shard.Batch, dropout job.RandomKey) ([]byte, error) {
-	b, err := s.start(in, dropout, true)
+func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
+	b, err := t.session.start(in, t.key, true)
 	if err != nil {
 		return nil, err
 	}
 	h := sha256.New()
-	for i := 0; err == nil && i < len(s.parts); i++ {
+	for i := 0; err == nil && i < len(t.session.trainables.parts); i++ {
 		_, err = b.Next(func(_ int, piece []float32) { writeFloats(h, piece) })
 	}
 	writeFloats(h, []float32{b.loss})
@@ -86,9 +93,10 @@ func disturb(flat []float32, key job.RandomKey) {
 	})
 }
 
-// fingerprintInput returns rows of different lengths. The first half of each has no loss,
+// input returns rows of different lengths. The first half of each has no loss,
 // and in a packed row is a segment of its own.
-func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) shard.Batch {
+func (t testBatch) input(length int) shard.Batch {
+	key, rows := t.key, t.rows
 	n := rows * length
 	in := shard.Batch{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
 	for i := range n {
@@ -98,30 +106,31 @@ func (s *Session) fingerprintInput(key job.RandomKey, rows, length, target int) 
 			continue // padding
 		}
 		in.Mask[i] = 1
-		in.Tokens[i] = int32(key.Uint32(1<<32|uint64(i)) % uint32(s.model.config.Vocab))
+		in.Tokens[i] = int32(key.Uint32(1<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
 		if at >= length/2 {
 			in.Labels[i] = in.Tokens[i]
 		}
-		if at >= length/2 && s.task.name.Output() == job.TokenClasses {
-			in.Labels[i] %= int32(s.task.outputs)
+		if at >= length/2 && t.session.task.name.Output() == job.TokenClasses {
+			in.Labels[i] %= int32(t.session.task.outputs)
 		}
-		if s.task.packed && at >= length/2 {
+		if t.session.task.packed && at >= length/2 {
 			in.Mask[i] = 2
 		}
 	}
-	if s.task.hasDecoder {
-		s.fingerprintDecoder(key, &in, target)
+	if t.session.task.hasDecoder {
+		t.addDecoder(&in)
 		return in
 	}
-	in.Targets = s.task.fingerprintTargets(key, rows)
+	in.Targets = t.session.task.fingerprintTargets(key, rows)
 	return in
 }
 
-// fingerprintDecoder adds random decoder tokens. The first half of each row has no loss.
-func (s *Session) fingerprintDecoder(key job.RandomKey, in *shard.Batch, target int) {
+// addDecoder adds random decoder tokens. The first half of each row has no loss.
+func (t testBatch) addDecoder(in *shard.Batch) {
+	key, target := t.key, t.target
 	in.TargetLen = target
 	for i := range in.Rows * target {
-		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(s.model.config.Vocab))
+		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
 		in.DecoderTokens, in.Targets = append(in.DecoderTokens, id), append(in.Targets, id)
 		if i%target < target/2 {
 			in.Targets[i] = nn.IgnoreIndex

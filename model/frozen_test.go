@@ -32,7 +32,7 @@ func TestFrozenMatricesGetNoGradient(t *testing.T) {
 				}
 				return
 			}
-			trained := matrixShapes(s.decls) // products of these shapes are needed
+			trained := matrixShapes(s.trainables.decls) // products of these shapes are needed
 			frozen := slices.DeleteFunc(matrices, func(m [2]int) bool { return slices.Contains(trained, m) })
 			if n := s.countProducts(t, frozen); n > 0 || len(frozen) < 6 {
 				t.Errorf("%d gradients of frozen matrices of %d shapes are computed", n, len(frozen))
@@ -70,7 +70,7 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			visit(in)
 		}
 	}
-	s.eachProgram(s.key(gradients, shard.Batch{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
+	s.eachProgram(s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
 		for _, out := range p.outputs {
 			if p.gradient {
 				visit(out)

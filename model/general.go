@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/model/decoding"
 	"carillon/shard"
 )
 
@@ -19,38 +20,37 @@ import (
 //go:embed openings.txt
 var openings string
 
-// generalLen returns the length of a general text, in tokens. It is short, because each lane of each step reads one.
-func (s *Session) generalLen() int { return min(32, s.Context()) }
-
-// generalShape returns the shape of a general text's batch. A decoder's row is what the model has written.
-func (s *Session) generalShape(length int) shard.Batch {
+// generalShape returns the shape of a general text's batch, for a session with a context of so many tokens. The text is
+// short, because each lane of each step reads one. A decoder's row is what the model has written.
+func generalShape(context int) shard.Batch {
+	length := min(32, context)
 	return shard.Batch{Rows: 1, Len: length, TargetLen: length - length/4}
 }
 
-// writeTexts samples n general texts of a length, and returns a batch of one row for each.
-func (s *Session) writeTexts(n, length int, seed uint64) ([]shard.Batch, error) {
-	shape, key := s.generalShape(length), job.NewRandomKey(seed, job.ForGeneralTexts, uint64(n))
-	prompts, err := s.openingTokens(n, shape)
+// writeTexts samples n general texts, and returns a batch of one row for each.
+func (t *terms) writeTexts(n int, seed uint64) ([]shard.Batch, error) {
+	key := job.NewRandomKey(seed, job.ForGeneralTexts, uint64(n))
+	prompts, err := t.openingTokens(n)
 	if err != nil {
-		return nil, fmt.Errorf("the base model cannot write general texts: %w", err)
+		return nil, fmt.Errorf("the base model cannot generate general texts: %w", err)
 	}
-	written, err := s.Generate(prompts, GenerationConfig{MaxNewTokens: shape.TargetLen, StopToken: -1, Decoding: Decoding{Temperature: 1, Seed: uint64(key.Uint32(0))}})
+	written, err := t.base.Generate(prompts, decoding.Config{MaxNewTokens: t.shape.TargetLen, StopToken: -1, Strategy: decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))}})
 	texts := make([]shard.Batch, len(written))
 	for i := range written {
-		texts[i] = s.generalText(prompts[i], written[i], shape)
+		texts[i] = t.generalText(prompts[i], written[i])
 	}
 	return texts, err
 }
 
 // openingTokens returns n openings, cut to what a general text has room for.
-func (s *Session) openingTokens(n int, shape shard.Batch) (all [][]int32, err error) {
-	tok, err := OpenTokenizer(s.model.dir)
+func (t *terms) openingTokens(n int) (all [][]int32, err error) {
+	tok, err := OpenTokenizer(t.base.model.dir)
 	if err != nil {
 		return nil, err
 	}
-	lines, room := strings.Split(strings.TrimSpace(openings), "\n"), shape.Len
-	if !s.task.hasDecoder {
-		room -= shape.TargetLen
+	lines, room := strings.Split(strings.TrimSpace(openings), "\n"), t.shape.Len
+	if !t.base.task.hasDecoder {
+		room -= t.shape.TargetLen
 	}
 	for i := range n {
 		ids := tok.AddSpecialTokens(tok.Encode(lines[i%len(lines)], nil), nil)
@@ -60,11 +60,11 @@ func (s *Session) openingTokens(n int, shape shard.Batch) (all [][]int32, err er
 }
 
 // generalText returns the batch of a prompt and what the model has written for it.
-func (s *Session) generalText(prompt, written []int32, shape shard.Batch) shard.Batch {
+func (t *terms) generalText(prompt, written []int32) shard.Batch {
 	x := shard.Example{Tokens: slices.Concat(prompt, written)}
-	if s.task.hasDecoder {
+	if t.base.task.hasDecoder {
 		x = shard.Example{Tokens: prompt, Labels: written}
 	}
-	info := shard.Info{Task: s.task.name, DecoderStart: s.decoderStart()}
-	return info.Pad([]shard.Example{x}, 1, shape.Len, shape.TargetLen)
+	info := shard.Info{Task: t.base.task.name, DecoderStart: t.base.model.decoderStart()}
+	return info.Pad([]shard.Example{x}, 1, t.shape.Len, t.shape.TargetLen)
 }

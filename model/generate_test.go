@@ -10,6 +10,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/model/decoding"
 )
 
 type run struct {
@@ -110,5 +111,5 @@ func TestGenerateStops(t *testing.T) {
 
 // GenerateGreedy is Generate with the most probable token each time.
 func (s *Session) GenerateGreedy(prompts [][]int32, maxNew int, stop int32) ([][]int32, error) {
-	return s.Generate(prompts, GenerationConfig{MaxNewTokens: maxNew, StopToken: stop})
+	return s.Generate(prompts, decoding.Config{MaxNewTokens: maxNew, StopToken: stop})
 }

@@ -17,16 +17,16 @@ import (
 // classifier, over its rows), and fills grad (Size numbers) with the gradient of that
 // sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
 func (s *Session) Gradient(in shard.Batch, dropout job.RandomKey, grad []float32) (loss float32, err error) {
-	if len(grad) != s.size {
-		return 0, fmt.Errorf("gradient into %d numbers, expected %d", len(grad), s.size)
+	if len(grad) != s.trainables.size {
+		return 0, fmt.Errorf("gradient into %d numbers, expected %d", len(grad), s.trainables.size)
 	}
 	b, err := s.Start(in, dropout)
 	if err != nil {
 		return 0, err
 	}
 	clear(grad)
-	for i := len(s.parts) - 1; err == nil && i >= 0; i-- {
-		loss, err = b.Next(addInto(grad[s.parts[i].from:]))
+	for i := len(s.trainables.parts) - 1; err == nil && i >= 0; i-- {
+		loss, err = b.Next(addInto(grad[s.trainables.parts[i].from:]))
 	}
 	return loss, errors.Join(err, b.Close())
 }
@@ -48,7 +48,7 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 // [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
 // may be nil then, and the loss is 0.
 func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err error) {
-	err = s.runBatch(lossOnly, in, make([]uint32, in.Rows), func(r *pass) error {
+	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
 		x, err := r.forward()
 		if err != nil {
 			return err
@@ -89,11 +89,11 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v: it has no next token", s.task)
 	}
-	return s.firstOutput(allLogits, in)
+	return s.firstOutput(programKey{kind: allLogits}, in)
 }
 
 // firstOutput runs the model on a batch, and returns what it computes first.
-func (s *Session) firstOutput(k programKind, in shard.Batch) (out []float32, err error) {
+func (s *Session) firstOutput(k programKey, in shard.Batch) (out []float32, err error) {
 	err = s.runBatch(k, in, make([]uint32, in.Rows), func(r *pass) error {
 		out, err = r.numbers()
 		return err
@@ -101,10 +101,10 @@ func (s *Session) firstOutput(k programKind, in shard.Batch) (out []float32, err
 	return out, err
 }
 
-// key returns the key of the program for a batch.
-func (s *Session) key(k programKind, in shard.Batch) programKey {
-	key := programKey{kind: k, rows: in.Rows, len: in.Len}
-	if s.task.hasDecoder {
+// key completes the key of a program with the shape of a batch.
+func (t task) key(key programKey, in shard.Batch) programKey {
+	key.rows, key.len = in.Rows, in.Len
+	if t.hasDecoder {
 		key.target = in.TargetLen
 	}
 	return key
@@ -112,13 +112,13 @@ func (s *Session) key(k programKind, in shard.Batch) programKey {
 
 // runBatch checks a batch, and lets use run the model on it. extra are the dropout's inputs or the
 // positions of the logits, see runNodes.
-func (s *Session) runBatch(k programKind, in shard.Batch, extra []uint32, use func(*pass) error) error {
+func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	r, err := s.startBatch(s.key(k, in), in, extra)
+	r, err := s.startBatch(s.task.key(k, in), in, extra)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (s *Session) HiddenStates(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v; only language models have hidden states to train the head on", s.task)
 	}
-	return s.firstOutput(lastStates, in)
+	return s.firstOutput(programKey{kind: lastStates}, in)
 }
 
 // HeadGradient returns the summed loss of hidden states [n, d] with labels [n] (the token
@@ -159,8 +159,8 @@ func (s *Session) HiddenStates(in shard.Batch) ([]float32, error) {
 // its gradient by the trainable parameters of the head.
 func (s *Session) HeadGradient(states []float32, labels []int32, grad []float32) (loss float32, err error) {
 	width := s.model.config.Width
-	if len(states) != len(labels)*width || len(grad) != s.size {
-		return 0, fmt.Errorf("%d labels with states of %d numbers and a gradient of %d; expected %d and %d", len(labels), len(states), len(grad), len(labels)*width, s.size)
+	if len(states) != len(labels)*width || len(grad) != s.trainables.size {
+		return 0, fmt.Errorf("%d labels with states of %d numbers and a gradient of %d; expected %d and %d", len(labels), len(states), len(grad), len(labels)*width, s.trainables.size)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -55,7 +55,7 @@ func (m *Model) checkShape(rows, length int) error {
 
 // checkInput refuses batches on which an engine would crash, or clamp ids silently.
 func (s *Session) checkInput(in shard.Batch) error {
-	if err := s.checkShape(s.key(gradients, in)); err != nil {
+	if err := s.checkShape(s.task.key(programKey{kind: gradients}, in)); err != nil {
 		return err
 	}
 	n, vocab := in.Rows*in.Len, s.model.config.Vocab

@@ -188,7 +188,7 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	if err := s.addTerms(spec); err != nil {
 		return err
 	}
-	f.Trainables, f.TrainableSize = s.params, s.size
+	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size
 	for _, d := range o.decls {
 		f.Total, f.TotalBytes = f.Total+d.Size(), f.TotalBytes+precision.Bytes(m.formatOf(d, false), d.Shape)
 	}

@@ -20,7 +20,7 @@ var logitsLimit, deviceLogitsLimit = 1 << 25, 1 << 28
 
 // lossParts returns how often a unit runs, and for how many tokens each time. x [B, T, d] goes into it.
 func (s *Session) lossParts(key programKey, u nn.Unit, x shapeOf) (parts, size int) {
-	if s.task.outputs > 0 || key.term > 0 || u != s.lastUnit(key.kind) || key.kind != gradients && key.kind != lossOnly {
+	if s.task.outputs > 0 || key.term > 0 || u != s.units.last(key.kind) || key.kind != gradients && key.kind != lossOnly {
 		return 1, 0
 	}
 	tokens, limit := x.Dim(0)*x.Dim(1), logitsLimit
@@ -38,11 +38,11 @@ type lossPart struct {
 }
 
 // newLossPart returns the part with a number, or nil if the loss has only one.
-func (s *Session) newLossPart(key unitKey, number *Node, in []*Node) *lossPart {
+func (b *unitGraph) newLossPart(number *Node, in []*Node) *lossPart {
 	if len(in) == 0 {
 		return nil
 	}
-	parts, size := s.lossParts(key.programKey, key.Unit, in[0].Shape())
+	parts, size := b.session.lossParts(b.key.programKey, b.key.Unit, in[0].Shape())
 	if parts == 1 {
 		return nil
 	}
@@ -96,8 +96,8 @@ func (s *Session) sumShapes(key unitKey, in []shapeOf) (all []shapeOf) {
 		return nil
 	}
 	all = slices.Clone(in[:key.wanted])
-	for _, i := range s.packsOf(key.Unit) {
-		all = append(all, s.packs[i].shape)
+	for _, i := range s.trainables.packsOf(key.Unit) {
+		all = append(all, s.trainables.packs[i].shape)
 	}
 	return all
 }
@@ -106,7 +106,7 @@ func (s *Session) sumShapes(key unitKey, in []shapeOf) (all []shapeOf) {
 func (r *pass) eachPart(x []compute.Buffer, run func() error) error {
 	parts := 1
 	if len(x) > 0 && !r.once {
-		parts, _ = r.session.lossParts(r.key, r.session.lastUnit(r.key.kind), backend.ShapesOf(x)[0])
+		parts, _ = r.session.lossParts(r.key, r.session.units.last(r.key.kind), backend.ShapesOf(x)[0])
 	}
 	defer func() { r.part = 0 }()
 	for r.part = range parts {

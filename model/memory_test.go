@@ -10,6 +10,7 @@ import (
 
 	"carillon/job"
 	"carillon/model/backend/backendtest"
+	"carillon/model/cost"
 )
 
 // Peaks computed by hand, for a batch [4, 8] and products with a matrix [8, 8].
@@ -38,7 +39,7 @@ func TestLivenessPeak(t *testing.T) {
 			defer g.Finalize()
 			x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8)), Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
 			outputs := tt.build(x, w)
-			fused, one := newLiveness(g.Nodes(), outputs, asOnCPU).peak(), newLiveness(g.Nodes(), outputs, unfused).peak()
+			fused, one := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak(), cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
 			if fused != tt.want*byte4 || one != tt.one*byte4 {
 				t.Errorf("%d bytes, and %d one by one; want %d and %d", fused, one, tt.want*byte4, tt.one*byte4)
 			}
@@ -54,7 +55,7 @@ func TestPaddedWeightsAreCounted(t *testing.T) {
 		x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 3, 8)), Parameter(g, "w", shapes.Make(dtypes.BFloat16, 8, vocabulary))
 		logits := Dot(ConvertDType(x, dtypes.BFloat16), w).MatMul()
 		dx := Dot(logits, Transpose(w, 0, 1)).MatMul()
-		if got := newLiveness(g.Nodes(), []*Node{dx}, asOnGPU).padded(); got != want {
+		if got := cost.NewLiveness(g.Nodes(), []*Node{dx}, cost.AsOnGPU).Padded(); got != want {
 			t.Errorf("%d tokens: %d bytes, want %d", vocabulary, got, want)
 		}
 	}

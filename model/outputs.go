@@ -24,7 +24,8 @@ type runNodes struct {
 // runNodes creates the inputs for a run of the model: a batch, int32 [4, B, T]; for a model with a
 // decoder its batch, int32 [2, B, Td]; and dropout or positions. Or, for a generation step, step,
 // and for a model with a decoder the mask of the encoder's padding.
-func (s *Session) runNodes(g *Graph, key programKey) (in runNodes) {
+func (b *unitGraph) runNodes() (in runNodes) {
+	s, g, key := b.session, b.graph, b.key.programKey
 	switch key.kind {
 	case stepLogits:
 		in.step = Parameter(g, "step", shapes.Make(dtypes.Int32, stepInputs, key.rows))
@@ -53,12 +54,12 @@ func (s *Session) runNodes(g *Graph, key programKey) (in runNodes) {
 }
 
 // outputs returns the output nodes of a run of the model.
-func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
-	arch := s.model.arch
+func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
+	s, key, arch := b.session, b.key, b.session.model.arch
 	switch key.kind {
 	case gradients, lossOnly:
 		if key.term > 0 {
-			return []*Node{s.termLoss(p, in, key)}
+			return []*Node{b.termLoss(p, in)}
 		}
 		loss, outputs := s.task.loss(arch, p, in.inputs)
 		if !s.task.name.HasHead() || key.kind == gradients {
@@ -76,8 +77,10 @@ func (s *Session) outputs(p nn.Params, in runNodes, key programKey) []*Node {
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{arch.Logits(p, Squeeze(x, 1))}
-	case pooledMean, pooledFirst, pooledLast, pooledMax, pooledWeighted, pooledRoot, unpooled, keysValues:
-		return []*Node{poolings[key.kind](s.model.hidden(p, in.inputs), in.mask)}
+	case pooled:
+		return []*Node{poolings[key.pooling](s.model.hidden(p, in.inputs), in.mask)}
+	case keysValues: // only the KV cache is read
+		return []*Node{s.model.hidden(p, in.inputs)}
 	}
 	x, seq := s.task.hidden(arch, p, in.inputs)
 	if key.kind == lastStates {

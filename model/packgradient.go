@@ -87,9 +87,9 @@ func onlyLookup(table *Node) *Node {
 
 // wantedOf returns the nodes of a pack whose gradients are wanted, and the function that makes the
 // program's outputs of these gradients: see packGradient.
-func (s *Session) wantedOf(p pack, trained map[string]*Node, byRows bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
+func (b *unitGraph) wantedOf(p pack, byRows bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
 	for _, x := range p.tensors {
-		wanted = append(wanted, trained[s.decls[x.decl].Key])
+		wanted = append(wanted, b.trained[b.session.trainables.decls[x.decl].Key])
 	}
 	if lookup := onlyLookup(wanted[0]); byRows && lookup != nil {
 		return []*Node{lookup}, func(gradients []*Node) []*Node { return []*Node{gradients[0], lookup.Inputs()[1]} }

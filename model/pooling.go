@@ -19,29 +19,23 @@ import (
 )
 
 // poolings reduce hidden states x [B, T, d] to one vector for each text [B, d], as the module Pooling of
-// sentence-transformers does. Padding does not count.
-var poolings = map[programKind]func(x, mask *Node) *Node{
-	pooledMean:  func(x, mask *Node) *Node { return Div(weightedSum(x, isToken(mask))) },
-	pooledFirst: func(x, _ *Node) *Node { return Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1) },
-	pooledLast:  func(x, mask *Node) *Node { return nn.PickRows(x, nn.LastTokens(mask)) },
-	pooledMax: func(x, mask *Node) *Node {
+// sentence-transformers does. Padding does not count. The keys are their names in a recipe.
+var poolings = map[string]func(x, mask *Node) *Node{
+	"mean": func(x, mask *Node) *Node { return Div(weightedSum(x, isToken(mask))) },
+	"cls":  func(x, _ *Node) *Node { return Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1) },
+	"last": func(x, mask *Node) *Node { return nn.PickRows(x, nn.LastTokens(mask)) },
+	"max": func(x, mask *Node) *Node {
 		return ReduceMax(Add(x, ExpandDims(MulScalar(OneMinus(isToken(mask)), -1e9), -1)), 1)
 	},
-	pooledWeighted: func(x, mask *Node) *Node { // token t has the weight t+1 (Muennighoff, 2022, https://arxiv.org/abs/2202.08904)
+	"weightedmean": func(x, mask *Node) *Node { // token t has the weight t+1 (Muennighoff, 2022, https://arxiv.org/abs/2202.08904)
 		token := isToken(mask)
 		return Div(weightedSum(x, Mul(token, OnePlus(Iota(x.Graph(), token.Shape(), 1)))))
 	},
-	pooledRoot: func(x, mask *Node) *Node {
+	"mean_sqrt_len": func(x, mask *Node) *Node {
 		sum, n := weightedSum(x, isToken(mask))
 		return Div(sum, Sqrt(n))
 	},
-	unpooled: func(x, _ *Node) *Node { return x },
-}
-
-// poolingNames are their names in a recipe.
-var poolingNames = map[string]programKind{
-	"mean": pooledMean, "cls": pooledFirst, "last": pooledLast, "max": pooledMax, "weightedmean": pooledWeighted, "mean_sqrt_len": pooledRoot,
-	NoPooling: unpooled,
+	NoPooling: func(x, _ *Node) *Node { return x },
 }
 
 // NoPooling is the pooling that keeps a vector for each token: Encoder.Features returns [Rows, Len, Width].
@@ -92,8 +86,8 @@ func parsePooling(text []byte) (string, error) {
 		modes = strings.Fields(strings.Trim(fmt.Sprint(named), "[]"))
 	}
 	pooling := modeNames.Replace(strings.Join(modes, " "))
-	if _, ok := poolingNames[pooling]; !ok {
-		return "", fmt.Errorf("the pooling modes are %q; expected one of %q", modes, slices.Sorted(maps.Keys(poolingNames)))
+	if _, ok := poolings[pooling]; !ok {
+		return "", fmt.Errorf("the pooling modes are %q; expected one of %q", modes, slices.Sorted(maps.Keys(poolings)))
 	}
 	return pooling, nil
 }

@@ -20,13 +20,7 @@ const (
 	lossOnly                           // the loss, and a classifier's outputs [B, n]
 	allLogits                          // [B, T, V], of the decoder, where there is one
 	lastStates                         // [B, T, d]: the input of the language model's head
-	pooledMean                         // [B, d]: see poolings
-	pooledFirst                        //
-	pooledLast                         //
-	pooledMax                          //
-	pooledWeighted                     //
-	pooledRoot                         //
-	unpooled                           // [B, T, d]
+	pooled                             // [B, d], or without pooling [B, T, d]: see programKey.pooling
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
 	headGradients                      // for hidden states [n, d] and labels: the loss, and the gradient of each pack
@@ -40,10 +34,11 @@ const (
 type programKey struct {
 	kind      programKind
 	rows, len int
-	target    int // length of the decoder's rows; 0: no decoder
-	slots     int // tokens that the KV cache has room for
-	beams     int // rows generated for each prompt; of steps: 1 if rows keep their places
-	term      int // the pass is for this one of lossTerms, from 1; 0: for the task
+	target    int    // length of the decoder's rows; 0: no decoder
+	slots     int    // tokens that the KV cache has room for
+	beams     int    // rows generated for each prompt; of steps: 1 if rows keep their places
+	pooling   string // for pooled: a key of poolings
+	term      int    // the pass is for this one of lossTerms, from 1; 0: for the task
 }
 
 func (k programKey) String() string {
@@ -110,35 +105,45 @@ type program struct {
 	like        int    // the first block of the stack with an equal program
 }
 
+// unitGraph is the graph of a unit's program while it is built.
+type unitGraph struct {
+	session *Session
+	graph   *Graph
+	key     unitKey
+	program *program         // gets what the graph needs
+	trained map[string]*Node // the unit's trainable tensors, by key
+}
+
 // build builds the graph of a unit's program, records in p what it needs, and returns its outputs.
 // Blocks of equal shape have equal graphs, down to the names, so that an engine can compile them once.
 func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *program) []*Node {
 	s.building.Lock()
 	defer s.building.Unlock()
-	in := s.runNodes(g, key.programKey)
+	b := &unitGraph{session: s, graph: g, key: key, program: p}
+	in := b.runNodes()
 	number := Parameter(g, "number", numberShape)
 	n := 0
 	v := convert(shapes, func(shape shapeOf) *Node {
 		n++
 		return Parameter(g, fmt.Sprintf("value_%d", n), shape)
 	})
-	trained := s.trainedNodes(g, key.Unit, p)
-	params := s.task.params(g, s.method, s.sourceOf(g, trained, p), in.dropout)
+	b.addTrained()
+	params := s.task.params(g, s.method, b.parameter, in.dropout)
 	cache := in.useCache(params, key.programKey, v.cache)
-	first, _ := s.stacksOf(key.kind)
+	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
 	u.Keep = key.kind == gradients && !key.gradient && s.keeps()
-	if in.part = s.newLossPart(key, number, v.in); in.part != nil {
+	if in.part = b.newLossPart(number, v.in); in.part != nil {
 		u.In = []*Node{in.part.of(v.in[0])}
 	}
-	outputs := u.Build(params, func() []*Node { return s.outputs(params, in, key.programKey) })
+	outputs := u.Build(params, func() []*Node { return b.outputs(params, in) })
 	p.dropouts, p.outputs = params.Dropouts(), len(outputs)
 	if key.gradient && in.part != nil {
-		found := s.gradientNodes(key, outputs, values[*Node]{in: u.In}, trained, p)
+		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
 		return append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...)
 	}
 	if key.gradient {
-		return s.gradientNodes(key, outputs, v, trained, p)
+		return b.gradientNodes(outputs, v)
 	}
 	all := append(slices.Clone(outputs), cacheNodes(key.programKey, cache)...)
 	p.cached = len(all) - len(outputs)
@@ -148,20 +153,19 @@ func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *progra
 // numberShape is the shape of a unit's number and first dropout site.
 var numberShape = shapes.Make(dtypes.Uint32, 2)
 
-// sourceOf returns the function that gives a parameter its node: from trained, by key, or
-// a new input for a frozen parameter, which it records in p.
-func (s *Session) sourceOf(g *Graph, trained map[string]*Node, p *program) func(nn.Decl) *Node {
-	return func(d nn.Decl) *Node {
-		if n, ok := trained[d.Key]; ok {
-			return n
-		}
-		f, stored := s.model.formatOf(d, s.task.bf16), []*Node(nil)
-		for _, shape := range f.Shapes(d.Shape) {
-			stored = append(stored, Parameter(g, fmt.Sprintf("frozen_%d", g.NumParameters()), shape))
-		}
-		p.frozen = append(p.frozen, s.model.frozen(d, s.task.bf16)...)
-		return f.Decode(stored, d.Shape)
+// parameter returns the node of a parameter: a trainable tensor, or a new input for a frozen one.
+func (b *unitGraph) parameter(d nn.Decl) *Node {
+	if n, ok := b.trained[d.Key]; ok {
+		return n
 	}
+	m, bf16 := b.session.model, b.session.task.bf16
+	f := m.formatOf(d, bf16)
+	var stored []*Node
+	for _, shape := range f.Shapes(d.Shape) {
+		stored = append(stored, Parameter(b.graph, fmt.Sprintf("frozen_%d", b.graph.NumParameters()), shape))
+	}
+	b.program.frozen = append(b.program.frozen, m.frozen(d, bf16)...)
+	return f.Decode(stored, d.Shape)
 }
 
 // params returns the parameters of a graph for the task.
@@ -176,33 +180,25 @@ func (t task) params(g *Graph, method nn.Method, source func(nn.Decl) *Node, dro
 	return p
 }
 
-// trainedNodes creates the inputs for a unit's packs, and returns the trainable tensors by key.
-func (s *Session) trainedNodes(g *Graph, u nn.Unit, p *program) map[string]*Node {
-	trained := map[string]*Node{}
-	p.packs = s.packsOf(u)
-	for k, i := range p.packs {
-		pack, f, dims := s.packs[i], s.formatOf(s.packs[i]), s.packs[i].shape.Dimensions
-		stored := Parameter(g, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
-		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), s.decls) {
-			trained[s.decls[pack.tensors[k].decl].Key] = n
+// addTrained creates the inputs for the unit's packs, and cuts the trainable tensors out of them.
+func (b *unitGraph) addTrained() {
+	t := b.session.trainables
+	b.trained = map[string]*Node{}
+	b.program.packs = t.packsOf(b.key.Unit)
+	for k, i := range b.program.packs {
+		pack := t.packs[i]
+		f, dims := t.formatOf(pack), pack.shape.Dimensions
+		stored := Parameter(b.graph, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
+		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), t.decls) {
+			b.trained[t.decls[pack.tensors[k].decl].Key] = n
 		}
 	}
-	return trained
-}
-
-// packsOf returns the numbers of the packs that a unit reads.
-func (s *Session) packsOf(u nn.Unit) (all []int) {
-	for i, pack := range s.packs {
-		if slices.Contains(pack.users, u) {
-			all = append(all, i)
-		}
-	}
-	return all
 }
 
 // gradientNodes returns the outputs of the program for a unit's gradient. The last unit's first
 // output is the loss.
-func (s *Session) gradientNodes(key unitKey, outputs []*Node, v values[*Node], trained map[string]*Node, p *program) (all []*Node) {
+func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node) {
+	s, key, p := b.session, b.key, b.program
 	loss := outputs[0]
 	if len(v.dy) > 0 {
 		for i, dy := range v.dy[:len(outputs)] {
@@ -219,8 +215,8 @@ func (s *Session) gradientNodes(key unitKey, outputs []*Node, v values[*Node], t
 	wrt, ends := slices.Clone(v.in[:key.wanted]), []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		byRows := key.Unit != s.lastUnit(key.kind) && !s.RoundsOnDevice() // the last unit, and Keep, add up whole gradients
-		wanted, f := s.wantedOf(s.packs[i], trained, byRows)
+		byRows := key.Unit != s.units.last(key.kind) && !s.RoundsOnDevice() // the last unit, and Keep, add up whole gradients
+		wanted, f := b.wantedOf(s.trainables.packs[i], byRows)
 		wrt, finish = append(wrt, wanted...), append(finish, f)
 		ends = append(ends, len(wrt))
 	}

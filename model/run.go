@@ -76,7 +76,7 @@ func (r *pass) outputs() ([]compute.Buffer, error) {
 
 // last runs the last unit, and returns its outputs.
 func (r *pass) last(x []compute.Buffer) ([]compute.Buffer, error) {
-	_, all, err := r.execute(unitKey{programKey: r.key, Unit: r.session.lastUnit(r.key.kind)}, r.site, values[compute.Buffer]{in: x})
+	_, all, err := r.execute(unitKey{programKey: r.key, Unit: r.session.units.last(r.key.kind)}, r.site, values[compute.Buffer]{in: x})
 	return all, err
 }
 
@@ -98,7 +98,7 @@ func floats(b compute.Buffer) ([]float32, error) {
 // forward runs all units but the last, and returns its input.
 func (r *pass) forward() (x []compute.Buffer, err error) {
 	defer backend.Computing()()
-	first, stacks := r.session.stacksOf(r.key.kind)
+	first, stacks := r.session.units.stacksOf(r.key.kind)
 	for i, l := range stacks {
 		in, err := r.enter(nn.Unit{Stack: first + i, Layer: nn.Between}, x)
 		if err != nil {
@@ -120,7 +120,7 @@ func (r *pass) forward() (x []compute.Buffer, err error) {
 func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	v := values[compute.Buffer]{in: in}
 	if r.once && u.Layer != nn.Between {
-		if p, err := r.session.program(unitKey{programKey: r.key, Unit: u}, v); err != nil || p.like != u.Layer {
+		if p, err := r.session.programs.program(unitKey{programKey: r.key, Unit: u}, v); err != nil || p.like != u.Layer {
 			return slices.Clip(in[:1]), err // as if the block changed nothing
 		}
 	}
@@ -128,7 +128,7 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	if step {
 		v.cache = r.cache[u.Layer]
 	}
-	r.prefetch(r.session.unitAfter(u))
+	r.prefetch(r.session.units.after(u))
 	p, all, err := r.execute(unitKey{programKey: r.key, Unit: u}, r.site, v)
 	if err != nil {
 		return nil, err
@@ -157,17 +157,17 @@ func (r *pass) drop(all ...compute.Buffer) error {
 
 // execute runs the program of a unit, or of its gradient.
 func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*program, []compute.Buffer, error) {
-	p, err := r.session.program(key, v)
+	p, err := r.session.programs.program(key, v)
 	if err != nil {
 		return nil, nil, err
 	}
-	number, err := r.session.number(max(0, key.Layer)+r.part, site+uint32(r.part)<<20) // each part has a dropout of its own
+	number, err := r.session.programs.number(max(0, key.Layer)+r.part, site+uint32(r.part)<<20) // each part has a dropout of its own
 	if err != nil {
 		return nil, nil, err
 	}
 	inputs := slices.Concat(r.fixed, []compute.Buffer{number}, v.all())
 	for _, i := range p.packs {
-		inputs = append(inputs, r.session.weights[i])
+		inputs = append(inputs, r.session.trainables.weights[i])
 	}
 	outputs, err := p.executable.Execute(append(inputs, p.frozen...), nil, 0)
 	if err != nil {
@@ -177,44 +177,6 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 		r.live[b] = true
 	}
 	return p, outputs, nil
-}
-
-// number returns a unit's input of that name: a block's number in its stack, or the part of the loss,
-// and the first dropout site. It stays on the device.
-func (s *Session) number(layer int, site uint32) (compute.Buffer, error) {
-	s.caches.Lock()
-	defer s.caches.Unlock()
-	key := [2]uint32{uint32(layer), site}
-	if b, ok := s.numbers[key]; ok {
-		return b, nil
-	}
-	b, err := s.model.compute.BufferFromFlatData(0, key[:], numberShape)
-	if err != nil {
-		return nil, oneLine{err}
-	}
-	s.numbers[key] = b
-	return b, nil
-}
-
-// stacksOf returns the stacks of blocks in a run, and the number of the first. Of a model with an
-// encoder and a decoder, some runs need only one.
-func (s *Session) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
-	switch {
-	case kind == headGradients || kind == headLogits || kind == headDrift:
-		return len(s.stacks), nil
-	case kind == tokenEmbeddings:
-		return 0, nil
-	case !s.task.hasDecoder:
-	case kind == stepLogits:
-		return 1, s.stacks[1:]
-	}
-	return 0, s.stacks
-}
-
-// lastUnit returns the unit after the last block of a run.
-func (s *Session) lastUnit(kind programKind) nn.Unit {
-	first, stacks := s.stacksOf(kind)
-	return nn.Unit{Stack: first + len(stacks), Layer: nn.Between}
 }
 
 // zeros returns float32 buffers of zeros. The device makes them itself.

@@ -2,16 +2,10 @@ package model
 
 import (
 	"errors"
-	"maps"
-	"runtime"
-	"slices"
 	"sync"
-
-	"github.com/gomlx/compute"
 
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/model/precision"
 	"carillon/nn"
 )
@@ -32,29 +26,17 @@ type Session struct {
 	model  *Model
 	method nn.Method
 	task   task
-	seed   uint64
-	params []Param
-	decls  []nn.Decl // one for each of params
-	size   int
-	packs  []pack
-	parts  []part
-	stacks []nn.Layers // the stacks of blocks
-	lowest nn.Unit     // the first unit with trainable parameters
-	terms  *terms      // nil: the task has the only loss
+	units  units
+	terms  *terms // nil: the task has the only loss
 
 	frozenOf    map[nn.Unit][]nn.Decl // the frozen parameters that each unit reads
 	frozenBytes int64                 // of all of them on the device
 
-	mu      sync.RWMutex     // guards the fields below and their memory; read-locked while a program runs
-	weights []compute.Buffer // the trainable parameters on the device, one buffer a pack
-	flat    []float32        // see Memory
-	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
+	mu         sync.RWMutex // guards the memory of trainables; read-locked while a program runs
+	trainables *trainables
 
 	building sync.Mutex // held while a graph is built: a method may note what the model asks of it
-
-	caches   sync.Mutex // guards the fields below
-	programs map[programKey]*programSet
-	numbers  map[[2]uint32]compute.Buffer // see Session.number
+	programs *programCache
 }
 
 // NewSession puts the method of a spec into the model, for the spec's task, with the
@@ -88,18 +70,18 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 		return nil, err
 	}
 	s := m.newSession(method, t, o)
-	s.seed = seed
-	if s.size == 0 {
+	s.trainables.seed = seed
+	if s.trainables.size == 0 {
 		return nil, errors.New("the method trains nothing in this model")
 	}
 	if err := m.moveFrozen(o.decls, t.bf16); err != nil {
 		return nil, err
 	}
 	if beside != nil {
-		s.flat = beside.flat
-		return s, s.renew()
+		s.trainables.flat = beside.trainables.flat
+		return s, s.trainables.renew()
 	}
-	if err := s.allocate(); err != nil {
+	if err := s.trainables.allocate(); err != nil {
 		return nil, err
 	}
 	return s, s.Reset()
@@ -107,44 +89,19 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 
 // newSession returns a session whose parameters are not on the device yet.
 func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
-	s := &Session{model: m, method: method, task: t, stacks: o.params.Stacks(), frozenOf: map[nn.Unit][]nn.Decl{}, programs: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
-	s.addParams(o)
-	return s
-}
-
-// addParams lays out the trainable parameters in the flat vector.
-func (s *Session) addParams(o outline) {
+	s := &Session{model: m, method: method, task: t, trainables: layOut(m, method, t, o), frozenOf: map[nn.Unit][]nn.Decl{}}
+	s.programs = newProgramCache(s)
+	s.units = newUnits(o.params.Stacks(), t.hasDecoder, s.trainables.parts)
 	for _, d := range o.decls {
 		if d.Key != "" {
-			s.decls = append(s.decls, d)
 			continue
 		}
-		s.frozenBytes += precision.Bytes(s.model.formatOf(d, s.task.bf16), d.Shape)
+		s.frozenBytes += precision.Bytes(m.formatOf(d, t.bf16), d.Shape)
 		for _, u := range o.params.Users(d.Name) {
 			s.frozenOf[u] = append(s.frozenOf[u], d)
 		}
 	}
-	s.packs = packsOf(s.decls, o.params.Users)
-	var keys []string
-	for _, d := range s.decls {
-		s.params, keys = append(s.params, Param{Name: d.Key, Shape: d.Shape, Offset: s.size, Decay: d.Decay}), append(keys, d.Key)
-		s.size += d.Size()
-	}
-	if m, ok := s.method.(nn.Rates); ok {
-		for i, rate := range m.Rates(keys) {
-			s.params[i].Rate = rate
-		}
-	}
-	size := partSize
-	if s.size <= wholeLimit {
-		size = s.size
-	}
-	s.parts = partsOf(s.packs, size)
-	s.lowest = nn.Unit{Stack: len(s.stacks), Layer: nn.Between}
-	if len(s.parts) > 0 {
-		s.lowest = s.parts[0].unit
-	}
-	s.weights = make([]compute.Buffer, len(s.packs))
+	return s
 }
 
 // Task returns the session's task: a task_type of a recipe.
@@ -154,39 +111,27 @@ func (s *Session) Task() job.Task { return s.task.name }
 func (s *Session) Labels() []string { return s.task.labels }
 
 // Params returns the trainable tensors in flat order. The slice is the session's.
-func (s *Session) Params() []Param { return s.params }
+func (s *Session) Params() []Param { return s.trainables.params }
 
 // Parts returns where the parts of the flat vector begin, whose gradients are computed one after the
 // other (Backward).
 func (s *Session) Parts() (begin []int) {
-	for _, p := range s.parts {
+	for _, p := range s.trainables.parts {
 		begin = append(begin, p.from)
 	}
 	return begin
 }
 
 // Size returns the length of the flat vector.
-func (s *Session) Size() int { return s.size }
+func (s *Session) Size() int { return s.trainables.size }
 
 // Close frees the trainable parameters on the device and the compiled programs.
 func (s *Session) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.caches.Lock()
-	defer s.caches.Unlock()
-	for _, set := range s.programs {
-		set.free()
-	}
-	err := backend.Free(slices.AppendSeq(s.weights, maps.Values(s.numbers))...)
+	err := errors.Join(s.programs.close(), s.trainables.close())
 	if s.terms != nil {
 		err = errors.Join(err, s.terms.base.Close())
 	}
-	if s.pin != nil {
-		s.pin.Unpin()
-		pins.Delete(s.pin)
-	}
-	clear(s.programs)
-	clear(s.numbers)
-	clear(s.weights)
 	return err
 }

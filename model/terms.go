@@ -35,6 +35,7 @@ var lossTerms = []lossTerm{
 // terms are the loss terms of a session, and what they need.
 type terms struct {
 	weights []float64                     // one for each of lossTerms
+	shape   shard.Batch                   // of a general text
 	base    *Session                      // the model without the method
 	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and writes them
 }
@@ -53,21 +54,26 @@ func (s *Session) addTerms(spec job.Spec) error {
 	if err != nil {
 		return err
 	}
+	all.shape = generalShape(s.Context())
 	all.base = s.model.newSession(noMethod{}, t, o)
 	all.texts = sync.OnceValues(func() ([]shard.Batch, error) {
 		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
 			return nil, err
 		}
-		return all.base.writeTexts(spec.GeneralTexts(), s.generalLen(), spec.Seed)
+		return all.writeTexts(spec.GeneralTexts(), spec.Seed)
 	})
 	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
 	return nil
 }
 
-// termKeys returns the keys of the passes of the terms that are on, for a general text.
-func (s *Session) termKeys(text shard.Batch) (keys []programKey) {
-	for i, weight := range s.terms.weights {
-		if key := s.key(gradients, text); weight > 0 {
+// keys returns the keys of the passes of the terms that are on. There are none if t is nil.
+func (t *terms) keys() (keys []programKey) {
+	if t == nil {
+		return nil
+	}
+	for i, weight := range t.weights {
+		if weight > 0 {
+			key := t.base.task.key(programKey{kind: gradients}, t.shape)
 			key.term = i + 1
 			keys = append(keys, key)
 		}
@@ -86,11 +92,11 @@ func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
 		return err
 	}
 	text := texts[job.NewRandomKey(uint64(random[0])<<32|uint64(random[1]), job.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
-	logits, err := s.terms.base.logitsFor(b.pass, text)
+	logits, err := s.terms.logitsFor(b.pass, text)
 	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
 	batch.Task = s.task.name
 	share := float64(batch.Predicted()) / float64(text.Predicted())
-	for _, key := range s.termKeys(text) {
+	for _, key := range s.terms.keys() {
 		if err == nil {
 			err = b.startTerm(key, text, logits, float32(share*s.terms.weights[key.term-1]))
 		}
@@ -111,9 +117,9 @@ func (b *Backward) startTerm(key programKey, text shard.Batch, baseLogits comput
 	return term.runForward()
 }
 
-// logitsFor returns the logits [B, T, V] of a batch. They stay on the device until the owner is closed.
-func (s *Session) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
-	err = s.runBatch(allLogits, in, make([]uint32, in.Rows), func(r *pass) error {
+// logitsFor returns the base model's logits [B, T, V] of a batch. They stay on the device until the owner is closed.
+func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
+	err = t.base.runBatch(programKey{kind: allLogits}, in, make([]uint32, in.Rows), func(r *pass) error {
 		all, err := r.outputs()
 		if err == nil {
 			logits = r.take(all[:1])[0]
@@ -125,7 +131,8 @@ func (s *Session) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer,
 }
 
 // termLoss returns the loss of a term's pass, times its factor.
-func (s *Session) termLoss(p nn.Params, in runNodes, key programKey) *Node {
+func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
+	s, key := b.session, b.key
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
 	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
 	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)
@@ -134,10 +141,7 @@ func (s *Session) termLoss(p nn.Params, in runNodes, key programKey) *Node {
 
 // addTerms adds the memory of the terms' passes, which run beside that of the task.
 func (m *Memory) addTerms(s *Session) {
-	if s.terms == nil {
-		return
-	}
-	for _, key := range s.termKeys(s.generalShape(s.generalLen())) {
+	for _, key := range s.terms.keys() {
 		var term Memory
 		term.measure(s, key)
 		logits := 4 * int64(key.outputLen()*s.model.config.Vocab)

@@ -53,7 +53,7 @@ func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s 
 		clear(flat)
 	}
 	for k, p := range s.Params() {
-		for i := range s.decls[k].Size() {
+		for i := range s.trainables.decls[k].Size() {
 			flat[p.Offset+i] += float32(klWave(i))
 		}
 	}
@@ -92,7 +92,7 @@ func TestKLTermEqualsPyTorch(t *testing.T) {
 			}
 			for k, p := range s.Params() {
 				var square, dot float64
-				for i, x := range grad[p.Offset:][:s.decls[k].Size()] {
+				for i, x := range grad[p.Offset:][:s.trainables.decls[k].Size()] {
 					square, dot = square+float64(x)*float64(x), dot+float64(x)*klWave(i)
 				}
 				if want := c.Gradients[p.Name]; max(math.Abs(math.Sqrt(square)-want[0]), math.Abs(dot-want[1])) > 2e-4*want[0]+1e-5 {

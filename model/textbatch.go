@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/shard"
 
 	"github.com/gomlx/compute"
@@ -25,9 +26,10 @@ type textBatch struct {
 }
 
 // newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.
-func (s *Session) newTextBatch(prompts [][]int32, rows, longest int, c GenerationConfig) *textBatch {
-	length := s.roundUp(longest)
-	b := &textBatch{session: s, beams: c.beams(), slots: s.roundUp(longest + c.MaxNewTokens), positions: make([]int32, rows*c.beams())}
+func (g generation) newTextBatch(prompts [][]int32) *textBatch {
+	s, c, rows := g.session, g.config, g.rows
+	length := g.roundUp(g.longest)
+	b := &textBatch{session: s, beams: c.Beams(), slots: g.roundUp(g.longest + c.MaxNewTokens), positions: make([]int32, rows*c.Beams())}
 	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
 		examples[r].Tokens = prompt
@@ -37,45 +39,45 @@ func (s *Session) newTextBatch(prompts [][]int32, rows, longest int, c Generatio
 	}
 	b.in = shard.PadInputs(examples, rows, length)
 	if s.task.hasDecoder {
-		b.slots = s.roundUp(c.MaxNewTokens)
+		b.slots = g.roundUp(c.MaxNewTokens)
 		clear(b.positions)
 		b.in.TargetLen = 1
 		for range rows {
-			b.in.DecoderTokens = append(b.in.DecoderTokens, s.decoderStart())
+			b.in.DecoderTokens = append(b.in.DecoderTokens, s.model.decoderStart())
 		}
 	}
 	return b
 }
 
-// generate runs steps until all generators are done, and returns their texts.
-func (b *textBatch) generate(generators []generator) (texts [][]int32, err error) {
+// generate runs steps until all searches are done, and returns their texts.
+func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err error) {
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
 	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...)) }()
 	tokens, from := make([]int32, len(b.positions)), make([]int32, len(b.positions))
 	logits, err := b.prefill()
-	for err == nil && b.add(generators, logits, tokens, from) {
+	for err == nil && b.add(searches, logits, tokens, from) {
 		logits, err = b.step(tokens, from)
 	}
-	for _, g := range generators {
-		texts = append(texts, g.text())
+	for _, search := range searches {
+		texts = append(texts, search.Text())
 	}
 	return texts, err
 }
 
-// add lets the unfinished generators choose the next tokens, and the rows that they
-// extend. It reports whether any generator is unfinished.
-func (b *textBatch) add(generators []generator, logits []float32, tokens, from []int32) (more bool) {
+// add lets the unfinished searches choose the next tokens, and the rows that they
+// extend. It reports whether any search is unfinished.
+func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, from []int32) (more bool) {
 	size := b.beams * len(logits) / len(b.positions)
-	for i, g := range generators {
-		if g.done() {
+	for i, search := range searches {
+		if search.Done() {
 			continue
 		}
-		t, f := g.add(logits[i*size : (i+1)*size])
+		t, f := search.Add(logits[i*size : (i+1)*size])
 		for k := range t {
 			tokens[i*b.beams+k], from[i*b.beams+k] = t[k], int32(i*b.beams)+f[k]
 		}
-		more = more || !g.done()
+		more = more || !search.Done()
 	}
 	return more
 }
@@ -85,7 +87,7 @@ func (b *textBatch) prefill() ([]float32, error) {
 	if err := b.session.checkInput(b.in); err != nil {
 		return nil, err
 	}
-	key := b.session.key(firstLogits, b.in)
+	key := b.session.task.key(programKey{kind: firstLogits}, b.in)
 	key.slots, key.beams = b.slots, b.beams
 	extra := make([]uint32, b.in.Rows)
 	for r := range extra {

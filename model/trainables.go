@@ -16,14 +16,70 @@ import (
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/precision"
+	"carillon/nn"
 )
+
+// trainables are the trainable parameters of a session: their layout in the flat vector, and their memory on the host and
+// on the device.
+type trainables struct {
+	model *Model
+	task  task
+	seed  uint64
+
+	params []Param
+	decls  []nn.Decl // one for each of params
+	size   int
+	packs  []pack
+	parts  []part
+
+	// Session.mu guards the fields below and their memory.
+	weights []compute.Buffer // on the device, one buffer a pack
+	flat    []float32        // see Session.Memory
+	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
+}
+
+// layOut returns the trainable parameters of an outline in their places. They have no memory yet.
+func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
+	t := &trainables{model: m, task: task}
+	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
+	t.packs = packsOf(t.decls, o.params.Users)
+	var keys []string
+	for _, d := range t.decls {
+		t.params = append(t.params, Param{Name: d.Key, Shape: d.Shape, Offset: t.size, Decay: d.Decay})
+		keys = append(keys, d.Key)
+		t.size += d.Size()
+	}
+	if m, ok := method.(nn.Rates); ok {
+		for i, rate := range m.Rates(keys) {
+			t.params[i].Rate = rate
+		}
+	}
+	size := partSize
+	if t.size <= wholeLimit {
+		size = t.size
+	}
+	t.parts = partsOf(t.packs, size)
+	t.weights = make([]compute.Buffer, len(t.packs))
+	return t
+}
+
+// close frees the memory on the device.
+func (t *trainables) close() error {
+	err := backend.Free(t.weights...)
+	clear(t.weights)
+	if t.pin != nil {
+		t.pin.Unpin()
+		pins.Delete(t.pin)
+	}
+	return err
+}
 
 // Initial returns the trainable parameters before the first step. The base model's
 // parameters have its values. New ones (of the method, or of a new head) have initial
 // values that depend only on seed and name. A new session has uploaded them.
 func (s *Session) Initial() []float32 {
-	flat := make([]float32, s.size)
-	if err := s.readInitial(flat); err != nil {
+	flat := make([]float32, s.trainables.size)
+	if err := s.trainables.readInitial(flat); err != nil {
 		// sessionFor has read the same values.
 		panic(fmt.Sprintf("cannot read the initial trainable parameters again: %v", err))
 	}
@@ -34,22 +90,22 @@ func (s *Session) Initial() []float32 {
 func (s *Session) Reset() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.readInitial(s.flat), s.renew())
+	return errors.Join(s.trainables.readInitial(s.trainables.flat), s.trainables.renew())
 }
 
 // readInitial fills flat with the Initial values.
-func (s *Session) readInitial(flat []float32) error {
-	if s.model.options.NoValues {
+func (t *trainables) readInitial(flat []float32) error {
+	if t.model.options.NoValues {
 		return nil
 	}
 	parallel.Chunks(len(flat), 1<<18, func(from, to int) { clear(flat[from:to]) })
-	return s.model.read(s.decls, func(r reader) error {
-		for i, d := range s.decls {
-			dst := flat[s.params[i].Offset:][:d.Size()]
-			key := job.NewRandomKey(s.seed, job.ForInit, job.HashName(d.Key))
-			switch kept := s.fromBase(d, dst); {
+	return t.model.read(t.decls, func(r reader) error {
+		for i, d := range t.decls {
+			dst := flat[t.params[i].Offset:][:d.Size()]
+			key := job.NewRandomKey(t.seed, job.ForInit, job.HashName(d.Key))
+			switch kept := t.fromBase(d, dst); {
 			case d.InitFromBase != nil:
-				if err := d.InitFromBase(baseValues{s.model}, key, dst); err != nil {
+				if err := d.InitFromBase(baseValues{t.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
 				}
 			case kept == nil:
@@ -58,7 +114,7 @@ func (s *Session) readInitial(flat []float32) error {
 				if err := r.value(d, kept); err != nil {
 					return err
 				}
-				methods.UnfoldScale(d.Name, dst, s.task.scale) // the base model's head predicts in the targets' unit
+				methods.UnfoldScale(d.Name, dst, t.task.scale) // the base model's head predicts in the targets' unit
 			}
 		}
 		return nil
@@ -68,26 +124,26 @@ func (s *Session) readInitial(flat []float32) error {
 // Upload sets the trainable parameters to flat (Size numbers), which may be Memory. It keeps no other.
 // After an error they are undefined.
 func (s *Session) Upload(flat []float32) error {
-	if len(flat) != s.size {
-		return fmt.Errorf("upload %d trainables, expected %d", len(flat), s.size)
+	if len(flat) != s.trainables.size {
+		return fmt.Errorf("upload %d trainables, expected %d", len(flat), s.trainables.size)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if &flat[0] != &s.flat[0] {
-		parallelCopy(s.flat, flat)
+	if &flat[0] != &s.trainables.flat[0] {
+		parallelCopy(s.trainables.flat, flat)
 	}
-	return s.renew()
+	return s.trainables.renew()
 }
 
 // renew replaces the buffers of the trainable parameters after Memory has changed, unless they are views of it.
-func (s *Session) renew() error {
-	if s.pin != nil {
+func (t *trainables) renew() error {
+	if t.pin != nil {
 		return nil
 	}
-	err := backend.Free(s.weights...)
-	clear(s.weights)
-	for i := 0; err == nil && i < len(s.packs); i++ {
-		s.weights[i], err = s.packBuffer(s.packs[i])
+	err := backend.Free(t.weights...)
+	clear(t.weights)
+	for i := 0; err == nil && i < len(t.packs); i++ {
+		t.weights[i], err = t.packBuffer(t.packs[i])
 	}
 	if err != nil {
 		return fmt.Errorf("upload trainables: %w", oneLine{err})
@@ -96,9 +152,9 @@ func (s *Session) renew() error {
 }
 
 // packBuffer returns a buffer with a pack's values. A device fetches them when a program needs them.
-func (s *Session) packBuffer(p pack) (compute.Buffer, error) {
-	m, f := s.model, s.formatOf(p)
-	values := func() any { return f.Encode(p.of(s.flat, 0))[0] }
+func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
+	m, f := t.model, t.formatOf(p)
+	values := func() any { return f.Encode(p.of(t.flat, 0))[0] }
 	if m.options.NoValues {
 		values = func() any { return nil }
 	}
@@ -110,8 +166,8 @@ func (s *Session) packBuffer(p pack) (compute.Buffer, error) {
 }
 
 // formatOf returns how a pack is stored on the device: with bf16, a large matrix is bfloat16.
-func (s *Session) formatOf(p pack) precision.Format {
-	if s.task.bf16 && p.shape.Rank() == 2 && s.decls[p.tensors[0].decl].Matrix {
+func (t *trainables) formatOf(p pack) precision.Format {
+	if t.task.bf16 && p.shape.Rank() == 2 && t.decls[p.tensors[0].decl].Matrix {
 		return precision.BFloat16
 	}
 	return precision.Float32
@@ -122,23 +178,23 @@ func (s *Session) formatOf(p pack) precision.Format {
 var pins sync.Map // *runtime.Pinner -> true
 
 // allocate makes the Memory of the trainable parameters, and lets the engine compute with it, if it can.
-func (s *Session) allocate() error {
-	if e := s.model.engine; e == nil || !e.CanView() || slices.ContainsFunc(s.packs, func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }) || s.task.bf16 {
-		s.flat = make([]float32, s.size)
+func (t *trainables) allocate() error {
+	if e := t.model.engine; e == nil || !e.CanView() || slices.ContainsFunc(t.packs, func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }) || t.task.bf16 {
+		t.flat = make([]float32, t.size)
 		return nil
 	}
 	const spare = backend.ViewAlignment / 4
-	memory := make([]float32, s.size+spare)
-	s.pin = &runtime.Pinner{}
-	s.pin.Pin(unsafe.SliceData(memory))
-	pins.Store(s.pin, true)
+	memory := make([]float32, t.size+spare)
+	t.pin = &runtime.Pinner{}
+	t.pin.Pin(unsafe.SliceData(memory))
+	pins.Store(t.pin, true)
 	for uintptr(unsafe.Pointer(unsafe.SliceData(memory)))%backend.ViewAlignment != 0 {
 		memory = memory[1:]
 	}
-	s.flat = memory[:s.size:s.size]
-	for i, p := range s.packs {
+	t.flat = memory[:t.size:t.size]
+	for i, p := range t.packs {
 		var err error
-		if s.weights[i], err = s.model.engine.View(p.of(s.flat, 0), p.shape); err != nil {
+		if t.weights[i], err = t.model.engine.View(p.of(t.flat, 0), p.shape); err != nil {
 			return fmt.Errorf("share the memory of trainables: %w", oneLine{err})
 		}
 	}
@@ -147,42 +203,62 @@ func (s *Session) allocate() error {
 
 // Memory returns the host's memory of the trainable parameters. Whoever changes it calls Upload afterwards, and runs
 // no program meanwhile.
-func (s *Session) Memory() []float32 { return s.flat }
+func (s *Session) Memory() []float32 { return s.trainables.flat }
 
 // ReadBack returns a trainable tensor from the device. If the device has it in bfloat16, each number that is rightly
 // rounded is replaced by the host's.
 func (s *Session) ReadBack(name string) ([]float32, error) {
-	i := slices.IndexFunc(s.params, func(p Param) bool { return p.Name == name })
+	i := slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("read back %q: no trainable tensor has this name", name)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	at := s.params[i].Offset
-	k := slices.IndexFunc(s.packs, func(p pack) bool { return at < p.from+p.size() })
-	all, err := s.readPack(k)
+	at := s.trainables.params[i].Offset
+	k := slices.IndexFunc(s.trainables.packs, func(p pack) bool { return at < p.from+p.size() })
+	all, err := s.trainables.readPack(k)
 	if err != nil {
 		return nil, fmt.Errorf("read back %s: %w", name, oneLine{err})
 	}
-	return all[at-s.packs[k].from:][:s.decls[i].Size()], nil
+	return all[at-s.trainables.packs[k].from:][:s.trainables.decls[i].Size()], nil
 }
 
-func (s *Session) readPack(k int) ([]float32, error) {
-	if d := s.model.device; d != nil {
-		if err := d.Load(s.weights[k]); err != nil {
+func (t *trainables) readPack(k int) ([]float32, error) {
+	if d := t.model.device; d != nil {
+		if err := d.Load(t.weights[k]); err != nil {
 			return nil, err
 		}
 	}
-	if s.formatOf(s.packs[k]) == precision.Float32 {
-		return floats(s.weights[k])
+	if t.formatOf(t.packs[k]) == precision.Float32 {
+		return floats(t.weights[k])
 	}
-	all := slices.Clone(s.packs[k].of(s.flat, 0))
+	all := slices.Clone(t.packs[k].of(t.flat, 0))
 	half := make([]bfloat16.BFloat16, len(all))
-	err := s.weights[k].ToFlatData(half)
+	err := t.weights[k].ToFlatData(half)
 	for i, x := range half {
 		if x != bfloat16.FromFloat32(all[i]) {
 			all[i] = x.Float32()
 		}
 	}
 	return all, err
+}
+
+// packsOf returns the numbers of the packs that a unit reads.
+func (t *trainables) packsOf(u nn.Unit) (all []int) {
+	for i, pack := range t.packs {
+		if slices.Contains(pack.users, u) {
+			all = append(all, i)
+		}
+	}
+	return all
+}
+
+// fromBase returns the part of a trainable parameter that starts with the base model's values: all of dst, nothing,
+// or in a widened head the last row.
+func (t *trainables) fromBase(d nn.Decl, dst []float32) []float32 {
+	i := slices.IndexFunc(t.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
+	if d.Added || i < 0 || t.task.baseHead == replacedHead && methods.InHead(d.Name) {
+		return nil
+	}
+	return dst[len(dst)-t.model.params[i].Size():]
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/cost"
 )
 
 // Machines are equal machines that a job could be trained on.
@@ -55,7 +55,7 @@ const launchSeconds = 2e-6
 
 // Roofline returns a lower bound of a kernel's seconds: as long as its products or its memory traffic need (Williams et
 // al., 2009, https://doi.org/10.1145/1498765.1498785).
-func (d Device) Roofline(k model.Kernel) float64 {
+func (d Device) Roofline(k cost.Kernel) float64 {
 	peak := d.Float32
 	if k.BF16 {
 		peak = d.BF16

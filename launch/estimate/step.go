@@ -6,7 +6,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/launch"
-	"carillon/model"
+	"carillon/model/cost"
 )
 
 // What is assumed of machines that we have not measured (docs/cluster/large-models.md).
@@ -72,7 +72,7 @@ type setup struct {
 }
 
 // addKernels adds the time of a lane's kernels. fill is the mean length of a batch over the longest.
-func (j *setup) addKernels(all []model.Kernel, fill float64) {
+func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 	for _, k := range all {
 		k.FLOPs, k.Bytes = fill*k.FLOPs, fill*k.Bytes
 		if seconds := j.Device.Roofline(k) / rooflineShare; k.Backward {

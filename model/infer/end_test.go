@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/model"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
+	"carillon/model/decoding"
 	"carillon/model/infer/infertest"
 )
 
@@ -40,7 +40,7 @@ func tinyAlone(t *testing.T) *Model {
 func TestAPromptsOwnEndEndsItsAnswer(t *testing.T) {
 	a := tinyAlone(t)
 	p := a.prompt("the bell")
-	drawn, err := a.session().Generate([][]int32{p.tokens}, model.GenerationConfig{MaxNewTokens: 6, StopToken: -1})
+	drawn, err := a.session().Generate([][]int32{p.tokens}, decoding.Config{MaxNewTokens: 6, StopToken: -1})
 	if err != nil || len(drawn[0]) != 6 {
 		t.Fatalf("drew %v, %v; want six tokens", drawn, err)
 	}

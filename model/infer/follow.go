@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/model"
+	"carillon/model/decoding"
 )
 
 // Tokens returns the tokens that the model reads for a request.
@@ -53,7 +53,7 @@ type follower struct {
 }
 
 func (f *follower) next(logits []float32) int32 {
-	best := int32(model.Argmax(logits))
+	best := int32(decoding.Argmax(logits))
 	if !f.Fits {
 		return best
 	}

@@ -8,6 +8,7 @@ import (
 
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/decoding"
 )
 
 // GenerationConfig says how texts are continued, or answered by a model with a decoder.
@@ -17,13 +18,13 @@ type GenerationConfig struct {
 	MaxNewTokens, DefaultLength int
 	ChatTemplate                string   // replaces the model's own; it takes what a recipe's chat_template does
 	StopStrings                 []string // each ends a text and is left out, as is the end-of-text token
-	model.Decoding
+	decoding.Strategy
 
 	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
 	// soon as that is final: with several beams, when the answer is complete.
 	OnText func(prompt int, text string)
 
-	choose func(prompt int, logits []float32) int32 // model.GenerationConfig.Choose
+	choose func(prompt int, logits []float32) int32 // decoding.Config.Choose
 }
 
 // Answer is a generated text.
@@ -107,8 +108,8 @@ func (a *Model) newStreamers(n int, config GenerationConfig) []*textStreamer {
 }
 
 // streamConfig returns settings for the model that make it push its tokens to streamers.
-func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []*textStreamer, config GenerationConfig) model.GenerationConfig {
-	m := model.GenerationConfig{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Decoding: config.Decoding, Choose: config.choose}
+func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []*textStreamer, config GenerationConfig) decoding.Config {
+	m := decoding.Config{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Strategy: config.Strategy, Choose: config.choose}
 	if eos, ok := a.tok.EOS(); ok {
 		m.StopToken = eos
 	}

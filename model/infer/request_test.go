@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/model"
+	"carillon/model/decoding"
 	"carillon/model/infer"
 )
 
@@ -23,9 +23,9 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 	for i := range 8 {
 		requests = append(requests, infer.Request{Model: models[i%4], Prompt: fmt.Sprintf("ring %d", i)})
 	}
-	for _, sampling := range []model.Decoding{{}, {Temperature: 1, Seed: 3}} {
+	for _, sampling := range []decoding.Strategy{{}, {Temperature: 1, Seed: 3}} {
 		streamed := make([]string, len(requests))
-		w := infer.GenerationConfig{MaxNewTokens: 6, Decoding: sampling, OnText: func(i int, text string) { streamed[i] += text }}
+		w := infer.GenerationConfig{MaxNewTokens: 6, Strategy: sampling, OnText: func(i int, text string) { streamed[i] += text }}
 		answers, err := infer.Generate(t.Context(), requests, w)
 		if err != nil {
 			t.Fatal(err)
@@ -33,7 +33,7 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 		for i, r := range requests {
 			// Each adapter has two requests, which ran as one batch.
 			pair := []string{requests[i%4].Prompt, requests[i%4+4].Prompt}
-			want, err := complete(t.Context(), r.Model, pair, infer.GenerationConfig{MaxNewTokens: 6, Decoding: sampling})
+			want, err := complete(t.Context(), r.Model, pair, infer.GenerationConfig{MaxNewTokens: 6, Strategy: sampling})
 			if err != nil || answers[i].Text != want[i/4] || streamed[i] != answers[i].Text || answers[i].Tokens == 0 {
 				t.Errorf("request %d of %q: %+v, streamed %q; want %q, %v", i, r.Model.Name(), answers[i], streamed[i], want[i/4], err)
 			}

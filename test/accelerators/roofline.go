@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"carillon/launch/estimate"
-	"carillon/model"
+	graphcost "carillon/model/cost"
 )
 
 // cost is what running programs takes, without copies and waits.
@@ -52,7 +52,7 @@ func (in *instruction) isProduct() bool {
 
 // h100Cost is the roofline of a compiled kernel.
 func h100Cost(in *instruction) cost {
-	k := model.Kernel{Bytes: in.bytesMoved()}
+	k := graphcost.Kernel{Bytes: in.bytesMoved()}
 	if call := in.libraryCall(); call != nil {
 		k.FLOPs, k.BF16 = call.flops(), call.operands[0].Shape.ElementType != "F32"
 	}

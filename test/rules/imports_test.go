@@ -14,7 +14,7 @@ var importers = []struct {
 }{
 	{
 		"github.com/gomlx/",
-		"families/... methods objectives nn/... model model/backend/... model/precision model/rounding internal/xlaplugin test/accelerators",
+		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding internal/xlaplugin test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},
 	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},

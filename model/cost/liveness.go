@@ -1,4 +1,5 @@
-package model
+// Package cost estimates the memory and the work of a graph without compiling it, by assuming what XLA does.
+package cost
 
 import (
 	"slices"
@@ -7,13 +8,13 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// liveness tracks which of a graph's results are in memory at the same time.
+// Liveness tracks which of a graph's results are in memory at the same time.
 //
 // It assumes that the compiler behaves like XLA: operations run in the order in which the
 // graph was built; elementwise operations are fused into their readers, and their
 // results are stored only if an operation that cannot fuse reads them (a matrix
 // product, or a reduction beside other readers); and a buffer is freed after its last reader.
-type liveness struct {
+type Liveness struct {
 	nodes []*Node        // the nodes that the outputs depend on, in order
 	at    map[*Node]int  // each node's index in nodes
 	kept  []bool         // whether the node's result is stored in memory
@@ -22,18 +23,18 @@ type liveness struct {
 	given map[*Node]bool // outputs, which are not counted
 }
 
-// fusion says which elementwise results a compiler stores in memory.
-type fusion int
+// Fusion says which elementwise results a compiler stores in memory.
+type Fusion int
 
 const (
-	unfused fusion = iota // all
-	asOnCPU               // those that a product reads, or a reduction beside other readers
-	asOnGPU               // those that a product reads
+	Unfused Fusion = iota // all
+	AsOnCPU               // those that a product reads, or a reduction beside other readers
+	AsOnGPU               // those that a product reads
 )
 
-// newLiveness prepares the nodes of a graph, in creation order.
-func newLiveness(all, outputs []*Node, fusing fusion) *liveness {
-	l := &liveness{at: map[*Node]int{}, given: map[*Node]bool{}}
+// NewLiveness prepares the nodes of a graph, in creation order.
+func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
+	l := &Liveness{at: map[*Node]int{}, given: map[*Node]bool{}}
 	needed := map[*Node]bool{}
 	var need func(n *Node)
 	need = func(n *Node) {
@@ -60,12 +61,12 @@ func newLiveness(all, outputs []*Node, fusing fusion) *liveness {
 }
 
 // keep marks the nodes whose results are stored in memory.
-func (l *liveness) keep(fusing fusion) {
+func (l *Liveness) keep(fusing Fusion) {
 	readers, summed := make([]int, len(l.nodes)), make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
 	for i, n := range l.nodes {
 		k := fateOf(n)
-		l.kept[i] = l.kept[i] || k == stored || k == summing || l.given[n] || k == fused && fusing == unfused
+		l.kept[i] = l.kept[i] || k == stored || k == summing || l.given[n] || k == fused && fusing == Unfused
 		if k == alias {
 			continue
 		}
@@ -79,14 +80,14 @@ func (l *liveness) keep(fusing fusion) {
 		}
 	}
 	for i, n := range l.nodes {
-		if fusing == asOnCPU && summed[i] && readers[i] > 1 && fateOf(n) == fused {
+		if fusing == AsOnCPU && summed[i] && readers[i] > 1 && fateOf(n) == fused {
 			l.kept[i] = true
 		}
 	}
 }
 
 // follow finds the last reader of each kept node.
-func (l *liveness) follow() {
+func (l *Liveness) follow() {
 	l.reads, l.last = make([]map[int]bool, len(l.nodes)), make([]int, len(l.nodes))
 	for i, n := range l.nodes {
 		reads := map[int]bool{}
@@ -109,8 +110,8 @@ func (l *liveness) follow() {
 	}
 }
 
-// peak returns the peak memory in bytes, excluding parameters and outputs.
-func (l *liveness) peak() (maxBytes int64) {
+// Peak returns the peak memory in bytes, excluding parameters and outputs.
+func (l *Liveness) Peak() (maxBytes int64) {
 	freed := make([]int64, len(l.nodes)+1)
 	var now int64
 	for i, n := range l.nodes {
@@ -125,8 +126,8 @@ func (l *liveness) peak() (maxBytes int64) {
 	return maxBytes
 }
 
-// widened returns the size of the float32 copies that the stand-in makes of bfloat16 factors, if all exist at once.
-func (l *liveness) widened() (bytes int64) {
+// Widened returns the size of the float32 copies that the stand-in makes of bfloat16 factors, if all exist at once.
+func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, factor := range l.bfloat16Factors() {
 		if x := source(factor.Inputs()[0]); !seen[x] {
@@ -136,9 +137,9 @@ func (l *liveness) widened() (bytes int64) {
 	return bytes
 }
 
-// padded returns the size of the bfloat16 weights that a GPU copies, because its products need dimensions that are multiples
+// Padded returns the size of the bfloat16 weights that a GPU copies, because its products need dimensions that are multiples
 // of 8 (XLA's CublasPadForGemms). GPT-2 has 50,257 tokens.
-func (l *liveness) padded() (bytes int64) {
+func (l *Liveness) Padded() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, factor := range l.bfloat16Factors() {
 		odd := slices.ContainsFunc(factor.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
@@ -150,7 +151,7 @@ func (l *liveness) padded() (bytes int64) {
 }
 
 // bfloat16Factors returns the factors of all products in bfloat16.
-func (l *liveness) bfloat16Factors() (factors []*Node) {
+func (l *Liveness) bfloat16Factors() (factors []*Node) {
 	for _, n := range l.nodes {
 		if n.Type() == NodeTypeDotGeneral && n.Inputs()[0].DType() == dtypes.BFloat16 {
 			factors = append(factors, n.Inputs()...)
@@ -215,6 +216,14 @@ func ofParameter(n *Node) bool {
 func unconverted(n *Node) *Node {
 	for fateOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
 		n = n.Inputs()[0]
+	}
+	return n
+}
+
+// Bytes returns the size of the results of some nodes.
+func Bytes(all []*Node) (n int64) {
+	for _, x := range all {
+		n += resultBytes(x)
 	}
 	return n
 }

@@ -1,4 +1,4 @@
-package model
+package cost
 
 import (
 	"regexp"
@@ -7,8 +7,6 @@ import (
 
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
-
-	"carillon/job"
 )
 
 // Kernel is the work of one operation of a program, with the elementwise operations that are fused into it.
@@ -19,34 +17,13 @@ type Kernel struct {
 	Backward bool    // it belongs to the backward pass
 }
 
-// Kernels lists what a device of a kind computes for the gradient of one lane with the spec's longest batch. The list is
-// read off the graphs; nothing is compiled, and the weights may be missing.
-func Kernels(kind string, spec job.Spec) (all []Kernel, err error) {
-	_, err = inspectWith(spec, kind, func(s *Session) error {
-		return try(func() error {
-			all = s.kernels(s.longestBatch(spec))
-			if s.terms != nil {
-				for _, key := range s.termKeys(s.generalShape(s.generalLen())) {
-					all = append(all, s.kernels(key)...)
-				}
-			}
-			return nil
-		})
-	})
-	return all, err
-}
-
-func (s *Session) kernels(key programKey) (all []Kernel) {
-	s.eachProgram(key, func(p builtProgram) {
-		l := kernelList{backward: p.gradient, stored: map[storedResult]bool{}, read: map[*Node]bool{}}
-		for _, out := range p.outputs {
-			l.store(out)
-		}
-		for range p.runs {
-			all = append(all, l.kernels...)
-		}
-	})
-	return all
+// Kernels lists the kernels that compute a graph's outputs. backward marks them as part of the backward pass.
+func Kernels(outputs []*Node, backward bool) []Kernel {
+	l := kernelList{backward: backward, stored: map[storedResult]bool{}, read: map[*Node]bool{}}
+	for _, out := range outputs {
+		l.store(out)
+	}
+	return l.kernels
 }
 
 // kernelList divides a graph into kernels, roughly as XLA does for a GPU. Products, reductions and outputs are stored in

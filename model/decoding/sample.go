@@ -1,4 +1,4 @@
-package model
+package decoding
 
 import (
 	"errors"
@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// Decoding says how the tokens of a text are chosen. The zero value always takes the most probable one.
-type Decoding struct {
+// Strategy says how the tokens of a text are chosen. The zero value always takes the most probable one.
+type Strategy struct {
 	// Temperature divides the logits: below 1 probable tokens become more probable. 0:
 	// always the most probable token.
 	Temperature float64
@@ -41,7 +41,7 @@ type Decoding struct {
 }
 
 // Check returns an error if a setting is invalid.
-func (p Decoding) Check() error {
+func (p Strategy) Check() error {
 	switch {
 	case p.NumBeams < 0:
 		return fmt.Errorf("num_beams %d: expected 1 (none) or more", p.NumBeams)
@@ -74,7 +74,7 @@ type candidate struct {
 // next returns the token after text, whose logits are given: it applies penalty,
 // temperature, top-k and top-p in transformers' order. text is prompt n with its new
 // tokens.
-func (p Decoding) next(logits []float32, text []int32, n int) int32 {
+func (p Strategy) next(logits []float32, text []int32, n int) int32 {
 	penalised := logits
 	if p.RepetitionPenalty != 0 && p.RepetitionPenalty != 1 {
 		penalised = penalise(logits, text, float32(p.RepetitionPenalty))
@@ -107,7 +107,7 @@ func penalise(logits []float32, text []int32, penalty float32) []float32 {
 
 // candidates returns the tokens that may come next with their probabilities, the most
 // probable first. Of equal ones the smaller token comes first.
-func (p Decoding) candidates(logits []float32) []candidate {
+func (p Strategy) candidates(logits []float32) []candidate {
 	order := byLogit(logits)
 	if p.TopK > 0 {
 		order = order[:min(p.TopK, len(order))]

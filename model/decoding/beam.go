@@ -1,4 +1,4 @@
-package model
+package decoding
 
 import (
 	"cmp"
@@ -37,18 +37,18 @@ func newBeamSearch(prompt sampler) *beamSearch {
 	return s
 }
 
-func (s *beamSearch) done() bool { return s.stopped }
+func (s *beamSearch) Done() bool { return s.stopped }
 
-func (s *beamSearch) text() []int32 {
+func (s *beamSearch) Text() []int32 {
 	if len(s.finished) == 0 {
 		return nil
 	}
 	return s.finished[0].added
 }
 
-// add extends the beams with the most probable next tokens. It looks at twice as many
+// Add extends the beams with the most probable next tokens. It looks at twice as many
 // candidates as it keeps, because some may be complete.
-func (s *beamSearch) add(logits []float32) (tokens, from []int32) {
+func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 	n := s.config.NumBeams
 	length := 1 + len(s.beams[0].added)
 	best := s.topBeams(logits, 2*n)
@@ -146,7 +146,7 @@ func (s *beamSearch) canStop(best float64, length int) bool {
 
 // emitTokens calls OnToken for each token of the result.
 func (s *beamSearch) emitTokens() {
-	for _, token := range s.text() {
+	for _, token := range s.Text() {
 		if s.config.OnToken != nil {
 			s.config.OnToken(s.promptIndex, token)
 		}

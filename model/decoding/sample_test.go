@@ -1,4 +1,4 @@
-package model
+package decoding
 
 import (
 	"math"
@@ -9,7 +9,7 @@ import (
 
 func TestSamplingFollowsTheProbabilities(t *testing.T) {
 	logits := []float32{1, 3, 2, 0}
-	measure := func(p Decoding) (shares [4]float64) {
+	measure := func(p Strategy) (shares [4]float64) {
 		const n = 20000
 		for i := range n {
 			shares[p.next(logits, []int32{0}, i)] += 1.0 / n
@@ -28,15 +28,15 @@ func TestSamplingFollowsTheProbabilities(t *testing.T) {
 		return want
 	}
 	for name, tt := range map[string]struct {
-		p    Decoding
+		p    Strategy
 		want [4]float64
 	}{
-		"greedy":        {Decoding{}, [4]float64{0, 1, 0, 0}},
-		"temperature 1": {Decoding{Temperature: 1, Seed: 3}, softmax(1, 0, 1, 2, 3)},
-		"temperature 3": {Decoding{Temperature: 3, Seed: 3}, softmax(3, 0, 1, 2, 3)},
-		"top-k":         {Decoding{Temperature: 1, TopK: 2, Seed: 5}, softmax(1, 1, 2)},
-		"top-p":         {Decoding{Temperature: 1, TopP: 0.7, Seed: 7}, softmax(1, 1, 2)}, // 0.64, 0.24, 0.09, 0.03
-		"top-p of one":  {Decoding{Temperature: 1, TopP: 0.1}, [4]float64{0, 1, 0, 0}},
+		"greedy":        {Strategy{}, [4]float64{0, 1, 0, 0}},
+		"temperature 1": {Strategy{Temperature: 1, Seed: 3}, softmax(1, 0, 1, 2, 3)},
+		"temperature 3": {Strategy{Temperature: 3, Seed: 3}, softmax(3, 0, 1, 2, 3)},
+		"top-k":         {Strategy{Temperature: 1, TopK: 2, Seed: 5}, softmax(1, 1, 2)},
+		"top-p":         {Strategy{Temperature: 1, TopP: 0.7, Seed: 7}, softmax(1, 1, 2)}, // 0.64, 0.24, 0.09, 0.03
+		"top-p of one":  {Strategy{Temperature: 1, TopP: 0.1}, [4]float64{0, 1, 0, 0}},
 	} {
 		got := measure(tt.p)
 		for i := range got {
@@ -54,17 +54,17 @@ func TestARepetitionIsPenalised(t *testing.T) {
 		text []int32
 		want int32
 	}{{[]int32{3}, 0}, {[]int32{0}, 1}, {[]int32{0, 1}, 0}} { // 2/1.6 = 1.25, 1.5/1.6 = 0.94
-		if got := (Decoding{RepetitionPenalty: 1.6}).next(logits, tt.text, 0); got != tt.want {
+		if got := (Strategy{RepetitionPenalty: 1.6}).next(logits, tt.text, 0); got != tt.want {
 			t.Errorf("after %v comes %d, want %d", tt.text, got, tt.want)
 		}
 	}
-	if got := (Decoding{RepetitionPenalty: 2}).next([]float32{-1, -1.5}, []int32{0}, 0); got != 1 {
+	if got := (Strategy{RepetitionPenalty: 2}).next([]float32{-1, -1.5}, []int32{0}, 0); got != 1 {
 		t.Errorf("a negative logit is not made smaller: %d", got)
 	}
 }
 
 func TestBadSamplingIsRefused(t *testing.T) {
-	for want, p := range map[string]Decoding{
+	for want, p := range map[string]Strategy{
 		"temperature -1": {Temperature: -1}, "top-p 1.5": {Temperature: 1, TopP: 1.5}, "top-k -1": {Temperature: 1, TopK: -1},
 		"repetition penalty NaN": {RepetitionPenalty: math.NaN()}, "temperature 0": {TopK: 5},
 	} {

@@ -1,0 +1,88 @@
+// Package decoding chooses the tokens of a generated text from a model's logits: greedily, by sampling or by beam search,
+// as transformers does. It runs no model.
+package decoding
+
+import "slices"
+
+// Config says how to continue prompts, like generation_config.json of
+// transformers.
+type Config struct {
+	MaxNewTokens int   // the most tokens that are added to a prompt
+	StopToken    int32 // ends a text and is not returned; negative: none
+	Strategy
+
+	// IsComplete, if set, reports whether the text added to a prompt is complete: for
+	// stop words of several tokens. prompt is the prompt's index.
+	IsComplete func(prompt int, added []int32) bool
+	// OnToken, if set, is called for each token added to a prompt as soon as it is final;
+	// with beam search when the text is complete. OnToken and IsComplete must not call
+	// the session.
+	OnToken func(prompt int, token int32)
+	// Choose, if set, chooses a prompt's next token from the logits [vocabulary] in place of
+	// Strategy, which must not ask for beams. It must not keep them, or call the session.
+	Choose func(prompt int, logits []float32) int32
+}
+
+// Beams returns how many texts are generated for a prompt at a time.
+func (c Config) Beams() int { return max(1, c.NumBeams) }
+
+// Search chooses the new tokens of one prompt, by sampling or beam search.
+type Search interface {
+	// Add takes the logits [rows, V] of the prompt's rows. It returns the next token of
+	// each row, and the row whose text the token extends.
+	Add(logits []float32) (tokens, from []int32)
+	// Done reports whether the text is complete.
+	Done() bool
+	// Text returns the tokens added to the prompt.
+	Text() []int32
+}
+
+// NewSearch returns the search for the continuation of a text: a prompt, or a decoder's start token. index is the
+// prompt's index.
+func (c Config) NewSearch(text []int32, index int) Search {
+	one := sampler{config: c, promptIndex: index, tokens: slices.Clone(text), promptLen: len(text)}
+	if c.NumBeams > 1 {
+		return newBeamSearch(one)
+	}
+	return &one
+}
+
+// sampler extends one text by the most probable token or a sampled one.
+type sampler struct {
+	config      Config
+	promptIndex int
+	tokens      []int32 // prompt and new tokens
+	promptLen   int
+	ended       bool
+}
+
+func (s *sampler) Done() bool { return s.ended }
+
+func (s *sampler) Text() []int32 { return s.tokens[s.promptLen:] }
+
+func (s *sampler) choose(logits []float32) int32 {
+	if s.config.Choose != nil {
+		return s.config.Choose(s.promptIndex, logits)
+	}
+	return s.config.next(logits, s.tokens, s.promptIndex)
+}
+
+func (s *sampler) Add(logits []float32) (tokens, from []int32) {
+	token := s.choose(logits)
+	tokens, from = []int32{token}, []int32{0}
+	if token == s.config.StopToken {
+		s.ended = true
+		return tokens, from
+	}
+	s.tokens = append(s.tokens, token)
+	if s.config.OnToken != nil {
+		s.config.OnToken(s.promptIndex, token)
+	}
+	s.ended = s.complete(s.Text())
+	return tokens, from
+}
+
+// complete reports whether a text that does not end in StopToken is finished.
+func (s *sampler) complete(added []int32) bool {
+	return len(added) == s.config.MaxNewTokens || s.config.IsComplete != nil && s.config.IsComplete(s.promptIndex, added)
+}

@@ -1,0 +1,62 @@
+package model
+
+import "carillon/nn"
+
+// units is the order in which the units of a model run.
+type units struct {
+	stacks     []nn.Layers // the stacks of blocks
+	hasDecoder bool        // the stacks are an encoder and a decoder
+	lowest     nn.Unit     // the first unit with trainable parameters
+}
+
+func newUnits(stacks []nn.Layers, hasDecoder bool, parts []part) units {
+	us := units{stacks, hasDecoder, nn.Unit{Stack: len(stacks), Layer: nn.Between}}
+	if len(parts) > 0 {
+		us.lowest = parts[0].unit
+	}
+	return us
+}
+
+// stacksOf returns the stacks of blocks in a run, and the number of the first. Of a model with an
+// encoder and a decoder, some runs need only one.
+func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
+	switch {
+	case kind == headGradients || kind == headLogits || kind == headDrift:
+		return len(us.stacks), nil
+	case kind == tokenEmbeddings:
+		return 0, nil
+	case !us.hasDecoder:
+	case kind == stepLogits:
+		return 1, us.stacks[1:]
+	}
+	return 0, us.stacks
+}
+
+// last returns the unit after the last block of a run.
+func (us units) last(kind programKind) nn.Unit {
+	first, stacks := us.stacksOf(kind)
+	return nn.Unit{Stack: first + len(stacks), Layer: nn.Between}
+}
+
+// after returns the unit that runs after u, which is not the last one.
+func (us units) after(u nn.Unit) nn.Unit {
+	if u.Layer+1 < us.stacks[u.Stack].Count {
+		return nn.Unit{Stack: u.Stack, Layer: u.Layer + 1}
+	}
+	return nn.Unit{Stack: u.Stack + 1, Layer: nn.Between}
+}
+
+// wanted returns how many of a unit's n inputs need a gradient. A block always returns
+// the gradient of x, so that all blocks of a stack have the same program.
+func (us units) wanted(u nn.Unit, n int) int {
+	switch start := (nn.Unit{Stack: u.Stack, Layer: nn.Between}); {
+	case u.Layer == nn.Between && !before(us.lowest, u):
+		return 0
+	case u.Layer != nn.Between && before(start, us.lowest):
+		return 1
+	}
+	return n
+}
+
+// before reports whether unit a runs before unit b.
+func before(a, b nn.Unit) bool { return compareUnits(a, b) < 0 }
