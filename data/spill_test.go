@@ -54,7 +54,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			}
 			rows, _, err := rowsOf(t, c, resolved, tok, 0)
 			if held[i] = heapSize() - before; err == nil {
-				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Vocab: 1000, Blank: -1}, rows)
+				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}, rows)
 			}
 			if runtime.KeepAlive(c); err != nil {
 				t.Fatal(err)

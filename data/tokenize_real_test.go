@@ -18,7 +18,7 @@ import (
 // fixture opens a tokenizer of package tokenizer's test data.
 func fixture(t *testing.T, name string) *tokenizer.Tokenizer {
 	t.Helper()
-	tok, err := tokenizer.Open(filepath.Join("tokenizer/testdata", name), "")
+	tok, err := tokenizer.Open(filepath.Join("../internal/tokenizer/testdata", name), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func otherClass(examples []schema.Example) []schema.Example {
 func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 	for _, name := range []string{"bert-uncased", "bert-cased"} {
 		tok := fixture(t, name)
-		goldens, err := os.ReadFile(filepath.Join("tokenizer/testdata", name, "pairs.jsonl"))
+		goldens, err := os.ReadFile(filepath.Join("../internal/tokenizer/testdata", name, "pairs.jsonl"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,7 +33,7 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 		{"bert-uncased", job.SeqCls, class(long), class(long + " 😡"), ""},
 		{"small-gpt2", job.CausalLM, text(long), text("😡"), ""},
 	} {
-		tok, err := tokenizer.Open("tokenizer/testdata/"+tt.tokenizer, "")
+		tok, err := tokenizer.Open("../internal/tokenizer/testdata/"+tt.tokenizer, "")
 		if err != nil {
 			t.Fatal(err)
 		}

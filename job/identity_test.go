@@ -24,7 +24,9 @@ func whole(t *testing.T) Spec {
 // the old behaviour at its zero value, or be in keysOutsideIdentity. If an old key has changed
 // its meaning, raise identityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
-	id := whole(t).Identity([32]byte{1}, [32]byte{2})
+	s := whole(t)
+	s.TrainOnInputs = true
+	id := s.Identity([32]byte{1}, [32]byte{2})
 	const want = "b4e8715dd6fd8c27ed1d475919725dc89fdadb55f660e06202a64f047275b966"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
@@ -42,7 +44,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 	counts := map[string]string{
 		"split_seed": "0", "train_share": "0.5", "num_folds": "2", "fold": "1", "seed": "1", "lanes": "4", "micro_batch_size": "1", "sequence_len": "300", "length_buckets": "256", "max_steps": "201",
 		"learning_rate": "1e-3", "lr_scheduler": "cosine", "warmup_ratio": "0", "weight_decay": "0", "adam_beta1": "0.9",
-		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "false",
+		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "true",
 		"val_set_size": "0", "excess_length_strategy": "drop", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
 		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",

@@ -46,7 +46,7 @@ func (t Template) Fill(value func(column string) string) string {
 func (t Template) check() error {
 	for _, part := range placeholder.FindAllString(string(t), -1) {
 		if len(part) == 1 {
-			return fmt.Errorf("%q has a single %s; want {column}, or %[2]s%[2]s for a brace", t, part)
+			return fmt.Errorf("%q has a single %s; expected {column}, or %[2]s%[2]s for a brace", t, part)
 		}
 	}
 	if t.Columns() == nil {

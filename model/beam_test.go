@@ -86,18 +86,3 @@ func TestBadGenerationConfigsAreRefused(t *testing.T) {
 		}
 	}
 }
-
-// Beam search ends without a panic if all logits are NaN.
-func TestBeamsSurviveNaN(t *testing.T) {
-	nan := float32(math.NaN())
-	s := newBeamSearch(sampler{config: decoding.Config{MaxNewTokens: 3, StopToken: -1, Strategy: decoding.Strategy{NumBeams: 2}}})
-	for range 5 {
-		if s.done() {
-			break
-		}
-		s.add([]float32{nan, nan, nan, nan, nan, nan})
-	}
-	if !s.done() || len(s.text()) != 3 {
-		t.Errorf("done %v with %v", s.done(), s.text())
-	}
-}

@@ -43,7 +43,7 @@ func randomModel(t testing.TB, be *backend.Backend, s size) *Model {
 
 // randomInput returns a batch of random tokens, all with labels.
 func randomInput(s *Session, rows, length int) shard.Batch {
-	in := s.fingerprintInput(job.NewRandomKey(3, job.ForFingerprint), rows, length, 0)
+	in := testBatch{s, job.NewRandomKey(3, job.ForFingerprint), rows, 0}.input(length)
 	for i := range in.Tokens {
 		in.Tokens[i] = int32(job.NewRandomKey(2, job.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))
 		in.Labels[i], in.Mask[i] = in.Tokens[i], 1

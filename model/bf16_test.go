@@ -102,9 +102,9 @@ func TestBF16IsForGPUs(t *testing.T) {
 func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.StandInOnGo(t, 0), "llama"), methods.Full{}, task{name: job.CausalLM, bf16: true})
 	products := map[dtypes.DType]int{}
-	s.eachProgram(programKey{kind: gradients, rows: 1, len: 8}, func(p builtProgram) {
+	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
 		g, outputs := p.graph, p.outputs
-		for _, n := range cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).nodes {
+		for _, n := range cost.Needed(g.Nodes(), outputs) {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++
 				products[n.Inputs()[1].DType()]++

@@ -43,7 +43,8 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 // checkSteps extends two texts of each prompt, which change rows.
 func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
-	batch := s.newTextBatch(prompts, len(prompts), len(prompts[1]), decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}})
+	config := decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}}
+	batch := generation{s, config, len(prompts), len(prompts[1])}.newTextBatch(prompts)
 	defer func() {
 		if err := backend.Free(slices.Concat(append(batch.cache, batch.mask)...)...); err != nil {
 			t.Error(err)
@@ -128,12 +129,12 @@ func TestFewProgramsAreCompiledForGeneration(t *testing.T) {
 }
 
 // countRuns returns the number of different runs that the session has programs for.
-func (s *Session) countRuns() int { return len(s.programs) }
+func (s *Session) countRuns() int { return len(s.programs.sets) }
 
 func TestLongTextsShareLengths(t *testing.T) {
 	s := full("t5", "base").start(t, openModel(t, backendtest.Go(t), "t5"), openFixture(t, "t5/base"))
 	for n, want := range map[int]int{1: 16, 16: 16, 17: 32, 120: 128, 129: 160, 256: 256, 257: 320, 1000: 1024, 1 << 20: 1 << 20} {
-		if got := s.roundUp(n); got != want {
+		if got := (generation{session: s}).roundUp(n); got != want {
 			t.Errorf("%d tokens in rows of %d, want %d", n, got, want)
 		}
 	}

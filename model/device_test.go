@@ -61,7 +61,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	check(t, err)
 	noise, lanes := []job.RandomKey{{1, 2}, {3, 4}, {5, 6}}, []*Backward(nil)
 	for _, key := range noise {
-		b, err := s.Start(s.fingerprintInput(key, 2, 4, 4), key)
+		b, err := s.Start(testBatch{s, key, 2, 4}.input(4), key)
 		check(t, err)
 		defer func() { check(t, b.Close()) }()
 		lanes = append(lanes, b)
@@ -195,7 +195,7 @@ func TestFlashAttentionIsNearTheReference(t *testing.T) {
 			for _, flash := range []bool{false, true} {
 				s := startTask(t, m, methods.Full{}, task{name: job.CausalLM, bf16: true, flash: flash})
 				grads[flash] = make([]float32, s.Size())
-				_, err := s.Gradient(s.fingerprintInput(job.RandomKey{1}, 3, 12, 0), job.RandomKey{}, grads[flash]) // its rows are padded
+				_, err := s.Gradient(testBatch{s, job.RandomKey{1}, 3, 0}.input(12), job.RandomKey{}, grads[flash]) // its rows are padded
 				check(t, err)
 			}
 			if off := furthest(grads[true], grads[false]) / largest(grads[false]); off == 0 || off > 0.02 {

@@ -70,7 +70,7 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			visit(in)
 		}
 	}
-	s.eachProgram(s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7}), func(p builtProgram) {
+	dryRun{s, s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7})}.eachProgram(func(p builtProgram) {
 		for _, out := range p.outputs {
 			if p.gradient {
 				visit(out)

@@ -50,7 +50,7 @@ func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]floa
 	s := startSession(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, UseDoRA: true, TargetModules: []string{methods.AllLinear}}))
 	key, grad := job.RandomKey{1, 2}, make([]float32, s.Size())
 	check(t, s.Upload(disturbed(s, key)))
-	_, err = s.Gradient(s.fingerprintInput(key, 2, 16, 16), key, grad)
+	_, err = s.Gradient(testBatch{s, key, 2, 16}.input(16), key, grad)
 	check(t, err)
 	return grad, s.frozenBytes
 }

@@ -31,7 +31,7 @@ func TestPoolingFiles(t *testing.T) {
 func FuzzPooling(f *testing.F) {
 	f.Add([]byte(`{"pooling_mode_cls_token": true, "pooling_mode": ["mean"]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if pooling, err := parsePooling(text); err == nil && poolings[poolingNames[pooling]] == nil {
+		if pooling, err := parsePooling(text); err == nil && poolings[pooling] == nil {
 			t.Errorf("%q is no pooling", pooling)
 		}
 	})

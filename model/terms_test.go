@@ -66,9 +66,9 @@ func (c klCase) start(t *testing.T, be *backend.Backend, change func(*task)) (s 
 	if _, err := s.terms.texts(); err == nil { // it has moved the base to the device
 		t.Fatal("texts were written without a tokenizer")
 	}
-	text = s.generalText(klIDs(6, 11), klIDs(24, 13), s.generalShape(32))
+	text = (&terms{base: s, shape: generalShape(32)}).generalText(klIDs(6, 11), klIDs(24, 13))
 	s.terms.texts = func() ([]shard.Batch, error) { return []shard.Batch{text}, nil }
-	batch = s.generalText(klIDs(4, 7), klIDs(5, 3), s.generalShape(12))
+	batch = (&terms{base: s, shape: generalShape(12)}).generalText(klIDs(4, 7), klIDs(5, 3))
 	copy(batch.Labels, slices.Repeat([]int32{shard.Ignore}, 4))
 	return s, batch, text
 }

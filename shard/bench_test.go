@@ -40,7 +40,7 @@ func large(t testing.TB, info Info, bytes int) string {
 }
 
 var (
-	manyTexts  = Info{Vocab: 1 << 15, Blank: 0}
+	manyTexts  = Info{Task: job.CausalLM, Vocab: 1 << 15, Blank: 0}
 	manyMasked = Info{Task: job.MaskedLM, Vocab: 1 << 15, Blank: 0}
 	manyPairs  = Info{Task: job.SeqCls, Vocab: 1 << 15, Classes: 100, Blank: 0}
 )

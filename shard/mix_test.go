@@ -90,7 +90,7 @@ func TestBadPoolsAreRefused(t *testing.T) {
 			t.Errorf("%v; want %q", err, tt.want)
 		}
 	}
-	if _, _, err := prepare(Info{Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}}, []Pool{{1, 1}, {1, 1}}); err == nil {
+	if _, _, err := prepare(Info{Task: job.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}}, []Pool{{1, 1}, {1, 1}}); err == nil {
 		t.Error("a pool without its example is accepted")
 	}
 }

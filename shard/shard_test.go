@@ -32,7 +32,7 @@ func pairs(n int) []Example {
 }
 
 // texts is the Info of the causal tests.
-var texts = Info{Vocab: 1000, Blank: -1}
+var texts = Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}
 
 // build builds and opens a causal shard.
 func build(t testing.TB, examples []Example) *Set {
@@ -157,7 +157,7 @@ func TestTheSameExamplesGiveTheSameHash(t *testing.T) {
 	if c := build(t, pairs(21)); a.Hash() == c.Hash() {
 		t.Error("another dataset has the same hash")
 	}
-	if c := buildAs(t, Info{Vocab: 1000, Blank: 5}, pairs(20)); a.Hash() == c.Hash() {
+	if c := buildAs(t, Info{Task: job.CausalLM, Vocab: 1000, Blank: 5}, pairs(20)); a.Hash() == c.Hash() {
 		t.Error("another blank has the same hash")
 	}
 }
@@ -206,12 +206,12 @@ func TestBuildRefuses(t *testing.T) {
 		{"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}}, "2 segments; an example of masked_lm has one"},
 		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
 		{"no such task", Info{Task: "dpo", Vocab: 1000, Blank: -1}, nil, `task_type: "dpo" is unknown`},
-		{"no vocabulary", Info{Blank: -1}, nil, "vocabulary of 0"},
+		{"no vocabulary", Info{Task: job.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
 		{"no classes", Info{Task: job.SeqCls, Vocab: 10, Blank: -1}, nil, "0 classes, expected 1"},
-		{"classes of texts", Info{Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
-		{"blank outside", Info{Vocab: 10, Blank: 10}, nil, "blank 10, expected -1 or an id of the vocabulary of 10"},
+		{"classes of texts", Info{Task: job.CausalLM, Vocab: 10, Classes: 2, Blank: -1}, nil, "2 classes for causal_lm"},
+		{"blank outside", Info{Task: job.CausalLM, Vocab: 10, Blank: 10}, nil, "blank 10, expected -1 or an id of the vocabulary of 10"},
 		{"start outside", Info{Task: job.Seq2SeqLM, Vocab: 10, Blank: -1, DecoderStart: -1}, nil, "decoder start -1"},
-		{"start of texts", Info{Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
+		{"start of texts", Info{Task: job.CausalLM, Vocab: 10, Blank: -1, DecoderStart: 2}, nil, "decoder start 2 for causal_lm"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "data.shard")

@@ -229,7 +229,7 @@ func long(t testing.TB) *Set {
 	}
 	held := x
 	held.Validation = true
-	return buildAs(t, Info{Vocab: 2000, Blank: 1999}, []Example{x, held})
+	return buildAs(t, Info{Task: job.CausalLM, Vocab: 2000, Blank: 1999}, []Example{x, held})
 }
 
 func TestTokenDropoutReplacesItsShare(t *testing.T) {

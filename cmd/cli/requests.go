@@ -77,7 +77,7 @@ func (f generateFlags) readLines(cmd *cobra.Command) (all []requestLine, err err
 
 // read parses a line. An unknown key is an error, because it may be a misspelled one.
 func (r *requestLine) read(line []byte) error {
-	const want = `want {"prompt": "…"} or {"messages": [{"role": "…", "content": "…"}]}, optionally with "adapter": "NAME"`
+	const want = `expected {"prompt": "…"} or {"messages": [{"role": "…", "content": "…"}]}, optionally with "adapter": "NAME"`
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(line, &keys); err != nil {
 		return fmt.Errorf("%w; %s", err, want)

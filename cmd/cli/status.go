@@ -106,7 +106,7 @@ func printStatus(w io.Writer, s jobStatus) {
 
 func formatLosses(m train.Metrics) string {
 	if m.EvalLoss != nil {
-		return fmt.Sprintf("%.4f, held-out %.4f", m.Loss, *m.EvalLoss)
+		return fmt.Sprintf("%.4f, validation %.4f", m.Loss, *m.EvalLoss)
 	}
 	return fmt.Sprintf("%.4f", m.Loss)
 }

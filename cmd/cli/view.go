@@ -159,7 +159,7 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 		line = bar(m.Step, s.Steps) + " " + line
 	}
 	if s.ValidationLoss != nil {
-		line += fmt.Sprintf("  held-out %.4f", *s.ValidationLoss)
+		line += fmt.Sprintf("  validation %.4f", *s.ValidationLoss)
 	}
 	if len(s.Activities) > 0 {
 		line += "  (" + strings.Join(s.Activities, ", ") + ")"

@@ -92,7 +92,7 @@ func (t *translation) next() error {
 	case strings.HasPrefix(rest, "(?"):
 		return t.group(rest)
 	case strings.HasPrefix(rest, "{,"):
-		return fmt.Errorf("{, is not supported; want {0,")
+		return fmt.Errorf("{, is not supported; expected {0,")
 	}
 	t.take(1)
 	return nil

@@ -29,7 +29,7 @@ func (p filePattern) finder() (finder, error) {
 	case p.Regex != nil && p.String == nil:
 		return expression(*p.Regex)
 	}
-	return nil, errors.New(`option "pattern": want {"String": "some text"} or {"Regex": "an expression"}`)
+	return nil, errors.New(`option "pattern": expected {"String": "some text"} or {"Regex": "an expression"}`)
 }
 
 // newReplacer returns a function that replaces each match by content, without expanding $.

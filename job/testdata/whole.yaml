@@ -35,7 +35,7 @@ sample_packing: false
 packing_strategy: bfd
 length_buckets: [64, 256]
 excess_length_strategy: truncate
-train_on_inputs: true
+train_on_inputs: false
 method: lora
 lora:
   r: 4

@@ -74,7 +74,7 @@ var braces = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}|[{}]`)
 func fill(text string, with map[string]string) (_ string, err error) {
 	text = braces.ReplaceAllStringFunc(text, func(part string) string {
 		if with[part] == "" && part != "{{" && part != "}}" {
-			err = fmt.Errorf("a format has %s; want {instruction} and {input}, {system} in system_format, and other braces doubled", part)
+			err = fmt.Errorf("a format has %s; expected {instruction} and {input}, {system} in system_format, and other braces doubled", part)
 		}
 		return cmp.Or(with[part], part)
 	})

@@ -32,9 +32,8 @@ const (
 	AsOnGPU               // those that a product reads
 )
 
-// NewLiveness prepares the nodes of a graph, in creation order.
-func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
-	l := &Liveness{at: map[*Node]int{}, given: map[*Node]bool{}}
+// Needed returns those of a graph's nodes that the outputs depend on, in their order.
+func Needed(all, outputs []*Node) []*Node {
 	needed := map[*Node]bool{}
 	var need func(n *Node)
 	need = func(n *Node) {
@@ -47,13 +46,18 @@ func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 	}
 	for _, n := range outputs {
 		need(n)
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(n *Node) bool { return !needed[n] })
+}
+
+// NewLiveness prepares the nodes of a graph, in creation order.
+func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
+	l := &Liveness{nodes: Needed(all, outputs), at: map[*Node]int{}, given: map[*Node]bool{}}
+	for _, n := range outputs {
 		l.given[source(n)] = true
 	}
-	for _, n := range all {
-		if needed[n] {
-			l.at[n] = len(l.nodes)
-			l.nodes = append(l.nodes, n)
-		}
+	for i, n := range l.nodes {
+		l.at[n] = i
 	}
 	l.keep(fusing)
 	l.follow()

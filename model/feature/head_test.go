@@ -115,7 +115,7 @@ func TestSplit(t *testing.T) {
 	for n, want := range map[int][]int{20: {18, 19, 38, 39}, 3: {4, 5}} {
 		examples := slices.Repeat([]shard.Example{{Tokens: []int32{1, 2, 3}}}, n)
 		path := filepath.Join(t.TempDir(), "shard")
-		must(shard.Build(path, shard.Info{Vocab: 4, Blank: -1}, append(examples, shard.Example{Tokens: []int32{3, 2, 1}, Validation: true})))
+		must(shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 4, Blank: -1}, append(examples, shard.Example{Tokens: []int32{3, 2, 1}, Validation: true})))
 		got := (&training{Job: Job{Data: openSet(t, path)}}).lossTokens()
 		if !slices.Equal(got.validation, want) || len(got.train) != 2*n-len(want) {
 			t.Errorf("%d examples: %d tokens to train on, and %v decide; want %v", n, len(got.train), got.validation, want)

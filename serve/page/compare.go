@@ -77,7 +77,7 @@ func resultsOf(a, b shownRun) *report.Table {
 		r := s.Run
 		all := map[string]string{"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds), "trainable parameters": fmt.Sprint(r.Trainable)}
 		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
-			all["held-out "+name] = fmt.Sprintf("%.4f", value)
+			all["validation "+name] = fmt.Sprintf("%.4f", value)
 		}
 		return all
 	})

@@ -17,6 +17,7 @@ import (
 	"carillon/launch/estimate"
 	"carillon/model"
 	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/model/rounding"
 	"carillon/shard"
 )
@@ -54,7 +55,7 @@ func runCase(t *target, words []string) (res result, err error) {
 		_, _, err = r.session.Evaluate(r.input())
 	}
 	if err == nil && slices.Contains(words, "generate") {
-		_, err = r.session.Generate([][]int32{{1, 2}, {3}}, model.GenerationConfig{MaxNewTokens: 2, StopToken: -1})
+		_, err = r.session.Generate([][]int32{{1, 2}, {3}}, decoding.Config{MaxNewTokens: 2, StopToken: -1})
 	}
 	res.programs = len(r.device.programs)
 	return res, errors.Join(err, r.check())

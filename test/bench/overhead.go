@@ -78,7 +78,7 @@ func measureOverhead(ctx context.Context, n, windows int) (cpu, wall float64, er
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "data.shard")
-	if _, err := shard.Build(path, shard.Info{Vocab: 1000, Blank: -1}, overheadExamples()); err != nil {
+	if _, err := shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}, overheadExamples()); err != nil {
 		return 0, 0, err
 	}
 	var nodes []*childNode

@@ -80,7 +80,7 @@ func buildShard(path string) (err error) {
 			examples[i].Tokens = append(examples[i].Tokens, int32((i*7+j*3)%50))
 		}
 	}
-	if shardHash, err = shard.Build(path, shard.Info{Vocab: 50, Blank: -1}, examples); err == nil {
+	if shardHash, err = shard.Build(path, shard.Info{Task: job.CausalLM, Vocab: 50, Blank: -1}, examples); err == nil {
 		shardBytes, err = os.ReadFile(path)
 	}
 	return err
