@@ -53,7 +53,7 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchMetrics)
 	defer collected.result()
 	err := w.watch(ctx)
-	if t.inCluster = !hasEnded(w.status.Phase); err != nil {
+	if t.inCluster = !w.status.State.HasEnded(); err != nil {
 		return err
 	}
 	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
@@ -109,8 +109,8 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	t.env.Note(describeLanes(*s))
 	jobs, err := c.Client.Jobs(ctx)
 	for _, j := range jobs {
-		if j.ID == t.run.Job && !hasEnded(j.Phase) {
-			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", j.ID, ErrJobExists, j.Phase))
+		if j.ID == t.run.Job && !j.State.HasEnded() {
+			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", j.ID, ErrJobExists, j.State))
 		}
 	}
 	return err

@@ -46,7 +46,7 @@ func (e *evaluator) watchAlone(ctx context.Context) {
 	e.warnUnwatched(err)
 }
 
-func (e *evaluator) watches() bool { return len(e.watched) > 0 && e.run.State != run.Paused }
+func (e *evaluator) watches() bool { return len(e.watched) > 0 && e.run.State != job.Paused }
 
 func (e *evaluator) warnUnwatched(err error) {
 	if err != nil {

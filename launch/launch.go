@@ -57,10 +57,10 @@ type Options struct {
 	OnResult func(*eval.Model, *eval.Result) error
 	// ExportAtDeadline makes the last finished step the result if the context's deadline stops the run.
 	ExportAtDeadline bool
-	// PauseAfter ends the run after this step, in the state run.Paused and with that step's result. The steps are those
+	// PauseAfter ends the run after this step, in the state job.Paused and with that step's result. The steps are those
 	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.
 	PauseAfter uint64
-	// NoResult ends a run with nodes at its last checkpoint, in the state run.Stopped: nothing is exported or evaluated.
+	// NoResult ends a run with nodes at its last checkpoint, in the state job.Stopped: nothing is exported or evaluated.
 	NoResult bool
 }
 
@@ -131,7 +131,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	}
 	recipe, err3 := json.Marshal(p.Recipe)
 	t.spec.BaseModel, t.run = base, &run.Run{Dir: dir, Record: run.Record{
-		Job: p.Recipe.Name, State: run.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
+		Job: p.Recipe.Name, State: job.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
 		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), Trainable: p.Base.TrainableSize, Parameters: p.Base.Total,
 	}}
 	return t, cmp.Or(err1, err2, err3)
@@ -196,23 +196,23 @@ func (t *training) begin(ctx context.Context) (err error) {
 func (t *training) end(ctx context.Context, err error) error {
 	r := t.run
 	switch {
-	case t.inCluster, t.NoResult && r.State == run.Stopped && err == nil && ctx.Err() == nil:
+	case t.inCluster, t.NoResult && r.State == job.Stopped && err == nil && ctx.Err() == nil:
 	case r.Export != "":
 		r.State = t.stateWithResult()
-	case r.State == run.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
-		r.State, err = run.Stopped, cmp.Or(err, ErrStopped)
+	case r.State == job.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
+		r.State, err = job.Stopped, cmp.Or(err, ErrStopped)
 	case err != nil:
-		r.State, r.Error = run.Failed, err.Error()
+		r.State, r.Error = job.Failed, err.Error()
 	}
 	return cmp.Or(err, r.Save())
 }
 
 // stateWithResult returns the state of a run that has its export.
-func (t *training) stateWithResult() run.State {
+func (t *training) stateWithResult() job.State {
 	if r := t.run; r.Steps > 0 && r.Steps == t.PauseAfter && r.Steps < t.spec.TotalSteps(t.data.train) && !r.EarlyStopped {
-		return run.Paused
+		return job.Paused
 	}
-	return run.Finished
+	return job.Finished
 }
 
 // close ends the protection of the job's inputs, unless a cluster may still run the job, and unlocks the directory.

@@ -52,7 +52,7 @@ func TestCoordinatorStartErrorIsOneLine(t *testing.T) {
 	if _, err := train(t.Context(), r); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
-	if got, err := run.Open(r.Spec().OutputDir); err != nil || got.State != run.Failed || got.Error != want {
+	if got, err := run.Open(r.Spec().OutputDir); err != nil || got.State != job.Failed || got.Error != want {
 		t.Errorf("the record is %+v, %v", got, err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
@@ -20,7 +21,7 @@ func (w *watcher) export(ctx context.Context) error {
 		return err
 	}
 	if w.NoResult || end.Stopped != "" && !(w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0) {
-		r.State, r.Seconds = run.Stopped, time.Since(w.began).Seconds()
+		r.State, r.Seconds = job.Stopped, time.Since(w.began).Seconds()
 		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
 			return errors.New(why)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"carillon/cluster/client"
 	"carillon/cluster/leader"
+	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
@@ -78,13 +79,11 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 	if err == nil {
 		w.update(s)
 	}
-	if s.Phase == leader.PhaseFailed {
+	if s.State == job.Failed {
 		return true, errors.New(s.End.Error)
 	}
-	return hasEnded(s.Phase), nil
+	return s.State.HasEnded(), nil
 }
-
-func hasEnded(phase string) bool { return phase == leader.PhaseEnded || phase == leader.PhaseFailed }
 
 // noteAnswer adds a request for the status, and the time that it took. More than twice its timeout
 // means that this process was paused, and says nothing about the coordinators.
@@ -144,7 +143,8 @@ func (w *watcher) update(s leader.Status) {
 			w.tellOnce(e)
 		}
 	}
-	if w.tellOnce(s.Advice); s.Phase == leader.PhaseWaiting && len(s.Nodes) == 0 && time.Since(w.since) > patience {
+	w.tellOnce(s.Advice)
+	if (s.State == job.Queued || s.State == job.Waiting) && len(s.Nodes) == 0 && time.Since(w.since) > patience {
 		w.tellOnce("no machine has joined the job yet: " + s.Waiting)
 	}
 	if s.SavedStep > max(w.status.SavedStep, w.resumedStep) {

@@ -9,24 +9,12 @@ import (
 	"carillon/metrics"
 )
 
-// State says whether a run has a result.
-type State string
-
-// The states of a run.
-const (
-	Running  State = "running" // or its process was killed; a job in a cluster goes on without it
-	Stopped  State = "stopped" // on request; its last finished step is saved
-	Paused   State = "paused"  // after the step that was asked for; that state is its result for now
-	Finished State = "finished"
-	Failed   State = "failed"
-)
-
 // Record is the content of run.json, for all methods (docs/reference/formats.md#runjson-version-1). What does not apply, or is not
 // known yet, is left out.
 type Record struct {
 	Version int             `json:"version"`
 	Job     job.ID          `json:"job"`
-	State   State           `json:"state"`
+	State   job.State       `json:"state"`
 	Error   string          `json:"error,omitempty"` // why it has failed
 	Task    job.Task        `json:"task_type"`
 	Method  string          `json:"method"`

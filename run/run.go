@@ -132,9 +132,9 @@ func (r *Run) Result() (string, error) {
 		return "", job.BadInput(fmt.Errorf("%s: %w: its folder %s is gone", r.Dir, ErrNoResult, r.Files.Export))
 	case r.Export != "":
 		return r.Export, nil
-	case r.State == Failed:
+	case r.State == job.Failed:
 		return "", job.BadInput(fmt.Errorf("%s: the run has failed: %s", r.Dir, r.Error))
-	case r.State == Running:
+	case r.State == job.Running:
 		return "", job.BadInput(fmt.Errorf("%s: %w: it is still running, or was killed", r.Dir, ErrNoResult))
 	}
 	return "", job.BadInput(fmt.Errorf("%s: %w: it was stopped after step %d", r.Dir, ErrNoResult, r.Steps))

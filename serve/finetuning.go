@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/job"
 	"carillon/serve/jobs"
 	"carillon/train"
 )
@@ -59,28 +60,42 @@ func (s *Server) deleteFile(r *http.Request) (any, error) {
 	return object{"id": r.PathValue("id"), "object": "file", "deleted": true}, s.jobs.DeleteFile(r.PathValue("id"))
 }
 
+// openAIStatus has OpenAI's word for each state of a job.
+var openAIStatus = map[job.State]string{
+	job.Queued:    "queued",
+	job.Preparing: "validating_files",
+	job.Waiting:   "queued",
+	job.Running:   "running",
+	job.Stopping:  "running",
+	job.Stopped:   "paused",
+	job.Paused:    "paused",
+	job.Cancelled: "cancelled",
+	job.Finished:  "succeeded",
+	job.Failed:    "failed",
+}
+
 func jobObject(j jobs.Job) object {
 	h := cmp.Or(j.Chosen, new(j.Asked()))
 	o := object{
-		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": j.Status,
+		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": openAIStatus[j.State],
 		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
 		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile), "result_files": []string{}, "integrations": []string{},
 		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
 		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata, "trained_tokens": orNull(j.Tokens),
 		"carillon": object{"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256)},
 	}
-	if j.HasEnded() {
+	if j.IsFinal() {
 		o["finished_at"] = j.Finished.Unix()
 	}
 	switch {
 	case j.Live.Left > 0:
 		o["estimated_finish"] = time.Now().Add(j.Live.Left).Unix()
-	case j.Status == jobs.Succeeded:
+	case j.State == job.Finished:
 		o["fine_tuned_model"] = j.ModelID()
 		if j.AdapterSHA256 != "" {
 			o["result_files"] = []string{j.ResultFile()}
 		}
-	case j.Status == jobs.Failed:
+	case j.State == job.Failed:
 		o["error"] = object{"code": map[bool]string{true: "invalid_input", false: "server_error"}[j.BadInput], "message": j.Error, "param": nil}
 	}
 	return o

@@ -88,7 +88,7 @@ func TestPausesAndRestartsChangeNoBit(t *testing.T) {
 	const keys = `"carillon": {"max_steps": 300, "lanes": 1, "watch": "none"}`
 	path, next := s.create("tiny", answers, keys), s.create("tiny", answers, keys)
 	s.ok("POST "+next+"/cancel", "")
-	s.refuses(s.do("POST "+next+"/resume", ""), 409, "its status is cancelled")
+	s.refuses(s.do("POST "+next+"/resume", ""), 409, "it is cancelled")
 	s.untilEvent(path, "training loss")
 	s.ok("POST "+path+"/pause", "")
 	s.refuses(s.do("DELETE /v1/files/"+s.until(path, "paused").string("training_file"), ""), 409, "still needs file")
@@ -207,6 +207,14 @@ func TestNoKeyNamesAPath(t *testing.T) {
 	for field := range reflect.TypeFor[job.Spec]().Fields() {
 		if key := field.Tag.Get("yaml"); field.Type.Kind() == reflect.String && !slices.Contains(strings.Fields(areNoPaths), key) {
 			s.refuses(s.do("POST "+jobsPath, fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%q: "/etc/x.jinja"}}`, file, key)), 400, key)
+		}
+	}
+}
+
+func TestEveryStateHasAStatusOfOpenAI(t *testing.T) {
+	for _, state := range job.States {
+		if openAIStatus[state] == "" {
+			t.Errorf("openAIStatus lacks %s", state)
 		}
 	}
 }

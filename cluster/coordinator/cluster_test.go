@@ -212,9 +212,9 @@ func TestJobsQueueForMachines(t *testing.T) {
 	}
 	var got []string
 	for _, j := range jobs {
-		got = append(got, fmt.Sprint(j.ID, " ", j.Phase))
+		got = append(got, fmt.Sprint(j.ID, " ", j.State))
 	}
-	if want := []string{"a ended", "b waiting", "d ended"}; !slices.Equal(got, want) {
+	if want := []string{"a stopped", "b waiting", "d stopped"}; !slices.Equal(got, want) {
 		t.Errorf("jobs %q, want %q", got, want)
 	}
 }

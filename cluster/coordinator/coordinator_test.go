@@ -58,7 +58,7 @@ func TestJobOutlivesANodeAndTheLeader(t *testing.T) {
 	all = append(all, n4)
 	each(all, func(p *fakeNode) { p.step(20); p.set(func(hb *wire.Heartbeat) { hb.Finished = true }) })
 	n3.save(20, true)
-	testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
+	testtool.Until(t, "the end", func() bool { return c.status().State == job.Finished })
 
 	st := c.status()
 	if st.SavedStep != 20 || st.End.Step != 20 || len(st.Errors) > 0 || len(st.Rosters) != 3 {
@@ -141,12 +141,12 @@ func TestStopEndsTheJobAndASubmissionReopensIt(t *testing.T) {
 	n1.step(4)
 	n1.set(func(hb *wire.Heartbeat) { hb.Finished = true })
 	n1.save(4, true)
-	testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
+	testtool.Until(t, "the end", func() bool { return c.status().State == job.Stopped })
 	n1.kill()
 	c.submit(info)
 	n1 = c.node("n1", func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 4, digestAt(4) })
 	c.waitForRoster("n1", n1)
-	if st := c.status(); st.Phase != leader.PhaseTraining || st.SavedStep != 4 || st.Roster.Number.Count != 2 {
+	if st := c.status(); st.State != job.Running || st.SavedStep != 4 || st.Roster.Number.Count != 2 {
 		t.Errorf("status %+v", st)
 	}
 }
@@ -167,7 +167,7 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 		p.set(func(hb *wire.Heartbeat) { hb.Error = "refused" })
 		p.kill()
 	}
-	if st := c.status(); st.Phase != leader.PhaseTraining || len(st.Roster.Members) != 2 {
+	if st := c.status(); st.State != job.Running || len(st.Roster.Members) != 2 {
 		t.Errorf("status %+v", st)
 	}
 	if err := c.request(VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil || !strings.Contains(err.Error(), "another identity") {
@@ -186,7 +186,7 @@ func TestJobFailsOnTwoDigests(t *testing.T) {
 	c.waitForRoster("n1 n2", n1, n2)
 	n1.step(1)
 	n2.set(func(hb *wire.Heartbeat) { hb.Step, hb.Digest = 1, digestAt(9) })
-	testtool.Until(t, "the job fails", func() bool { return c.status().Phase == leader.PhaseFailed })
+	testtool.Until(t, "the job fails", func() bool { return c.status().State == job.Failed })
 	if st := c.status(); !strings.Contains(st.End.Error, "has digest") {
 		t.Errorf("the job ended with %q", st.End.Error)
 	}

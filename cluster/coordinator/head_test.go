@@ -58,7 +58,7 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 		return i >= 0
 	})
 	holder.save(20, true)
-	testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
+	testtool.Until(t, "the end", func() bool { return c.status().State == job.Finished })
 }
 
 // The only node that had a state dies after the store has lost a chunk of it. The checkpoint
@@ -145,7 +145,7 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 		if err := c.request(VerbStop, leader.StopRequest{Reason: "enough"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		testtool.Until(t, "the end", func() bool { return c.status().Phase == leader.PhaseEnded })
+		testtool.Until(t, "the end", func() bool { return c.status().State == job.Stopped })
 		n1.kill()
 		c.restore(4)
 		c.submit(info)
@@ -196,7 +196,7 @@ func TestJobComesBackFromAnotherRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testtool.Until(t, "the end here", func() bool { return c.status().Phase == leader.PhaseFailed })
+	testtool.Until(t, "the end here", func() bool { return c.status().State == job.Failed })
 	if s := c.status(); !strings.Contains(s.End.Error, "another run has claimed") {
 		t.Errorf("it ended with %q", s.End.Error)
 	}

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/cluster/leader"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/job"
@@ -31,7 +30,7 @@ func TestAStrangerCannotEndOrReplaceTheJob(t *testing.T) {
 	n1.step(5)
 	n1.save(5, true)
 	testtool.Until(t, "step 5 is saved", func() bool { return n1.last().SavedStep == 5 })
-	if st := c.status(); st.Phase != leader.PhaseTraining || st.Step != 5 || st.RecordedStep > 5 || st.Record.Step != 5 {
+	if st := c.status(); st.State != job.Running || st.Step != 5 || st.RecordedStep > 5 || st.Record.Step != 5 {
 		t.Errorf("status %+v", st)
 	}
 	if m, err := checkpoint.Latest(t.Context(), c.store, "j"); err != nil || m.Step != 5 {

@@ -143,10 +143,11 @@ func endWhenComplete(v *view) decision {
 		return decision{}
 	}
 	reason := fmt.Sprintf("step %d of %d is saved", saved, v.job.Info.Steps)
-	if v.spec.StopsEarly(v.job.BestSoFar.Since) && last < v.job.Info.Steps {
+	stopsEarly := v.spec.StopsEarly(v.job.BestSoFar.Since)
+	if stopsEarly && last < v.job.Info.Steps {
 		reason += fmt.Sprintf(", and no validation loss was lower since step %d", v.job.BestSoFar.Best.Step)
 	}
-	return decision{&ledger.Entry{End: &ledger.End{Step: saved}}, reason}
+	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}}, reason}
 }
 
 // isClaimed reports whether the ledger and this leader know what the store has of the job.

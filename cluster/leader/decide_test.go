@@ -189,6 +189,8 @@ func describe(e *ledger.Entry) string {
 		return "fail"
 	case e.End != nil && e.End.Stopped != "":
 		return fmt.Sprint("stopped ", e.End.Step)
+	case e.End != nil && e.End.Paused:
+		return fmt.Sprint("paused ", e.End.Step)
 	case e.Mix != nil:
 		return "mix"
 	case e.End != nil:
@@ -223,6 +225,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		reason  string // part of it
 	}{
 		{"nothing to do", nil, "", ""},
+		{"a job pauses after the step that was asked for", []change{func(v *view) { v.spec.PauseAfter = 5 }, saved(5)}, "paused 5", "step 5 of 20 is saved"},
 		{"a job that has ended stays so", []change{fault, func(v *view) { v.job.End = &ledger.End{Step: 20} }}, "", ""},
 
 		{"a fault ends the job", []change{fault}, "fail", "the store is full"},

@@ -166,7 +166,7 @@ func (l *Leader) Forget(id job.ID) error {
 // JobSummary is a job in the list of jobs.
 type JobSummary struct {
 	ID        job.ID    `json:"id"`
-	Phase     string    `json:"phase"`
+	State     job.State `json:"state"`
 	Submitted time.Time `json:"submitted"`
 	SavedStep uint64    `json:"saved_step"`
 	Steps     uint64    `json:"steps"`
@@ -182,19 +182,17 @@ func (l *Leader) Jobs() ([]JobSummary, error) {
 		s := l.cfg.Ledger.State()
 		current := s.Current()
 		for _, id := range s.Order {
-			out = append(out, summarize(s.Jobs[id], s.Jobs[id] == current))
+			out = append(out, summarize(s.Jobs[id], current))
 		}
 		return nil
 	})
 	return out, err
 }
 
-func summarize(j *ledger.Job, isCurrent bool) JobSummary {
-	s := JobSummary{ID: j.ID, Phase: phase(j), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members), SavedStep: j.SavedStep()}
+func summarize(j, current *ledger.Job) JobSummary {
+	s := JobSummary{ID: j.ID, State: j.State(current), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members), SavedStep: j.SavedStep()}
 	if j.End != nil {
 		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)
-	} else if !isCurrent {
-		s.Phase = PhaseQueued
 	}
 	return s
 }

@@ -15,23 +15,12 @@ import (
 	"carillon/train/roster"
 )
 
-// The phases of a job.
-const (
-	PhaseIdle     = "idle"    // no job was submitted
-	PhaseQueued   = "queued"  // earlier jobs run first; only in a JobSummary
-	PhaseWaiting  = "waiting" // for nodes
-	PhaseTraining = "training"
-	PhaseStopping = "stopping" // its last finished step is being saved
-	PhaseEnded    = "ended"    // it is complete, or End.Stopped says why not
-	PhaseFailed   = "failed"   // End.Error says why
-)
-
 // Status describes a job to its users.
 type Status struct {
 	Version      int                   `json:"version"`
 	Job          job.ID                `json:"job"`
-	Identity     string                `json:"identity,omitempty"` // the job's identity, in hex
-	Phase        string                `json:"phase"`
+	Identity     string                `json:"identity,omitempty"`  // the job's identity, in hex
+	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
 	Step         uint64                `json:"step"`                // the highest that a node has finished
 	Steps        uint64                `json:"steps"`               // the job's number of steps
 	Record       *train.Record         `json:"record,omitempty"`    // the newest
@@ -101,8 +90,8 @@ func (l *Leader) Status(id job.ID) (s Status, err error) {
 func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	t, state := l.term, l.term.job
 	s := Status{
-		Version: wire.Version, Phase: PhaseIdle,
-		Leader: Info{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
+		Version: wire.Version,
+		Leader:  Info{ID: l.cfg.ID, PID: os.Getpid(), NATS: l.cfg.Hub.Addr(), Term: t.number, Since: now.Sub(t.since).Seconds()},
 	}
 	for _, e := range state.errors {
 		if state.isOf(j) {
@@ -112,7 +101,8 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	if j == nil {
 		return s
 	}
-	s.Job, s.Identity, s.Phase, s.Steps, s.Generation = j.ID, j.Info.Identity, phase(j), j.Info.Steps, j.Generation
+	current := l.currentJob()
+	s.Job, s.Identity, s.State, s.Steps, s.Generation = j.ID, j.Info.Identity, j.State(current), j.Info.Steps, j.Generation
 	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 	v := l.view(now, state, j)
@@ -120,8 +110,8 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 		s.Record, s.Evaluated, s.RecordedStep, s.Waiting = state.records.last, state.records.evaluated, state.records.written, state.waiting
 		s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
 		s.MetricsError = state.errors[topicMetrics].text
-	} else if cur := l.currentJob(); j.End == nil && cur.ID != j.ID {
-		s.Waiting = fmt.Sprintf("job %s runs first", cur.ID)
+	} else if s.State == job.Queued {
+		s.Waiting = fmt.Sprintf("job %s runs first", current.ID)
 	}
 	if !state.isOf(j) || !state.memory.storeOpened {
 		v.memory.savedStep = j.SavedStep()
@@ -191,20 +181,6 @@ func (v *view) skipsCheckpoints() bool {
 	return slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
 		return v.speaksForJob(n.heartbeat) && n.heartbeat.SkippedCheckpoint > v.memory.savedStep && n.heartbeat.StoreError == ""
 	})
-}
-
-func phase(j *ledger.Job) string {
-	switch {
-	case j.End != nil && j.End.Error != "":
-		return PhaseFailed
-	case j.End != nil:
-		return PhaseEnded
-	case j.Stop != nil:
-		return PhaseStopping
-	case len(j.Roster.Members) > 0:
-		return PhaseTraining
-	}
-	return PhaseWaiting
 }
 
 // nodeStatuses describes the job's nodes: the roster's by rank, then the others. Of a node that

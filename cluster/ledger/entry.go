@@ -129,11 +129,25 @@ type Suspend struct {
 	Requeue bool `json:"requeue,omitempty"` // the queued jobs run first
 }
 
-// End says that a job is over. If it has neither Stopped nor Error, it is complete.
+// End says that a job is over. At most one of Paused, Stopped and Error is set.
 type End struct {
 	Step    uint64 `json:"step,omitempty"`    // the last checkpoint's step
+	Paused  bool   `json:"paused,omitempty"`  // Step is the recipe's PauseAfter, and steps are left
 	Stopped string `json:"stopped,omitempty"` // why it was stopped before it was complete
 	Error   string `json:"error,omitempty"`   // why it has failed
+}
+
+// State returns the state in which the job has ended.
+func (e End) State() job.State {
+	switch {
+	case e.Error != "":
+		return job.Failed
+	case e.Stopped != "":
+		return job.Stopped
+	case e.Paused:
+		return job.Paused
+	}
+	return job.Finished
 }
 
 // Forget takes an ended job off the list. A later job of its name is a new one.

@@ -29,6 +29,21 @@ func (s *State) Current() *Job {
 	return nil
 }
 
+// State returns the job's state, given the job that is being worked on.
+func (j *Job) State(current *Job) job.State {
+	switch {
+	case j.End != nil:
+		return j.End.State()
+	case j.ID != current.ID:
+		return job.Queued
+	case j.Stop != nil:
+		return job.Stopping
+	case len(j.Roster.Members) > 0:
+		return job.Running
+	}
+	return job.Waiting
+}
+
 // HasQueue reports whether jobs wait for the current one to end.
 func (s *State) HasQueue() bool { return s.openJobs() > 1 }
 

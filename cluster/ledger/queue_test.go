@@ -88,3 +88,20 @@ func TestForgottenJobsOfAnOldSnapshotAreDropped(t *testing.T) {
 		t.Errorf("the state is %+v, %v", s, err)
 	}
 }
+
+func TestStateOfAJob(t *testing.T) {
+	for want, j := range map[job.State]Job{
+		job.Queued:   {ID: "b"},
+		job.Waiting:  {ID: "a"},
+		job.Running:  {ID: "a", Roster: *aRoster(1, "n1")},
+		job.Stopping: {ID: "a", Roster: *aRoster(1, "n1"), Stop: &Stop{}},
+		job.Stopped:  {ID: "a", Stop: &Stop{}, End: &End{Stopped: "asked"}},
+		job.Paused:   {ID: "a", End: &End{Paused: true}},
+		job.Finished: {ID: "b", End: &End{}},
+		job.Failed:   {ID: "a", Stop: &Stop{}, End: &End{Error: "no driver"}},
+	} {
+		if got := j.State(&Job{ID: "a"}); got != want || got.HasEnded() != (j.End != nil) {
+			t.Errorf("the job is %s (ended: %v), want %s", got, got.HasEnded(), want)
+		}
+	}
+}

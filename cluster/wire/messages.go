@@ -12,7 +12,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 4
+const Version = 5
 
 // WholeState is the Index of a StoredChunk that is not a chunk. It says that the sender
 // has a copy of the whole state, of Size bytes, and can store any chunk of it.

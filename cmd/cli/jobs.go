@@ -23,7 +23,7 @@ func jobsCommand() *cobra.Command {
 			}
 			return show(all, func(w io.Writer) {
 				for _, j := range all {
-					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n", j.ID, j.Phase, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
+					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n", j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
 				}
 			})
 		})

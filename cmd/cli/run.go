@@ -109,7 +109,7 @@ func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, spec job.Spec, e
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
 		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, spec, "-longer", longer.Set))
 	}
-	if r == nil || err != nil && r.State != run.Finished && (r.State != run.Stopped || errors.Is(err, context.Canceled)) {
+	if r == nil || err != nil && r.State != job.Finished && (r.State != job.Stopped || errors.Is(err, context.Canceled)) {
 		return err
 	}
 	return cmp.Or(f.print(cmd, r, spec), err)
@@ -123,9 +123,9 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err
 	switch {
 	case f.json:
 		return json.NewEncoder(w).Encode(r)
-	case r.State == run.Running:
+	case r.State == job.Running:
 		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon status %[1]s and carillon logs %[1]s\n", r.Job)
-	case r.State == run.Stopped:
+	case r.State == job.Stopped:
 		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n", r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
 		_, err = io.WriteString(w, describeResult(cmd, r, spec))

@@ -71,7 +71,7 @@ func printStatus(w io.Writer, s jobStatus) {
 		printErrors(w, s)
 		return
 	}
-	fmt.Fprintf(w, "job\t%s\nphase\t%s\nstep\t%d of %d, checkpoint at step %d\n", s.Job, s.Phase, s.Step, s.Steps, s.SavedStep)
+	fmt.Fprintf(w, "job\t%s\nstate\t%s\nstep\t%d of %d, checkpoint at step %d\n", s.Job, s.State, s.Step, s.Steps, s.SavedStep)
 	if m := s.Metrics; m != nil {
 		fmt.Fprintf(w, "loss\t%s\n", formatLosses(*m))
 	}
@@ -100,7 +100,7 @@ func printStatus(w io.Writer, s jobStatus) {
 		fmt.Fprintf(w, "warning\t%s\n", report.NotReproducible)
 	}
 	if s.End != nil && s.End.Error+s.End.Stopped != "" {
-		fmt.Fprintf(w, "ended\tunfinished: %s\n", cmp.Or(s.End.Error, s.End.Stopped))
+		fmt.Fprintf(w, "reason\t%s\n", cmp.Or(s.End.Error, s.End.Stopped))
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 	"carillon"
 	"carillon/checkpoint"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/model/backend/backendtest"
 	"carillon/model/infer/infertest"
 	"carillon/objstore/dir"
-	"carillon/run"
 	"carillon/train"
 )
 
@@ -203,7 +203,7 @@ func TestExportChecksTheJob(t *testing.T) {
 	export("sha256")
 	export("holds another job", "--identity", "xyz")
 	record, err := carillon.OpenRun(r.path("run"))
-	if err != nil || record.State != run.Stopped || record.Export == "" {
+	if err != nil || record.State != job.Stopped || record.Export == "" {
 		t.Fatalf("%+v, %v", record, err)
 	}
 	record.Identity = strings.Repeat("0", 64)

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
@@ -29,8 +30,8 @@ type Event struct {
 	Saved  uint64             `json:"saved,omitempty"` // the step of a new checkpoint
 }
 
-func levelOf(s Status) string {
-	if s == Failed {
+func levelOf(s job.State) string {
+	if s == job.Failed {
 		return "error"
 	}
 	return "info"

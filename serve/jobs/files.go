@@ -165,7 +165,7 @@ func (q *Queue) DeleteFile(id string) error {
 		return err
 	}
 	for _, j := range q.jobs {
-		if !j.HasEnded() && (j.TrainingFile == id || j.ValidationFile == id) {
+		if !j.IsFinal() && (j.TrainingFile == id || j.ValidationFile == id) {
 			return httperr.Conflict("job %s still needs file %s: wait for its end, or cancel it", j.ID, id)
 		}
 	}

@@ -32,6 +32,7 @@ import (
 	"carillon"
 	"carillon/cluster/client"
 	"carillon/internal/durable"
+	"carillon/job"
 	"carillon/run"
 	"carillon/serve/httperr"
 	"carillon/serve/models"
@@ -40,26 +41,12 @@ import (
 // maxUnfinished is how many jobs may wait, run or be paused.
 const maxUnfinished = 100
 
-// Status is the state of a job, in OpenAI's words.
-type Status string
-
-// The states of a job.
-const (
-	Queued     Status = "queued"
-	Validating Status = "validating_files"
-	Running    Status = "running"
-	Paused     Status = "paused"
-	Succeeded  Status = "succeeded"
-	Failed     Status = "failed"
-	Cancelled  Status = "cancelled"
-)
-
 // Job is the record of a fine-tuning job.
 type Job struct {
 	Request
 	ID       string          `json:"id"`
 	Recipe   json.RawMessage `json:"recipe"`
-	Status   Status          `json:"status"`
+	State    job.State       `json:"state"`
 	Created  time.Time       `json:"created"`
 	Finished time.Time       `json:"finished,omitzero"`
 
@@ -80,9 +67,9 @@ type Live struct {
 	Left     time.Duration
 }
 
-// HasEnded reports whether a job's status stays as it is.
-func (j Job) HasEnded() bool {
-	return j.Status == Succeeded || j.Status == Failed || j.Status == Cancelled
+// IsFinal reports whether a job's state stays as it is. A server resumes only stopped jobs.
+func (j Job) IsFinal() bool {
+	return j.State == job.Finished || j.State == job.Failed || j.State == job.Cancelled
 }
 
 // ModelID returns the id of a job's result. As at OpenAI, its third field is the organization.
@@ -121,7 +108,7 @@ type Queue struct {
 // recordFile is the record in the folder of a file or a job.
 const recordFile = "record.json"
 
-// Open reads the files and jobs of earlier starts, and offers the models of those that have succeeded.
+// Open reads the files and jobs of earlier starts, and offers the models of those that have finished.
 func Open(c Config) (q *Queue, err error) {
 	q = &Queue{Config: c, uploads: make(httperr.Slots, maxUploads), wake: make(chan struct{}, 1)}
 	if q.files, err = readRecords[File](q.fileDir("")); err != nil {
@@ -131,8 +118,11 @@ func Open(c Config) (q *Queue, err error) {
 		return nil, err
 	}
 	for _, j := range q.jobs {
-		if j.Status == Validating || j.Status == Running {
-			j.Status = Queued
+		if !slices.Contains(job.States, j.State) {
+			return nil, fmt.Errorf("%s has the state %q, which this version does not know: remove that folder", q.jobDir(j.ID), j.State)
+		}
+		if j.State == job.Preparing || j.State == job.Running {
+			j.State = job.Queued
 		}
 		q.offer(*j)
 	}
@@ -217,10 +207,10 @@ func (q *Queue) find(id string) (*Job, error) {
 func (q *Queue) Create(r Request) (_ Job, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if n := len(slices.DeleteFunc(slices.Clone(q.jobs), (*Job).HasEnded)); n >= maxUnfinished {
+	if n := len(slices.DeleteFunc(slices.Clone(q.jobs), (*Job).IsFinal)); n >= maxUnfinished {
 		return Job{}, httperr.Busy("%d jobs have not ended", n)
 	}
-	j := &Job{Request: r, ID: q.newID("ftjob"), Status: Queued, Created: time.Now()}
+	j := &Job{Request: r, ID: q.newID("ftjob"), State: job.Queued, Created: time.Now()}
 	if j.Recipe, err = q.recipeText(r, j.ID); err != nil {
 		return Job{}, err
 	}
@@ -240,7 +230,7 @@ func (q *Queue) save(j *Job, next Job, message string) error {
 		return err
 	}
 	if *j = next; message != "" {
-		q.addEvent(j.ID, Event{Level: levelOf(next.Status), Message: message})
+		q.addEvent(j.ID, Event{Level: levelOf(next.State), Message: message})
 	}
 	select {
 	case q.wake <- struct{}{}:
@@ -251,16 +241,16 @@ func (q *Queue) save(j *Job, next Job, message string) error {
 
 // transitions are what a client can do with a job.
 var transitions = map[string]struct {
-	from []Status
-	to   Status
+	from []job.State
+	to   job.State
 }{
-	"cancel": {[]Status{Queued, Validating, Running, Paused}, Cancelled},
-	"pause":  {[]Status{Queued, Validating, Running}, Paused},
-	"resume": {[]Status{Paused}, Queued},
+	"cancel": {[]job.State{job.Queued, job.Preparing, job.Running, job.Stopped}, job.Cancelled},
+	"pause":  {[]job.State{job.Queued, job.Preparing, job.Running}, job.Stopped},
+	"resume": {[]job.State{job.Stopped}, job.Queued},
 }
 
 // Allows reports whether a job can be cancelled, paused or resumed: see Change.
-func (j Job) Allows(verb string) bool { return slices.Contains(transitions[verb].from, j.Status) }
+func (j Job) Allows(verb string) bool { return slices.Contains(transitions[verb].from, j.State) }
 
 // Change carries out cancel, pause or resume. A running job saves its last finished step afterwards.
 func (q *Queue) Change(id, verb string) (Job, error) {
@@ -271,13 +261,14 @@ func (q *Queue) Change(id, verb string) (Job, error) {
 		return Job{}, err
 	}
 	if !j.Allows(verb) {
-		return Job{}, httperr.Conflict("cannot %s job %s: its status is %s", verb, id, j.Status)
+		return Job{}, httperr.Conflict("cannot %s job %s: it is %s", verb, id, j.State)
 	}
 	next := *j
-	if next.Status = transitions[verb].to; next.HasEnded() {
+	next.State = transitions[verb].to
+	if next.IsFinal() {
 		next.Finished = time.Now()
 	}
-	if err := q.save(j, next, "the job is "+string(next.Status)); err != nil {
+	if err := q.save(j, next, "the job is "+string(next.State)); err != nil {
 		return Job{}, err
 	}
 	if q.current == id {

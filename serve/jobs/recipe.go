@@ -153,7 +153,7 @@ var positions = regexp.MustCompile(`(?m)^carillon(:\d+)*: `)
 func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	e, err := q.Models.Find(id)
 	if err != nil && strings.Contains(id, checkpointMark) {
-		return httperr.Invalid("model", "a checkpoint can be asked, but not tuned: expected the model of a job that has succeeded")
+		return httperr.Invalid("model", "a checkpoint can be asked, but not tuned: expected the model of a job that has finished")
 	} else if err != nil {
 		return httperr.Invalid("model", "%v", err)
 	}

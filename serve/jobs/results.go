@@ -139,7 +139,7 @@ func (q *Queue) checkUnneeded(made, other Job) error {
 	recipe, err := parseRecipe(other.ID, other.Recipe)
 	isBase := err == nil && strings.HasPrefix(recipe.Spec().BaseModel, q.RunDir(made.ID))
 	switch {
-	case !other.HasEnded() && (isBase || other.Model == made.ModelID()):
+	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
 		return httperr.Conflict("job %s still needs model %s: wait for its end, or cancel it", other.ID, made.ModelID())
 	case isBase && other.AdapterSHA256 != "" && !job.MethodNamed(recipe.Spec().Method).FullModel:
 		return httperr.Conflict("model %s is the base of %s: delete that first", made.ModelID(), other.ModelID())

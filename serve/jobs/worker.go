@@ -37,11 +37,11 @@ func (q *Queue) Work(ctx context.Context) (err error) {
 func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	i := slices.IndexFunc(q.jobs, func(j *Job) bool { return j.Status == Queued })
+	i := slices.IndexFunc(q.jobs, func(j *Job) bool { return j.State == job.Queued })
 	if i < 0 {
 		return Job{}, false
 	}
-	q.current, q.stop, q.jobs[i].Status = q.jobs[i].ID, stop, Validating
+	q.current, q.stop, q.jobs[i].State = q.jobs[i].ID, stop, job.Preparing
 	return *q.jobs[i], true
 }
 
@@ -89,7 +89,7 @@ func (q *Queue) stopInCluster(ctx context.Context, id, reason string) error {
 			continue
 		}
 		if !slices.ContainsFunc(all, func(s leader.JobSummary) bool {
-			return s.ID == job.ID(id) && s.Phase != leader.PhaseEnded && s.Phase != leader.PhaseFailed
+			return s.ID == job.ID(id) && !s.State.HasEnded()
 		}) {
 			return nil
 		}
@@ -135,20 +135,20 @@ func (q *Queue) begin(id string, p *carillon.Plan) (err error) {
 	defer q.mu.Unlock()
 	j, _ := q.find(id) // the worker's job exists
 	next := *j
-	if next.Status != Validating {
+	if next.State != job.Preparing {
 		return carillon.ErrStopped
 	}
 	if by := cmp.Or(j.Asked().Multiplier, 1); by != 1 && j.Chosen == nil {
 		next.Recipe, err = json.Marshal(p.Recipe)
 	}
-	next.Status, next.Chosen = Running, &Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), cmp.Or(j.Asked().Multiplier, 1)}
+	next.State, next.Chosen = job.Running, &Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), cmp.Or(j.Asked().Multiplier, 1)}
 	if err != nil {
 		return err
 	}
 	return q.save(j, next, "the job is running")
 }
 
-// finish records how the worker's job has ended. If it was interrupted, its status says what follows.
+// finish records how the worker's job has ended. If it was interrupted, its state says what follows.
 func (q *Queue) finish(id string, r *carillon.Run, failure error, interrupted bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -156,15 +156,15 @@ func (q *Queue) finish(id string, r *carillon.Run, failure error, interrupted bo
 	q.current, j.Live = "", Live{}
 	next := *j
 	switch next.Finished = time.Now(); {
-	case j.Status == Cancelled, interrupted:
+	case j.State == job.Cancelled, interrupted:
 		return nil
 	case r == nil || r.Export == "":
 		_, next.BadInput = errors.AsType[*carillon.InputError](failure)
 		if errors.Is(failure, carillon.ErrStopped) { // with carillon cancel, or because all machines have left
-			next.Status, next.Finished = Paused, time.Time{}
+			next.State, next.Finished = job.Stopped, time.Time{}
 			return q.save(j, next, "the job was stopped, and can be resumed")
 		}
-		next.Status, next.Error = Failed, q.WithoutPaths(failure.Error())
+		next.State, next.Error = job.Failed, q.WithoutPaths(failure.Error())
 		return q.save(j, next, "the job has failed: "+next.Error)
 	case failure != nil:
 		q.addEvent(id, Event{Level: "warn", Message: failure.Error()})
@@ -173,7 +173,7 @@ func (q *Queue) finish(id string, r *carillon.Run, failure error, interrupted bo
 	for _, m := range curve {
 		next.Tokens += m.Tokens
 	}
-	next.Status, next.AdapterSHA256 = Succeeded, r.AdapterSHA256
+	next.State, next.AdapterSHA256 = job.Finished, r.AdapterSHA256
 	q.offer(next)
-	return q.save(j, next, "the job has succeeded: its model is "+next.ModelID())
+	return q.save(j, next, "the job has finished: its model is "+next.ModelID())
 }

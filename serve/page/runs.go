@@ -34,9 +34,9 @@ func (s shownRun) Status() string {
 		return string(s.Run.State)
 	}
 	if live := s.Job.Live; live.Step != nil {
-		return fmt.Sprintf("%s, step %d of %d", s.Job.Status, live.Step.Step, live.Steps)
+		return fmt.Sprintf("%s, step %d of %d", s.Job.State, live.Step.Step, live.Steps)
 	}
-	return cmp.Or(string(s.Job.Status), "gone")
+	return cmp.Or(string(s.Job.State), "gone")
 }
 
 // Result is the run's main score, or "".
@@ -91,7 +91,7 @@ func (p *Pages) Runs(w http.ResponseWriter, _ *http.Request) error {
 	var queue, ended []shownRun
 	all, dirs := p.all()
 	for _, s := range all {
-		if s.Job.ID != "" && !s.Job.HasEnded() {
+		if s.Job.ID != "" && !s.Job.IsFinal() {
 			queue = slices.Insert(queue, 0, s)
 		} else if len(ended) < maxListed || s.Job.ID == "" {
 			s.Run, _ = carillon.OpenRun(dirs[s.ID]) // a job that has failed may have none
@@ -108,7 +108,7 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	curve := s.curve()
-	f := facts{"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(), "Live": s.Job.ID != "" && !s.Job.HasEnded()}
+	f := facts{"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(), "Live": s.Job.ID != "" && !s.Job.IsFinal()}
 	if len(curve) > 1 {
 		if f["Curve"], err = report.Curve(thinned(curve)); err != nil {
 			return err

@@ -100,7 +100,7 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 		return o
 	}
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
-	hasResult := r.State == run.Paused || r.State == run.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd) // a deadline may cut an evaluation short
+	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd) // a deadline may cut an evaluation short
 	if o.NoResult = x.From > 0 || last != r.Steps || !hasResult; !o.NoResult && atItsEnd {
 		o.PauseAfter = 0
 	}

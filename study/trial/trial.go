@@ -30,7 +30,6 @@ import (
 	"carillon/allreduce"
 	"carillon/eval"
 	"carillon/job"
-	"carillon/run"
 )
 
 // Trial is a variant of a recipe.
@@ -50,7 +49,7 @@ type Result struct {
 
 // Paused reports whether the trial has steps left.
 func (r Result) Paused() bool {
-	return slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.State == run.Paused })
+	return slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.State == job.Paused })
 }
 
 // IsBadSetting reports whether an error of Run follows from the trial's settings: they do not fit the data or the model,
@@ -128,7 +127,7 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 // train trains one job for a share of its steps, and evaluates it.
 func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r *carillon.Run, outcomes *carillon.Result, err error) {
 	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
-	if p.Resume = err == nil; p.Resume && earlier.State == run.Finished && earlier.Scores != nil {
+	if p.Resume = err == nil; p.Resume && earlier.State == job.Finished && earlier.Scores != nil {
 		outcomes, err = s.Evaluate(ctx, p, earlier.Export, eval.Options{})
 		return earlier, outcomes, err
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/run"
 )
 
@@ -145,7 +146,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	}
 	<-p.done
 	var res run.Run
-	if err := json.Unmarshal(first.Bytes(), &res); err != nil || res.State != run.Stopped || res.Steps == 0 {
+	if err := json.Unmarshal(first.Bytes(), &res); err != nil || res.State != job.Stopped || res.Steps == 0 {
 		t.Fatalf("at the time limit: %+v, %v: %s", res, err, first.String())
 	}
 	if asked, err := os.ReadFile(c.path("scontrol.asked")); err != nil || string(asked) != "requeue 7\n" {
@@ -154,7 +155,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	t.Logf("the time limit came after step %d", res.Steps)
 	q := script(1, &second)
 	<-q.done
-	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.State != run.Finished {
+	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.State != job.Finished {
 		t.Fatalf("the second start: %+v, %v: %s", res, err, second.String())
 	}
 	c.compare(res, recipe)

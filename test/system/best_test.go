@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
@@ -65,7 +66,7 @@ func checkBest(t *testing.T, r *trial, res *run.Run) {
 	if since != 2 || res.BestStep != best.Step || math.Abs(*res.ValidationLoss-*best.EvalLoss) > 1e-4 {
 		t.Errorf("best step %d with validation loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.ValidationLoss, best.Step, *best.EvalLoss, since)
 	}
-	if !res.EarlyStopped || res.State == run.Stopped || res.Steps != best.Step+4 {
-		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == run.Stopped, res.Steps, best.Step+4)
+	if !res.EarlyStopped || res.State == job.Stopped || res.Steps != best.Step+4 {
+		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == job.Stopped, res.Steps, best.Step+4)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"carillon"
 	"carillon/internal/testtool"
-	"carillon/run"
+	"carillon/job"
 )
 
 // The same bits with any number of nodes and any all-reduce algorithm.
@@ -163,7 +163,7 @@ func TestSameBitsAfterCtrlC(t *testing.T) {
 	want := undisturbedOutcome(t, spec(t, long...))
 	r := start(t, spec(t, long...), 2, "")
 	res, err := r.train(r.cancelAt(t, 3))
-	if !errors.Is(err, carillon.ErrStopped) || res.State != run.Stopped || res.Steps < 3 || res.Steps >= longSteps {
+	if !errors.Is(err, carillon.ErrStopped) || res.State != job.Stopped || res.Steps < 3 || res.Steps >= longSteps {
 		t.Fatalf("stopped: %+v, %v%s", res, err, logs(r.Spec.OutputDir))
 	}
 	t.Logf("stopped after step %d", res.Steps)

@@ -242,7 +242,7 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
-	if res := <-got; res.State != run.Stopped || res.Steps >= longSteps {
+	if res := <-got; res.State != job.Stopped || res.Steps >= longSteps {
 		t.Fatalf("cancelled: %+v", res)
 	}
 	c.damageNewest("one")
@@ -297,7 +297,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-machines[1].done
-	s = c.until("nobody is left", func(s leader.Status) bool { return s.Phase == leader.PhaseWaiting })
+	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Waiting })
 	if s.SavedStep == 0 || s.SavedStep >= longSteps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}

@@ -10,6 +10,7 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/leader"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/objstore/dir"
 )
 
@@ -48,7 +49,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 		}
 	}
 	c.machine("m1", "go")
-	c.until("the job has ended", func(s leader.Status) bool { return s.Phase == leader.PhaseEnded })
+	c.until("the job has ended", func(s leader.Status) bool { return s.State == job.Finished })
 	onlyTheModelGoes("after the job")
 	<-c.submit("bells", s, resume)
 	onlyTheModelGoes("after a submitter has waited")
