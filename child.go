@@ -2,7 +2,6 @@ package carillon
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 
@@ -34,7 +33,7 @@ func RunChild() {
 	ctx, stop := context.WithCancel(context.Background())
 	subprocess.OnStop(func(os.Signal) { stop() }, nil) // its parent ends it
 	if err := children[os.Args[1]](ctx, os.Args[2:], os.Stdin, os.Stderr); err != nil {
-		fmt.Fprintln(os.Stderr, "carillon:", err) // the parent reads this line
+		subprocess.PrintError(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)

@@ -1,6 +1,8 @@
 package carillon
 
 import (
+	"carillon/allreduce"
+	"carillon/cluster/leader"
 	"carillon/data/chat"
 	"carillon/data/guess"
 	"carillon/eval"
@@ -9,6 +11,7 @@ import (
 	"carillon/launch/estimate"
 	"carillon/launch/plan"
 	"carillon/model/infer"
+	"carillon/objstore"
 	"carillon/run"
 )
 
@@ -98,19 +101,23 @@ type (
 	LongerError = launch.LongerError
 )
 
-// Errors to look for with errors.Is.
+// Errors to look for with errors.Is, also if they have arisen on another machine.
 var (
-	ErrStopped       = launch.ErrStopped       // the run was stopped and saved; Resume continues it
-	ErrStillRunning  = launch.ErrStillRunning  // a cluster goes on with the job
-	ErrHasCheckpoint = launch.ErrHasCheckpoint // the job was trained before, and is not resumed
-	ErrDirInUse      = launch.ErrDirInUse      // the output directory has another run
-	ErrNoRun         = launch.ErrNoRun         // there is nothing to resume
-	ErrJobExists     = launch.ErrJobExists     // the cluster has a job of this name
-	ErrNeedsNoNodes  = launch.ErrNeedsNoNodes  // only Local trains with this method
-	ErrNoStore       = launch.ErrNoStore       // Hosts needs a store
-	ErrBadStore      = launch.ErrBadStore      // the store cannot keep checkpoints
-	ErrDataChanged   = eval.ErrDataChanged     // the validation examples are no longer the run's
-	ErrNoBase        = eval.ErrNoBase          // an adapter's base model is not where it says
-	ErrNoReference   = eval.ErrNoReference     // the model was stored without hashes and probes
-	ErrNoText        = eval.ErrNoText          // the model predicts classes or numbers
+	ErrStopped           = launch.ErrStopped           // the run was stopped and saved; Resume continues it
+	ErrStillRunning      = launch.ErrStillRunning      // a cluster goes on with the job
+	ErrHasCheckpoint     = launch.ErrHasCheckpoint     // the job was trained before, and is not resumed
+	ErrDirInUse          = launch.ErrDirInUse          // the output directory has another run
+	ErrNoRun             = launch.ErrNoRun             // there is nothing to resume
+	ErrJobExists         = launch.ErrJobExists         // the cluster has a job of this name
+	ErrNeedsNoNodes      = launch.ErrNeedsNoNodes      // only Local trains with this method
+	ErrNoStore           = launch.ErrNoStore           // Hosts needs a store
+	ErrBadStore          = launch.ErrBadStore          // the store cannot keep checkpoints
+	ErrNotFinite         = allreduce.ErrNotFinite      // the training has diverged
+	ErrStoreFull         = objstore.ErrFull            // a checkpoint does not fit into the store
+	ErrOtherBackend      = leader.ErrOtherBackend      // a node computes other bits than the job's, and the recipe lacks mixed
+	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint // the state is lost; Resume continues from an older checkpoint
+	ErrDataChanged       = eval.ErrDataChanged         // the validation examples are no longer the run's
+	ErrNoBase            = eval.ErrNoBase              // an adapter's base model is not where it says
+	ErrNoReference       = eval.ErrNoReference         // the model was stored without hashes and probes
+	ErrNoText            = eval.ErrNoText              // the model predicts classes or numbers
 )

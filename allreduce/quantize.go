@@ -1,19 +1,19 @@
 package allreduce
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"math/bits"
 	"slices"
 	"unsafe"
 
+	"carillon/internal/errcode"
 	"carillon/job"
 )
 
 // ErrNotFinite says that a gradient has a NaN, an infinity, or a value that is too large
 // for a float32. All ranks get this error at the same step, before the update.
-var ErrNotFinite = errors.New("gradient is not finite")
+var ErrNotFinite = errcode.New(errcode.NotFinite, "gradient is not finite")
 
 // Codec names a way to round gradients. It changes the job's bits.
 type Codec string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"carillon/allreduce"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -67,7 +68,7 @@ func (m Manifest) Name() string { return Name(m.Generation, m.Step) }
 func (m Manifest) Key() string { return m.key }
 
 // ErrOtherJob is in the chain of the error if a checkpoint has another identity than the job.
-var ErrOtherJob = errors.New("the store holds another job of this name")
+var ErrOtherJob = errcode.New(errcode.OtherJob, "the store holds another job of this name")
 
 // CheckIdentity returns an error unless the checkpoint is of the job with an identity (hex).
 func (m Manifest) CheckIdentity(identity string) error {

@@ -3,6 +3,7 @@ package launch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -144,7 +145,7 @@ func (f *fleet) supervise(s leader.Status) error {
 		case p.Running():
 			continue
 		case p.restarted && time.Since(p.Started) < minUptime:
-			return fmt.Errorf("coordinator %s keeps ending after a restart: %s", p.Name, p.exitReason())
+			return fmt.Errorf("coordinator %s keeps ending after a restart: %w", p.Name, p.exitError())
 		}
 		f.t.env.Note(fmt.Sprintf("coordinator %s has ended (%v); restarting it", p.Name, p.Err()))
 		if err := f.startCoordinator(i); err != nil {
@@ -164,7 +165,7 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			continue
 		}
 		if p.ExitStatus() == node.RestartStatus && !s.Ending {
-			f.t.env.Note(fmt.Sprintf("%s: %s", p.Name, p.exitReason()))
+			f.t.env.Note(fmt.Sprintf("%s: %v", p.Name, p.exitError()))
 			next, err := f.startNode(p.Name)
 			if err != nil {
 				return err
@@ -173,7 +174,7 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			continue
 		}
 		p.missing++ // reported the second time: the status may be older than its end
-		reported := slices.ContainsFunc(s.Errors, func(e string) bool { return strings.HasPrefix(e, p.Name+"-") })
+		reported := slices.ContainsFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
 		if p.missing == 2 && p.Err() != nil && !reported {
 			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}
@@ -182,7 +183,7 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 		f.lastRunning = time.Now()
 	}
 	if time.Since(f.lastRunning) > endTimeout {
-		return fmt.Errorf("all nodes have ended%s", f.exitErrors())
+		return f.withExitErrors(errors.New("all nodes have ended"))
 	}
 	return nil
 }
@@ -199,7 +200,7 @@ func (f *fleet) withQuorum(ctx context.Context) (context.Context, func()) {
 				if f.hasQuorum() {
 					return
 				}
-				cancel(fmt.Errorf("coordinator %s has ended: %s", p.Name, p.exitReason()))
+				cancel(fmt.Errorf("coordinator %s has ended: %w", p.Name, p.exitError()))
 			case <-ctx.Done():
 			}
 		})
@@ -223,13 +224,12 @@ func (f *fleet) killedBySignal(name string) bool {
 	return false
 }
 
-// exitErrors lists the processes that ended with an error, and why.
-func (f *fleet) exitErrors() string {
-	var b strings.Builder
+// withExitErrors adds to err the processes that ended with an error, and why.
+func (f *fleet) withExitErrors(err error) error {
 	for _, p := range append(append([]*process{}, f.coordinators...), f.nodes...) {
 		if !p.Running() && p.Err() != nil {
-			fmt.Fprintf(&b, "; %s: %s", p.Name, p.exitReason())
+			err = fmt.Errorf("%w; %s: %w", err, p.Name, p.exitError())
 		}
 	}
-	return b.String()
+	return err
 }

@@ -30,12 +30,12 @@ func startProcess(name string, command, env []string, logDir string) (*process, 
 	return &process{Process: p, log: log}, err
 }
 
-// exitReason says in one line why the process ended.
-func (p *process) exitReason() string {
+// exitError says in one line why the process ended.
+func (p *process) exitError() error {
 	if p.Killed() {
-		return fmt.Sprintf("%v (log: %s)", p.Err(), p.log)
+		return fmt.Errorf("%w (log: %s)", p.Err(), p.log)
 	}
-	return p.ExitReason()
+	return p.ExitError()
 }
 
 // sampleMemory updates peakBytes. It is called repeatedly, because the system forgets the

@@ -80,7 +80,7 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 		w.update(s)
 	}
 	if s.State == job.Failed {
-		return true, errors.New(s.End.Error)
+		return true, s.End.Err()
 	}
 	return s.State.HasEnded(), nil
 }

@@ -29,14 +29,16 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"carillon/internal/errcode"
 )
 
 // The errors that callers check for. They are wrapped, with the key.
 var (
-	ErrExist    = errors.New("object exists")         // PutIfAbsent: the key is taken
-	ErrNotExist = errors.New("object does not exist") // Get
-	ErrStale    = errors.New("object has changed")    // CompareAndSwap: the object has another tag
-	ErrFull     = errors.New("the store is full")     // a person must free space
+	ErrExist    = errors.New("object exists")                         // PutIfAbsent: the key is taken
+	ErrNotExist = errors.New("object does not exist")                 // Get
+	ErrStale    = errors.New("object has changed")                    // CompareAndSwap: the object has another tag
+	ErrFull     = errcode.New(errcode.StoreFull, "the store is full") // a person must free space
 	// ErrTemporary means that a retry may succeed. The failed call may have taken effect.
 	ErrTemporary = errors.New("the store is temporarily unavailable")
 )

@@ -102,15 +102,15 @@ func (s *Supervisor) nodeName(i int) string {
 type failures struct {
 	mu     sync.Mutex // guards the fields below
 	counts []int      // by device, since the job's last new step
-	last   string     // the error
-	step   uint64     // the job's highest so far
+	last   error
+	step   uint64 // the job's highest so far
 }
 
 func (f *failures) add(device int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[device]++
-	f.last = err.Error()
+	f.last = err
 }
 
 // noteStep begins to count again if the job has come further than ever.
@@ -124,7 +124,7 @@ func (f *failures) noteStep(step uint64) {
 }
 
 // report returns how often each device's node has failed at least, and the last error.
-func (f *failures) report() (count int, last string) {
+func (f *failures) report() (count int, last error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Min(f.counts), f.last

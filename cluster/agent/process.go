@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -27,11 +26,11 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
 	switch <-p.Done(); {
 	case p.ExitStatus() == node.RestartStatus:
-		return fmt.Errorf("%w (%s)", node.ErrRestart, p.ExitReason())
+		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
 	case p.Killed():
 		return fmt.Errorf("its node was killed (%v); the usual cause is a lack of memory", p.Err())
 	case p.Err() != nil:
-		return errors.New(p.ExitReason())
+		return p.ExitError()
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 )
 
@@ -108,7 +109,9 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bo
 		hb.State = "leaving"
 	case s.run != nil:
 		hb.State, hb.Submission = "working", s.run.job.Submission
-		hb.FailedStarts, hb.Error = s.run.failures.report()
+		count, last := s.run.failures.report()
+		hb.FailedStarts = count
+		hb.ErrorCode, hb.Error = errcode.Split(last)
 	}
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
 	if reply.Drain {

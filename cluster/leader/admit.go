@@ -4,17 +4,18 @@ import (
 	"fmt"
 
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 )
 
 // This file says which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
 
 // mayTrain reports whether a node may be in a roster.
-func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == "" }
+func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
 
 // speaksForJob reports whether a node's steps, evaluations and chunks count
 // (docs/internals/protocol.md#v11-only-members-speak-for-the-job).
 func (v *view) speaksForJob(hb wire.Heartbeat) bool {
-	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == ""
+	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }
 
 // isOver reports whether a node has to end, although nothing is wrong with it. A new one may follow.
@@ -27,18 +28,23 @@ func (v *view) isOutdated(hb wire.Heartbeat) bool {
 	return hb.Ready && hb.Generation != v.job.Generation
 }
 
-// refusal returns why a node can never take part in the job, or "".
-func (v *view) refusal(hb wire.Heartbeat) string {
+// refusal returns why a node can never take part in the job, or nil.
+func (v *view) refusal(hb wire.Heartbeat) error {
 	switch j, first := v.job, v.job.Fingerprint; {
 	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
-		return fmt.Sprintf("%s has another recipe, base model or data than this job (identity %.16s, expected %.16s); start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
+		return fmt.Errorf("%s has another recipe, base model or data than this job (identity %.16s, expected %.16s); "+
+			"start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
 	case j.Incarnation == 0 || first.Hash == "" || hb.Fingerprint == "" || hb.Fingerprint == first.Hash || v.spec.Mixed:
-		return ""
+		return nil
 	case first.Node == "":
-		return fmt.Sprintf("the compute backend of %s on %s gives different bits than the one that began this job (fingerprint %.16s, expected %.16s); %s", hb.ID, hb.Host, hb.Fingerprint, first.Hash, mixedHint)
+		return fmt.Errorf("the compute backend of %s on %s gives different bits than the one that began this job "+
+			"(fingerprint %.16s, expected %.16s); %w", hb.ID, hb.Host, hb.Fingerprint, first.Hash, ErrOtherBackend)
 	default:
-		return fmt.Sprintf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %s", first.Node, first.Host, first.Hash, hb.ID, hb.Host, hb.Fingerprint, mixedHint)
+		return fmt.Errorf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %w",
+			first.Node, first.Host, first.Hash, hb.ID, hb.Host, hb.Fingerprint, ErrOtherBackend)
 	}
 }
 
-const mixedHint = "use equal machines and the same backend, or continue with mixed: true, whose result is not reproducible"
+// ErrOtherBackend is in the chain of the error if a node's backend computes other bits than the job's.
+var ErrOtherBackend = errcode.New(errcode.OtherBackend,
+	"use equal machines and the same backend, or continue with mixed: true, whose result is not reproducible")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -39,7 +40,7 @@ type leaderMemory struct {
 	lastSave    time.Time // when a checkpoint was last requested or saved
 	saveFrom    uint64    // rank 0 is asked for a checkpoint of this step or a later one
 	unwritten   lasting   // there are steps that metrics.jsonl lacks
-	fault       string    // why the job must end, "" if it can go on
+	fault       error     // why the job must end; nil: it can continue
 }
 
 // settledStep returns the newest step that is saved with all that belongs to it. Nodes hear only
@@ -104,12 +105,14 @@ func (v *view) afterMetrics(d decision) decision {
 // the store is full, or another ledger has claimed it.
 func failOnFault(v *view) decision { return v.fail(v.memory.fault) }
 
-// fail ends the job with an error, unless that is "".
-func (v *view) fail(reason string) decision {
-	if reason == "" {
+// fail ends the job with an error, unless that is nil.
+func (v *view) fail(err error) decision {
+	if err == nil {
 		return decision{}
 	}
-	return decision{&ledger.Entry{End: &ledger.End{Step: v.job.SavedStep(), Error: reason}}, reason}
+	end := &ledger.End{Step: v.job.SavedStep()}
+	end.ErrorCode, end.Error = errcode.Split(err)
+	return decision{&ledger.Entry{End: end}, end.Error}
 }
 
 // failOnMemberError ends the job if a member has failed and no other one is left. In a cluster
@@ -124,7 +127,7 @@ func failOnMemberError(v *view) decision {
 			return v.inCluster && v.alive(n) && n.heartbeat.Error == "" && n.machine() != failed.machine()
 		}
 		if failed.heartbeat.Error != "" && !slices.ContainsFunc(members, goesOn) {
-			return v.fail(failed.errorText())
+			return v.fail(failed.errorOf(string(failed.heartbeat.ID)))
 		}
 	}
 	return decision{}
@@ -269,6 +272,7 @@ func (v *view) policy() roster.Policy {
 
 func (v *view) alive(n *nodeState) bool { return n.alive(v.now, v.heartbeatTimeout) }
 
-func (n *nodeState) errorText() string {
-	return fmt.Sprintf("%s: %s", n.heartbeat.ID, n.heartbeat.Error)
+// errorOf returns the error in the heartbeat of a node or a machine, after the name of its sender.
+func (n *nodeState) errorOf(name string) error {
+	return errcode.New(n.heartbeat.ErrorCode, name+": "+n.heartbeat.Error)
 }

@@ -11,6 +11,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/objstore"
 	"carillon/train/roster"
 )
 
@@ -134,7 +135,7 @@ func withoutN2(v *view) {
 
 func inCluster(v *view)  { v.inCluster = true }
 func othersWait(v *view) { v.othersWait = true }
-func fault(v *view)      { v.memory.fault = "the store is full" }
+func fault(v *view)      { v.memory.fault = objstore.ErrFull }
 func disconnected(v *view) {
 	for _, n := range v.nodes {
 		n.disconnected = true

@@ -8,6 +8,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
+	"carillon/internal/errcode"
 	"carillon/objstore"
 )
 
@@ -65,7 +66,8 @@ func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoi
 	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
 	}
-	w.fail(fmt.Sprintf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
+	w.fail(fmt.Errorf("another run has claimed this job's checkpoints (HEAD has incarnation %d, this run %d); "+
+		"to continue here, end that run, then resume the job", head.Incarnation, j.Incarnation))
 	return nil
 }
 
@@ -95,7 +97,7 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	err := m.CheckIdentity(j.Info.Identity)
 	if err != nil {
-		w.fail(err.Error())
+		w.fail(err)
 	}
 	return err != nil
 }
@@ -136,11 +138,15 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	return nil
 }
 
+// ErrDamagedCheckpoint ends a job of carillon train that has lost its state. A cluster goes back by itself.
+var ErrDamagedCheckpoint = errcode.New(errcode.DamagedCheckpoint,
+	"the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest whole one")
+
 // goBack verifies the newest checkpoint. If it is damaged, HEAD goes back to the newest
 // whole one, and the ledger follows.
 func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 	if !w.l.cfg.Cluster && len(j.Roster.Members) > 0 {
-		w.fail("the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest whole one")
+		w.fail(ErrDamagedCheckpoint)
 		return nil
 	}
 	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)

@@ -46,7 +46,7 @@ func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))
 	}
 	j := l.jobByID(s.id)
-	l.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == "")
+	l.noStore.update(now, j != nil && j.End == nil && j.Info.Identity != "" && !s.memory.storeOpened && s.memory.fault == nil)
 	if l.noStore.duration(now) > storePatience {
 		s.setError(topicStore, errors.New("it does not answer"))
 	}

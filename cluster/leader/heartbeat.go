@@ -8,6 +8,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -112,7 +113,8 @@ func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
 // fillOrders fills in what a node of the current job has to do. l.mu is held.
 func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 	j := v.job
-	reply.Refused, reply.Over, reply.Stop = v.refusal(hb), v.isOver(hb), v.mustStop(hb)
+	reply.RefusedCode, reply.Refused = errcode.Split(v.refusal(hb))
+	reply.Over, reply.Stop = v.isOver(hb), v.mustStop(hb)
 	reply.Recorded = s.records.written
 	if v.isClaimed() {
 		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()

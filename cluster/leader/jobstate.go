@@ -114,8 +114,8 @@ func (s *jobState) setError(topic string, err error) {
 }
 
 // setFault makes the leader end the job, unless it has another reason already. Leader.mu is held.
-func (s *jobState) setFault(why string) {
-	if s.memory.fault == "" {
+func (s *jobState) setFault(why error) {
+	if s.memory.fault == nil {
 		s.memory.fault = why
 	}
 }

@@ -51,7 +51,7 @@ func newRecords() records {
 
 // addHeartbeat adds what a heartbeat reports. It returns the fault if two nodes have
 // different digests for the same step.
-func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
+func (r *records) addHeartbeat(hb wire.Heartbeat) (fault error) {
 	for _, rec := range hb.Records {
 		if _, known := r.pending[rec.Step]; rec.Step > r.written && !known && len(r.pending) < maxPendingRecords {
 			r.pending[rec.Step] = rec
@@ -62,8 +62,8 @@ func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
 		if rec.EvalCounters != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
 			r.evaluated = &rec
 		}
-		if a := r.compareDigest(hb.ID, rec.Step, rec.Digest); a != "" {
-			return a
+		if err := r.compareDigest(hb.ID, rec.Step, rec.Digest); err != nil {
+			return err
 		}
 	}
 	if hb.Eval != nil && hb.Eval.Step > r.eval.Step {
@@ -72,10 +72,10 @@ func (r *records) addHeartbeat(hb wire.Heartbeat) (fault string) {
 	if hb.Step > 0 && hb.Ready {
 		return r.compareDigest(hb.ID, hb.Step, hb.Digest)
 	}
-	return ""
+	return nil
 }
 
-func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (fault string) {
+func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (fault error) {
 	first, ok := r.digests[step]
 	switch {
 	case !ok:
@@ -86,9 +86,10 @@ func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (faul
 			}
 		}
 	case first.digest != digest:
-		return fmt.Sprintf("step %d has digest %.16s on %s and %.16s on %s: one of the two machines computes or stores wrong values", step, first.digest, first.node, digest, id)
+		return fmt.Errorf("step %d has digest %.16s on %s and %.16s on %s: one of the two machines computes or stores wrong values",
+			step, first.digest, first.node, digest, id)
 	}
-	return ""
+	return nil
 }
 
 // next returns the records to write now: those that follow the file's last step.

@@ -36,7 +36,7 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 		{ID: "a", Records: []train.Record{record(2), record(3)}},
 		{ID: "b", Records: []train.Record{record(1), record(2)}},
 	} {
-		if fault := r.addHeartbeat(hb); fault != "" {
+		if fault := r.addHeartbeat(hb); fault != nil {
 			t.Fatal(fault)
 		}
 	}
@@ -67,7 +67,7 @@ func TestLostRecordIsSkipped(t *testing.T) {
 func TestTwoDigestsAtOneStepAreAnAlarm(t *testing.T) {
 	r := newRecords()
 	r.addHeartbeat(wire.Heartbeat{ID: "a-1", Records: []train.Record{record(1)}})
-	fault := r.addHeartbeat(wire.Heartbeat{ID: "b-1", Ready: true, Step: 1, Digest: digestAt(7)})
+	fault := fmt.Sprint(r.addHeartbeat(wire.Heartbeat{ID: "b-1", Ready: true, Step: 1, Digest: digestAt(7)}))
 	if !strings.Contains(fault, "a-1") || !strings.Contains(fault, "b-1") || !strings.Contains(fault, "step 1") {
 		t.Errorf("fault = %q", fault)
 	}

@@ -16,6 +16,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train"
 )
@@ -63,8 +64,11 @@ func (l *Leader) listedJob(id job.ID) *ledger.Job {
 	return l.jobByID(id)
 }
 
+// ErrNoJob is in the chain of the error of a request about a job that is not listed.
+var ErrNoJob = errcode.New(errcode.NoJob, "there is no job")
+
 func noJobError(id job.ID) error {
-	return fmt.Errorf("there is no job %s; carillon jobs lists all jobs", id)
+	return fmt.Errorf("%w %s; carillon jobs lists all jobs", ErrNoJob, id)
 }
 
 // Submit creates a job, or adds to what is known of it. A job that has ended is resumed.

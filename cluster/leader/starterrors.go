@@ -31,37 +31,37 @@ func failOnStartErrors(v *view) decision {
 	case !hasTrained || count >= maxFailedRestarts || v.job.Requeues >= maxRequeues:
 		return v.fail(why)
 	case v.othersWait:
-		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, "the queued jobs run first, because this one cannot start: " + why}
+		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, "the queued jobs run first, because this one cannot start: " + why.Error()}
 	}
 	return decision{}
 }
 
-// firstStartError returns why a node cannot train a job that has no roster yet, or "".
-func (v *view) firstStartError() string {
+// firstStartError returns why a node cannot train a job that has no roster yet, or nil.
+func (v *view) firstStartError() error {
 	if len(v.job.Roster.Members) > 0 {
-		return ""
+		return nil
 	}
 	for _, n := range v.nodes {
 		if n.heartbeat.Error != "" {
-			return n.errorText()
+			return n.errorOf(string(n.heartbeat.ID))
 		}
-		if why := v.refusal(n.heartbeat); why != "" {
-			return why
+		if err := v.refusal(n.heartbeat); err != nil {
+			return err
 		}
 	}
-	return ""
+	return nil
 }
 
 // failedStarts returns how often the nodes of each machine that stays have failed at least, and one
 // of the errors. It returns 0 if a node is ready, or there is no machine.
-func (v *view) failedStarts() (count int, why string) {
+func (v *view) failedStarts() (count int, why error) {
 	for _, m := range v.machines {
 		switch hb := m.heartbeat; {
 		case !v.alive(m) || hb.Leaving:
 		case hb.FailedStarts == 0 || v.machineError(m) == "":
-			return 0, ""
+			return 0, nil
 		case count == 0 || hb.FailedStarts < count:
-			count, why = hb.FailedStarts, hb.Name+": "+hb.Error
+			count, why = hb.FailedStarts, m.errorOf(hb.Name)
 		}
 	}
 	return count, why

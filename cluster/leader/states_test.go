@@ -138,7 +138,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
-	s.memory.fault, s.memory.unwritten = "", lasting{} // the digests are not of the steps
+	s.memory.fault, s.memory.unwritten = nil, lasting{} // the digests are not of the steps
 	e := decide(l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)).entry
 	if e != nil {
 		e.Job, e.Submission, e.Generation = j.ID, j.Submission, j.Generation

@@ -162,7 +162,7 @@ func (v *view) errors() (all []string) {
 	byMachine := map[string]string{}
 	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
 		if hb := n.heartbeat; hb.Error != "" {
-			byMachine[n.machine()] = n.errorText()
+			byMachine[n.machine()] = n.errorOf(string(hb.ID)).Error()
 		} else if hb.StoreError != "" && v.alive(n) && v.job.End == nil {
 			byMachine[n.machine()] = hb.Name + ": " + hb.StoreError
 		}

@@ -60,12 +60,12 @@ func (w storeWorker) remembered() (m leaderMemory) {
 func (w storeWorker) noteError(err error) {
 	w.l.locked(func() { w.setError(topicStore, err) })
 	if errors.Is(err, objstore.ErrFull) {
-		w.fail(err.Error())
+		w.fail(err)
 	}
 }
 
 // fail makes the leader end the job with an error.
-func (w storeWorker) fail(why string) {
+func (w storeWorker) fail(why error) {
 	w.l.locked(func() { w.setFault(why) })
 	w.l.wake()
 }
@@ -75,7 +75,7 @@ func (w storeWorker) fail(why string) {
 // A checkpoint that cannot be finished does not hold up the next one.
 func (w storeWorker) sync(ctx context.Context) error {
 	j := w.job()
-	if j == nil || j.Info.Identity == "" || w.remembered().fault != "" {
+	if j == nil || j.Info.Identity == "" || w.remembered().fault != nil {
 		return nil
 	}
 	if err := w.syncHead(ctx, j); err != nil {
@@ -112,7 +112,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 // (docs/internals/protocol.md#raft-first-then-the-store).
 func (w storeWorker) commitNewest(ctx context.Context) error {
 	j, m := w.job(), w.remembered()
-	if j == nil || !m.storeOpened || m.fault != "" || !m.lacks(j.LastCheckpoint) {
+	if j == nil || !m.storeOpened || m.fault != nil || !m.lacks(j.LastCheckpoint) {
 		return nil
 	}
 	began := time.Now()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -131,10 +132,11 @@ type Suspend struct {
 
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
 type End struct {
-	Step    uint64 `json:"step,omitempty"`    // the last checkpoint's step
-	Paused  bool   `json:"paused,omitempty"`  // Step is the recipe's PauseAfter, and steps are left
-	Stopped string `json:"stopped,omitempty"` // why it was stopped before it was complete
-	Error   string `json:"error,omitempty"`   // why it has failed
+	Step      uint64       `json:"step,omitempty"`       // the last checkpoint's step
+	Paused    bool         `json:"paused,omitempty"`     // Step is the recipe's PauseAfter, and steps are left
+	Stopped   string       `json:"stopped,omitempty"`    // why it was stopped before it was complete
+	Error     string       `json:"error,omitempty"`      // why it has failed
+	ErrorCode errcode.Code `json:"error_code,omitempty"` // of Error
 }
 
 // State returns the state in which the job has ended.
@@ -148,6 +150,14 @@ func (e End) State() job.State {
 		return job.Paused
 	}
 	return job.Finished
+}
+
+// Err returns why the job has failed, or nil.
+func (e End) Err() error {
+	if e.Error == "" {
+		return nil
+	}
+	return errcode.New(e.ErrorCode, e.Error)
 }
 
 // Forget takes an ended job off the list. A later job of its name is a new one.

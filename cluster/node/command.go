@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -90,7 +89,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		os.Exit(0) // the coordinators know that it leaves
 	}
 	if errors.Is(err, ErrRestart) {
-		fmt.Fprintln(stderr, "carillon:", err)
+		subprocess.PrintError(stderr, err)
 		os.Exit(RestartStatus)
 	}
 	if errors.Is(err, ErrLeft) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/cluster/wire"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/roster"
@@ -27,7 +28,7 @@ type report struct {
 	state        string     // for people
 	warm         bool       // the programs are compiled
 	model        *Model     // nil until then
-	failure      string     // an error that ends the job
+	failure      error      // it ends the job
 	leaving      bool
 	askedToLeave bool           // else it leaves because it cannot go on
 	restart      bool           // it has to be started again
@@ -124,7 +125,7 @@ func (n *node) sendHeartbeat(ctx context.Context) {
 // fail ends this node's work, and reports the error in the next heartbeat.
 func (n *node) fail(err error) {
 	n.report.mu.Lock()
-	n.report.failure = err.Error()
+	n.report.failure = err
 	n.report.mu.Unlock()
 	n.cancelWork(err)
 	n.Changed()
@@ -135,7 +136,7 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 	n.report.mu.Lock()
 	n.report.leaving = true
 	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrLeft) {
-		n.report.failure = err.Error()
+		n.report.failure = err
 	}
 	n.report.mu.Unlock()
 	n.sendHeartbeat(context.WithoutCancel(ctx))
@@ -147,11 +148,12 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
 		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
-		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Activity: n.report.activity.String(), Error: n.report.failure,
+		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Activity: n.report.activity.String(),
 		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,
 		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
 	}
+	b.ErrorCode, b.Error = errcode.Split(n.report.failure)
 	if m := n.report.model; m != nil {
 		working, failed := m.Devices()
 		b.Fingerprint, b.DeviceCount, b.FailedDevices = m.Fingerprint, uint8(working), uint8(failed)
@@ -181,7 +183,7 @@ const maxRecords = 200
 func (n *node) applyReply(reply wire.HeartbeatReply) {
 	n.applyRevocations(reply.Revoked)
 	if reply.Refused != "" {
-		n.cancelWork(errors.New(reply.Refused))
+		n.cancelWork(errcode.New(reply.RefusedCode, reply.Refused))
 		return
 	}
 	t, s := n.noteReply(reply)

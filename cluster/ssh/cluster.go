@@ -297,13 +297,13 @@ func (c *Cluster) Watch(ctx context.Context) error {
 	for lost := 0; ; {
 		select {
 		case p := <-ended:
-			text := fmt.Sprintf("%s has ended: %s (log: %s)", p.Name, p.ExitReason(), filepath.Join(c.cfg.LogDir, p.Name+".log"))
-			c.cfg.Note(text)
+			err := fmt.Errorf("%s has ended: %w (log: %s)", p.Name, p.ExitError(), filepath.Join(c.cfg.LogDir, p.Name+".log"))
+			c.cfg.Note(err.Error())
 			if isCoordinator(p) {
 				lost++
 			}
 			if 2*(len(c.coordinators)-lost) <= len(c.coordinators) {
-				return errors.New(text)
+				return err
 			}
 		case <-ctx.Done():
 			return nil

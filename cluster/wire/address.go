@@ -1,11 +1,12 @@
 package wire
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"strings"
+
+	"carillon/internal/errcode"
 )
 
 // The default ports.
@@ -47,7 +48,7 @@ func HubURLs(list string) (urls []string, err error) {
 }
 
 // ErrOwnAddress is in the chain of the error if a machine has to be told its address.
-var ErrOwnAddress = errors.New("the host at which others reach this machine cannot be found")
+var ErrOwnAddress = errcode.New(errcode.OwnAddress, "the host at which others reach this machine cannot be found")
 
 // OutboundIP returns the address of this machine on the network interface that leads to
 // a coordinator's URL. It sends nothing.

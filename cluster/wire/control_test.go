@@ -110,7 +110,7 @@ func TestRequestsGoToTheLeader(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	var remote *RemoteError
-	if _, err := c.Request(within(t, 5*time.Second), "submit", nil); !errors.As(err, &remote) || remote.Text != "an empty job" {
+	if _, err := c.Request(within(t, 5*time.Second), "submit", nil); !errors.As(err, &remote) || remote.Error() != "an empty job" {
 		t.Errorf("err = %v, want the handler's own", err)
 	}
 	cluster.leader.Store(-1)

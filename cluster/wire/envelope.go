@@ -3,20 +3,26 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"strings"
+
+	"carillon/internal/errcode"
 )
 
 // The first byte of a reply says what the rest is.
 const (
 	replyOK        = 0 // the answer
-	replyError     = 1 // the handler's error
+	replyError     = 1 // the code of the handler's error, a colon, and its text
 	replyNotLeader = 2 // the leader's address, "" if it is not known
 )
 
 // RemoteError is an error that another process's handler returned.
-type RemoteError struct{ Text string }
+type RemoteError struct{ Err error } // Err has the text and the code of that error
 
 // Error returns the handler's text.
-func (e *RemoteError) Error() string { return e.Text }
+func (e *RemoteError) Error() string { return e.Err.Error() }
+
+// Unwrap lets errors.Is find the code.
+func (e *RemoteError) Unwrap() error { return e.Err }
 
 // NotLeaderError is returned by a coordinator's handler if only the leader may answer.
 // Control.Request then asks the leader.
@@ -32,15 +38,16 @@ func (e *NotLeaderError) Error() string {
 
 // wrapReply encodes a handler's answer or error as a message.
 func wrapReply(answer []byte, err error) []byte {
+	if err == nil && len(answer)+1 > maxPayload {
+		err = fmt.Errorf("the answer has %d bytes, but a message at most %d: request it in pieces", len(answer), maxPayload-1)
+	}
 	var notLeader *NotLeaderError
 	kind := byte(replyOK)
 	switch {
 	case errors.As(err, &notLeader):
 		kind, answer = replyNotLeader, []byte(notLeader.Addr)
 	case err != nil:
-		kind, answer = replyError, []byte(err.Error())
-	case len(answer)+1 > maxPayload:
-		kind, answer = replyError, fmt.Appendf(nil, "the answer has %d bytes, but a message at most %d: request it in pieces", len(answer), maxPayload-1)
+		kind, answer = replyError, fmt.Appendf(nil, "%s:%v", errcode.Of(err), err)
 	}
 	return append([]byte{kind}, answer...)
 }
@@ -54,7 +61,8 @@ func openReply(msg []byte) ([]byte, error) {
 	case replyOK:
 		return rest, nil
 	case replyError:
-		return nil, &RemoteError{Text: string(rest)}
+		code, text, _ := strings.Cut(string(rest), ":")
+		return nil, &RemoteError{errcode.New(errcode.Code(code), text)}
 	case replyNotLeader:
 		return nil, &NotLeaderError{Addr: string(rest)}
 	default:

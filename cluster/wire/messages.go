@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"carillon/checkpoint"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/roster"
@@ -75,6 +76,7 @@ type Heartbeat struct {
 	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …
 	Activity          string           `json:"activity,omitempty"`           // for people: what it does besides steps, and how far it is
 	Error             string           `json:"error,omitempty"`              // the error that ended this node, or a machine's last node
+	ErrorCode         errcode.Code     `json:"error_code,omitempty"`         // of Error
 	RefusedCount      uint64           `json:"refused_count,omitempty"`      // connections and messages that this node has refused
 }
 
@@ -96,7 +98,7 @@ func Shorten(text string, size int) string {
 
 // textSize returns the size of the texts that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
-	n := len(hb.Devices)
+	n := len(hb.Devices) + len(hb.ErrorCode)
 	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Submission}, hb.Devices...) {
 		n += len(s)
 	}
@@ -106,29 +108,30 @@ func (hb *Heartbeat) textSize() int {
 // HeartbeatReply is a coordinator's reply to a heartbeat. If it is not the leader, it
 // names the leader and the newest roster that it knows.
 type HeartbeatReply struct {
-	Version    int            `json:"version"`
-	Leader     bool           `json:"leader"`
-	LeaderAddr string         `json:"leader_addr,omitempty"` // "" if it is not known
-	Job        *JobInfo       `json:"job,omitempty"`
-	Roster     *roster.Roster `json:"roster,omitempty"`      // set if it is newer than the heartbeat's
-	Foreign    bool           `json:"foreign,omitempty"`     // the leader's ledger has never made the heartbeat's roster
-	Recorded   uint64         `json:"recorded"`              // metrics.jsonl is complete through this step
-	Released   bool           `json:"released,omitempty"`    // a leaving node may exit
-	Over       bool           `json:"over,omitempty"`        // the job has ended or was suspended: the node must exit now
-	Follow     bool           `json:"follow,omitempty"`      // keep up with the members' steps, to join them
-	SavedStep  uint64         `json:"saved_step"`            // step of the newest checkpoint that lacks no evaluation
-	LastStep   uint64         `json:"last_step,omitempty"`   // the job is complete after this step; early stopping lowers it
-	Step       uint64         `json:"step,omitempty"`        // for a machine: the highest step that a node has finished
-	WantStep   uint64         `json:"want_step,omitempty"`   // the step of WantChunks
-	WantChunks []int          `json:"want_chunks,omitempty"` // chunks of a checkpoint that the node must store now, also if it has reported them
-	Stop       bool           `json:"stop,omitempty"`        // drop the step or evaluation, and save the last finished state
-	SaveFrom   uint64         `json:"save_from,omitempty"`   // rank 0 must announce a checkpoint, unless it has one of this step or a later one
-	HoldAfter  uint64         `json:"hold_after,omitempty"`  // drill: while Hold is set, rank 0 starts no step after this one
-	Hold       bool           `json:"hold,omitempty"`        // the joining node is not ready yet
-	Refused    string         `json:"refused,omitempty"`     // why this node can never take part
-	KeptOut    string         `json:"kept_out,omitempty"`    // which members do not answer this node, or it them
-	Drain      bool           `json:"drain,omitempty"`       // the machine must leave
-	Revoked    []string       `json:"revoked,omitempty"`     // revoked certificates, as role/name
+	Version     int            `json:"version"`
+	Leader      bool           `json:"leader"`
+	LeaderAddr  string         `json:"leader_addr,omitempty"` // "" if it is not known
+	Job         *JobInfo       `json:"job,omitempty"`
+	Roster      *roster.Roster `json:"roster,omitempty"`       // set if it is newer than the heartbeat's
+	Foreign     bool           `json:"foreign,omitempty"`      // the leader's ledger has never made the heartbeat's roster
+	Recorded    uint64         `json:"recorded"`               // metrics.jsonl is complete through this step
+	Released    bool           `json:"released,omitempty"`     // a leaving node may exit
+	Over        bool           `json:"over,omitempty"`         // the job has ended or was suspended: the node must exit now
+	Follow      bool           `json:"follow,omitempty"`       // keep up with the members' steps, to join them
+	SavedStep   uint64         `json:"saved_step"`             // step of the newest checkpoint that lacks no evaluation
+	LastStep    uint64         `json:"last_step,omitempty"`    // the job is complete after this step; early stopping lowers it
+	Step        uint64         `json:"step,omitempty"`         // for a machine: the highest step that a node has finished
+	WantStep    uint64         `json:"want_step,omitempty"`    // the step of WantChunks
+	WantChunks  []int          `json:"want_chunks,omitempty"`  // chunks of a checkpoint that the node must store now, also if it has reported them
+	Stop        bool           `json:"stop,omitempty"`         // drop the step or evaluation, and save the last finished state
+	SaveFrom    uint64         `json:"save_from,omitempty"`    // rank 0 must announce a checkpoint, unless it has one of this step or a later one
+	HoldAfter   uint64         `json:"hold_after,omitempty"`   // drill: while Hold is set, rank 0 starts no step after this one
+	Hold        bool           `json:"hold,omitempty"`         // the joining node is not ready yet
+	Refused     string         `json:"refused,omitempty"`      // why this node can never take part
+	RefusedCode errcode.Code   `json:"refused_code,omitempty"` // of Refused
+	KeptOut     string         `json:"kept_out,omitempty"`     // which members do not answer this node, or it them
+	Drain       bool           `json:"drain,omitempty"`        // the machine must leave
+	Revoked     []string       `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
 
 // JobInfo submits a job, and tells the nodes about it. Fields are set as they become known:

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"strings"
 
 	"carillon"
 	"carillon/checkpoint/inputs"
@@ -53,11 +52,9 @@ var hints = []struct {
 	{is(agent.ErrFolderInUse), "start each with its own --dir"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
+	{is(carillon.ErrOtherBackend), "--set mixed=true does that"},
+	{is(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
-	{says(`"messages" is a list`), "carillon generate --prompts and carillon eval --predictions answer conversations"},
-	// The errors of a job come from a coordinator, as text.
-	{says("mixed: true"), "--set mixed=true does that"},
-	{says("resume the job, which goes back"), "run the same command with --resume"},
 }
 
 func is(target error) func(error) bool { return func(err error) bool { return errors.Is(err, target) } }
@@ -65,10 +62,6 @@ func is(target error) func(error) bool { return func(err error) bool { return er
 func isType[T error](err error) bool {
 	_, ok := errors.AsType[T](err)
 	return ok
-}
-
-func says(text string) func(error) bool {
-	return func(err error) bool { return strings.Contains(err.Error(), text) }
 }
 
 // withHint returns an error's text, and its hint if it has one.

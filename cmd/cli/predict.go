@@ -87,11 +87,21 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	all, err := m.PredictInputs(cmd.Context(), inputs, f.options)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil && slices.ContainsFunc(inputs, isConversation) {
+		return fmt.Errorf("%w (carillon generate --prompts and carillon eval --predictions answer conversations)", err)
+	}
+	if err != nil {
 		return err
 	}
 	defer reportCuts(cmd, all)
 	return f.write(cmd, m, inputs, all)
+}
+
+// isConversation reports whether an input has a list of messages instead of a text.
+func isConversation(in schema.Input) bool {
+	_, isList := in.Fields["messages"].([]any)
+	return isList && in.Problem != ""
 }
 
 // findFile sets the dataset of the file that the arguments name, if they name one.

@@ -7,10 +7,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"carillon/internal/errcode"
 )
 
 // Process is the parent's handle of a child process.
@@ -117,14 +120,29 @@ func (p *Process) Stop(timeout time.Duration) {
 	}
 }
 
-// ExitReason says in one line why the child ended: the error that its main printed last,
-// otherwise its exit status.
-func (p *Process) ExitReason() string {
-	lines := strings.Split(strings.TrimSpace(p.tail.String()), "\n")
-	if message, ok := strings.CutPrefix(lines[len(lines)-1], "carillon: "); ok {
-		return message
+// PrintError prints the error that ends a child, as its last line. The parent gets it from ExitError.
+func PrintError(stderr io.Writer, err error) {
+	if code := errcode.Of(err); code != "" {
+		fmt.Fprintf(stderr, "carillon (%s): %v\n", code, err)
+	} else {
+		fmt.Fprintln(stderr, "carillon:", err)
 	}
-	return fmt.Sprint(p.Err())
+}
+
+// errorLine matches the line of PrintError. Its groups are the code and the text.
+var errorLine = regexp.MustCompile(`^carillon(?: \((\w+)\))?: (.*)`)
+
+// ExitError says in one line why the child ended: the error that its main printed last,
+// otherwise its exit status. It is never nil.
+func (p *Process) ExitError() error {
+	lines := strings.Split(strings.TrimSpace(p.tail.String()), "\n")
+	if m := errorLine.FindStringSubmatch(lines[len(lines)-1]); m != nil {
+		return errcode.New(errcode.Code(m[1]), m[2])
+	}
+	if err := p.Err(); err != nil {
+		return err
+	}
+	return errors.New("exit status 0")
 }
 
 // tailBuffer is a writer that keeps the end of what is written to it.

@@ -18,6 +18,7 @@ import (
 
 	"carillon/internal/download"
 	"carillon/internal/durable"
+	"carillon/internal/errcode"
 )
 
 // An Installer installs a bundle in its folder in the cache. For a machine without network, a person
@@ -104,7 +105,7 @@ func (in Installer) checkInstallable() error {
 }
 
 // ErrOffline is in the chain of Run's error if the plugin would have to be fetched.
-var ErrOffline = errors.New("the network is not to be used")
+var ErrOffline = errcode.New(errcode.Offline, "the network is not to be used")
 
 // hint says what a person can do if the network fails.
 func (in Installer) hint() string {

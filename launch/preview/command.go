@@ -13,6 +13,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/launch/plan"
@@ -54,7 +55,7 @@ func newReply(text string, err error) reply {
 		return reply{Text: text}
 	}
 	_, isInput := errors.AsType[*job.InputError](err)
-	return reply{Error: err.Error(), BadInput: isInput}
+	return reply{Error: err.Error(), ErrorCode: errcode.Of(err), BadInput: isInput}
 }
 
 // awaitLimit returns when the heap is larger than maxBytes.

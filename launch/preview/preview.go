@@ -19,10 +19,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
+	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
 	"carillon/job"
 	"carillon/run"
@@ -42,6 +42,7 @@ type request struct {
 // reply is the line that the child writes, after replyMark.
 type reply struct {
 	Text, Error string
+	ErrorCode   errcode.Code
 	BadInput    bool
 }
 
@@ -64,7 +65,7 @@ func Run(ctx context.Context, env run.Env, recipe job.Recipe, rows int, maxBytes
 	if <-child.Done(); ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	return out.result(child.ExitReason())
+	return out.result(child.ExitError())
 }
 
 // output is what the child and its libraries have written.
@@ -73,16 +74,16 @@ type output struct{ bytes.Buffer }
 // Close implements io.Closer.
 func (*output) Close() error { return nil }
 
-func (o *output) result(exitReason string) (string, error) {
+func (o *output) result(exitError error) (string, error) {
 	var r reply
 	_, line, _ := strings.Cut(o.String(), replyMark)
 	switch err := json.NewDecoder(strings.NewReader(line)).Decode(&r); {
 	case err != nil:
-		return "", fmt.Errorf("the process that reads the data has ended: %s", exitReason)
+		return "", fmt.Errorf("the process that reads the data has ended: %w", exitError)
 	case r.BadInput:
-		return "", job.BadInput(errors.New(r.Error))
+		return "", job.BadInput(errcode.New(r.ErrorCode, r.Error))
 	case r.Error != "":
-		return "", errors.New(r.Error)
+		return "", errcode.New(r.ErrorCode, r.Error)
 	}
 	return r.Text, nil
 }

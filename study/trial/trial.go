@@ -27,7 +27,6 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/allreduce"
 	"carillon/eval"
 	"carillon/job"
 )
@@ -56,7 +55,7 @@ func (r Result) Paused() bool {
 // or the training diverges.
 func IsBadSetting(err error) bool {
 	_, refused := errors.AsType[planError](err)
-	return refused || err != nil && strings.Contains(err.Error(), allreduce.ErrNotFinite.Error()) // a node's error comes as text
+	return refused || errors.Is(err, carillon.ErrNotFinite)
 }
 
 type planError struct{ error }

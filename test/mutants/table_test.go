@@ -93,7 +93,7 @@ var mutants = []mutant{
 		" || !unheard && !v.mustStop(hb):", " || unheard && false:",
 		[]string{"test/sim TestCancelEndsAJobThatWaitsForMachines", lives}},
 	{"every-job-ends", "a machine does not report its failed starts", "cluster/agent/supervisor.go",
-		"\t\thb.FailedStarts, hb.Error = s.run.failures.report()\n", "",
+		"count, last := s.run.failures.report()", "count, last := 0, error(nil)",
 		[]string{"test/sim TestMachineThatCannotStartSaysWhy"}},
 	{"every-job-ends", "a suspension undoes a cancel", "cluster/ledger/state.go",
 		"case j.IsCancelled() && !e.isOld() &&", "case false &&",

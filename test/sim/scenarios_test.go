@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -246,7 +247,7 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 		w.awaitEnd("a", stopTime)
 		m.losePower()
 		w.judge.excuse("a", "mixed: true")
-		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !strings.Contains(end.Error, "mixed: true") {
+		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !errors.Is(end.Err(), leader.ErrOtherBackend) {
 			w.errorf("on a laptop it ends with %+v", end)
 		}
 		w.addMachine(otherBackend)

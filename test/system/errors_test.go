@@ -1,6 +1,7 @@
 package system
 
 import (
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -8,7 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon"
+
+	"carillon/cluster/leader"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/objstore/dir"
 )
 
@@ -112,6 +117,24 @@ func TestTakenPortIsAnError(t *testing.T) {
 		_, port, _ := net.SplitHostPort(taken.Addr().String())
 		if err == nil || !strings.Contains(string(text), port) || !strings.Contains(string(text), "in use") {
 			t.Errorf("%s: %v, %s; want an error that names port %s as in use", peer, err, text, port)
+		}
+	}
+}
+
+// A node's error passes its heartbeat, the ledger and the client, and errors.Is still knows it. So does the leader's.
+func TestErrorsCrossTheCluster(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	if _, err := c.user.Status(t.Context(), "none"); !errors.Is(err, leader.ErrNoJob) {
+		t.Errorf("the status of no job: %v, want ErrNoJob", err)
+	}
+	c.machine("m1", "go")
+	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
+		r := start(t, spec(t, "learning_rate=1e6", "weight_decay=1000"), 1, "")
+		r.runner = runner
+		res, err := r.train(t.Context())
+		if !errors.Is(err, carillon.ErrNotFinite) || errors.Is(err, carillon.ErrStoreFull) || res.State != job.Failed {
+			t.Errorf("%T: %v, want a failed run and ErrNotFinite", runner, err)
 		}
 	}
 }

@@ -1,0 +1,69 @@
+// Package errcode lets errors.Is work for an error of another process.
+//
+// # How
+//
+// A sentinel error that others must recognize is made by New, with a code of this package. The sender of an error sends
+// the results of Split. The receiver passes both to New, and gets an error that matches the sentinel. Heartbeats, the
+// ledger, replies to requests and the last line of a child process all carry the two.
+//
+// # Failure
+//
+// An error without a code, or with one that the receiver does not know, keeps its text and matches no sentinel.
+//
+// # Who decides
+//
+// The package in which an error arises. If a chain has several codes, only the first is sent.
+package errcode
+
+import "errors"
+
+// Code names a kind of error; "" is any other error. The ledger stores codes, so they never change.
+type Code string
+
+// The codes, each with its sentinel.
+const (
+	NotFinite         Code = "not_finite"         // allreduce.ErrNotFinite
+	OtherJob          Code = "other_job"          // checkpoint.ErrOtherJob
+	DamagedCheckpoint Code = "damaged_checkpoint" // leader.ErrDamagedCheckpoint
+	NoJob             Code = "no_job"             // leader.ErrNoJob
+	OtherBackend      Code = "other_backend"      // leader.ErrOtherBackend
+	StoreFull         Code = "store_full"         // objstore.ErrFull
+	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
+	Offline           Code = "offline"            // xlaplugin.ErrOffline
+)
+
+type codedError struct {
+	code Code
+	text string
+}
+
+func (e *codedError) Error() string { return e.text }
+
+func (e *codedError) Is(target error) bool {
+	other, ok := target.(*codedError)
+	return ok && other.code == e.code
+}
+
+// New returns an error with a text. For errors.Is, all errors of one code are the same, unless the code is "".
+func New(code Code, text string) error {
+	if code == "" {
+		return errors.New(text)
+	}
+	return &codedError{code, text}
+}
+
+// Of returns the first code in an error's chain, or "".
+func Of(err error) Code {
+	if e, ok := errors.AsType[*codedError](err); ok {
+		return e.code
+	}
+	return ""
+}
+
+// Split returns what is sent of an error: the arguments of New. Both are "" for nil.
+func Split(err error) (code Code, text string) {
+	if err == nil {
+		return "", ""
+	}
+	return Of(err), err.Error()
+}
