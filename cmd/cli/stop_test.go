@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -48,6 +49,14 @@ func (r *training) path(name string) string { return filepath.Join(r.Dir, name) 
 func (r *training) write(name, text string) {
 	if err := os.WriteFile(r.path(name), []byte(text), 0o644); err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+// catchHangup lets child processes get SIGHUP even under nohup. A child inherits that a signal is ignored, but not that
+// it is caught. This process still does nothing about it.
+func catchHangup() {
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 }
 
@@ -98,6 +107,7 @@ func (r *training) signal(s syscall.Signal) { _ = r.Process.Signal(s) }
 
 func TestClosedTerminalSavesTheRun(t *testing.T) {
 	t.Parallel()
+	catchHangup()
 	r := newTraining(t)
 	r.start()
 	r.stop(stoppedStatus, func() { r.signal(syscall.SIGHUP); r.signal(syscall.SIGHUP) }) // from the system, and from the shell
