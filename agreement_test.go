@@ -118,7 +118,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
 			t.Parallel()
 			test := tt.file(t, 100, 12, "")
-			r := must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
 			if r.Scores == nil || r.Task != tt.name || !reflect.DeepEqual(must(carillon.OpenRun(r.Dir)).Scores.Values, r.Scores.Values) {
 				t.Fatalf("the run is %+v", r)
 			}
@@ -230,7 +230,7 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 func TestBagOfWordsAgrees(t *testing.T) {
 	t.Parallel()
 	test := classes.file(t, 100, 12, "")
-	table := must(compare.Run(t.Context(), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
+	table := must(compare.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
 	for _, row := range table.Rows[1:] {
 		m := must(carillon.Open(t.Context(), env, row.Saved))
 		defer m.Close()
@@ -275,8 +275,8 @@ func TestBadInputHasItsType(t *testing.T) {
 	_, file := carillon.LoadRecipe("none.yaml")
 	_, model := carillon.Open(t.Context(), env, t.TempDir())
 	_, noRun := carillon.Resume(t.Context(), env, recipe, nil)
-	_, noPlan := carillon.Train(t.Context(), env, &carillon.Plan{}, carillon.TrainOptions{})
-	_, noClient := carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
+	_, noPlan := carillon.Train(testtool.Context(t), env, &carillon.Plan{}, carillon.TrainOptions{})
+	_, noClient := carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
 	_, noModel := carillon.Generate(t.Context(), []carillon.Request{{}}, carillon.GenerationConfig{})
 	m := must(carillon.Open(t.Context(), env, recipe.Spec().BaseModel))
 	must(0, m.Close())
@@ -298,7 +298,7 @@ func TestAPlanWithoutWeightsIsNotTrained(t *testing.T) {
 		t.Errorf("the plan is %+v, and without weights %+v", with.Spec, without.Spec)
 	}
 	_, planned := carillon.NewPlan(t.Context(), env, recipe)
-	_, trained := carillon.Train(t.Context(), env, without, carillon.TrainOptions{})
+	_, trained := carillon.Train(testtool.Context(t), env, without, carillon.TrainOptions{})
 	if !isInputError(planned) || !isInputError(trained) || planned.Error() != trained.Error() {
 		t.Errorf("planning: %v; training: %v; want one error", planned, trained)
 	}

@@ -2,7 +2,6 @@ package carillon_test
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,13 +19,13 @@ func TestProgramInAnotherModule(t *testing.T) {
 	dir, base := t.TempDir(), classes.recipe(t, "unused").Spec().BaseModel
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), []byte(text), 0o644))
 	for _, args := range [][]string{{"mod", "init", "mails"}, {"work", "init", ".", must(os.Getwd())}, {"build"}} {
-		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd := testtool.Command(t, "go", args...)
 		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("go %s: %v\n%s", args[0], err, out)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "mails"), "base_model="+base, "max_steps=2", "output_dir="+filepath.Join(dir, "run"))
+	cmd := testtool.Command(t, filepath.Join(dir, "mails"), "base_model="+base, "max_steps=2", "output_dir="+filepath.Join(dir, "run"))
 	cmd.Env = append(os.Environ(), "HF_HUB_OFFLINE=1")
 	out, err := cmd.CombinedOutput()
 	if want := `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\n\d+ of 300 mails right\nclass: \w+\n$`; !regexp.MustCompile(want).Match(out) {

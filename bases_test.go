@@ -55,7 +55,7 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 			if !strings.Contains(said, tt.said) {
 				t.Errorf("the plan says:\n%s", said)
 			}
-			r := must(carillon.Train(t.Context(), env, p, carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{Answers: -1}))
 			checkNodesAgree(t, r)
 			merged := filepath.Join(t.TempDir(), "merged")
 			must(export.Merge(merged, p.Spec.BaseModel, r.Export))

@@ -147,7 +147,7 @@ func TestPinnedAdapters(t *testing.T) {
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			r := must(carillon.Train(t.Context(), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Answers: -1}))
 			got := pin{r.Identity[:16], r.DataSHA256[:16], r.AdapterSHA256[:16]}
 
 			mu.Lock()

@@ -25,7 +25,7 @@ func inUnit(config string, unit, offset float64) task {
 }
 
 func trained(t *testing.T, recipe carillon.Recipe) *carillon.Run {
-	return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
+	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
 
 // checkSameR2 compares the R2 of exported results, which eval computes without knowing any scale.
@@ -75,7 +75,7 @@ func TestARegressionContinuesInItsUnit(t *testing.T) {
 	}
 	short := must(recipe.With("max_steps=2", "output_dir="+filepath.Join(t.TempDir(), "run")))
 	trained(t, short)
-	resumed := must(carillon.Train(t.Context(), env, must(carillon.Resume(t.Context(), env, must(short.With("max_steps=4")), nil)), carillon.TrainOptions{}))
+	resumed := must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, must(short.With("max_steps=4")), nil)), carillon.TrainOptions{}))
 	if resumed.AdapterSHA256 != first.AdapterSHA256 {
 		t.Errorf("resumed, the adapter is %s; want %s", resumed.AdapterSHA256, first.AdapterSHA256)
 	}

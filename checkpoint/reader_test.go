@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 )
@@ -42,7 +43,7 @@ func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	mustSave(t, store, term(1), p)
 
 	read := func() (string, error) {
-		out, err := exec.Command(python, filepath.Join("..", "docs", "reference", "read_checkpoint.py"), folder, string(id)).CombinedOutput()
+		out, err := testtool.Command(t, python, filepath.Join("..", "docs", "reference", "read_checkpoint.py"), folder, string(id)).CombinedOutput()
 		return string(out), err
 	}
 	got, err := read()

@@ -20,7 +20,7 @@ import (
 // Kubernetes' own types decode the manifests, and reject unknown keys.
 func TestKubernetesManifests(t *testing.T) {
 	run := func(files ...string) (string, error) {
-		cmd := exec.Command("go", append([]string{"run", "./k8s"}, files...)...)
+		cmd := testtool.Command(t, "go", append([]string{"run", "./k8s"}, files...)...)
 		cmd.Dir, cmd.Env = "../test/tools", append(os.Environ(), "CGO_ENABLED=0")
 		out, err := cmd.CombinedOutput()
 		return string(out), err
@@ -70,7 +70,7 @@ func TestSystemdUnits(t *testing.T) {
 		if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if out, err := exec.Command(program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
+		if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}
@@ -87,7 +87,7 @@ func TestShellScripts(t *testing.T) {
 		t.Fatal(err, err2)
 	}
 	for _, script := range []string{string(batch), sky.Setup, sky.Run} {
-		cmd := exec.Command("bash", "-n")
+		cmd := testtool.Command(t, "bash", "-n")
 		cmd.Stdin = strings.NewReader(script)
 		if out, err := cmd.CombinedOutput(); err != nil || script == "" {
 			t.Errorf("%v\n%s\n%s", err, out, script)

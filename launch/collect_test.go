@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"carillon/internal/testtool"
 	"carillon/train"
 )
 
@@ -32,7 +33,7 @@ func TestMetricsAreCollectedDuringAJob(t *testing.T) {
 		}
 		return answers[len(after)-1], errors.New("one coordinator does not answer")
 	})
-	<-enough
+	testtool.Receive(t, enough)
 	if got := c.result(); !reflect.DeepEqual(got, stepLines(1, 2, 3, 4)) || !reflect.DeepEqual(after, []uint64{0, 2, 3, 3}) {
 		t.Errorf("%v, asked for the steps after %v", got, after)
 	}

@@ -12,6 +12,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
+	"carillon/internal/testtool"
 	"carillon/run"
 )
 
@@ -33,7 +34,7 @@ func TestChildGetsAddedEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-p.Done()
+	testtool.Receive(t, p.Done())
 	out, err := os.ReadFile(p.log)
 	for _, want := range []string{"CARILLON_TEST_MINE=1", "CARILLON_TEST_ADDED=2"} {
 		if err != nil || !slices.Contains(strings.Split(string(out), "\n"), want) {
@@ -60,7 +61,7 @@ func TestANodeThatAsksForItIsStartedAgain(t *testing.T) {
 	}
 	f.nodes = []*process{p}
 	defer f.stop()
-	<-p.Done()
+	testtool.Receive(t, p.Done())
 	if err := f.supervise(leader.Status{}); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/allreduce/ringtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model"
 	"carillon/shard"
@@ -60,7 +61,7 @@ func trainOn(t *testing.T, spec job.Spec, data *shard.Set, start train.State, se
 	for _, m := range c.members {
 		m.trainer.Offer(r)
 		nodes.Go(func() {
-			if err := m.trainer.Run(t.Context()); err != nil {
+			if err := m.trainer.Run(testtool.Context(t)); err != nil {
 				t.Errorf("node %d of %d: %v", m.rank, len(sessions), err)
 			}
 		})

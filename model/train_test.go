@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/model/backend"
@@ -107,7 +108,7 @@ func checkConcurrently(t *testing.T, call func() (string, error), want string) {
 		}()
 	}
 	for range 4 {
-		if x := <-got; x != want {
+		if x := testtool.Receive(t, got); x != want {
 			t.Error("a concurrent call gave other bits")
 		}
 	}

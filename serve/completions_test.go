@@ -212,7 +212,7 @@ func TestAFullQueueRefuses(t *testing.T) {
 			}()
 		}
 		for range 50 - 15 {
-			if status := <-refused; status != http.StatusTooManyRequests {
+			if status := testtool.Receive(t, refused); status != http.StatusTooManyRequests {
 				t.Errorf("status %d", status)
 			}
 		}

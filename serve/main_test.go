@@ -68,7 +68,7 @@ func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n", base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
 	recipe := must(must(job.ParseRecipe("r.yaml", []byte(text))).With(set...))
-	return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
+	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
 
 // testServer is a running server, and its client.
@@ -91,12 +91,12 @@ func startWith(t testing.TB, c Config) *testServer {
 	go func() { done <- s.Serve(ctx) }()
 	stop := sync.OnceFunc(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := testtool.Receive(t, done); err != nil {
 			t.Error(err)
 		}
 	})
 	t.Cleanup(stop)
-	return &testServer{Server: s, t: t, config: c, stop: stop, client: http.DefaultClient, url: s.URL()}
+	return &testServer{Server: s, t: t, config: c, stop: stop, client: &http.Client{Timeout: testtool.Limit(t)}, url: s.URL()}
 }
 
 // response is an answer of the server.

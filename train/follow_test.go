@@ -285,9 +285,11 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 		}
 		done <- err
 	}()
-	during := 0
+	during, over := 0, time.After(testtool.Limit(t))
 	for {
 		select {
+		case <-over:
+			t.Fatal("the update does not end")
 		case err := <-done:
 			if err != nil || during == 0 {
 				t.Errorf("%d calls of Status returned during the update, error %v", during, err)

@@ -136,7 +136,7 @@ func TestARemovedCoordinatorEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	<-c.members[victim].done
+	testtool.Receive(t, c.members[victim].done)
 	if err := c.members[victim].err; err == nil || !strings.Contains(err.Error(), "was removed") {
 		t.Errorf("it ended with %v, want an error that it was removed", err)
 	}
@@ -441,7 +441,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- g.Serve(ctx, l) }()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Timeout: testtool.Limit(t), Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + l.Addr().String() + "/metrics")
 	if err != nil {
 		t.Fatal(err)
@@ -454,7 +454,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 		}
 	}
 	stop()
-	if err := <-done; err != nil {
+	if err := testtool.Receive(t, done); err != nil {
 		t.Error(err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train"
 )
@@ -116,7 +117,7 @@ func (p *fakeNode) save(step uint64, store bool) {
 // kill ends the node without a last heartbeat.
 func (p *fakeNode) kill() {
 	p.stop()
-	<-p.done
+	testtool.Receive(p.cluster.t, p.done)
 	p.ctl.Close()
 }
 

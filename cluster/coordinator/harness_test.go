@@ -149,7 +149,7 @@ func (m *member) start() {
 
 func (m *member) stop() {
 	m.kill()
-	<-m.done
+	testtool.Receive(m.cluster.t, m.done)
 	if m.err != nil && m.cluster.t.Failed() {
 		m.cluster.t.Logf("%s had ended: %v", m.cfg.ID, m.err)
 	}
@@ -163,8 +163,10 @@ func (m *member) coordinator() *Coordinator {
 		return c
 	case <-m.done:
 		m.cluster.t.Fatalf("%s has ended: %v", m.cfg.ID, m.err)
-		return nil
+	case <-time.After(testtool.Limit(m.cluster.t)):
+		m.cluster.t.Fatalf("%s does not open", m.cfg.ID)
 	}
+	return nil
 }
 
 // control connects to the cluster as a user, or as the node or machine self.

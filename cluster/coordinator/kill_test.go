@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/objstore/dir"
 )
 
@@ -54,7 +55,7 @@ func TestLeaderIsReplacedAfterSIGKILL(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.Command(os.Args[0])
+		cmd := testtool.Command(t, os.Args[0])
 		cmd.Env = append(os.Environ(), childEnv+"="+string(text))
 		cmd.Stderr = os.Stderr
 		if _, err := cmd.StdinPipe(); err != nil {

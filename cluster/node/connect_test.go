@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 // A node can leave while it waits for a coordinator.
@@ -25,7 +27,7 @@ func TestLeaveWhileConnecting(t *testing.T) {
 			leave <- "a notice"
 		}
 	}()
-	err = Run(t.Context(), Config{
+	err = Run(testtool.Context(t), Config{
 		Job: "bells", Name: "n1", ViaHub: true, Coordinators: []string{"nats://" + silent.Addr().String()},
 		Leave: leave, Log: slog.New(slog.DiscardHandler),
 	})

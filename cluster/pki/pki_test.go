@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"carillon/internal/testtool"
 )
 
 func authority(t testing.TB) *Authority {
@@ -72,11 +74,12 @@ func handshake(t testing.TB, server, client *tls.Config) (atServer, atClient err
 		t.Fatal(err)
 	}
 	defer c.Close()
+	c.SetDeadline(time.Now().Add(testtool.Limit(t)))
 	s := tls.Client(c, client)
 	if atClient = s.Handshake(); atClient == nil {
 		_, atClient = s.Read(make([]byte, 1)) // TLS 1.3: the client sees a refusal only after its handshake
 	}
-	return <-done, atClient
+	return testtool.Receive(t, done), atClient
 }
 
 func TestWhoMayConnect(t *testing.T) {

@@ -82,7 +82,7 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 	if in, err := behind.Exchange(within(t, 10*time.Second), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil || string(in[1]) != "early" {
 		t.Errorf("got %q, %v", in, err)
 	}
-	if err := <-done; err != nil {
+	if err := testtool.Receive(t, done); err != nil {
 		t.Error(err)
 	}
 }
@@ -162,14 +162,14 @@ func TestRequestsOfAStrangerDelayOnlyItself(t *testing.T) {
 	testtool.Until(t, "the member's request waits", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return q.waiting["n2"] != nil })
 	before := len(answered)
 	close(proceed)
-	if err := <-result; err != nil {
+	if err := testtool.Receive(t, result); err != nil {
 		t.Fatal(err)
 	}
 	for range before {
-		<-answered
+		testtool.Receive(t, answered)
 	}
 	for i := 0; ; i++ {
-		if from := <-answered; from == "n2-b" {
+		if from := testtool.Receive(t, answered); from == "n2-b" {
 			break
 		} else if i > 1 {
 			t.Fatalf("%s was answered %d times before the member", from, i+1)
@@ -213,7 +213,7 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	if err := good.PublishRoster(testJob, roster.Roster{Number: number(1)}); err != nil {
 		t.Fatal(err)
 	}
-	if r := <-c.Rosters(); r.Number != number(1) {
+	if r := testtool.Receive(t, c.Rosters()); r.Number != number(1) {
 		t.Errorf("a roster of the revoked coordinator is heard: %v", r.Number)
 	}
 	good.Close()
@@ -233,7 +233,7 @@ func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 	if _, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Error: long}); err != nil {
 		t.Fatal(err)
 	}
-	if text := <-got; len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") || !strings.HasSuffix(text, "and ended here") {
+	if text := testtool.Receive(t, got); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") || !strings.HasSuffix(text, "and ended here") {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
 	answer, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})

@@ -251,7 +251,7 @@ func TestRostersAreTheCoordinatorsToPublish(t *testing.T) {
 	if err := h.PublishRoster(testJob, want); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-c.Rosters(); got.Number != want.Number {
+	if got := testtool.Receive(t, c.Rosters()); got.Number != want.Number {
 		t.Errorf("received roster %v, want %v", got.Number, want.Number)
 	}
 }
@@ -418,7 +418,7 @@ func TestARefusedClientIsNoDisconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	own.Close()
-	if id := <-disconnected; id != "n1-x" {
+	if id := testtool.Receive(t, disconnected); id != "n1-x" {
 		t.Errorf("%s is reported as disconnected, want only n1-x", id)
 	}
 }

@@ -134,13 +134,13 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := <-c.Rosters(); got.Number != want.Number || len(got.Members) != 1 || got.Reason != "first" {
+	if got := testtool.Receive(t, c.Rosters()); got.Number != want.Number || len(got.Members) != 1 || got.Reason != "first" {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	for _, n := range []uint32{2, 3, 4} { // an old one, the same, and a new one
 		cluster.hubs[1].PublishRoster(testJob, roster.Roster{Number: number(n)})
 	}
-	if got := <-c.Rosters(); got.Number != number(4) {
+	if got := testtool.Receive(t, c.Rosters()); got.Number != number(4) {
 		t.Errorf("got roster %v, want 1.4 and neither of the others", got.Number)
 	}
 }
@@ -160,7 +160,7 @@ func TestALostControlConnectionIsReportedAtOnce(t *testing.T) {
 		if id == "" {
 			continue // a user's connection is not a node's
 		}
-		if got := <-disconnected; got != id {
+		if got := testtool.Receive(t, disconnected); got != id {
 			t.Errorf("disconnected: %q, want %q", got, id)
 		}
 	}
@@ -251,7 +251,7 @@ func stoppedServer(t *testing.T) string {
 			io.WriteString(conn, `INFO {"server_id":"x","version":"2.15.2","max_payload":1048576,"headers":true,"proto":1}`+"\r\nPONG\r\n")
 		}
 	}()
-	t.Cleanup(func() { l.Close(); <-done })
+	t.Cleanup(func() { l.Close(); testtool.Receive(t, done) })
 	return "nats://" + l.Addr().String()
 }
 

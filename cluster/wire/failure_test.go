@@ -40,10 +40,10 @@ func TestAKilledProcessIsNoticedAtOnce(t *testing.T) {
 		}
 	}()
 	c.cmd.Process.Kill()
-	if err := <-result; !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
+	if err := testtool.Receive(t, result); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"child"}) {
 		t.Errorf("err = %v; want one that names the child", err)
 	}
-	if id := <-broken; id != "child" {
+	if id := testtool.Receive(t, broken); id != "child" {
 		t.Errorf("onBroken was called for %s", id)
 	}
 	m.Close()
@@ -166,7 +166,7 @@ func TestCloseFreesAStuckWrite(t *testing.T) {
 		return stuck
 	})
 	m.Close()
-	if err := <-result; !errors.Is(err, ErrClosed) {
+	if err := testtool.Receive(t, result); !errors.Is(err, ErrClosed) {
 		t.Errorf("err = %v, want closed", err)
 	}
 }
@@ -184,12 +184,12 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 	})
 	links[2].Close()
 	for range 2 {
-		if id := <-broken; id != "n2" {
+		if id := testtool.Receive(t, broken); id != "n2" {
 			t.Errorf("onBroken was called for %s, want n2", id)
 		}
 	}
 	for r := range 2 {
-		if _, err := meshes[r].Exchange(t.Context(), hop0, make([][]byte, 3), []int{1 - r}, anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
+		if _, err := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), []int{1 - r}, anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
 			t.Errorf("rank %d: err = %v; want one that names n2", r, err)
 		}
 	}
@@ -233,7 +233,7 @@ func TestAPeerThatBreaksWhileFormingIsReported(t *testing.T) {
 	testtool.Until(t, "the link has ended", func() bool { return !k.alive() })
 	told := make(chan error, 1)
 	k.setOnBroken(func(err error) { told <- err })
-	if err := <-told; err == nil {
+	if err := testtool.Receive(t, told); err == nil {
 		t.Error("setOnBroken did not report a link that had ended")
 	}
 }

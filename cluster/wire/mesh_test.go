@@ -143,7 +143,7 @@ func TestFramesThatComeEarlyAreKept(t *testing.T) {
 	if err != nil || string(in[0]) != "early" {
 		t.Fatalf("got %q, %v; want the message that came before the roster was formed", in, err)
 	}
-	if err := <-result; err != nil {
+	if err := testtool.Receive(t, result); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -214,7 +214,7 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 				return m.channels[0].pending != nil
 			})
 			links[1].receive("n0", tt.make())
-			err := <-result
+			err := testtool.Receive(t, result)
 			if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n0"}) || !bytes.Contains([]byte(err.Error()), []byte(tt.want)) {
 				t.Errorf("err = %v; want one that names n0 and %q", err, tt.want)
 			}
@@ -238,7 +238,7 @@ func TestADeadlineNamesWhoIsLate(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
 			t.Errorf("rank %d: err = %v; want deadline exceeded that names n2", r, err)
 		}
-		if _, again := meshes[r].Exchange(t.Context(), hop0, make([][]byte, 3), nil, anySize); again == nil {
+		if _, again := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), nil, anySize); again == nil {
 			t.Errorf("rank %d: the mesh goes on after a failed exchange", r)
 		}
 	}
@@ -281,14 +281,14 @@ func TestCloseIsSticky(t *testing.T) {
 	t.Run("before the exchange", func(t *testing.T) {
 		meshes[0].Close()
 		meshes[0].Begin(1, 0)
-		if _, err := meshes[0].Exchange(t.Context(), hop0, make([][]byte, 2), []int{1}, anySize); !errors.Is(err, ErrClosed) {
+		if _, err := meshes[0].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{1}, anySize); !errors.Is(err, ErrClosed) {
 			t.Errorf("err = %v, want closed", err)
 		}
 	})
 	t.Run("during the exchange", func(t *testing.T) {
 		result := make(chan error, 1)
 		go func() {
-			_, err := meshes[1].Exchange(t.Context(), hop0, make([][]byte, 2), []int{0}, anySize)
+			_, err := meshes[1].Exchange(testtool.Context(t), hop0, make([][]byte, 2), []int{0}, anySize)
 			result <- err
 		}()
 		testtool.Until(t, "the exchange waits", func() bool {
@@ -297,7 +297,7 @@ func TestCloseIsSticky(t *testing.T) {
 			return meshes[1].channels[0].pending != nil
 		})
 		meshes[1].Close()
-		if err := <-result; !errors.Is(err, ErrClosed) {
+		if err := testtool.Receive(t, result); !errors.Is(err, ErrClosed) {
 			t.Errorf("err = %v, want closed", err)
 		}
 	})

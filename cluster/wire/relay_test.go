@@ -189,7 +189,7 @@ func TestOnlyTheControlReportsADisconnect(t *testing.T) {
 			}
 			l.Close()
 			control.Close()
-			if id := <-disconnected; id != "n1-a" {
+			if id := testtool.Receive(t, disconnected); id != "n1-a" {
 				t.Errorf("%s is reported as disconnected, want only n1-a", id)
 			}
 		})
@@ -204,7 +204,7 @@ func TestALostHubIsReported(t *testing.T) {
 	onHubLost := make(chan error, 1)
 	openRelayed(t, "n1-a", a.Identity(t, "node/n1"), func(err error) { onHubLost <- err }, h.Addr())
 	h.Close()
-	if err := <-onHubLost; !strings.Contains(err.Error(), "through which the others reach this node") {
+	if err := testtool.Receive(t, onHubLost); !strings.Contains(err.Error(), "through which the others reach this node") {
 		t.Error(err)
 	}
 }
@@ -224,7 +224,7 @@ func TestANodeLeavesARevokedCoordinator(t *testing.T) {
 	}
 	n1.AddRevoked([]string{"coordinator/c1"})
 	l.CloseRevoked()
-	<-onHubLost
+	testtool.Receive(t, onHubLost)
 }
 
 // A node that reads slowly gets all its messages.
@@ -252,6 +252,8 @@ func TestASlowReaderIsNotCutOff(t *testing.T) {
 		case <-got:
 		case err := <-onHubLost:
 			t.Fatal(err)
+		case <-time.After(testtool.Limit(t)):
+			t.Fatal("a message does not arrive")
 		}
 	}
 }

@@ -170,7 +170,7 @@ func runChild(id job.NodeID) {
 // form a roster, and returns when it has.
 func startChild(t testing.TB, id job.NodeID) (c child, form func([]Peer)) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
+	cmd := testtool.Command(t, os.Args[0])
 	cmd.Env = append(os.Environ(), childVariable+"="+string(id))
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()

@@ -50,7 +50,7 @@ func TestScripts(t *testing.T) {
 	programs := os.Getenv("PATH")
 	if testtool.Raced { // test/system runs the same processes with the race detector
 		dir := t.TempDir()
-		if out, err := exec.Command("go", "build", "-o", dir, "carillon/cmd/carillon").CombinedOutput(); err != nil {
+		if out, err := testtool.Command(t, "go", "build", "-o", dir, "carillon/cmd/carillon").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		programs = dir + string(filepath.ListSeparator) + programs

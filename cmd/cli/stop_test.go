@@ -34,7 +34,7 @@ const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequen
   lanes: 2, micro_batch_size: 1, max_steps: 1000000, save_steps: 0, val_set_size: 0, watch: none}`
 
 func newTraining(t *testing.T) *training {
-	r := &training{t: t, Cmd: exec.Command("carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go")}
+	r := &training{t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go")}
 	r.Dir, r.Stdout, r.Stderr = t.TempDir(), &r.output, &r.output
 	if err := infertest.BaseWithSeed(backendtest.Go(t), r.path("base"), 1); err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func (r *training) start() {
 	if err := r.Start(); err != nil {
 		r.t.Fatal(err)
 	}
-	r.t.Cleanup(func() { _ = r.Process.Kill() })
+	r.t.Cleanup(func() { _, _ = r.Process.Kill(), r.Wait() }) // before its folder is removed; its children end with it
 	r.awaitSteps(3)
 }
 
@@ -204,7 +204,7 @@ func TestExportChecksTheJob(t *testing.T) {
 	r.stop(stoppedStatus, func() { r.signal(syscall.SIGINT) })
 	export := func(want string, flags ...string) {
 		t.Helper()
-		cmd := exec.Command("carillon", append([]string{"export", "--run", "run"}, flags...)...)
+		cmd := testtool.Command(t, "carillon", append([]string{"export", "--run", "run"}, flags...)...)
 		cmd.Dir = r.Dir
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("export %s printed %q, want %q", flags, out, want)

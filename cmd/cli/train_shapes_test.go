@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/infer/infertest"
 	"carillon/run"
@@ -52,7 +52,7 @@ func TestTrainReadsEveryShape(t *testing.T) {
 func checkTrained(t *testing.T, recipe string, s shapeOf) {
 	t.Helper()
 	out := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), "carillon", "train", recipe, "--out", out, "--backend", "go", "--json")
+	cmd := testtool.Command(t, "carillon", "train", recipe, "--out", out, "--backend", "go", "--json")
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	text, err := cmd.Output()

@@ -4,10 +4,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -51,7 +52,7 @@ func newMachine(t *testing.T, dir, role, program string) machine {
 	if role == "coordinator" {
 		secret = `tar -cz -C "$1/c1" . | base64 > "$1/secret"`
 	}
-	if out, err := exec.Command("sh", "-c", secret, "sh", m.dir).CombinedOutput(); err != nil {
+	if out, err := testtool.Command(t, "sh", "-c", secret, "sh", m.dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
 	var c cloudConfig
@@ -75,8 +76,8 @@ func (m machine) write(t *testing.T, name, text string) {
 	}
 }
 
-func (m machine) install() (string, error) {
-	cmd := exec.Command("sh")
+func (m machine) install(t *testing.T) (string, error) {
+	cmd := testtool.Command(t, "sh")
 	cmd.Stdin = strings.NewReader(m.script)
 	cmd.Env = append(os.Environ(), "PATH="+m.path("bin")+":"+os.Getenv("PATH"), "SECRET="+m.path("secret"), "CHOWNED="+m.path("chowned"))
 	out, err := cmd.CombinedOutput()
@@ -89,7 +90,7 @@ func TestMachinesInstall(t *testing.T) {
 		for role, key := range map[string]string{"coordinator": "etc/carillon/tls/tls.key", "node": "etc/carillon/token"} {
 			m := newMachine(t, dir, role, "program\n")
 			for range 2 { // the script is repeated until it succeeds
-				if out, err := m.install(); err != nil {
+				if out, err := m.install(t); err != nil {
 					t.Fatalf("%s/%s: %v\n%s", dir, role, err, out)
 				}
 			}
@@ -98,7 +99,7 @@ func TestMachinesInstall(t *testing.T) {
 				t.Errorf("%s/%s: the program is %v, %v", dir, role, info, err)
 			}
 			wrong := newMachine(t, dir, role, "another")
-			if out, err := wrong.install(); err == nil {
+			if out, err := wrong.install(t); err == nil {
 				t.Errorf("%s/%s: a program with another hash is installed\n%s", dir, role, out)
 			}
 			if _, err := os.Stat(wrong.path("usr/local/bin/carillon")); err == nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/testtool"
+
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
@@ -118,7 +120,7 @@ func checkFiles(t *testing.T, what string, c cloudConfig) {
 		if !strings.HasPrefix(f.Content, "#!") {
 			continue
 		}
-		cmd := exec.Command("sh", "-n")
+		cmd := testtool.Command(t, "sh", "-n")
 		cmd.Stdin = strings.NewReader(f.Content)
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(f.Content, "sha256sum -c") || !strings.Contains(f.Content, "umask 077") {
 			t.Errorf("%s: %s: %v %s", what, f.Path, err, out)
@@ -145,7 +147,7 @@ func checkUnit(t *testing.T, what, name, text string) {
 	if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command(program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
+	if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
 		t.Errorf("%s: %v\n%s", what, err, out)
 	}
 }

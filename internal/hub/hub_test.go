@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 )
 
 // model is a repository with large and small files, some of which are not for us.
@@ -227,7 +227,7 @@ func TestPythonSharesTheCache(t *testing.T) {
 	run := func(code string) string {
 		t.Helper()
 		var errors bytes.Buffer
-		cmd := exec.CommandContext(t.Context(), python, "-c", "import huggingface_hub as h\n"+code)
+		cmd := testtool.Command(t, python, "-c", "import huggingface_hub as h\n"+code)
 		cmd.Stderr = &errors
 		out, err := cmd.Output()
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
+	"carillon/internal/testtool"
 )
 
 const (
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestChildThatIgnoresItsContextExits(t *testing.T) {
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	cmd := testtool.Command(t, os.Args[0])
 	cmd.Env = append(os.Environ(), stuckEnv+"=1")
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/subprocess"
+	"carillon/internal/testtool"
 )
 
 func TestContextEndsWithTheInput(t *testing.T) {
@@ -16,7 +17,7 @@ func TestContextEndsWithTheInput(t *testing.T) {
 		t.Fatalf("while the input is open: %v, want no error", err)
 	}
 	w.Close()
-	<-ctx.Done()
+	testtool.Receive(t, ctx.Done())
 }
 
 func TestRequireFlagsNamesTheFirstEmptyFlag(t *testing.T) {

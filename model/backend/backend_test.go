@@ -7,15 +7,14 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -87,7 +86,7 @@ func numbers(rows, cols int, scale float32) *tensors.Tensor {
 // child runs gradientHash in a process of its own and returns its two outputs.
 func child(t *testing.T, name string, env ...string) (stdout, stderr string, err error) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	cmd := testtool.Command(t, os.Args[0])
 	cmd.Env = append(append(os.Environ(), childEnv+"="+name), env...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
@@ -160,13 +159,8 @@ func TestTheGoBackendDoesNotDeadlock(t *testing.T) {
 		}
 		done <- nil
 	}()
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Error(err)
-		}
-	case <-time.After(time.Minute):
-		t.Fatal("the graph still runs after a minute")
+	if err := testtool.Receive(t, done); err != nil {
+		t.Error(err)
 	}
 }
 

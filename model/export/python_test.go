@@ -3,10 +3,11 @@ package export
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 // pythonEnv names a Python that has torch, transformers, peft, adapters and
@@ -55,7 +56,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	output, err := exec.CommandContext(t.Context(), python, "testdata/open.py", path).CombinedOutput()
+	output, err := testtool.Command(t, python, "testdata/open.py", path).CombinedOutput()
 	t.Logf("%s", output)
 	if err != nil {
 		t.Error(err)

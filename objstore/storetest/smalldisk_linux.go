@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 const smallDisk = "CARILLON_TEST_SMALL_DISK"
@@ -22,7 +23,7 @@ func OnSmallDisk(t *testing.T, size string, fn func(t *testing.T, dir string)) {
 		fn(t, dir)
 		return
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	cmd := testtool.Command(t, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), smallDisk+"="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 
@@ -171,7 +172,7 @@ func raceSwap(t *testing.T, s objstore.Store) {
 	for w := range writers {
 		wg.Go(func() {
 			for range each {
-				if err := increment(t.Context(), s, w); err != nil {
+				if err := increment(testtool.Context(t), s, w); err != nil {
 					t.Error(err)
 				}
 			}

@@ -46,13 +46,13 @@ func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
 }
 
 func train(t *testing.T, recipe carillon.Recipe, o carillon.TrainOptions) *run.Run {
-	return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, recipe)), o))
+	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), o))
 }
 
 // expect reproduces a run, and wants some texts in the result.
 func expect(t *testing.T, r *run.Run, o Options, equal bool, texts ...string) {
 	t.Helper()
-	got, err := Run(t.Context(), env, r.Dir, o)
+	got, err := Run(testtool.Context(t), env, r.Dir, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 		"paused and resumed": func(t *testing.T) {
 			recipe := newRecipe(t)
 			expect(t, train(t, recipe, carillon.TrainOptions{PauseAfter: 3}), Options{}, true, "steps 1 to 3 ", weights)
-			expect(t, must(carillon.Train(t.Context(), env, must(carillon.Resume(t.Context(), env, recipe, nil)), carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
+			expect(t, must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, recipe, nil)), carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
 		},
 		"stopped": func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -48,7 +47,7 @@ const coordinatorNames = "c1,c2,c3"
 // carillon runs the program on this machine and returns its output.
 func (c *cluster) carillon(args ...string) string {
 	c.t.Helper()
-	cmd := exec.Command(c.bin, args...)
+	cmd := testtool.Command(c.t, c.bin, args...)
 	cmd.Dir, cmd.Env = root, append(os.Environ(), c.env...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -83,7 +82,7 @@ func start(t *testing.T) *cluster {
 func create(t *testing.T) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}, devices: []string{"--devices", "cpu", "--backend", "auto"}}
 	c.bin = c.path("carillon")
-	build := exec.Command("go", "build", "-o", c.bin, "./cmd/carillon")
+	build := testtool.Command(c.t, "go", "build", "-o", c.bin, "./cmd/carillon")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -120,7 +119,7 @@ func (c *cluster) startStore() {
 	c.env = (&s3test.Server{}).Env()
 	c.store = "s3://team/jobs?endpoint=http://" + h.ip + ":7070"
 	c.await("the store", func() bool {
-		cmd := exec.Command(c.bin, "store", "check", c.store)
+		cmd := testtool.Command(c.t, c.bin, "store", "check", c.store)
 		cmd.Env = append(os.Environ(), c.env...)
 		return cmd.Run() == nil
 	})
@@ -210,7 +209,7 @@ func (c *cluster) injectFailure(f failure) {
 }
 
 func (c *cluster) voters() (all coordinator.ClusterStatus) {
-	cmd := exec.Command(c.bin, "coordinators", "list", "--json")
+	cmd := testtool.Command(c.t, c.bin, "coordinators", "list", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &all)
@@ -225,24 +224,19 @@ func (c *cluster) await(what string, ok func() bool) {
 
 func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool) {
 	c.t.Helper()
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	limit := time.After(5 * time.Minute)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			c.t.Fatalf("timeout after five minutes: want %s", what)
-		}
-		if c.job != nil && c.job.ended(0) && !ok() {
+	testtool.Poll(c.t, interval, 5*time.Minute, what, func() bool {
+		ended := c.job != nil && c.job.ended(0)
+		holds := ok()
+		if ended && !holds {
 			c.t.Fatalf("the job has ended too early: want %s", what)
 		}
-	}
+		return holds
+	})
 }
 
 // status returns the status of the current job.
 func (c *cluster) status() (s leader.Status) {
-	cmd := exec.Command(c.bin, "status", "--json")
+	cmd := testtool.Command(c.t, c.bin, "status", "--json")
 	cmd.Env = append(os.Environ(), c.env...)
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &s)

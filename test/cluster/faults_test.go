@@ -3,7 +3,6 @@ package cluster
 import (
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
+	"carillon/internal/testtool"
 )
 
 // fault is a kind of fault.
@@ -239,10 +239,10 @@ func (c *chaos) mountSmallDisk(name string) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", dir).CombinedOutput(); err != nil {
+	if out, err := testtool.Command(c.t, "mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", dir).CombinedOutput(); err != nil {
 		c.t.Fatalf("mount a small disk at %s: %v: %s", dir, err, out)
 	}
-	c.t.Cleanup(func() { _ = exec.Command("umount", "--lazy", dir).Run() })
+	c.t.Cleanup(func() { _ = testtool.Command(c.t, "umount", "--lazy", dir).Run() })
 }
 
 func fillDisk(c *chaos, machines []string) func() {

@@ -28,7 +28,7 @@ func setupLaunch(t *testing.T) (c *cluster, recipe []string) {
 	}
 	c = &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}}
 	c.bin = c.path("carillon")
-	build := exec.Command("go", "build", "-o", c.bin, "./cmd/carillon")
+	build := testtool.Command(t, "go", "build", "-o", c.bin, "./cmd/carillon")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -46,7 +46,7 @@ func (c *cluster) sshd() (ssh string) {
 		c.t.Skip("NO sshd HERE: launch over ssh is not tested")
 	}
 	for _, key := range []string{"host", "user"} {
-		if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(key)).CombinedOutput(); err != nil {
+		if out, err := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(key)).CombinedOutput(); err != nil {
 			c.t.Fatalf("%v\n%s", err, out)
 		}
 	}
@@ -111,7 +111,7 @@ func TestLaunchNamesUnreachableHost(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "127.0.0.2\nno-such-host.invalid\n")
-	cmd := exec.Command(c.bin, append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
+	cmd := testtool.Command(t, c.bin, append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "host no-such-host.invalid") {
@@ -144,7 +144,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil { // to the script, as with --signal=B:TERM@120
 		t.Fatal(err)
 	}
-	<-p.done
+	testtool.Receive(t, p.done)
 	var res run.Run
 	if err := json.Unmarshal(first.Bytes(), &res); err != nil || res.State != job.Stopped || res.Steps == 0 {
 		t.Fatalf("at the time limit: %+v, %v: %s", res, err, first.String())
@@ -154,7 +154,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	}
 	t.Logf("the time limit came after step %d", res.Steps)
 	q := script(1, &second)
-	<-q.done
+	testtool.Receive(t, q.done)
 	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.State != job.Finished {
 		t.Fatalf("the second start: %+v, %v: %s", res, err, second.String())
 	}

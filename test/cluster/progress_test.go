@@ -10,6 +10,7 @@ import (
 	"carillon/cluster/client"
 	"carillon/cluster/leader"
 	"carillon/cluster/pki"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -42,7 +43,7 @@ func watchProgress(c *cluster) *progress {
 	p, done := &progress{}, make(chan struct{})
 	ctx, stop := context.WithCancel(context.Background())
 	go func() { defer close(done); p.watch(ctx, user) }()
-	c.t.Cleanup(func() { stop(); <-done; user.Close() })
+	c.t.Cleanup(func() { stop(); testtool.Receive(c.t, done); user.Close() })
 	return p
 }
 

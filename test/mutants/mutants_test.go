@@ -5,11 +5,12 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 var (
@@ -70,7 +71,7 @@ func TestMutants(t *testing.T) {
 // mustFail runs a test on a mutant. Neither an error of the compiler nor a timeout counts.
 func mustFail(t *testing.T, overlay, test string) {
 	pkg, name, _ := strings.Cut(test, " ")
-	cmd := exec.Command("go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$", "./"+pkg)
+	cmd := testtool.Command(t, "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$", "./"+pkg)
 	if test == lives {
 		cmd.Args = append(cmd.Args, "-lives=1500") // some faults are rare; it ends at the first failure
 	}

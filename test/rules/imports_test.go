@@ -1,11 +1,12 @@
 package rules
 
 import (
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 // The packages that may import each dependency. The reason is printed on failure.
@@ -114,7 +115,7 @@ func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
 func importsOf(t *testing.T) map[string][]string {
 	t.Helper()
 	goFiles() // go test does not know what go list reads
-	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
+	out, err := testtool.Command(t, "go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, out)
 	}

@@ -33,11 +33,11 @@ func TestBestStateHasSameBits(t *testing.T) {
 		}
 	}
 	dead := start(t, spec(t, early...), 2, "kill=n1@7,kill=n2@7")
-	if _, err := dead.train(t.Context()); err == nil {
+	if _, err := dead.train(testtool.Context(t)); err == nil {
 		t.Fatal("all nodes were killed, but the run reports no error")
 	}
 	dead.resumed(t, 3).checkBits(t, want)
-	resumed, err := r.resumed(t, 2).train(t.Context())
+	resumed, err := r.resumed(t, 2).train(testtool.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}

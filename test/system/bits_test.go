@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"syscall"
@@ -61,7 +60,7 @@ func TestSameBitsWhenAllNodesDie(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
 	r := start(t, spec(t), 2, "kill=n1@7,kill=n2@7")
-	if res, err := r.train(t.Context()); err == nil || !strings.Contains(err.Error(), "all nodes have ended") {
+	if res, err := r.train(testtool.Context(t)); err == nil || !strings.Contains(err.Error(), "all nodes have ended") {
 		t.Fatalf("all nodes were killed: got %+v, %v, want an error", res, err)
 	}
 	r.resumed(t, 3).checkBits(t, want)
@@ -87,7 +86,7 @@ func killEverything(t *testing.T, r *trial, ready func(progress) bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(os.Args[0], "launch", string(config))
+	cmd := testtool.Command(t, os.Args[0], "launch", string(config))
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -182,7 +181,7 @@ func TestSameBitsAfterTrainingLonger(t *testing.T) {
 	r.Spec.MaxSteps = 16
 	r.resumed(t, 2).checkBits(t, want)
 	r.Spec.MaxSteps = 5
-	if _, err := r.resumed(t, 2).train(t.Context()); err == nil || !strings.Contains(err.Error(), "step 16") {
+	if _, err := r.resumed(t, 2).train(testtool.Context(t)); err == nil || !strings.Contains(err.Error(), "step 16") {
 		t.Errorf("with fewer steps: %v", err)
 	}
 }

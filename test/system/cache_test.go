@@ -39,6 +39,6 @@ func TestAMachineTrimsItsCache(t *testing.T) {
 	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "enough"}); err != nil {
 		t.Fatal(err)
 	}
-	<-done
+	testtool.Receive(t, done)
 	testtool.Until(t, "an empty cache", func() bool { return len(cached()) == 0 })
 }

@@ -3,10 +3,11 @@ package system
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"carillon/internal/testtool"
 )
 
 // Environment variables of the tests beside other programs. docs/internals/testing.md says how to get these programs.
@@ -31,7 +32,7 @@ func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Arg
 func runPython(t *testing.T, script string, args ...string) {
 	t.Helper()
 	python := program(t, pythonEnv)
-	out, err := exec.CommandContext(t.Context(), python, append([]string{"-W", "ignore", script, buildCarillon(t)}, args...)...).CombinedOutput()
+	out, err := testtool.Command(t, python, append([]string{"-W", "ignore", script, buildCarillon(t)}, args...)...).CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
 		t.Error(err)
@@ -44,7 +45,7 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 	carillon := buildCarillon(t)
 	run := func(name string, args ...string) string {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), name, args...)
+		cmd := testtool.Command(t, name, args...)
 		var errs bytes.Buffer
 		cmd.Dir, cmd.Stderr = "../..", &errs // the recipe's paths are relative to the repository's root
 		out, err := cmd.Output()
@@ -79,7 +80,7 @@ func program(t *testing.T, env string) string {
 func buildCarillon(t *testing.T) string {
 	t.Helper()
 	exe := filepath.Join(t.TempDir(), "carillon")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", exe, "../../cmd/carillon").CombinedOutput(); err != nil {
+	if out, err := testtool.Command(t, "go", "build", "-o", exe, "../../cmd/carillon").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return exe

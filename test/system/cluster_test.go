@@ -57,7 +57,7 @@ func startCluster(t *testing.T) *cluster {
 	go func() { done <- co.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := testtool.Receive(t, done); err != nil {
 			t.Error(err)
 		}
 	})
@@ -115,7 +115,7 @@ func (c *cluster) machine(name, devices string, options ...func(*agent.Config)) 
 	go func() { defer close(m.done); m.err = agent.Run(ctx, cfg, m.leave) }()
 	c.t.Cleanup(func() {
 		cancel()
-		<-m.done
+		testtool.Receive(c.t, m.done)
 		if m.err != nil {
 			c.t.Errorf("machine %s: %v", name, m.err)
 		}
@@ -181,8 +181,8 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 	s := c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	second := c.submit("two", spec(t, threeNodes...))
 	victim := killNode(t, s, "m1:1")
-	want.check(t, <-first)
-	want.check(t, <-second)
+	want.check(t, testtool.Receive(t, first))
+	want.check(t, testtool.Receive(t, second))
 	if !slices.ContainsFunc(c.status().Nodes, func(m leader.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
 		t.Error("the killed node did not come back with a new id")
 	}
@@ -204,7 +204,7 @@ func TestMachinesBehindTheHub(t *testing.T) {
 		}
 	}
 	killNode(t, s, "away:1")
-	want.check(t, <-got)
+	want.check(t, testtool.Receive(t, got))
 }
 
 // oneNode changes the recipe to a long job that starts as soon as a node is ready.
@@ -226,8 +226,8 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 		c.damageNewest("one")
 		return strings.Contains(strings.Join(s.Errors, " "), "STEPS ARE LOST")
 	})
-	want.check(t, <-got)
-	want.check(t, <-next)
+	want.check(t, testtool.Receive(t, got))
+	want.check(t, testtool.Receive(t, next))
 }
 
 // The newest checkpoint of a cancelled job is damaged. A submission resumes it from the one before.
@@ -242,11 +242,11 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	if err := c.user.Stop(t.Context(), leader.StopRequest{Job: "one", Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
-	if res := <-got; res.State != job.Stopped || res.Steps >= longSteps {
+	if res := testtool.Receive(t, got); res.State != job.Stopped || res.Steps >= longSteps {
 		t.Fatalf("cancelled: %+v", res)
 	}
 	c.damageNewest("one")
-	want.check(t, <-c.submit("one", spec(t, oneNode...), resume))
+	want.check(t, testtool.Receive(t, c.submit("one", spec(t, oneNode...), resume)))
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
 		t.Fatal(err)
@@ -291,18 +291,18 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	got := c.submit("one", spec(t, threeNodes...))
 	c.until("three nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
 	machines[0].leave <- "a test"
-	<-machines[0].done
+	testtool.Receive(t, machines[0].done)
 	s := c.until("one node is left", func(s leader.Status) bool { return len(s.Roster.Members) == 1 })
 	if err := c.user.Drain(t.Context(), "m2"); err != nil {
 		t.Fatal(err)
 	}
-	<-machines[1].done
+	testtool.Receive(t, machines[1].done)
 	s = c.until("nobody is left", func(s leader.Status) bool { return s.State == job.Waiting })
 	if s.SavedStep == 0 || s.SavedStep >= longSteps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}
 	c.machine("m3", "go:3")
-	res := <-got
+	res := testtool.Receive(t, got)
 	want.check(t, res)
 	checkNobodyLost(t, res)
 }

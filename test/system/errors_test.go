@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,7 +19,7 @@ import (
 // refused runs r and checks that the error contains all texts.
 func (r *trial) refused(t *testing.T, texts ...string) {
 	t.Helper()
-	_, err := r.train(t.Context())
+	_, err := r.train(testtool.Context(t))
 	if err == nil {
 		t.Fatalf("no error; want one with %q", texts)
 	}
@@ -107,7 +106,7 @@ func TestTakenPortIsAnError(t *testing.T) {
 		if _, err := dir.Open(out); err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.Command(os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
+		cmd := testtool.Command(t, os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
 		hold, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -132,7 +131,7 @@ func TestErrorsCrossTheCluster(t *testing.T) {
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		r := start(t, spec(t, "learning_rate=1e6", "weight_decay=1000"), 1, "")
 		r.runner = runner
-		res, err := r.train(t.Context())
+		res, err := r.train(testtool.Context(t))
 		if !errors.Is(err, carillon.ErrNotFinite) || errors.Is(err, carillon.ErrStoreFull) || res.State != job.Failed {
 			t.Errorf("%T: %v, want a failed run and ErrNotFinite", runner, err)
 		}

@@ -42,8 +42,8 @@ func TestLeavingAtAnyMoment(t *testing.T) {
 			return len(seen) > i || s.End != nil
 		})
 		m.leave <- "a test"
-		<-m.done
-		res := <-got
+		testtool.Receive(t, m.done)
+		res := testtool.Receive(t, got)
 		t.Logf("left after step %d, in observed state %d", s.Step, len(seen))
 		want.check(t, res)
 		checkNobodyLost(t, res)
@@ -99,7 +99,7 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 // trainer starts a node's process. waitFor waits until the node logs a state.
 func trainer(t *testing.T, hub string) (cmd *exec.Cmd, waitFor func(state string)) {
 	t.Helper()
-	cmd = exec.Command(os.Args[0], "trainer", "--job", "bells", "--name", "n1", "--coordinators", hub, "--cache", t.TempDir(), "--backend", backend.Go)
+	cmd = testtool.Command(t, os.Args[0], "trainer", "--job", "bells", "--name", "n1", "--coordinators", hub, "--cache", t.TempDir(), "--backend", backend.Go)
 	hold, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

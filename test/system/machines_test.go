@@ -76,7 +76,7 @@ func TestAMachineIsOneNode(t *testing.T) {
 	c.until("four of five lanes are on the machine with three devices", func(s leader.Status) bool {
 		return slices.ContainsFunc(s.Nodes, func(n leader.NodeStatus) bool { return n.Name == "m1" && len(n.Lanes) == 4 })
 	})
-	want.check(t, <-got)
+	want.check(t, testtool.Receive(t, got))
 }
 
 // These devices round their own lanes, part by part.

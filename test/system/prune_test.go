@@ -36,7 +36,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 	c, s := startCluster(t), spec(t, "max_nodes=1")
 	queued := start(t, s, 1, "")
 	queued.runner = carillon.Cluster{Client: c.user, NoWait: true}
-	if _, err := queued.train(t.Context()); err != nil {
+	if _, err := queued.train(testtool.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	if p := pruneStore(t, c.storeDir); len(p.Removed) > 0 || len(p.Holding) != 1 {
@@ -51,7 +51,7 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 	c.machine("m1", "go")
 	c.until("the job has ended", func(s leader.Status) bool { return s.State == job.Finished })
 	onlyTheModelGoes("after the job")
-	<-c.submit("bells", s, resume)
+	testtool.Receive(t, c.submit("bells", s, resume))
 	onlyTheModelGoes("after a submitter has waited")
 }
 

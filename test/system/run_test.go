@@ -13,6 +13,7 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"carillon"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/run"
@@ -186,7 +187,7 @@ func (want outcome) check(t *testing.T, res *run.Run) {
 // runToEnd runs the job to its end. An error fails the test.
 func (r *trial) runToEnd(t *testing.T) (*run.Run, outcome) {
 	t.Helper()
-	res, err := r.train(t.Context())
+	res, err := r.train(testtool.Context(t))
 	if err != nil {
 		t.Fatalf("%d nodes: %v%s", r.Spec.Nodes, err, logs(r.Spec.OutputDir))
 	}

@@ -21,7 +21,7 @@ func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 5 })
 	next := r.resumed(t, 2)
 	next.Spec.OutputDir = t.TempDir()
-	res, err := next.train(t.Context())
+	res, err := next.train(testtool.Context(t))
 	if err != nil {
 		t.Fatalf("%v%s", err, logs(next.Spec.OutputDir))
 	}

@@ -11,7 +11,6 @@ import (
 	"mime/multipart"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -55,7 +54,7 @@ func must[T any](x T, err error) T {
 
 // startServer starts the process server.
 func startServer(t *testing.T, c serverConfig) (url string, kill func()) {
-	cmd := exec.Command(os.Args[0], "serve", string(must(json.Marshal(c))))
+	cmd := testtool.Command(t, os.Args[0], "serve", string(must(json.Marshal(c))))
 	cmd.Stderr = t.Output()
 	out := must(cmd.StdoutPipe())
 	must(0, cmd.Start())

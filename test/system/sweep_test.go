@@ -25,7 +25,7 @@ func TestSweepInACluster(t *testing.T) {
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
 		cfg := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-2"}}}}
 		cfg.Dir, cfg.Runner = t.TempDir(), runner
-		table, err := sweep.Run(t.Context(), env, p, cfg)
+		table, err := sweep.Run(testtool.Context(t), env, p, cfg)
 		if err != nil {
 			t.Fatalf("%T: %v", runner, err)
 		}

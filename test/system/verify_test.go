@@ -1,14 +1,11 @@
 package system
 
 import (
-	"context"
 	"net"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"carillon"
 	"carillon/internal/gguf"
@@ -64,7 +61,7 @@ func tuneAndMerge(t *testing.T, dir string) string {
 		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
 		{"merge", "--adapter", out, "--out", merged, "--gguf", "q8_0"},
 	} {
-		cmd := exec.CommandContext(t.Context(), exe, args...)
+		cmd := testtool.Command(t, exe, args...)
 		cmd.Dir = "../.." // the recipe's paths are relative to the repository's root
 		if text, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%q: %v\n%s", args, err, text)
@@ -79,18 +76,14 @@ func serveLlama(t *testing.T, program string, args []string) verify.Server {
 	address := testtool.FreePorts(t, 1)[0]
 	host, port, _ := net.SplitHostPort(address)
 	s := verify.Server{URL: "http://" + address, Key: "secret"}
-	cmd := exec.CommandContext(t.Context(), program, append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
+	cmd := testtool.Command(t, program, append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
-		if r, err := http.Get(s.URL + "/health"); err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK {
-			return s
-		}
-	}
-	t.Fatalf("%s %q does not answer", program, args)
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	testtool.Until(t, program+" answers", func() bool {
+		r, err := http.Get(s.URL + "/health")
+		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
+	})
 	return s
 }

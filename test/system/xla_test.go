@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"carillon/cluster/leader"
+	"carillon/internal/testtool"
 	"carillon/model/backend"
 	"carillon/model/backend/backendtest"
 )
@@ -38,7 +39,7 @@ func TestSameBitsOnXLA(t *testing.T) {
 		return len(files) == 4 && len(slices.Compact(files)) == 1
 	})
 	killNode(t, s, "m1:2")
-	want.check(t, <-got)
+	want.check(t, testtool.Receive(t, got))
 }
 
 // weightsOf returns the weight files that a process maps.

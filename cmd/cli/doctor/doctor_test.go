@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 
 func report(t *testing.T, name string) (string, error) {
 	var lines strings.Builder
-	err := doctor.Run(t.Context(), carillon.Env{Backend: name, Offline: true}, func(l doctor.Line) { fmt.Fprintln(&lines, l) })
+	err := doctor.Run(testtool.Context(t), carillon.Env{Backend: name, Offline: true}, func(l doctor.Line) { fmt.Fprintln(&lines, l) })
 	return lines.String(), err
 }
 

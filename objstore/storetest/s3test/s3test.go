@@ -92,7 +92,7 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 	go func() { ended <- cmd.Wait() }()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		<-ended
+		testtool.Receive(t, ended)
 		log.Close()
 	})
 	s.await(t, address, ended, log.Name())
@@ -100,20 +100,20 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 
 // await waits until the server accepts connections.
 func (s *Server) await(t testing.TB, address string, ended chan error, log string) {
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if c, err := net.DialTimeout("tcp", address, time.Second); err == nil {
-			c.Close()
-			return
-		}
+	testtool.Until(t, "versitygw accepts connections", func() bool {
 		select {
 		case err := <-ended:
 			ended <- err
 			text, _ := os.ReadFile(log)
 			t.Fatalf("versitygw ended: %v\n%s", err, text)
-		case <-time.After(10 * time.Millisecond):
+		default:
 		}
-	}
-	t.Fatal("versitygw accepts no connections")
+		c, err := net.DialTimeout("tcp", address, time.Second)
+		if err == nil {
+			c.Close()
+		}
+		return err == nil
+	})
 }
 
 // certificate returns the files of a self-signed certificate for 127.0.0.1 and of its key.

@@ -1,0 +1,83 @@
+package testtool
+
+import (
+	"context"
+	"flag"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// This file bounds the waits of tests with real sockets or processes. go test's own timeout runs no cleanup, so it
+// leaves processes behind, and it hides the other tests' results. Any other test can run in a Bubble, where time is
+// virtual and a deadlock is reported at once.
+
+// started is about when go test's timeout began.
+var started = time.Now()
+
+// cleanupTime is how long before go test's timeout every wait ends.
+const cleanupTime = 15 * time.Second
+
+// Limit returns how long a test may wait for one thing: half of go test's -timeout, which is five minutes by default,
+// or an hour if there is no timeout. It is less if the timeout is near.
+func Limit(t testing.TB) time.Duration {
+	timeout := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
+	if _, isTest := t.(*testing.T); !isTest || timeout <= 0 { // benchmarks have no timeout
+		return time.Hour
+	}
+	return min(timeout/2, max(timeout-time.Since(started)-cleanupTime, time.Second))
+}
+
+// Until calls ok until it returns true. It fails the test after two minutes, and then says what it waited for.
+func Until(t testing.TB, what string, ok func() bool) {
+	t.Helper()
+	Poll(t, 5*time.Millisecond, 2*time.Minute, what, ok)
+}
+
+// Poll is Until with another interval and timeout. Limit applies, too.
+func Poll(t testing.TB, interval, timeout time.Duration, what string, ok func() bool) {
+	t.Helper()
+	timeout = min(timeout, Limit(t))
+	tick, over := time.Tick(interval), time.After(timeout)
+	for !ok() {
+		select {
+		case <-tick:
+		case <-over:
+			t.Fatalf("timeout after %v: want %s", timeout, what)
+		}
+	}
+}
+
+// Receive returns the next value of a channel, or fails the test after Limit. Call it from the test's goroutine.
+func Receive[T any](t testing.TB, c <-chan T) (value T) {
+	t.Helper()
+	limit := Limit(t)
+	select {
+	case value = <-c:
+	case <-time.After(limit):
+		t.Fatalf("timeout after %v: nothing was received", limit)
+	}
+	return value
+}
+
+// Context is t.Context, but also ends after Limit.
+func Context(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), Limit(t))
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// Command is exec.Command for a process that is killed after Limit, and at the end of the test. That also ends Wait, and
+// the reading of its output. A cleanup function may call it.
+func Command(t testing.TB, name string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(context.Background(), Limit(t))
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.WaitDelay = 10 * time.Second // its children may keep its output open
+	t.Cleanup(func() {
+		if cmd.Process != nil {
+			_ = cmd.Process.Kill() // now, because the test program may exit next; it fails if the process has ended
+		}
+		cancel()
+	})
+	return cmd
+}
