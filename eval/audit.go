@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"carillon/data/schema"
-	"carillon/job"
 	"carillon/model"
 )
 
@@ -34,9 +33,9 @@ func (d *Data) Like(examples []schema.Example) *Data {
 	return other
 }
 
-// Untuned returns the model that the training has started from: a run's init_from, or else the base. It is closed with
+// Untuned returns the model that m's training has started from: a run's init_from, or else the base. It is closed with
 // m. The error says why there is none that can do m's task.
-func (m *Model) Untuned(ctx context.Context) (*Model, error) {
+func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	name := cmp.Or(m.initFrom, m.BaseName)
 	if name == "" {
 		return nil, fmt.Errorf("%s does not say which model it was trained from", m.Name)
@@ -52,14 +51,14 @@ func (m *Model) Untuned(ctx context.Context) (*Model, error) {
 		return nil, fmt.Errorf("the base model has no head for task_type %s", m.Task)
 	}
 	start, err := m.loader.open(ctx, Adapter{Path: name})
-	if err == nil && !m.predictsLike(start) {
+	if err == nil && !predictAlike(m, start) {
 		err = fmt.Errorf("%s does not predict the same classes or numbers", name)
 	}
 	return start, err
 }
 
-func (m *Model) predictsLike(other *Model) bool {
-	if m.Task.Output() == job.Number {
+func predictAlike(m, other *Model) bool {
+	if m.Task.HasHead() && !m.Task.HasClasses() {
 		return other.Task == m.Task && m.Input.Unit.Near(other.Input.Unit)
 	}
 	return other.Task == m.Task && slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))

@@ -40,16 +40,16 @@ func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err 
 	if err != nil {
 		return f, err
 	}
-	w, err := m.Watch(ctx, base, d, math.MaxInt)
+	w, err := NewWatch(ctx, m, base, d, math.MaxInt)
 	if err != nil {
 		return f, err
 	}
 	return w.Forgetting(ctx, m, Options{})
 }
 
-// Watch prepares the comparison of m, and of other states of its training, with start. Of a language model it takes
+// NewWatch prepares the comparison of m, and of other states of its training, with start. Of a language model it takes
 // records from all over the data, until they have maxTokens. For labels or numbers start may be nil.
-func (m *Model) Watch(ctx context.Context, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
+func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
 	switch {
 	case !m.Task.HasHead():
@@ -66,23 +66,24 @@ func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	tokens, err := m.tokenize(ctx, w.data.Examples)
+	meter := newLossMeter(m)
+	tokens, err := meter.tokenize(ctx, w.data.Examples)
 	if err != nil {
 		return job.BadInput(err)
 	}
 	w.records = &Result{Task: m.Task, Outcomes: newOutcomes(w.data)}
-	w.chooseRows(m, tokens, maxTokens)
+	w.chooseRows(meter, tokens, maxTokens)
 	if first := w.records.Outcomes[0]; len(w.rows) == 0 {
 		return job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
 	}
 	for i := 0; err == nil && i < len(w.rows); i++ {
-		w.rows[i].states, err = w.start.statesOf(ctx, w.rows[i])
+		w.rows[i].states, err = w.rows[i].statesOf(ctx, w.start)
 	}
 	return err
 }
 
-func (w *Watch) chooseRows(m *Model, tokens []data.Tokens, maxTokens int) {
-	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
+func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.network.Context())
 	for k, left := 0, maxTokens; k < len(tokens); k++ {
 		i := shard.EvalOrder(k, len(tokens))
 		o := &w.records.Outcomes[i]
@@ -91,17 +92,17 @@ func (w *Watch) chooseRows(m *Model, tokens []data.Tokens, maxTokens int) {
 		}
 		rows := tokens[i].Rows
 		for ; o.LeftOut == "" && len(rows) > 0 && left > 0; rows = rows[1:] {
-			row := m.watchedRow(i, rows[0], target)
+			row := newWatchedRow(l, i, rows[0], target)
 			w.rows, left = append(w.rows, row), left-len(rows[0].Tokens)
-			o.Tokens, o.Bytes = o.Tokens+len(row.labels), o.Bytes+len(m.network.Tokenizer().DecodeText(row.labels))
+			o.Tokens, o.Bytes = o.Tokens+len(row.labels), o.Bytes+len(l.network.Tokenizer().DecodeText(row.labels))
 		}
 		o.Prediction.TextCut = tokens[i].Cut || len(rows) > 0
 	}
 }
 
-func (m *Model) watchedRow(outcome int, x shard.Example, target int) watchedRow {
-	in, predicted := m.batchOf(x, target)
-	if m.Task.Output() == job.NextTokens { // the last position predicts nothing
+func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watchedRow {
+	in, predicted := l.batchOf(x, target)
+	if l.task.Output() == job.NextTokens { // the last position predicts nothing
 		predicted = append(predicted, shard.Ignore)
 	}
 	row := watchedRow{outcome: outcome, in: in}
@@ -113,8 +114,8 @@ func (m *Model) watchedRow(outcome int, x shard.Example, target int) watchedRow 
 	return row
 }
 
-// statesOf returns the model's hidden states [len(row.at), d].
-func (m *Model) statesOf(ctx context.Context, row watchedRow) (states []float32, err error) {
+// statesOf returns a model's hidden states for the row, [len(row.at), d].
+func (row watchedRow) statesOf(ctx context.Context, m *Model) (states []float32, err error) {
 	session, err := m.network.Session()
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
@@ -162,7 +163,7 @@ func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Opti
 	if o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels)); err != nil {
 		return err
 	}
-	return m.evaluateAnswers(ctx, r, o)
+	return evaluateAnswers(ctx, m, r, o)
 }
 
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
@@ -188,7 +189,7 @@ func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Res
 }
 
 func (w *Watch) compareRow(ctx context.Context, m *Model, row watchedRow) (d model.Drift, err error) {
-	states, err := m.statesOf(ctx, row)
+	states, err := row.statesOf(ctx, m)
 	if err != nil {
 		return d, err
 	}

@@ -57,7 +57,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropCut(r)
 	if err == nil && o.Answers > 0 && m.Generates() {
-		err = m.evaluateAnswers(ctx, r, o)
+		err = evaluateAnswers(ctx, m, r, o)
 	}
 	if err == nil && len(r.measured()) == 0 {
 		first := r.Outcomes[0]
@@ -100,7 +100,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		return nil, err
 	}
 	asked := *m
-	task, otherTask := m.taskOf(d)
+	task, otherTask := m.reader().taskOf(d)
 	switch {
 	case task != m.Task && m.Whole && d.spec.TaskType != "": // a recipe's base model, before its training
 		untrained, err := m.network.Alone(task, d.spec.Labels)
@@ -120,14 +120,4 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		asked.network = &network
 	}
 	return &asked, nil
-}
-
-// taskOf returns the task of the data, and an error if that is not the model's.
-func (m *Model) taskOf(d *Data) (job.Task, error) {
-	first := d.Examples[0]
-	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, m.Task.Output() == job.TargetTokens))
-	if task == m.Task || d.spec.TaskType == "" && m.Task.Output() == job.MaskedTokens && first.Type == schema.TypeText {
-		return m.Task, nil
-	}
-	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", m.Name, m.Task, first.From, first.Type, task)
 }

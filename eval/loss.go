@@ -14,47 +14,58 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/infer"
+	"carillon/run"
 	"carillon/shard"
 )
 
-// evaluateLosses computes a language model's loss on each example. Each row runs alone, so an example's loss does not
+// lossMeter measures a language model's loss on examples.
+type lossMeter struct {
+	network *infer.Model
+	task    job.Task
+	env     run.Env
+}
+
+func newLossMeter(m *Model) lossMeter { return lossMeter{m.network, m.Task, m.loader.env} }
+
+// evaluate computes a language model's loss on each example. Each row runs alone, so an example's loss does not
 // depend on the others.
-func (m *Model) evaluateLosses(ctx context.Context, r *Result, shots []schema.Example) error {
+func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Example) error {
 	outcomes := r.measured()
 	examples := make([]schema.Example, len(outcomes))
 	for i, o := range outcomes {
 		examples[i] = o.Example
 	}
-	tokens, err := m.tokenize(ctx, examples)
+	tokens, err := l.tokenize(ctx, examples)
 	if err == nil && len(shots) > 0 {
-		r.Shots, err = m.addShots(ctx, tokens, shots)
+		r.Shots, err = l.addShots(ctx, tokens, shots)
 	}
 	if err != nil {
 		return job.BadInput(err)
 	}
-	session, err := m.network.Session()
+	session, err := l.network.Session()
 	if err != nil {
 		return err
 	}
-	return m.measureAll(ctx, session, outcomes, tokens)
+	return l.measureAll(ctx, session, outcomes, tokens)
 }
 
-func (m *Model) tokenize(ctx context.Context, examples []schema.Example) ([]data.Tokens, error) {
+func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]data.Tokens, error) {
 	examples = slices.Clone(examples)
 	for i, x := range examples {
 		if x.Messages != nil {
-			examples[i].Messages = chat.WithSystem(m.Input.System, x.Messages)
+			examples[i].Messages = chat.WithSystem(l.network.Input.System, x.Messages)
 		}
 	}
-	spec := job.Spec{TaskType: m.Task, ChatTemplate: m.network.ChatTemplate, Input: m.Input}
-	return data.TokenizeEach(ctx, examples, spec, m.network.Tokenizer(), m.network.Context())
+	spec := job.Spec{TaskType: l.task, ChatTemplate: l.network.ChatTemplate, Input: l.network.Input}
+	return data.TokenizeEach(ctx, examples, spec, l.network.Tokenizer(), l.network.Context())
 }
 
 // addShots puts as many shots before each row as the model's context has room for, without a loss, and returns their
 // number.
-func (m *Model) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
-	tokens, err := m.tokenize(ctx, shots)
-	room, front := m.network.Context()-longest(all, func(x shard.Example) []int32 { return x.Tokens }), []int32{}
+func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
+	tokens, err := l.tokenize(ctx, shots)
+	room, front := l.network.Context()-longest(all, func(x shard.Example) []int32 { return x.Tokens }), []int32{}
 	for ; n < len(tokens) && len(tokens[n].Rows) == 1 && len(front)+len(tokens[n].Rows[0].Tokens) <= room; n++ {
 		front = append(front, tokens[n].Rows[0].Tokens...)
 	}
@@ -80,14 +91,14 @@ func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
 }
 
 // measureAll fills in the outcomes, on all cores.
-func (m *Model) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
-	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), m.network.Context())
+func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
+	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.network.Context())
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
 	for i, o := range outcomes {
-		m.loader.env.Progress("evaluating", i, len(outcomes))
+		l.env.Progress("evaluating", i, len(outcomes))
 		o.LeftOut, o.Prediction.TextCut = tokens[i].LeftOut, tokens[i].Cut
-		g.Go(func() error { return m.measure(ctx, session, o, tokens[i].Rows, target) })
+		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, target) })
 	}
 	return g.Wait()
 }
@@ -96,12 +107,12 @@ func (m *Model) measureAll(ctx context.Context, session *model.Session, outcomes
 const maxRowsAtOnce = 4
 
 // measure adds up the loss of an example's rows. target is the length of a decoder's rows.
-func (m *Model) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, target int) error {
+func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, target int) error {
 	for _, row := range rows {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		in, predicted := m.batchOf(row, target)
+		in, predicted := l.batchOf(row, target)
 		loss, _, err := session.Evaluate(in)
 		if err == nil && loss-loss != 0 {
 			err = fmt.Errorf("the loss is %v", loss)
@@ -110,24 +121,24 @@ func (m *Model) measure(ctx context.Context, session *model.Session, o *Outcome,
 			return fmt.Errorf("%s: %w", o.Example.From, err)
 		}
 		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
-		o.Loss, o.Tokens, o.Bytes = o.Loss+float64(loss), o.Tokens+len(predicted), o.Bytes+len(m.network.Tokenizer().DecodeText(predicted))
+		o.Loss, o.Tokens, o.Bytes = o.Loss+float64(loss), o.Tokens+len(predicted), o.Bytes+len(l.network.Tokenizer().DecodeText(predicted))
 	}
 	return nil
 }
 
 // batchOf returns the batch of one row, and a copy of the labels that the model predicts. Lengths are powers of two,
 // because each is compiled.
-func (m *Model) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
-	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), m.network.Context())
-	in = m.pad(row, length, target)
-	if m.Task.Output() == job.NextTokens { // nothing predicts the first token
+func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
+	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), l.network.Context())
+	in = l.pad(row, length, target)
+	if l.task.Output() == job.NextTokens { // nothing predicts the first token
 		return in, slices.Clone(in.Labels[1:])
 	}
 	return in, slices.Concat(in.Labels, in.Targets)
 }
 
 // pad returns the batch of one row with its labels. target is the length of a decoder's row.
-func (m *Model) pad(row shard.Example, length, target int) shard.Batch {
-	start, _ := m.network.Tokenizer().PAD() // as in training
-	return shard.Info{Task: m.Task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
+func (l lossMeter) pad(row shard.Example, length, target int) shard.Batch {
+	start, _ := l.network.Tokenizer().PAD() // as in training
+	return shard.Info{Task: l.task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model/infer"
@@ -47,57 +46,6 @@ type PredictOptions struct {
 // Predict returns a prediction for each text.
 func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, error) {
 	return m.PredictInputs(ctx, schema.Texts(texts...), PredictOptions{})
-}
-
-// ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
-// training data had it in, or else in one with a usual name. It reaches the model through the same template.
-func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
-	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), d)
-	if err != nil {
-		return nil, job.BadInput(err)
-	}
-	for _, note := range records.Notes(rows) {
-		m.loader.env.Note(note)
-	}
-	inputs, err := m.Inputs(rows, d)
-	if named, _ := d.Named(); errors.Is(err, schema.ErrNoText) && named == nil && len(m.Input.Columns()) == 1 {
-		d, _ = m.inputsOf(d) // it has not failed before
-		d.Input, d.Template = nil, ""
-		if usual, errUsual := schema.Inputs(rows, d); errUsual == nil {
-			return usual, nil
-		}
-	}
-	return inputs, err
-}
-
-// Inputs is ReadInputs for records that were read already, but takes no other column for the trained one. d's path names them in errors.
-func (m *Model) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
-	d.Input, _ = d.Named()
-	asTrained, err := m.inputsOf(d)
-	if err != nil {
-		return nil, job.BadInput(err)
-	}
-	inputs, err := schema.Inputs(rows, asTrained)
-	return inputs, job.BadInput(err)
-}
-
-// inputsOf returns d with the input and the template of the training data, unless it has its own.
-func (m *Model) inputsOf(d job.Dataset) (job.Dataset, error) {
-	if m.Task.Output() == job.TokenClasses {
-		d.Type = schema.TypeTokenCls
-	}
-	trained := m.Input.Columns()
-	switch {
-	case d.Template != "" || len(trained) == 0:
-		return d, nil
-	case d.Input == nil:
-		d.Input = trained
-	case len(d.Input) != len(trained):
-		return d, fmt.Errorf("input: %q; the model was trained on %q: expected as many columns", d.Input, trained)
-	}
-	d.Input = job.InPlaceOf(trained, d.Input)
-	d.Template = m.Input.ColumnTemplate().Renamed(d.Input)
-	return d, nil
 }
 
 // PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is an

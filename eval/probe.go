@@ -54,8 +54,7 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task job.Task, fo
 	if file == "" {
 		return ownProbes(format), nil
 	}
-	m := &Model{Task: task, Input: format, loader: &loader{env: env}}
-	inputs, err := m.ReadInputs(ctx, job.Dataset{Path: file})
+	inputs, err := reader{env: env, task: task, input: format}.readInputs(ctx, job.Dataset{Path: file})
 	if err != nil {
 		return nil, fmt.Errorf("probes: %w", err)
 	}
@@ -105,17 +104,23 @@ func (p Probe) Input() string {
 	return p.Text
 }
 
-// Probe returns the probes with this model's outputs. They all have one shape, so at most one program is compiled.
-func (m *Model) Probe(ctx context.Context, probes []Probe) ([]Probe, error) {
-	if err := m.checkOpen(); err != nil {
+// Prober runs a model on probes.
+type Prober struct {
+	Model  *Model
+	Probes []Probe
+}
+
+// Outputs returns the probes with the model's outputs. They all have one shape, so at most one program is compiled.
+func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
+	if err := p.Model.checkOpen(); err != nil {
 		return nil, err
 	}
-	compute := m.lossesOf
-	if m.Task.HasHead() {
-		compute = m.logitsOf
+	compute := p.losses
+	if p.Model.Task.HasHead() {
+		compute = p.logits
 	}
-	outputs, err := compute(ctx, probes)
-	probes = slices.Clone(probes)
+	outputs, err := compute(ctx)
+	probes := slices.Clone(p.Probes)
 	for i, row := range outputs {
 		if probes[i].Outputs = row; slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
 			return nil, fmt.Errorf("the outputs for probe %d are %v; expected finite numbers", i+1, row)
@@ -124,19 +129,20 @@ func (m *Model) Probe(ctx context.Context, probes []Probe) ([]Probe, error) {
 	return probes, err
 }
 
-func (m *Model) logitsOf(ctx context.Context, probes []Probe) ([][]float64, error) {
-	inputs := make([]schema.Input, len(probes))
-	for i, p := range probes {
-		inputs[i] = schema.Input{Text: p.Text, Text2: p.Text2, Words: p.Words}
+func (p Prober) logits(ctx context.Context) ([][]float64, error) {
+	inputs := make([]schema.Input, len(p.Probes))
+	for i, probe := range p.Probes {
+		inputs[i] = schema.Input{Text: probe.Text, Text2: probe.Text2, Words: probe.Words}
 	}
-	outputs, _, err := m.head.outputs(ctx, run.Env{}, inputs, m.Input)
+	outputs, _, err := p.Model.head.outputs(ctx, run.Env{}, inputs, p.Model.Input)
 	return outputs, err
 }
 
-// lossesOf uses the programs of an evaluation. A model with a decoder has to repeat its input.
-func (m *Model) lossesOf(ctx context.Context, probes []Probe) (losses [][]float64, err error) {
-	rows, length := make([]shard.Example, len(probes)), 16
-	for i, r := range m.requestsOf(probes) {
+// losses uses the programs of an evaluation. A model with a decoder has to repeat its input.
+func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
+	m := p.Model
+	rows, length := make([]shard.Example, len(p.Probes)), 16
+	for i, r := range p.requests() {
 		tokens, err := r.Tokens()
 		if err != nil {
 			return nil, fmt.Errorf("probe %d: %w", i+1, err)
@@ -148,17 +154,17 @@ func (m *Model) lossesOf(ctx context.Context, probes []Probe) (losses [][]float6
 	session, err := m.network.Session()
 	for i := 0; i < len(rows) && err == nil; i++ {
 		var loss float32
-		loss, _, err = session.Evaluate(m.pad(rows[i], length, length))
+		loss, _, err = session.Evaluate(newLossMeter(m).pad(rows[i], length, length))
 		losses, err = append(losses, []float64{float64(loss) / float64(max(1, len(rows[i].Tokens)))}), cmp.Or(err, ctx.Err())
 	}
 	return losses, err
 }
 
-func (m *Model) requestsOf(probes []Probe) []infer.Request {
-	requests := make([]infer.Request, len(probes))
-	for i, p := range probes {
-		requests[i] = infer.Request{Model: m.network, Prompt: p.Text}
-		for _, turn := range p.Messages {
+func (p Prober) requests() []infer.Request {
+	requests := make([]infer.Request, len(p.Probes))
+	for i, probe := range p.Probes {
+		requests[i] = infer.Request{Model: p.Model.network, Prompt: probe.Text}
+		for _, turn := range probe.Messages {
 			requests[i].Messages = append(requests[i].Messages, chat.Message{Role: turn.Role, Content: turn.Content})
 		}
 	}
@@ -168,37 +174,40 @@ func (m *Model) requestsOf(probes []Probe) []infer.Request {
 // Fit says how far a text is a model's greedy answer.
 type Fit = infer.Fit
 
-// AnswerProbes returns a language model's greedy answers to probes, of at most n tokens.
-func (m *Model) AnswerProbes(ctx context.Context, probes []Probe, n int) (texts []string, err error) {
-	if err := m.CheckGenerates(); err != nil {
+// Answers returns a language model's greedy answers to the probes, of at most n tokens.
+func (p Prober) Answers(ctx context.Context, n int) (texts []string, err error) {
+	if err := p.Model.CheckGenerates(); err != nil {
 		return nil, err
 	}
-	answers, err := infer.Generate(ctx, m.requestsOf(probes), infer.GenerationConfig{MaxNewTokens: n})
+	answers, err := infer.Generate(ctx, p.requests(), infer.GenerationConfig{MaxNewTokens: n})
 	for _, a := range answers {
 		texts = append(texts, a.Text)
 	}
 	return texts, err
 }
 
-// FollowAnswers checks whether texts could be a language model's greedy answers to probes; see infer.Model.Follow.
-func (m *Model) FollowAnswers(ctx context.Context, probes []Probe, texts []string, n int, margin float64) ([]Fit, error) {
-	if err := m.CheckGenerates(); err != nil {
+// Follow checks whether texts could be a language model's greedy answers to the probes; see infer.Model.Follow.
+func (p Prober) Follow(ctx context.Context, texts []string, n int, margin float64) ([]Fit, error) {
+	if err := p.Model.CheckGenerates(); err != nil {
 		return nil, err
 	}
-	return m.network.Follow(ctx, m.requestsOf(probes), texts, n, margin)
+	return p.Model.network.Follow(ctx, p.requests(), texts, n, margin)
 }
 
-// Room returns how many tokens a language model can add to the longest of some probes.
-func (m *Model) Room(probes []Probe) (room int, err error) {
-	if err := m.CheckGenerates(); err != nil {
+// Room returns how many tokens a language model can add to the longest probe.
+func (p Prober) Room() (int, error) {
+	if err := p.Model.CheckGenerates(); err != nil {
 		return 0, err
 	}
-	room = m.network.Context()
-	for _, r := range m.requestsOf(probes) {
-		tokens, errTokens := r.Tokens()
-		if err = cmp.Or(err, errTokens); m.Task.Output() == job.NextTokens {
-			room = min(room, m.network.Context()-len(tokens))
+	longest := 0
+	for _, r := range p.requests() {
+		tokens, err := r.Tokens()
+		if err != nil {
+			return 0, err
+		}
+		if p.Model.Task.Output() == job.NextTokens { // the prompt and the answer share the context
+			longest = max(longest, len(tokens))
 		}
 	}
-	return room, err
+	return p.Model.network.Context() - longest, nil
 }

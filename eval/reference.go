@@ -70,10 +70,11 @@ func parseReference(text []byte) (r Reference, err error) {
 	return r, nil
 }
 
-// WriteReference writes the hashes of the model's files and its outputs for probes into its directory.
-func (m *Model) WriteReference(ctx context.Context, probes []Probe) (err error) {
+// WriteReference writes the hashes of the model's files and its outputs for the probes into its directory.
+func (p Prober) WriteReference(ctx context.Context) (err error) {
+	m := p.Model
 	r := Reference{Backend: m.Backend(), Program: run.Program()}
-	if r.Probes, err = m.Probe(ctx, probes); err != nil {
+	if r.Probes, err = p.Outputs(ctx); err != nil {
 		return err
 	}
 	if r.Base, err = m.BaseSHA256(); err != nil {

@@ -18,7 +18,7 @@ import (
 type tokenScorer struct{}
 
 func (tokenScorer) measure(ctx context.Context, m *Model, r *Result, o Options) error {
-	return m.evaluateLosses(ctx, r, o.Shots)
+	return newLossMeter(m).evaluate(ctx, r, o.Shots)
 }
 
 func (t tokenScorer) score(r *Result, s *metrics.Scores) {
@@ -63,7 +63,7 @@ func (tokenScorer) fields(p Prediction, _ []string) []newField {
 }
 
 // evaluateAnswers answers the first prompts.
-func (m *Model) evaluateAnswers(ctx context.Context, r *Result, o Options) error {
+func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // by request
 	config, numbers := infer.GenerationConfig{}, map[string]int{}

@@ -25,18 +25,18 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if file == job.WatchGeneral {
 		return generalSample(spec), nil
 	}
-	m := &Model{Name: "the model", Task: spec.TaskType, Labels: spec.Labels, Input: spec.Input, loader: &loader{env: env}}
-	d, err := m.ReadFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
+	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
+	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
 		return nil, err
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
-	if !m.Task.HasHead() { // the training's lengths are for other texts
+	if !r.task.HasHead() { // the training's lengths are for other texts
 		d.spec.Input.MaxLength, d.spec.Input.MaxTargetLength = 0, 0
 	}
-	_, err = m.taskOf(d)
+	_, err = r.taskOf(d)
 	return d, job.BadInput(err)
 }
 

@@ -103,7 +103,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 	if file == job.WatchGeneral { // its answers are not the only right ones
 		o.Answers = 0
 	}
-	w, err := m.Watch(ctx, start, e.watched[i], e.spec.TokensToWatch())
+	w, err := eval.NewWatch(ctx, m, start, e.watched[i], e.spec.TokensToWatch())
 	if err != nil {
 		return nil, err
 	}

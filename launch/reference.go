@@ -44,13 +44,13 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	m := models[0]
 	defer m.Close()
 	if like, err := eval.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
-		return m.WriteReference(ctx, like.Probes)
+		return eval.Prober{Model: m, Probes: like.Probes}.WriteReference(ctx)
 	}
 	probes, err := eval.ReadProbes(ctx, env, p.File, m.Task, m.Input)
 	if err != nil {
 		return err
 	}
-	return m.WriteReference(ctx, probes)
+	return eval.Prober{Model: m, Probes: probes}.WriteReference(ctx)
 }
 
 // checkFits returns an error if this machine has too little memory to run a model of so many bytes.
@@ -63,7 +63,7 @@ func checkFits(need int64) error {
 
 // probe writes the reference of the result with a model that is open anyway. If that fails, ensureReference says why.
 func (e *evaluator) probe(ctx context.Context, m *eval.Model) {
-	e.probed = m.WriteReference(ctx, e.probes) == nil
+	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil
 }
 
 // ensureReference writes the reference of the result, unless probe has.

@@ -136,7 +136,7 @@ func (a auditor) compareGroups(ctx context.Context) error {
 
 // evaluateBase returns the untuned model's result for each group, by its place. Without such a model it says why.
 func (a auditor) evaluateBase(ctx context.Context) (map[int]*carillon.Result, error) {
-	base, err := a.model.Untuned(ctx)
+	base, err := eval.Untuned(ctx, a.model)
 	if err != nil {
 		a.NoBase = err.Error()
 		return nil, ctx.Err()

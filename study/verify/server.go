@@ -28,14 +28,9 @@ type Answer struct {
 	eval.Fit
 }
 
-// questioning is the probes that a server is asked, and how many tokens of each answer are checked.
-type questioning struct {
-	probes []eval.Probe
-	tokens int
-}
-
 func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model, probes []eval.Probe, s Server) error {
-	room, err := m.Room(probes)
+	tuned := eval.Prober{Model: m, Probes: probes}
+	room, err := tuned.Room()
 	switch {
 	case err != nil:
 		return fmt.Errorf("OpenAI's protocol is for models that write text: %v", err)
@@ -45,18 +40,18 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model
 	case room <= spareTokens:
 		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d", max(0, room), spareTokens)
 	}
-	q := questioning{probes, min(checkedTokens, room-spareTokens)}
-	texts, err := s.answers(ctx, env, probes, q.tokens+spareTokens)
+	tokens := min(checkedTokens, room-spareTokens)
+	texts, err := s.answers(ctx, env, probes, tokens+spareTokens)
 	if err != nil {
 		return err
 	}
 	env.Progress("checking the answers", 0, 0)
-	fits, err := m.FollowAnswers(ctx, probes, texts, q.tokens, Margin)
+	fits, err := tuned.Follow(ctx, texts, tokens, Margin)
 	if err != nil {
 		return err
 	}
 	r.addAnswers(probes, texts, fits)
-	if err := r.compareWithBase(ctx, m, q, texts); err != nil {
+	if err := r.compareWithBase(ctx, tuned, texts, tokens); err != nil {
 		r.warn("it is not known whether the probes tell the model from its base: %v", err)
 	}
 	return ctx.Err()
@@ -79,19 +74,21 @@ func misfits(fits []eval.Fit) int {
 }
 
 // compareWithBase adds to the server's check whether the base model would have passed, or whether it is what has failed.
-func (r *Result) compareWithBase(ctx context.Context, m *carillon.Model, q questioning, texts []string) error {
-	base, err := m.Base(ctx)
+// tokens is how many of each answer are checked.
+func (r *Result) compareWithBase(ctx context.Context, tuned eval.Prober, texts []string, tokens int) error {
+	m, err := tuned.Model.Base(ctx)
 	if err != nil {
 		return err
 	}
+	base := eval.Prober{Model: m, Probes: tuned.Probes}
 	check, judge := &r.Checks[len(r.Checks)-1], base
 	if check.Passed {
-		if texts, err = base.AnswerProbes(ctx, q.probes, q.tokens+spareTokens); err != nil {
+		if texts, err = base.Answers(ctx, tokens+spareTokens); err != nil {
 			return err
 		}
-		judge = m
+		judge = tuned
 	}
-	fits, err := judge.FollowAnswers(ctx, q.probes, texts, q.tokens, Margin)
+	fits, err := judge.Follow(ctx, texts, tokens, Margin)
 	switch wrong := misfits(fits); {
 	case err != nil:
 		return err

@@ -136,7 +136,7 @@ func (r *Result) checkBase(m *carillon.Model, want eval.Reference) error {
 const Tolerance = 1e-3
 
 func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.Reference) error {
-	got, err := m.Probe(ctx, want.Probes)
+	got, err := eval.Prober{Model: m, Probes: want.Probes}.Outputs(ctx)
 	if err != nil && ctx.Err() == nil {
 		r.add("probes", false, "%v", err)
 	}

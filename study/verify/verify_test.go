@@ -65,8 +65,8 @@ func TestOutputsHaveATolerance(t *testing.T) {
 func serve(t *testing.T, dir string, share float64) Options {
 	m := must(carillon.Open(t.Context(), env, dir))
 	defer m.Close()
-	probes := []eval.Probe{{Text: "one bell"}}
-	text := must(m.AnswerProbes(t.Context(), probes, min(must(m.Room(probes)), checkedTokens+spareTokens)))[0]
+	prober := eval.Prober{Model: m, Probes: []eval.Probe{{Text: "one bell"}}}
+	text := must(prober.Answers(t.Context(), min(must(prober.Room()), checkedTokens+spareTokens)))[0]
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /v1/completions", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"choices": []any{map[string]string{"text": text[:int(share*float64(len(text)))]}}})

@@ -1,0 +1,181 @@
+package eval
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data"
+	"carillon/data/guess"
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+	"carillon/run"
+)
+
+// reader reads records in the form of a model's training data. The model need not exist yet.
+type reader struct {
+	env             run.Env
+	name            string // of the model, for errors
+	task            job.Task
+	labels          []string
+	input           job.InputFormat
+	hasChatTemplate bool // the model's tokenizer has one
+}
+
+func (m *Model) reader() reader {
+	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
+	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate}
+}
+
+// ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
+// guessed. changes are keys of a recipe, such as on_bad_row=skip or sequence_len=128.
+func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
+	return m.reader().readFile(ctx, d, changes...)
+}
+
+func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
+	recipe, err := job.NewRecipe("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
+	if err != nil {
+		return nil, err
+	}
+	spec := recipe.Spec()
+	c, err := r.readAsTrained(ctx, spec)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	for _, note := range c.Notes() {
+		r.env.Note(note)
+	}
+	r.nameLabels(c, spec.Labels)
+	if spec.Input = r.input; !spec.Auto.Lengths {
+		spec.Input.MaxLength = spec.SequenceLen
+	}
+	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
+}
+
+// nameLabels replaces numbers in a file by the given labels. Without those it must assume the model's order, and says so.
+func (r reader) nameLabels(c *data.Corpus, given []string) {
+	if !r.task.HasClasses() {
+		return
+	}
+	name := c.NameClasses
+	if r.task.HasLabelLists() {
+		name = c.NameLabelLists
+	}
+	if name(given); name(r.labels) && r.labels[0] != "LABEL_0" { // such names say no more than numbers
+		r.env.Emit(run.Warning{Text: "the file numbers its labels, and they are read in the model's order: " + numberedLabels(r.labels) +
+			"; if the file has another order, set labels to the names in that order"})
+	}
+}
+
+// numberedLabels returns the first labels with their numbers: "0 = bad, 1 = good".
+func numberedLabels(labels []string) string {
+	const shown = 20
+	var all []string
+	for i, label := range labels[:min(shown, len(labels))] {
+		all = append(all, fmt.Sprintf("%d = %s", i, label))
+	}
+	if len(labels) > shown {
+		all = append(all, "…")
+	}
+	return strings.Join(all, ", ")
+}
+
+// readAsTrained reads a spec's only dataset for the model's task, if possible with the columns of its training data.
+func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
+	spec.Labels, spec.TaskType, spec.Input = r.labels, r.task, r.input
+	c, err := data.LoadFor(ctx, spec, r.kind(), r.env)
+	if err != nil {
+		return nil, err
+	}
+	if s := c.Sources()[0]; s.Reading.Guessed && len(s.Reading.Columns) > 1 || s.NotSelected > 0 {
+		r.env.Note(s.String())
+	}
+	return c, c.CheckBaseline(spec.Baseline, true)
+}
+
+// kind returns what the model can do, now that it has its task.
+func (r reader) kind() guess.Base {
+	switch {
+	case r.task.Output() == job.TargetTokens:
+		return guess.EncoderDecoder
+	case !r.task.Generates():
+		return guess.Encoder
+	case r.input.IsChat() || r.input.Dataset == nil && r.hasChatTemplate:
+		return guess.ChatModel
+	}
+	return guess.Decoder
+}
+
+// taskOf returns the task of the data, and an error if that is not the model's.
+func (r reader) taskOf(d *Data) (job.Task, error) {
+	first := d.Examples[0]
+	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, r.task.Output() == job.TargetTokens))
+	if task == r.task || d.spec.TaskType == "" && r.task.Output() == job.MaskedTokens && first.Type == schema.TypeText {
+		return r.task, nil
+	}
+	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.task, first.From, first.Type, task)
+}
+
+// ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
+// training data had it in, or else in one with a usual name. It reaches the model through the same template.
+func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	return m.reader().readInputs(ctx, d)
+}
+
+func (r reader) readInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	rows, err := schema.ReadRecords(ctx, r.env.Hub(), d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	for _, note := range records.Notes(rows) {
+		r.env.Note(note)
+	}
+	inputs, err := r.inputs(rows, d)
+	if named, _ := d.Named(); errors.Is(err, schema.ErrNoText) && named == nil && len(r.input.Columns()) == 1 {
+		d, _ = r.inputsOf(d) // it has not failed before
+		d.Input, d.Template = nil, ""
+		if usual, errUsual := schema.Inputs(rows, d); errUsual == nil {
+			return usual, nil
+		}
+	}
+	return inputs, err
+}
+
+// Inputs is ReadInputs for records that were read already, but takes no other column for the trained one. d's path names them in errors.
+func (m *Model) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
+	return m.reader().inputs(rows, d)
+}
+
+func (r reader) inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
+	d.Input, _ = d.Named()
+	asTrained, err := r.inputsOf(d)
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	inputs, err := schema.Inputs(rows, asTrained)
+	return inputs, job.BadInput(err)
+}
+
+// inputsOf returns d with the input and the template of the training data, unless it has its own.
+func (r reader) inputsOf(d job.Dataset) (job.Dataset, error) {
+	if r.task.Output() == job.TokenClasses {
+		d.Type = schema.TypeTokenCls
+	}
+	trained := r.input.Columns()
+	switch {
+	case d.Template != "" || len(trained) == 0:
+		return d, nil
+	case d.Input == nil:
+		d.Input = trained
+	case len(d.Input) != len(trained):
+		return d, fmt.Errorf("input: %q; the model was trained on %q: expected as many columns", d.Input, trained)
+	}
+	d.Input = job.InPlaceOf(trained, d.Input)
+	d.Template = r.input.ColumnTemplate().Renamed(d.Input)
+	return d, nil
+}
