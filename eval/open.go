@@ -26,7 +26,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -37,6 +36,7 @@ import (
 	"carillon/model/feature"
 	"carillon/model/feature/words"
 	"carillon/model/infer"
+	"carillon/model/inspect"
 	"carillon/run"
 )
 
@@ -112,17 +112,6 @@ type baseKey struct {
 	bits int // see model.Options
 }
 
-// kinds are the kinds of directories, each known by a file.
-var kinds = []struct {
-	file string
-	open func(l *loader, ctx context.Context, m *Model) error
-}{
-	{words.File, (*loader).openWords},
-	{feature.InfoFile, (*loader).openClassifier},
-	{"adapter_config.json", (*loader).openAdapter},
-	{"config.json", (*loader).openWhole},
-}
-
 func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
@@ -133,10 +122,15 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 			m.BaseName, m.initFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
 		}
 	}
-	for _, kind := range kinds {
-		if _, err := os.Stat(filepath.Join(m.Dir, kind.file)); err == nil {
-			return m, kind.open(l, ctx, m)
-		}
+	switch inspect.KindOf(m.Dir) {
+	case inspect.Words:
+		return m, openWords(m)
+	case inspect.Classifier:
+		return m, l.openClassifier(ctx, m)
+	case inspect.Adapter:
+		return m, l.openAdapter(ctx, m)
+	case inspect.Model:
+		return m, l.openWhole(ctx, m)
 	}
 	return nil, job.BadInput(fmt.Errorf("%s is no run (%s), adapter (adapter_config.json), model (config.json) or classifier", a.Path, run.RecordFile))
 }
@@ -305,7 +299,7 @@ func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
 	return b.Weights().Encoder(c.Pooling)
 }
 
-func (l *loader) openWords(_ context.Context, m *Model) error {
+func openWords(m *Model) error {
 	c, err := words.Open(m.Dir)
 	if err != nil {
 		return job.BadInput(err)

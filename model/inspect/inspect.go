@@ -34,9 +34,29 @@ import (
 const (
 	Adapter    = "adapter"
 	Model      = "model"
-	Classifier = "classifier" // trained by method feature
+	Classifier = "classifier"   // trained by method feature
+	Words      = "bag of words" // a classifier without a language model; a Report has it as a Classifier's Method
 	Run        = "run"
 )
+
+// kinds is the only list of the kinds of directories. Each is known by a file, and the first that matches counts.
+var kinds = []struct{ file, kind string }{
+	{"words.json", Words},
+	{"feature.json", Classifier},
+	{"adapter_config.json", Adapter},
+	{"config.json", Model},
+	{"store", Run},
+}
+
+// KindOf returns the kind of a directory, or "" if it is of none.
+func KindOf(dir string) string {
+	for _, k := range kinds {
+		if _, err := os.Stat(filepath.Join(dir, k.file)); err == nil {
+			return k.kind
+		}
+	}
+	return ""
+}
 
 // Report describes a directory. What does not apply is empty.
 type Report struct {
@@ -97,23 +117,26 @@ func Open(ctx context.Context, dir string) (Report, error) {
 	case !info.IsDir():
 		return Report{}, fmt.Errorf("%s is a file; expected a directory", dir)
 	}
-	for _, known := range []struct {
-		file     string
-		describe func(context.Context, *Report) error
-	}{
-		{"adapter_config.json", describeAdapter}, {"feature.json", describeClassifier}, {"config.json", describeModel}, {"store", describeRun},
-		{"words.json", func(_ context.Context, r *Report) error { r.Kind, r.Method = Classifier, "bag of words"; return nil }},
-	} {
-		r := Report{Dir: dir}
-		if !r.has(known.file) {
-			continue
-		}
-		if err := known.describe(ctx, &r); err != nil {
-			return r, fmt.Errorf("%s: %w", dir, err)
-		}
-		return r, nil
+	r := Report{Dir: dir}
+	switch KindOf(dir) {
+	case Words:
+		r.Kind, r.Method = Classifier, Words
+	case Classifier:
+		err = describeClassifier(ctx, &r)
+	case Adapter:
+		err = describeAdapter(ctx, &r)
+	case Model:
+		err = describeModel(ctx, &r)
+	case Run:
+		err = describeRun(ctx, &r)
+	default:
+		const known = "an adapter (adapter_config.json), a model (config.json), a classifier (feature.json) nor a run (store)"
+		return Report{}, fmt.Errorf("%s is neither %s", dir, known)
 	}
-	return Report{}, fmt.Errorf("%s is neither an adapter (adapter_config.json), a model (config.json), a classifier (feature.json) nor a run (store)", dir)
+	if err != nil {
+		return r, fmt.Errorf("%s: %w", dir, err)
+	}
+	return r, nil
 }
 
 // readWeights adds the tensors in the directory's weights files, and their hash.
