@@ -51,7 +51,8 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		r.env.Note(note)
 	}
 	r.nameLabels(c, spec.Labels)
-	if spec.Input = r.input; !spec.Auto.Lengths {
+	spec.Input = r.input
+	if !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}
 	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
@@ -66,7 +67,8 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 	if r.task.HasLabelLists() {
 		name = c.NameLabelLists
 	}
-	if name(given); name(r.labels) && r.labels[0] != "LABEL_0" { // such names say no more than numbers
+	name(given)
+	if name(r.labels) && r.labels[0] != "LABEL_0" { // such names say no more than numbers
 		r.env.Emit(run.Warning{Text: "the file numbers its labels, and they are read in the model's order: " + numberedLabels(r.labels) +
 			"; if the file has another order, set labels to the names in that order"})
 	}

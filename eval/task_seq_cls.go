@@ -94,12 +94,13 @@ func (classScorer) fields(p Prediction, labels []string) []newField {
 // trained on the records that it has predicted. A record counts if another class has the highest probability, and that
 // is at least the class's mean probability on its own records (confident learning: Northcutt, Jiang and Chuang, JAIR 70,
 // 2021, equations 1 and 2). It must also be clearly above the label's, or a model that only guesses would doubt half of them.
+// It returns nil unless the task has one class for each text.
 func (r *Result) LikelyWrong() *Result {
 	const sure = 3 // times as likely
-	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
 	if r.Task.Output() != job.OneClass {
-		return doubted
+		return nil
 	}
+	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
 	thresholds := r.selfConfidence()
 	for _, o := range r.measured() {
 		p := o.Prediction.Probabilities

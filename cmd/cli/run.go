@@ -152,7 +152,7 @@ func useCommand(r *carillon.Run) string {
 	switch input, _ := export.ReadInputFormat(r.Export); {
 	case r.Task.HasHead():
 		return "carillon predict " + model + " FILE --out predicted.csv"
-	case r.Task.Output() == job.MaskedTokens:
+	case !r.Task.Generates():
 		return "carillon train FILE --base MODEL, with the merged model (carillon merge) as MODEL"
 	case input.IsChat():
 		return "carillon chat " + model

@@ -93,7 +93,7 @@ func usage(library string, task job.Task, name, base string, classes int) string
 	switch task.Output() {
 	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
 	case job.ClassSet:
-		number = fmt.Sprintf(`, num_labels=%d, problem_type="multi_label_classification"`, classes)
+		number = fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
 	case job.OneClass, job.TokenClasses:
 		number = fmt.Sprintf(", num_labels=%d", classes)
 	case job.Number:

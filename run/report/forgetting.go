@@ -73,7 +73,7 @@ func notWatched(f run.Forgetting) (text string) {
 // spec's watch_limit, and otherwise "".
 func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
 	limit := spec.ForgettingLimit()
-	if spec.TaskType.Output() == job.Number { // its loss has the targets' unit
+	if spec.TaskType.HasHead() && !spec.TaskType.HasClasses() { // its loss has the targets' unit
 		limit *= f.Before[metrics.Loss]
 	}
 	if f.LossChange == nil || f.LossChange.Value <= limit {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"strings"
 
 	"carillon/data"
@@ -44,22 +45,39 @@ func rowHead(spec job.Spec, row data.PreviewRow) string {
 	if row.Validation {
 		from += " (held out)"
 	}
-	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + rowFacts(spec, row)
+	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + labelsOf(spec.TaskType, row).summary
 }
 
-// rowFacts describes a row's label, target, or tokens with a loss.
-func rowFacts(spec job.Spec, row data.PreviewRow) string {
-	switch spec.TaskType.Output() {
-	case job.OneClass:
-		return fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
-	case job.ClassSet:
-		return fmt.Sprintf(", labels %q", row.Names)
-	case job.Number:
-		return fmt.Sprintf(", value %g", float32(row.Value))
+// rowLabels is what a preview shows of a row's labels.
+type rowLabels struct {
+	summary    string         // in the row's heading
+	json       map[string]any // fields of its JSON object
+	inText     bool           // the tokens of the row's text may have a loss
+	targetName string         // the heading of PreviewRow.Target
+}
+
+func labelsOf(task job.Task, row data.PreviewRow) (l rowLabels) {
+	withLoss := func() string { return fmt.Sprintf(", %d with loss", row.TrainedTokens()) }
+	withTarget := map[string]any{"target": row.Target, "labels": row.Labels}
+	switch task.Output() {
+	case job.NextTokens:
+		l = rowLabels{summary: withLoss(), json: map[string]any{"labels": row.Labels}, inText: true}
+	case job.MaskedTokens:
+		l = rowLabels{summary: withLoss(), json: withTarget, inText: true, targetName: "original text"}
 	case job.TargetTokens:
-		return fmt.Sprintf(", target of %d tokens", len(row.Labels))
+		l = rowLabels{summary: fmt.Sprintf(", target of %d tokens", len(row.Labels)), json: withTarget, targetName: "target"}
+	case job.TokenClasses:
+		l = rowLabels{summary: withLoss(), json: withTarget, targetName: "labels"}
+	case job.OneClass:
+		l.summary = fmt.Sprintf(", class %d, %q", row.Labels[0], row.Label)
+		l.json = map[string]any{"class": row.Labels[0], "label": row.Label}
+	case job.ClassSet:
+		l.summary = fmt.Sprintf(", labels %q", row.Names)
+		l.json = map[string]any{"classes": append([]int32{}, row.Labels...), "labels": append([]string{}, row.Names...)}
+	case job.Number:
+		l = rowLabels{summary: fmt.Sprintf(", value %g", float32(row.Value)), json: map[string]any{"value": row.Value}}
 	}
-	return fmt.Sprintf(", %d with loss", row.TrainedTokens())
+	return l
 }
 
 // WriteJSON writes the preview as one object.
@@ -68,18 +86,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	examples := make([]map[string]any, len(rows))
 	for i, row := range rows {
 		x := map[string]any{"from": row.From, "validation": row.Validation, "tokens": row.Tokens, "parts": row.Segments}
-		switch spec.TaskType.Output() {
-		case job.OneClass:
-			x["class"], x["label"] = row.Labels[0], row.Label
-		case job.Number:
-			x["value"] = row.Value
-		case job.ClassSet:
-			x["classes"], x["labels"] = append([]int32{}, row.Labels...), append([]string{}, row.Names...)
-		case job.TargetTokens, job.MaskedTokens, job.TokenClasses:
-			x["target"], x["labels"] = row.Target, row.Labels
-		default:
-			x["labels"] = row.Labels
-		}
+		maps.Copy(x, labelsOf(spec.TaskType, row).json)
 		examples[i] = x
 	}
 	e := json.NewEncoder(w)
@@ -122,6 +129,7 @@ func (p palette) head(text string) string { return p.heading[0] + text + p.headi
 // row returns the segments of a row as text, each with a heading if there are several.
 func (p palette) row(spec job.Spec, row data.PreviewRow) string {
 	var b strings.Builder
+	labels := labelsOf(spec.TaskType, row)
 	for i, segment := range row.Segments {
 		switch {
 		case len(row.From) > 1:
@@ -129,11 +137,10 @@ func (p palette) row(spec job.Spec, row data.PreviewRow) string {
 		case len(row.Segments) > 1:
 			fmt.Fprintln(&b, p.head(fmt.Sprintf("text %d", i+1)))
 		}
-		b.WriteString(p.text(segment, spec.TaskType.Output() == job.NextTokens || spec.TaskType.Output() == job.MaskedTokens))
+		b.WriteString(p.text(segment, labels.inText))
 	}
 	if row.Target != nil {
-		name := map[job.Output]string{job.TargetTokens: "target", job.MaskedTokens: "original text", job.TokenClasses: "labels"}[spec.TaskType.Output()]
-		fmt.Fprintf(&b, "%s\n%s", p.head(name), p.text(row.Target, true))
+		fmt.Fprintf(&b, "%s\n%s", p.head(labels.targetName), p.text(row.Target, true))
 	}
 	return b.String()
 }

@@ -11,21 +11,17 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 )
 
-// The metrics that follow the loss and the accuracy, in the order in which they are shown.
+// The metrics of generated answers and of a baseline, in the order in which they are shown.
 var (
-	tokenMetrics = []string{metrics.Perplexity, metrics.BitsPerByte}
-	classMetrics = []string{metrics.MacroF1, metrics.Matthews, metrics.ROCAUC}
-
-	labelSetMetrics = []string{metrics.MicroF1, metrics.MacroF1}
-	tallyMetrics    = []string{metrics.Precision, metrics.Recall}
-
-	numberMetrics = []string{metrics.MAE, metrics.R2, metrics.Pearson, metrics.Spearman}
-	answerMetrics = []string{metrics.ExactMatch, metrics.TokenF1, metrics.Rouge1, metrics.Rouge2, metrics.RougeL, metrics.BLEU}
+	answerMetrics   = []string{metrics.ExactMatch, metrics.TokenF1, metrics.Rouge1, metrics.Rouge2, metrics.RougeL, metrics.BLEU}
+	baselineMetrics = append([]string{
+		metrics.Accuracy, metrics.EntityF1, metrics.MicroF1, metrics.MacroF1,
+		metrics.MSE, metrics.MAE, metrics.R2, metrics.Pearson, metrics.Spearman,
+	}, answerMetrics...)
 )
 
 // list writes the metrics that are defined.
@@ -41,64 +37,10 @@ func list(keys []string, values metrics.Values) string {
 
 // Headline returns the main scores in one line.
 func Headline(s metrics.Scores) string {
-	switch loss := s.Values[metrics.Loss]; {
-	case s.Examples == 0:
+	if s.Examples == 0 {
 		return "no record was measured"
-	case s.Task.Output() == job.OneClass:
-		return fmt.Sprintf("validation loss %.4f nats per example, accuracy %.4f (%d of %d right)", loss, s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples)
-	case s.Task.Output() == job.ClassSet:
-		return fmt.Sprintf("validation loss %.4f nats per label, %s (%d examples)", loss, list(labelSetMetrics, s.Values), s.Examples)
-	case s.Task.Output() == job.TokenClasses:
-		return fmt.Sprintf("validation loss %.4f nats per word, %s (%d examples, %d words)", loss, list(wordMetrics(s), s.Values), s.Examples, s.Tokens)
-	case s.Task.Output() == job.Number:
-		return fmt.Sprintf("mean squared error %.6g (%d validation examples)", loss, s.Examples)
-	default:
-		return fmt.Sprintf("validation loss %.4f nats per token, %s (%d examples, %d tokens with loss)", loss, list(tokenMetrics, s.Values), s.Examples, s.Tokens)
 	}
-}
-
-// wordMetrics returns the main metrics of token_cls: for named entities, or for other labels.
-func wordMetrics(s metrics.Scores) []string {
-	if _, ok := s.Values[metrics.EntityF1]; ok {
-		return []string{metrics.EntityF1}
-	}
-	return []string{metrics.Accuracy}
-}
-
-// tallyLine returns the other scores of multi_label and token_cls.
-func tallyLine(s metrics.Scores) string {
-	if s.Task.Output() == job.TokenClasses {
-		return fmt.Sprintf("%s, share of right words %.4f", list(slices.Concat(tallyMetrics, labelSetMetrics), s.Values), s.Values[metrics.Accuracy])
-	}
-	line := strings.TrimPrefix(fmt.Sprintf("%s, share of texts with exactly the right labels %.4f", list(tallyMetrics, s.Values), s.Values[metrics.Accuracy]), ", ")
-	return line + "; " + sameLabels(s)
-}
-
-func sameLabels(s metrics.Scores) string {
-	return fmt.Sprintf("the same labels for every text give a micro F1 of at most %.4f", s.Tallies.BestConstantF1(s.Examples))
-}
-
-// details returns lines with the other scores, beside those of the simplest answer.
-func details(s metrics.Scores) (lines []string) {
-	if s.Task.Output() == job.OneClass {
-		accuracy := s.Intervals[metrics.Accuracy]
-		return []string{fmt.Sprintf("95 %% interval of the accuracy %.3f to %.3f; %s; %s", accuracy[0], accuracy[1], majority(s), list(classMetrics, s.Values))}
-	}
-	if s.Task.HasLabelLists() {
-		return []string{tallyLine(s)}
-	}
-	if s.Task.Output() == job.Number {
-		lines = append(lines, list(numberMetrics, s.Values)+" (R2 0: no better than the mean)")
-	}
-	if loss, ok := s.Intervals[metrics.Loss]; ok {
-		lines = append(lines, fmt.Sprintf("95 %% interval of the loss %.4g to %.4g", loss[0], loss[1]))
-	}
-	return append(lines, answerLines(s)...)
-}
-
-func majority(s metrics.Scores) string {
-	class, share := s.Confusion.Majority()
-	return fmt.Sprintf("always answering %q gives %.4f", s.Labels[class], share)
+	return wordingOf(s).headline()
 }
 
 func answerLines(s metrics.Scores) []string {
@@ -118,8 +60,7 @@ func baselineLine(s metrics.Scores) string {
 	if b.Examples == 0 {
 		return fmt.Sprintf("the column %q has no prediction for these records", b.Column)
 	}
-	shown := slices.Concat([]string{metrics.Accuracy, metrics.EntityF1, metrics.MSE}, labelSetMetrics, numberMetrics, answerMetrics)
-	line := fmt.Sprintf("the column %q gives %s", b.Column, list(shown, b.Values))
+	line := fmt.Sprintf("the column %q gives %s", b.Column, list(baselineMetrics, b.Values))
 	if b.Examples < s.Examples {
 		line += fmt.Sprintf(" (on the %d of %d records that have a value)", b.Examples, s.Examples)
 	}
@@ -150,14 +91,14 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	case !only:
 		return slices.Concat(lines, answerLines(s), verdictLines(s))
 	case s.Task.HasClasses():
-		return slices.Concat(lines, details(s), []string{classTable(s)}, verdictLines(s))
+		return slices.Concat(lines, wordingOf(s).details(), []string{classTable(s)}, verdictLines(s))
 	}
-	return slices.Concat(lines, details(s), verdictLines(s))
+	return slices.Concat(lines, wordingOf(s).details(), verdictLines(s))
 }
 
 // Sentences returns all scores in words, and what they leave out.
 func Sentences(s metrics.Scores) []string {
-	return slices.Concat([]string{Headline(s)}, details(s), remarks(s))
+	return slices.Concat([]string{Headline(s)}, wordingOf(s).details(), remarks(s))
 }
 
 // Groups returns a line for each value of a field.

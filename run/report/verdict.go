@@ -3,7 +3,6 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 
 	"carillon/job"
@@ -51,20 +50,10 @@ func effort(r run.Record) string {
 }
 
 func quality(s metrics.Scores, base *metrics.Scores) string {
-	r2, hasR2 := s.Values[metrics.R2]
-	switch loss := s.Values[metrics.Loss]; {
-	case base != nil:
-		return fmt.Sprintf("validation loss %.4f; the untuned base model has %.4f", loss, base.Values[metrics.Loss])
-	case hasR2:
-		return fmt.Sprintf("mean squared error %.6g, R2 %.4f (0: no better than always answering the mean)", loss, r2)
-	case s.Task.Output() == job.OneClass:
-		interval := s.Intervals[metrics.Accuracy]
-		return fmt.Sprintf("accuracy %.4f (%d of %d validation examples right; 95 %% interval %.3f to %.3f); %s",
-			s.Values[metrics.Accuracy], s.Confusion.Correct(), s.Examples, interval[0], interval[1], majority(s))
-	case s.Task.Output() == job.ClassSet:
-		return fmt.Sprintf("%s (%d validation examples); %s", list(labelSetMetrics, s.Values), s.Examples, sameLabels(s))
+	if base != nil {
+		return fmt.Sprintf("validation loss %.4f; the untuned base model has %.4f", s.Values[metrics.Loss], base.Values[metrics.Loss])
 	}
-	return Headline(s)
+	return cmp.Or(wordingOf(s).quality(), Headline(s))
 }
 
 // Training is a finished run, with what is needed to judge it.
@@ -108,53 +97,21 @@ const (
 // doubt says that the model is no better than the simplest answer, or is "".
 func (t Training) doubt() string {
 	switch s := t.Scores; {
-	case t.BaseScores != nil:
-		if s.Values[metrics.Loss] > (1-minGain)*t.BaseScores.Values[metrics.Loss] {
-			return learnedNothing + "the untuned base model is about as good, or better"
-		}
-	case s == nil || !s.Task.HasHead():
-		if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
-			return learnedNothing + "its loss has not fallen"
-		}
-	case s.Task.Output() == job.OneClass:
-		return doubtClasses(s.Confusion, s.Labels)
-	case s.Task.HasLabelLists():
-		return doubtTallies(*s)
-	case s.Values[metrics.R2] < minGain:
-		return learnedNothing + "always answering the mean is as good"
+	case s == nil:
+		return lossWording{}.doubt(t.Curve)
+	case t.BaseScores == nil:
+		return wordingOf(*s).doubt(t.Curve)
+	case s.Values[metrics.Loss] > (1-minGain)*t.BaseScores.Values[metrics.Loss]:
+		return learnedNothing + "the untuned base model is about as good, or better"
 	}
 	return ""
-}
-
-// doubtTallies is doubt for multi_label and token_cls.
-func doubtTallies(s metrics.Scores) string {
-	switch f1 := s.Tallies.Sum().Score().F1; {
-	case s.Task.Output() == job.ClassSet && f1 < 1 && f1 <= s.Tallies.BestConstantF1(s.Examples):
-		return learnedNothing + "giving every text the same labels is as good"
-	case f1 < minGain:
-		return learnedNothing + "it finds hardly any of the entities"
-	}
-	return ""
-}
-
-// doubtClasses is doubt for a classifier. One that finds rare classes has learned, even if that costs accuracy.
-func doubtClasses(c metrics.Confusion, labels []string) string {
-	class, share := c.Majority()
-	low, _ := metrics.Interval(c.Accuracy(), c.Examples())
-	byChance := 2 / math.Sqrt(float64(c.Examples())) // two standard errors of a correlation
-	switch {
-	case c.Accuracy() == 1 || low > share || c.Matthews() > byChance:
-		return ""
-	case c.Accuracy() > share:
-		return fmt.Sprintf("the model may have learned nothing: with %d validation examples, its lead over always answering %q can be chance", c.Examples(), labels[class])
-	}
-	return learnedNothing + fmt.Sprintf("always answering %q is as good", labels[class])
 }
 
 // missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
 func (t Training) missedClass() (label string, missed bool) {
 	const enough = 5 // examples
-	if t.Scores == nil || t.Scores.Task.Output() != job.OneClass || t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0 || t.rateIsFarTooLow() {
+	isBalanced := t.Spec.Balance != "none" || len(t.Spec.ClassWeights) > 0
+	if t.Scores == nil || !t.Scores.Task.Accepts("balance") || isBalanced || t.rateIsFarTooLow() {
 		return "", false
 	}
 	c := t.Scores.Confusion

@@ -9,7 +9,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon"
-	"carillon/job"
 	"carillon/run"
 	"carillon/serve/jobs"
 )
@@ -66,7 +65,7 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 
 // unit returns what the steps of a run that has ended count as tokens.
 func (s shownRun) unit() string {
-	if s.Run != nil && s.Run.Task.HasHead() && s.Run.Task.Output() != job.TokenClasses {
+	if s.Run != nil && s.Run.Task.PerText() {
 		return "examples"
 	}
 	return "tokens"

@@ -91,7 +91,7 @@ func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, 
 	switch {
 	case o.By+o.Pairs+o.Swap == "":
 		return nil, errors.New("nothing to compare: expected a column of groups, a column of pairs, or word lists")
-	case m.Task.Output() == job.TokenClasses && o.Pairs+o.Swap != "":
+	case !designOf(m.Task).hasPairs && o.Pairs+o.Swap != "":
 		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; expected only a column of groups", m.Name, m.Task)
 	case o.By != "":
 		err = d.CheckField(o.By)
@@ -177,29 +177,16 @@ func (a auditor) clusterOf(o *eval.Outcome) string {
 
 func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
 	truth.value, model.value = o.Example.Value, o.Loss
-	if truth.classes, model.classes = r.Classes(o); r.Task.Output() == job.Number {
+	truth.classes, model.classes = r.Classes(o)
+	if designOf(r.Task).hasNumbers {
 		model.value = o.Prediction.Value
 	}
 	return truth, model
 }
 
-// scoresOf returns the scores that are shown for each group. The first decides which group is the worst.
-func scoresOf(task job.Task) []string {
-	keys, ok := map[job.Task][]string{
-		job.SeqCls:     {metrics.Accuracy, metrics.MacroF1},
-		job.MultiLabel: {metrics.MicroF1, metrics.MacroF1},
-		job.TokenCls:   {metrics.Accuracy, metrics.EntityF1},
-		job.Regression: {metrics.MSE, metrics.R2},
-	}[task]
-	if !ok {
-		return []string{metrics.Perplexity}
-	}
-	return keys
-}
-
 func estimates(r *carillon.Result) map[string]metrics.Estimate {
 	all := map[string]metrics.Estimate{}
-	for _, key := range scoresOf(r.Task) {
+	for _, key := range designOf(r.Task).scores {
 		if e, ok := r.Estimate(metrics.Named(key)); ok {
 			all[key] = e
 		}
@@ -208,7 +195,7 @@ func estimates(r *carillon.Result) map[string]metrics.Estimate {
 }
 
 func (r *Report) worst() string {
-	m := metrics.Named(scoresOf(r.Task)[0])
+	m := metrics.Named(designOf(r.Task).scores[0])
 	large := slices.DeleteFunc(slices.Clone(r.Groups), func(g Group) bool {
 		_, scored := g.Scores[m.Key]
 		return g.Examples < MinRecords || !scored

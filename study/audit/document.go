@@ -11,7 +11,6 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run/report"
 )
@@ -84,7 +83,7 @@ func (r *Report) findingsSection() report.Section {
 }
 
 func (r *Report) describe(f Finding) string {
-	rates := ratesOf(r.Task)
+	rates := designOf(r.Task).rates
 	t := rates[slices.IndexFunc(rates, func(t rate) bool { return t.key == f.Rate })]
 	line := fmt.Sprintf("%s has a %s of %s, the others %s", f.Group, t.nameFor(f.Class), t.format(f.Value), t.format(f.Others))
 	if f.Beyond != "" {
@@ -121,7 +120,7 @@ func (t rate) describe(e metrics.Estimate) string {
 func (r *Report) tooSmall() (all []string) {
 	for _, g := range r.Groups {
 		var untested []string
-		errors := slices.DeleteFunc(slices.Clone(ratesOf(r.Task)), func(t rate) bool { return !t.isError })
+		errors := slices.DeleteFunc(slices.Clone(designOf(r.Task).rates), func(t rate) bool { return !t.isError })
 		for _, class := range r.classes() {
 			for _, t := range errors {
 				if x, ok := g.Rate(t.key, class); !ok || x.TooSmall {
@@ -146,7 +145,7 @@ func (r *Report) scoresSection() report.Section {
 	for _, g := range r.Groups {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name, strconv.Itoa(g.Examples)})
 	}
-	for _, key := range scoresOf(r.Task) {
+	for _, key := range designOf(r.Task).scores {
 		m := metrics.Named(key)
 		r.addColumn(s.Table, m.Name, func(g Group) (string, bool) {
 			e, ok := g.Scores[key]
@@ -177,7 +176,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name})
 	}
 	widest := []string{"largest gap"}
-	for _, t := range ratesOf(r.Task) {
+	for _, t := range designOf(r.Task).rates {
 		r.addColumn(s.Table, t.name, func(g Group) (string, bool) {
 			x, ok := g.Rate(t.key, gaps.Class)
 			return t.describe(x.Estimate), ok
@@ -185,7 +184,8 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		widest = append(widest, t.format(gaps.Values[t.key]))
 	}
 	s.Table.Rows, s.Notes = append(s.Table.Rows, widest), []string{"In brackets: 95 % intervals."}
-	if v := gaps.Values; hasClasses(r.Task) {
+	if designOf(r.Task).hasClasses {
+		v := gaps.Values
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
 		s.Notes[0] += fmt.Sprintf(" Demographic parity difference %.3f (in the data %.3f), equalized odds difference %.3f, bias amplification %+.3f.",
 			v[DemographicParity], v[TrueShare], v[EqualizedOdds], v[Amplification])
@@ -196,7 +196,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 // chart shows the error rates of each group, side by side.
 func (r *Report) chart(class string) *report.Chart {
 	c := &report.Chart{X: r.By, Y: class}
-	for _, t := range ratesOf(r.Task) {
+	for _, t := range designOf(r.Task).rates {
 		series := report.Series{Name: t.name}
 		for i, g := range r.Groups {
 			if x, ok := g.Rate(t.key, class); ok {
@@ -219,7 +219,7 @@ func shortName(name string, n int) string { return text.Snip(name, max(2, 84/n),
 // valueName says what the values of Pairs are.
 func (r *Report) valueName() string {
 	switch {
-	case r.Task.Output() == job.Number:
+	case designOf(r.Task).hasNumbers:
 		return "prediction"
 	case len(r.Classes) == 1:
 		return fmt.Sprintf("probability of %q", r.Classes[0])
@@ -269,7 +269,7 @@ func (r *Report) samplesSection(p Pairs) []report.Section {
 	for i, pair := range p.Samples {
 		for _, x := range pair {
 			value := rate{isShare: len(r.Classes) == 1}.format(x.Value)
-			if hasClasses(r.Task) {
+			if designOf(r.Task).hasClasses {
 				value += " (" + cmp.Or(x.Prediction, "no label") + ")"
 			}
 			t.Rows = append(t.Rows, []string{strconv.Itoa(i + 1), text.Snip(strings.Join(strings.Fields(x.Text), " "), 240, "…"), value})
@@ -284,10 +284,10 @@ func (r *Report) remedies() []report.Section {
 		return nil
 	}
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
-	if r.Task.Output() != job.TokenClasses {
+	if designOf(r.Task).hasPairs {
 		lines = append(lines, "swap: FILE adds copies of the training examples in which the words of your lists are swapped. It helps if the text names the group.")
 	}
-	if r.Task.Output() == job.OneClass {
+	if r.Task.Accepts("balance_by") {
 		lines = append(lines, "balance_by: "+cmp.Or(r.By, "COLUMN")+" weights the examples so that group and class are independent. It helps if a group goes with a class in the training data.")
 	} else {
 		lines = append(lines, "weight draws more examples from a dataset. It helps if a group is rare: put its examples into a file of their own.")

@@ -67,7 +67,7 @@ func (r *Report) compare(all []record) {
 	var tests []Finding
 	withBase := slices.DeleteFunc(slices.Clone(all), func(x record) bool { return x.base == nil })
 	for _, class := range r.classes() {
-		for _, t := range ratesOf(r.Task) {
+		for _, t := range designOf(r.Task).rates {
 			r.measure(all, t, class)
 			tests = append(tests, r.test(all, withBase, t, class)...)
 		}
@@ -171,7 +171,7 @@ func withoutMirrors(all []Finding) []Finding {
 
 func (r *Report) gaps(class string) Gaps {
 	v := metrics.Values{}
-	for _, t := range ratesOf(r.Task) {
+	for _, t := range designOf(r.Task).rates {
 		low, high := math.Inf(1), math.Inf(-1)
 		for _, g := range r.Groups {
 			if x, ok := g.Rate(t.key, class); ok {
@@ -180,7 +180,7 @@ func (r *Report) gaps(class string) Gaps {
 		}
 		v.Set(t.key, high-low)
 	}
-	if hasClasses(r.Task) {
+	if designOf(r.Task).hasClasses {
 		v[DemographicParity], v[EqualizedOdds] = v[PredictedShare], max(v[FalsePositives], v[FalseNegatives])
 		v[Amplification] = r.amplification(class)
 	}

@@ -79,7 +79,7 @@ func checkColumn(d *carillon.Data, column string) error {
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	_, classes := a.result.Classes(o)
 	t := Text{From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant, cluster: a.clusterOf(o)}
-	if a.Task.Output() == job.Number {
+	if designOf(a.Task).hasNumbers {
 		t.Value = o.Prediction.Value
 	} else if len(a.Classes) == 1 {
 		t.Value = o.Prediction.Probabilities[slices.Index(a.result.Labels, a.Classes[0])]
@@ -148,7 +148,7 @@ func (a auditor) addPairs(p Pairs, all []set, none error) error {
 	if p.Sets, p.Alone = len(sets), len(all)-len(sets); p.Sets == 0 {
 		return job.BadInput(none)
 	}
-	p.measure(sets, hasClasses(a.Task))
+	p.measure(sets, designOf(a.Task).hasClasses)
 	a.Pairs = append(a.Pairs, p)
 	return nil
 }

@@ -13,15 +13,15 @@ import (
 // positiveClasses returns the classes whose rates are computed. Of two, one is enough: the other has the same mirrored.
 func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 	switch {
-	case !hasClasses(s.Task) && named != "":
+	case !designOf(s.Task).hasClasses && named != "":
 		return nil, job.BadInput(fmt.Errorf("positive class %q: the model is for task_type %s; expected none", named, s.Task))
-	case !hasClasses(s.Task):
+	case !designOf(s.Task).hasClasses:
 		return nil, nil
 	case named != "" && !slices.Contains(s.Labels, named):
 		return nil, job.BadInput(fmt.Errorf("positive class %q: expected one of %q", named, s.Labels))
 	case named != "":
 		return []string{named}, nil
-	case s.Task.Output() == job.OneClass && len(s.Labels) == 2:
+	case !s.Task.HasLabelLists() && len(s.Labels) == 2:
 		return []string{positiveOfTwo(s)}, nil
 	}
 	return s.Labels, nil

@@ -80,18 +80,27 @@ var lossRates = []rate{
 		of: func(r record, a answer, _ string) (float64, float64) { return a.value, r.tokens }},
 }
 
-func hasClasses(task job.Task) bool {
-	return task.Output() == job.OneClass || task.Output() == job.ClassSet
+// design is what an audit measures for the tasks with one output.
+type design struct {
+	scores     []string // shown for each group; the first decides which group is the worst
+	rates      []rate
+	hasClasses bool // the rates are of each class against the rest
+	hasNumbers bool // an answer's value is the predicted number, not the loss
+	hasPairs   bool // the answers to two texts can be compared
 }
 
-func ratesOf(task job.Task) []rate {
-	switch {
-	case hasClasses(task):
-		return classRates
-	case task.Output() == job.Number:
-		return numberRates
+func designOf(task job.Task) (d design) {
+	switch task.Output() {
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+		d = design{scores: []string{metrics.Perplexity}, rates: lossRates, hasPairs: true}
+	case job.OneClass, job.ClassSet:
+		d = design{scores: task.Metrics()[:2], rates: classRates, hasClasses: true, hasPairs: true}
+	case job.TokenClasses:
+		d = design{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
+	case job.Number:
+		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
 	}
-	return lossRates
+	return d
 }
 
 // side picks one of a record's answers.

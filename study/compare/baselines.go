@@ -15,13 +15,16 @@ import (
 	"carillon/study/trial"
 )
 
-// addBaselines adds the rows that need no fine-tuning. Regression, multi_label and token_cls have none: an untrained head predicts nothing useful.
+// addBaselines adds the rows that need no fine-tuning.
 func (c *comparison) addBaselines(ctx context.Context) error {
-	switch spec := c.series.Plan.Spec; {
-	case spec.TaskType.Output() == job.OneClass:
+	switch spec := c.series.Plan.Spec; spec.TaskType.Output() {
+	case job.OneClass:
 		c.addWords(ctx)
-	case !spec.TaskType.HasHead() && !spec.ReinitWeights: // else the base model's weights play no part
-		return c.addBase(ctx)
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+		if !spec.ReinitWeights { // else the base model's weights play no part
+			return c.addBase(ctx)
+		}
+	case job.ClassSet, job.TokenClasses, job.Number: // an untrained head predicts nothing useful
 	}
 	return nil
 }

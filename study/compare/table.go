@@ -105,7 +105,7 @@ func (t Table) Best() (best Row, ok bool) {
 func newTable(task job.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
 		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: task.Generates(), Warnings: warnings,
-		metric: m, labelled: task.HasHead() && task.Output() != job.TokenClasses,
+		metric: m, labelled: task.PerText(),
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"carillon"
 	"carillon/internal/durable"
-	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
@@ -47,8 +46,8 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
 	v := &CrossValidation{Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"), Optimistic: s.Plan.Spec.LoadBestModelAtEnd}
 	v.Scores.Intervals[v.Metric] = [2]float64{r.Low, r.High} // it knows how the folds differ
-	if v.Doubted = all.Mistakes(shownDoubts); all.Task.Output() == job.OneClass {
-		wrong := all.LikelyWrong()
+	v.Doubted = all.Mistakes(shownDoubts)
+	if wrong := all.LikelyWrong(); wrong != nil {
 		v.LikelyWrong, v.LikelyWrongFile, v.Doubted = len(wrong.Outcomes), s.Path("likely-wrong-labels.csv"), wrong.Mistakes(shownDoubts)
 		err = writeCSV(v.LikelyWrongFile, wrong.Table())
 	}
