@@ -31,7 +31,8 @@ func failOnStartErrors(v *view) decision {
 	case !hasTrained || count >= maxFailedRestarts || v.job.Requeues >= maxRequeues:
 		return v.fail(why)
 	case v.othersWait:
-		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, "the queued jobs run first, because this one cannot start: " + why.Error()}
+		reason := "the queued jobs run first, because this one cannot start: " + why.Error()
+		return decision{&ledger.Entry{Suspend: &ledger.Suspend{Requeue: true}}, reason}
 	}
 	return decision{}
 }
