@@ -18,7 +18,7 @@ var mutants = []mutant{
 		"\tif d.entry.Generation = ", "\tif d.entry.Roster != nil {\n\t\t_ = l.cfg.Hub.PublishRoster(j.ID, *d.entry.Roster)\n\t}\n\tif d.entry.Generation = ",
 		[]string{lives}},
 	{"v4-publish-only-applied-rosters", "a roster that was decided on an older one is applied", "cluster/ledger/state.go",
-		"case r.Number != expected || r.Base != j.Roster.Number && !replaces:", "case false && replaces:",
+		"case r.Number != want || r.Base != j.Roster.Number && !replaces:", "case false && replaces:",
 		[]string{"cluster/ledger TestEntryThatFitsIsAppliedAndAnotherIsVoid"}},
 	{"v5-a-new-ledger-counts-higher", "a new ledger keeps the incarnation", "checkpoint/head.go",
 		"max(now.Incarnation, by.Incarnation) + 1", "max(now.Incarnation, by.Incarnation, 1)",
