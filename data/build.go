@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,28 +68,16 @@ func examplesOf(rows []shardRow) []shard.Example {
 
 // shardInfo returns what all examples of the shard have in common.
 func shardInfo(spec job.Spec, m Model) (info shard.Info, err error) {
-	info = shard.Info{Vocab: m.VocabSize, Classes: len(spec.Labels), Blank: -1}
-	info.Task = cmp.Or(spec.TaskType, job.CausalLM)
-	if err := info.Task.Check(); err != nil {
-		return info, err
-	}
+	info = shard.Info{Task: spec.TaskType, Vocab: m.VocabSize, Classes: len(spec.Labels), Blank: -1}
 	if spec.TokenDropout > 0 {
 		if info.Blank, err = blankToken(m.Tokenizer); err != nil {
 			return info, err
 		}
 	}
-	if info.Task.Output() == job.MaskedTokens { // newExampleTokenizer has checked that there is a mask token
-		info.Blank, _ = m.Tokenizer.MASK()
-		info.Vocab = m.Tokenizer.VocabSize() // random replacements must be real tokens
+	if complete := encoders[spec.TaskType].completeInfo; complete != nil {
+		err = complete(&info, m.Tokenizer)
 	}
-	if info.Task.Output() == job.TargetTokens {
-		start, ok := m.Tokenizer.PAD() // T5's decoder starts with it
-		if !ok {
-			return info, errors.New("the base model has no pad_token, which its decoder starts with: add it to its tokenizer_config.json")
-		}
-		info.DecoderStart = start
-	}
-	return info, nil
+	return info, err
 }
 
 // blankToken returns the token that replaces dropped ones (token_dropout): mask, unknown,

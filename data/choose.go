@@ -42,7 +42,7 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 // measure returns the length of each example and of the longest target, after the spec's limits have dropped or cut
 // what is too long. It returns nothing if no length is to be chosen.
 func (c *Corpus) measure(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) (lengths []int, target int, err error) {
-	needsTarget := spec.TaskType.Output() == job.TargetTokens && spec.MaxTargetLength == 0
+	needsTarget := spec.TaskType.Accepts("max_target_length") && spec.MaxTargetLength == 0
 	if spec.SamplePacking || !spec.Auto.Lengths && !needsTarget {
 		return nil, 0, nil
 	}

@@ -57,7 +57,8 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 
 // read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
 func (s recipeDataset) read(ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env) ([]schema.Example, Source, error) {
-	o := guess.Options{Base: base, Task: spec.TaskType, SplitBy: spec.SplitBy, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: spec.Input.Dataset}
+	o := guessOptions(spec.TaskType, spec, base)
+	o.SplitBy, o.Like = spec.SplitBy, spec.Input.Dataset
 	switch {
 	case s.Replay && len(before) > 0:
 		return readReplayed(ctx, s, spec, base, before[0], env)

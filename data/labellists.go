@@ -10,12 +10,9 @@ import (
 	"carillon/job"
 )
 
-// resolveLabelLists fills in the labels of multi_label and token_cls. Those that only validation examples have count
-// too, because a split cannot keep every rare label for the training.
-func (c *Corpus) resolveLabelLists(spec job.Spec) (job.Spec, error) {
-	if spec.Balance != "" && spec.Balance != "none" || len(spec.ClassWeights) > 0 {
-		return spec, fmt.Errorf("balance and class_weights are for %s; the data is for %s", job.SeqCls, spec.TaskType)
-	}
+// resolveLabelLists fills in the labels if each example has a list of them.
+// Those that only validation examples have count too, because a split cannot keep every rare label for the training.
+func resolveLabelLists(c *Corpus, spec job.Spec) (job.Spec, error) {
 	c.NameLabelLists(spec.Labels)
 	found := c.replayedLabels(spec.Labels)
 	maps.Copy(found, c.listedLabels())
@@ -44,7 +41,7 @@ func (c *Corpus) listedLabels() map[string]string {
 	return found
 }
 
-// NameLabelLists is NameClasses for multi_label and token_cls.
+// NameLabelLists is NameClasses for examples with lists of labels.
 func (c *Corpus) NameLabelLists(names []string) bool {
 	found := map[string]bool{}
 	for label := range c.listedLabels() {
@@ -64,19 +61,16 @@ func (c *Corpus) NameLabelLists(names []string) bool {
 	return len(found) > 0
 }
 
-// labelListWarnings returns the Warnings about the labels of multi_label and token_cls.
-func (r Report) labelListWarnings() (out []string) {
+// untrainedLabelWarnings warns of the labels that no training example has.
+func untrainedLabelWarnings(r Report) []string {
 	var untrained []string
 	for _, l := range r.Labels {
 		if l.Train == 0 {
 			untrained = append(untrained, l.Name)
 		}
 	}
-	if r.Task.HasLabelLists() && untrained != nil {
-		out = append(out, "no training example has the labels "+quoteNames(untrained)+": the model cannot learn them")
+	if untrained == nil {
+		return nil
 	}
-	if r.Task.Output() == job.TokenClasses && !slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) }) {
-		out = append(out, "the labels are numbers, so entities cannot be found or scored: name them in their order, as in labels: [O, B-PER, I-PER]")
-	}
-	return out
+	return []string{"no training example has the labels " + quoteNames(untrained) + ": the model cannot learn them"}
 }

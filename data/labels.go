@@ -1,10 +1,15 @@
 package data
 
 import (
+	"cmp"
+	"fmt"
+	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"carillon/data/schema"
+	"carillon/shard"
 )
 
 // unlabelled is the number with which many datasets, such as SNLI, mark examples without a label.
@@ -94,4 +99,75 @@ func areNumbered(found map[string]bool, n int) bool {
 		}
 	}
 	return true
+}
+
+// sortedLabels returns the labels in the order of their ids: by value if all are numbers,
+// else alphabetically.
+func sortedLabels[V any](labels map[string]V) []string {
+	names := make([]string, 0, len(labels))
+	numbers := true
+	for name := range labels {
+		names = append(names, name)
+		numbers = numbers && isNumber(name)
+	}
+	slices.SortFunc(names, func(a, b string) int {
+		if !numbers {
+			return strings.Compare(a, b)
+		}
+		return cmp.Or(cmp.Compare(parseNumber(a), parseNumber(b)), strings.Compare(a, b))
+	})
+	return names
+}
+
+func isNumber(s string) bool {
+	f, err := strconv.ParseFloat(s, 64)
+	return err == nil && !math.IsNaN(f)
+}
+
+func parseNumber(s string) float64 {
+	f, _ := strconv.ParseFloat(s, 64) // isNumber has checked it
+	return f
+}
+
+// quoteNames lists names for an error, at most maxNames.
+func quoteNames(names []string) string {
+	const maxNames = 12
+	if n := len(names); n > maxNames {
+		return fmt.Sprintf("%q and %d more", names[:maxNames], n-maxNames)
+	}
+	return fmt.Sprintf("%q", names)
+}
+
+// countClasses counts the labels of an example's rows.
+func countClasses(r *Report, x schema.Example, tokenized tokenizedExample) {
+	for _, row := range tokenized.rows {
+		if len(row.Labels) == 0 && !x.Validation {
+			r.WithoutLabels++
+		}
+		for _, class := range row.Labels {
+			switch {
+			case class == shard.Ignore:
+			case x.Validation:
+				r.Labels[class].Validation++
+			default:
+				r.Labels[class].Train++
+			}
+		}
+	}
+}
+
+// labelsLine returns the line about the labels, with their fractions of all examples or words.
+func (r Report) labelsLine(all int) [2]string {
+	var parts []string
+	for _, l := range r.Labels {
+		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, all)))
+	}
+	const maxLabels = 12
+	if n := len(parts); n > maxLabels {
+		parts = append(parts[:maxLabels], fmt.Sprintf("and %d more", n-maxLabels))
+	}
+	if r.WithoutLabels > 0 {
+		parts = append(parts, plural(r.WithoutLabels, "example")+" without any")
+	}
+	return [2]string{"labels", strings.Join(parts, ", ")}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"carillon/data/schema"
-	"carillon/job"
 )
 
 // layouts are kinds of white space, and what a tokenizer that loses them, such as T5's, reads instead.
@@ -16,7 +15,7 @@ var layouts = []struct{ name, text, instead string }{
 
 // layoutWarnings warns of white space in the targets that the model cannot learn to write.
 func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
-	if t.spec.TaskType.Output() != job.TargetTokens && t.spec.TaskType.Output() != job.NextTokens {
+	if !t.spec.TaskType.Generates() {
 		return nil
 	}
 	var lost []string

@@ -1,13 +1,10 @@
 package data
 
 import (
-	"cmp"
-	"math"
 	"slices"
 	"strings"
 
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/shard"
 )
 
@@ -16,12 +13,11 @@ type PreviewRow struct {
 	shard.Example
 	From     []string  // file and line of its examples
 	Segments []Segment // examples of a pack, two texts of a pair, or one text
-	// Target is the decoder's target for seq2seq_lm, and the text without masks for masked_lm, and
-	// the words with their labels for token_cls.
+	// Target is the decoder's target, the text without masks, or the words with their labels.
 	Target Segment
-	Label  string   // name of the class, for seq_cls
-	Names  []string // of the labels, for multi_label
-	Value  float64  // for regression
+	Label  string   // name of the class, for job.OneClass
+	Names  []string // of the labels, for job.ClassSet
+	Value  float64  // for job.Number
 }
 
 // Segment is a text, divided where Trained or Special changes.
@@ -36,7 +32,7 @@ type Span struct {
 
 // Preview returns the first n rows as the model will see them. If anything is held out,
 // the last row is. Before it comes the first row of each dataset with a weight, as far as n allows.
-// For masked_lm, a row shows the masks of its first use.
+// A row with masked tokens shows the masks of its first use.
 func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	trainRows := n
 	if n > 1 && t.Report.Validation > 0 {
@@ -49,7 +45,7 @@ func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 		}
 	}
 	for _, i := range shown {
-		out = append(out, newPreviewRow(t.rows[i], t.spec, t.tok, t.maskKey(i)))
+		out = append(out, t.previewRow(i))
 	}
 	return out
 }
@@ -71,78 +67,25 @@ func (t *Tokenized) firstRows(n int) []int {
 	return slices.Sorted(slices.Values(all[:min(n, len(all))]))
 }
 
-// maskKey returns the key for the masks of a row of masked_lm. For a training row it is the key of its first use.
-func (t *Tokenized) maskKey(i int) job.RandomKey {
-	row, seed, before := t.rows[i], t.spec.Seed, 0
-	if row.Validation || t.spec.TaskType.Output() != job.MaskedTokens {
-		return shard.ValidationMaskKey(row.Tokens)
-	}
-	for _, other := range t.rows[:i] {
-		if !other.Validation && other.Pool == row.Pool {
-			before++
-		}
-	}
-	if t.pools != nil {
-		return shard.MaskKey(seed, shard.FirstPositionIn(seed, t.pools, row.Pool, before))
-	}
-	return shard.MaskKey(seed, shard.FirstPosition(seed, uint64(before), uint64(t.Report.Train)))
-}
-
 // TrainedTokens returns the number of tokens with loss.
 func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 
-// newPreviewRow decodes a row. key is only for masked_lm.
-func newPreviewRow(row shardRow, spec job.Spec, tok *tokenizer.Tokenizer, key job.RandomKey) PreviewRow {
-	out := PreviewRow{Example: row.Example, From: row.from}
-	if spec.TaskType.Output() == job.MaskedTokens {
-		return out.hideTokens(spec, tok, key)
-	}
-	causal := spec.TaskType.Output() == job.NextTokens
+// previewRow decodes row i.
+func (t *Tokenized) previewRow(i int) PreviewRow {
+	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
+	p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
+	encoders[t.spec.TaskType].preview(t, i, &p)
+	return p
+}
+
+// segmentsOf decodes each segment of a row. trained reports whether the token at a position of the row has a loss.
+func segmentsOf(tok *tokenizer.Tokenizer, row shard.Example, trained func(at int) bool) (segments []Segment) {
 	from := 0
-	for _, to := range append(row.Starts[:len(row.Starts):len(row.Starts)], int32(len(row.Tokens))) {
-		out.Segments = append(out.Segments, spansOf(tok, row.Tokens[from:to], func(i int) bool {
-			return causal && (row.Labels == nil || row.Labels[from+i] != shard.Ignore)
-		}))
+	for _, to := range append(slices.Clone(row.Starts), int32(len(row.Tokens))) {
+		segments = append(segments, spansOf(tok, row.Tokens[from:to], func(i int) bool { return trained(from + i) }))
 		from = int(to)
 	}
-	switch spec.TaskType.Output() {
-	case job.OneClass:
-		out.Label = spec.Labels[row.Labels[0]]
-	case job.ClassSet:
-		for _, class := range row.Labels {
-			out.Names = append(out.Names, spec.Labels[class])
-		}
-	case job.TokenClasses:
-		out.Target = labelledWords(tok, row.Example, spec.Labels)
-	case job.Number:
-		out.Value = float64(math.Float32frombits(uint32(row.Labels[0])))
-	case job.TargetTokens:
-		out.Target = spansOf(tok, row.Labels, func(int) bool { return true })
-	}
-	return out
-}
-
-// labelledWords returns the words of a row for token_cls, each followed by a slash and its label.
-func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
-	starts := WordStarts(x)
-	for i, from := range starts {
-		to := len(x.Tokens)
-		if i+1 < len(starts) {
-			to = starts[i+1]
-		}
-		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
-		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"}, Span{Text: names[x.Labels[from]], Trained: true})
-	}
-	return words
-}
-
-// hideTokens masks tokens as a training batch does.
-func (r PreviewRow) hideTokens(spec job.Spec, tok *tokenizer.Tokenizer, key job.RandomKey) PreviewRow {
-	original := r.Tokens
-	r.Example = masked(r.Example, spec.MLMProbability, tok, key)
-	isMasked := func(i int) bool { return r.Labels[i] != shard.Ignore }
-	r.Segments, r.Target = []Segment{spansOf(tok, r.Tokens, isMasked)}, spansOf(tok, original, isMasked)
-	return r
+	return segments
 }
 
 // spansOf decodes tokens, and divides the text where Trained or Special changes. The

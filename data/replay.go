@@ -22,12 +22,12 @@ var errReplaySelf = errors.New("no such file, and the base model no longer gener
 
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
 func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env) ([]schema.Example, Source, error) {
-	o := guess.Options{Base: base, Task: spec.TaskType, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy, Like: &first.Dataset}
-	if o.Task == "" {
-		o.Task = schema.TaskOf(first.Type, base == guess.EncoderDecoder)
-	}
+	task := cmp.Or(spec.TaskType, DefaultTask(first.Type, base == guess.EncoderDecoder))
+	o := guessOptions(task, spec, base)
+	o.Like = &first.Dataset
 	examples, source, err := readDataset(ctx, d, spec, o, env)
-	if o.Like = nil; err != nil && !o.Task.HasHead() {
+	if err != nil && !task.HasHead() {
+		o.Like = nil
 		examples, source, err = readDataset(ctx, d, spec, o, env)
 	}
 	if d.Path == "self" && errors.Is(err, fs.ErrNotExist) {
@@ -106,8 +106,10 @@ func (c *Corpus) replayed() []schema.Example {
 // checkReplayed returns an error unless the replayed examples are for the task.
 func (c *Corpus) checkReplayed(task job.Task, encoderDecoder bool) error {
 	for _, x := range c.replayed() {
-		if its := schema.TaskOf(x.Type, encoderDecoder); its != task && !(task.Output() == job.MaskedTokens && x.Type == schema.TypeText) {
-			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; expected records of that task, or set the type of datasets[%d]", x.From, x.Type, its, task, x.Set-1)
+		if !Accepts(task, x.Type, encoderDecoder) {
+			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; "+
+				"expected records of that task, or set the type of datasets[%d]",
+				x.From, x.Type, DefaultTask(x.Type, encoderDecoder), task, x.Set-1)
 		}
 	}
 	return nil
@@ -146,8 +148,9 @@ func (c *Corpus) replayedLabels(names []string) map[string]string {
 // replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is held out in the task,
 // because that would flatter the score. Nothing is dropped for its length if it can be cut.
 func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
-	if spec.ExcessLengthStrategy = "truncate"; spec.TaskType.Output() == job.MaskedTokens || spec.TaskType.Output() == job.TokenClasses {
-		spec.ExcessLengthStrategy = "" // they divide long texts
+	spec.ExcessLengthStrategy = "truncate"
+	if spec.TaskType.SplitsLongTexts() {
+		spec.ExcessLengthStrategy = ""
 	}
 	own := &Corpus{examples: slices.DeleteFunc(slices.Clone(c.replayed()), func(x schema.Example) bool { return x.Set != set })}
 	own.countAndDrop(true, &own.report.Overlap, c.givesAway())

@@ -26,33 +26,31 @@ type Report struct {
 	Method, Balance string // method and balance of the recipe
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
-	MaxTargetLength int     // max_target_length, for seq2seq_lm
-	MLMProbability  float64 // mlm_probability, for masked_lm
+	MaxTargetLength int     // max_target_length
+	MLMProbability  float64 // mlm_probability
 
-	Train, Validation   int // rows in the shard: examples, or packs of them
-	Examples            int // training examples; more than Train if they are packed
-	ValidationExamples  int
-	Tokens              int // tokens in the training examples
-	ValidationTokens    int
-	TrainedTokens       int    // training tokens with loss; all that may be masked (masked_lm), or the target tokens (seq2seq_lm)
-	P50, P95            int    // percentiles of the training examples' lengths, in tokens
-	Longest             int    // length of the longest training example
-	LongestTarget       int    // length of the longest target, for seq2seq_lm
-	LongestAnswer       int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
-	Dropped             int    // examples longer than sequence_len or max_target_length, and removed
-	Truncated           int    // the same, but cut to that length
-	LongTargets         int    // of the dropped and truncated, those of which only the target is too long
-	LongestLeftOut      int    // length of the longest example that was dropped or truncated
-	Unusable            int    // examples without a token to train on, or refused by the chat template
-	FirstUnusable       string // error of the first of them
-	EmptyCompletions    int    // training examples with an empty completion or answer
-	SplitChats          int    // conversations that became several examples
-	Divided             int    // token_cls: texts longer than sequence_len, which became several examples
-	WithoutLabels       int    // multi_label: training examples that have none of the labels
-	Unlabelled          int    // examples with the label -1, dropped
-	MaybeUnlabelled     bool   // the labels are -1, 0 and 1
-	TextBytes           int    // bytes of the training text, for bits per byte
-	ValidationTextBytes int
+	Train, Validation  int // rows in the shard: examples, or packs of them
+	Examples           int // training examples; more than Train if they are packed
+	ValidationExamples int
+	Tokens             int // tokens in the training examples
+	ValidationTokens   int
+	TrainedTokens      int    // training tokens with loss; all that may be masked, or those of the targets
+	P50, P95           int    // percentiles of the training examples' lengths, in tokens
+	Longest            int    // length of the longest training example
+	LongestTarget      int    // length of the longest target
+	LongestAnswer      int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
+	Dropped            int    // examples longer than sequence_len or max_target_length, and removed
+	Truncated          int    // the same, but cut to that length
+	LongTargets        int    // of the dropped and truncated, those of which only the target is too long
+	LongestLeftOut     int    // length of the longest example that was dropped or truncated
+	Unusable           int    // examples without a token to train on, or refused by the chat template
+	FirstUnusable      string // error of the first of them
+	EmptyCompletions   int    // training examples with an empty completion or answer
+	SplitChats         int    // conversations that became several examples
+	Divided            int    // lists of words longer than sequence_len, which became several examples
+	WithoutLabels      int    // training examples that have none of the labels
+	Unlabelled         int    // examples with the label -1, dropped
+	MaybeUnlabelled    bool   // the labels are -1, 0 and 1
 
 	Swapped Swapped
 
@@ -70,15 +68,15 @@ type Report struct {
 	DuplicatesDropped            bool
 	Overlap                      int // training examples whose input is held out too
 	OverlapDropped               bool
-	Labels                       []LabelCount // for seq_cls, multi_label and token_cls, in the order of class ids
-	MinValue, MaxValue, ValueSum float64      // for regression, of the training values
-	Scale                        job.Scale    // for regression
+	Labels                       []LabelCount // in the order of class ids
+	MinValue, MaxValue, ValueSum float64      // of the training values, for job.Number
+	Scale                        job.Scale    // for job.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 }
 
-// LabelCount is the number of examples of a class, or for token_cls of its words.
+// LabelCount is the number of examples of a class, or of its words if each word has a class.
 type LabelCount struct {
 	Name              string
 	Train, Validation int
@@ -93,7 +91,7 @@ func (r Report) Overlapping() int {
 	return n
 }
 
-// RareClass returns the class of seq_cls with the fewest training examples, if it is job.IsRare.
+// RareClass returns the class with the fewest training examples, if each example has one class and this one is job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()
 	return few.Name, r.Task.Output() == job.OneClass && job.IsRare(few.Train, many.Train)
@@ -140,14 +138,15 @@ func (r Report) String() string {
 
 // lines returns pairs of a name and a text. Lines with an empty text are not printed.
 func (r Report) lines() [][2]string {
-	return [][2]string{
-		{"training", r.trainingLine()},
+	task := r.describeTask()
+	sizes := [][2]string{
+		{"training", r.trainingLine(task.trained)},
 		{"held out", strings.TrimSuffix(r.validationLine()+"; "+r.ValidationHow, "; ")},
 		{"later", countedIfAny(r.Later, "example", "newer than the validation fold, and not used")},
 		{"share", countedIfAny(r.NotInShare, "training example", "beyond train_share, and not used")},
-		{"labels", r.labelsLine()},
+	}
+	changes := [][2]string{
 		{"balance_by", r.Reweighed},
-		{"values", r.valuesLine()},
 		{"too long", r.tooLongLine()},
 		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
 		{"split", countedIfAny(r.SplitChats, "conversation", "became several examples, because the chat template changes an answer once others follow")},
@@ -158,19 +157,13 @@ func (r Report) lines() [][2]string {
 		{"swap", r.Swapped.line()},
 		{"rows", r.rowsLine()},
 	}
+	return slices.Concat(sizes, task.lines, changes)
 }
 
-func (r Report) trainingLine() string {
+func (r Report) trainingLine(trained string) string {
 	text := plural(r.Examples, "example") + andTokens(r.Tokens)
-	switch {
-	case r.Task.Output() == job.TargetTokens:
-		text += fmt.Sprintf(", targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget)
-	case r.Task.Output() == job.MaskedTokens:
-		text += fmt.Sprintf(", %.4g %% of %d masked, others each time", 100*r.MLMProbability, r.TrainedTokens)
-	case r.Task.Output() == job.TokenClasses:
-		text += ", " + plural(r.TrainedTokens, "word") + " with a label"
-	case r.Tokens > 0 && !r.Task.HasHead():
-		text += fmt.Sprintf(", %s of them with loss", percent(r.TrainedTokens, r.Tokens))
+	if trained != "" {
+		text += ", " + trained
 	}
 	return text + fmt.Sprintf("; lengths: median %d, 95 %% up to %d, longest %d", r.P50, r.P95, r.Longest)
 }
@@ -211,36 +204,6 @@ func (r Report) limits() string {
 		keys = append(keys, fmt.Sprintf("max_target_length %d", cmp.Or(r.MaxTargetLength, r.SequenceLen)))
 	}
 	return strings.Join(keys, " or ")
-}
-
-func (r Report) labelsLine() string {
-	var parts []string
-	all := r.Examples
-	if r.Task.Output() == job.TokenClasses {
-		all = r.TrainedTokens
-	}
-	for _, l := range r.Labels {
-		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, all)))
-	}
-	const maxLabels = 12
-	if n := len(parts); n > maxLabels {
-		parts = append(parts[:maxLabels], fmt.Sprintf("and %d more", n-maxLabels))
-	}
-	if r.WithoutLabels > 0 {
-		parts = append(parts, plural(r.WithoutLabels, "example")+" without any")
-	}
-	return strings.Join(parts, ", ")
-}
-
-func (r Report) valuesLine() string {
-	if r.Task.Output() != job.Number || r.Examples == 0 {
-		return ""
-	}
-	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))
-	if r.Scale.Std == 0 {
-		return text
-	}
-	return text + fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
 }
 
 func (r Report) tooLongLine() string {

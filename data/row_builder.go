@@ -1,10 +1,6 @@
 package data
 
 import (
-	"slices"
-	"strings"
-
-	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/job"
@@ -65,7 +61,7 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	}
 	b.set, b.group = x.Set, x.Stratum
 	r := &b.report
-	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.chunksDropped+tokenized.chunksTruncated > 0 {
+	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.rowsDropped+tokenized.rowsTruncated > 0 {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
 	}
 	if tokenized.onlyTarget {
@@ -83,58 +79,16 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	case tokenized.outcome == truncated:
 		r.Truncated++
 	}
-	switch {
-	case len(tokenized.chunks) > 0 || b.spec.TaskType.Output() == job.MaskedTokens:
-		if len(x.Messages) > 0 {
-			r.SplitChats++
-			r.Dropped += tokenized.chunksDropped
-			r.Truncated += tokenized.chunksTruncated
-			b.countLabels(x, nil)
-		}
-		if x.Type == schema.TypeTokenCls && len(tokenized.chunks) > 1 {
-			r.Divided++
-		}
-		b.addChunks(x, tokenized.chunks)
-		return
-	case x.Type == schema.TypeText:
-		b.addText(x, tokenized.Tokens)
-		return
+	r.Dropped += tokenized.rowsDropped
+	r.Truncated += tokenized.rowsTruncated
+	if count := encoders[b.spec.TaskType].count; count != nil {
+		count(r, x, tokenized)
 	}
-	b.countLabels(x, tokenized.Labels)
-	b.addRow(tokenized.Example, x.From)
-}
-
-// countLabels counts classes, values and empty completions.
-func (b *rowBuilder) countLabels(x schema.Example, labels []int32) {
-	r := &b.report
-	switch {
-	case r.Task.HasClasses():
-		r.countClasses(labels, x.Validation)
-	case x.Validation:
-	case x.Type == schema.TypeRegression:
-		if r.Examples == 0 {
-			r.MinValue, r.MaxValue = x.Value, x.Value
-		}
-		r.MinValue = min(r.MinValue, x.Value)
-		r.MaxValue = max(r.MaxValue, x.Value)
-		r.ValueSum += x.Value
-	case len(x.Messages) == 0 && strings.TrimSpace(x.Completion) == "", slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && m.IsEmpty() }):
-		r.EmptyCompletions++
-	}
-}
-
-// countClasses counts the labels of a row.
-func (r *Report) countClasses(labels []int32, validation bool) {
-	if len(labels) == 0 && !validation {
-		r.WithoutLabels++
-	}
-	for _, class := range labels {
-		switch {
-		case class == shard.Ignore:
-		case validation:
-			r.Labels[class].Validation++
-		default:
-			r.Labels[class].Train++
+	for _, row := range tokenized.rows {
+		if tokenized.plainText {
+			b.addText(x, row.Tokens)
+		} else {
+			b.addRow(row, x.From)
 		}
 	}
 }
@@ -145,9 +99,6 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	split := 0
 	if x.Validation {
 		split = 1
-		b.report.ValidationTextBytes += len(x.Text)
-	} else {
-		b.report.TextBytes += len(x.Text)
 	}
 	if b.spec.PackingStrategy != job.Wrapped {
 		b.flush(1-split, x.From)
@@ -158,16 +109,6 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	}
 	if b.spec.PackingStrategy != job.Wrapped && !x.Continued {
 		b.flush(split, x.From)
-	}
-}
-
-// addChunks adds the examples of one text for masked_lm or token_cls, or of one conversation.
-func (b *rowBuilder) addChunks(x schema.Example, chunks []shard.Example) {
-	for _, chunk := range chunks {
-		if x.Type == schema.TypeTokenCls {
-			b.countLabels(x, chunk.Labels)
-		}
-		b.addRow(chunk, x.From)
 	}
 }
 
@@ -195,12 +136,6 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 		b.rows = append(b.rows, shardRow{spillRow(&b.tokens, x), []string{from}, b.set, b.group})
 	}
 	r := &b.report
-	if r.Task.Output() == job.TargetTokens {
-		r.LongestTarget = max(r.LongestTarget, len(x.Labels))
-	}
-	if r.Task.Output() == job.TargetTokens || r.Task.Output() == job.NextTokens {
-		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(x.Labels))
-	}
 	if x.Validation {
 		r.ValidationExamples++
 		r.ValidationTokens += len(x.Tokens)
@@ -241,16 +176,4 @@ func countTrained(x shard.Example) int {
 		}
 	}
 	return n
-}
-
-// longestAnswer returns the length of the longest run of labels with loss.
-func longestAnswer(labels []int32) (longest int) {
-	n := 0
-	for _, l := range labels {
-		if n++; l == shard.Ignore {
-			n = 0
-		}
-		longest = max(longest, n)
-	}
-	return longest
 }

@@ -31,7 +31,7 @@ func TestTextsThatAreHeldOutInPart(t *testing.T) {
 func TestLostRowsOfAConversation(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
 	x := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "assistant", Content: "a"}}}
-	b.add(x, tokenizedExample{chunks: []shard.Example{{Tokens: []int32{1, 2}}}, chunksDropped: 2, chunksTruncated: 1, fullLen: 20})
+	b.add(x, tokenizedExample{splitChat: true, rows: []shard.Example{{Tokens: []int32{1, 2}}}, rowsDropped: 2, rowsTruncated: 1, fullLen: 20})
 	if _, r := b.finish(); r.Dropped != 2 || r.Truncated != 1 || r.LongestLeftOut != 20 || r.Examples != 1 {
 		t.Errorf("%+v", r)
 	}

@@ -46,6 +46,7 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 // exampleTokenizer turns examples into tokens and labels. It is safe for concurrent use.
 type exampleTokenizer struct {
 	spec    job.Spec
+	encoder encoder
 	tok     *tokenizer.Tokenizer
 	single  specialTokens  // around one text
 	double  specialTokens  // around two texts
@@ -56,14 +57,15 @@ type exampleTokenizer struct {
 
 // tokenizedExample is the result for one example.
 type tokenizedExample struct {
-	shard.Example
-	onlyTarget bool            // seq2seq_lm: the target is too long, and the source is not
-	fullLen    int             // length before truncation
-	chunks     []shard.Example // for masked_lm and token_cls, instead of the Example
-	outcome    outcome
-	err        error // for unusable
+	rows      []shard.Example // none if it is dropped or unusable
+	plainText bool            // the only row has a whole text without labels, which is still to be cut into rows
+	outcome   outcome
+	err       error // for unusable
+	fullLen   int   // length before truncation
 
-	chunksDropped, chunksTruncated int // conversations only
+	onlyTarget                 bool // the target is too long, and the source is not
+	splitChat                  bool // the chat template has made several rows of a conversation
+	rowsDropped, rowsTruncated int  // of these rows
 }
 
 // outcome says what happened to an example.
@@ -79,8 +81,11 @@ const (
 // newExampleTokenizer checks that model and settings fit the examples, so that errors
 // come before hours of tokenizing.
 func newExampleTokenizer(spec job.Spec, tok *tokenizer.Tokenizer, limit int, examples []schema.Example) (*exampleTokenizer, error) {
+	if err := spec.TaskType.Check(); err != nil {
+		return nil, err
+	}
 	t := &exampleTokenizer{
-		spec: spec, tok: tok, eos: -1, classes: map[string]int32{},
+		spec: spec, encoder: encoders[spec.TaskType], tok: tok, eos: -1, classes: map[string]int32{},
 		single: specialTokensOf(tok, false), double: specialTokensOf(tok, true),
 	}
 	if id, ok := tok.EOS(); ok {
@@ -112,15 +117,13 @@ func minSequenceLen(tok *tokenizer.Tokenizer) int {
 }
 
 func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
-	n := t.spec.SequenceLen
-	masked := t.spec.TaskType.Output() == job.MaskedTokens
-	needsEOS := types[schema.TypeText] && !masked || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq]
-	minLen := minSequenceLen(t.tok)
+	if t.encoder.check != nil {
+		if err := t.encoder.check(t, types); err != nil {
+			return err
+		}
+	}
+	n, minLen := t.spec.SequenceLen, minSequenceLen(t.tok)
 	switch {
-	case needsEOS && t.eos < 0:
-		return errors.New("the base model has no end-of-text token: add eos_token to its tokenizer_config.json; an encoder such as BERT cannot write text, only learn classes, numbers or task_type: masked_lm")
-	case masked && t.tok.SpecialText("mask_token") == "":
-		return fmt.Errorf("task_type: %s; the base model has no mask token: add mask_token to its tokenizer_config.json", job.MaskedLM)
 	case n < minLen:
 		return fmt.Errorf("sequence_len %d: expected at least %d", n, minLen)
 	case limit > 0 && n > limit:
@@ -163,24 +166,38 @@ func batchSize(examples []schema.Example) (n int) {
 // tokenize tokenizes one example. continues means that it is a text that continues the
 // previous example.
 func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
-	switch x.Type {
-	case schema.TypeText:
-		if t.spec.TaskType.Output() == job.MaskedTokens {
-			return t.tokenizeMasked(x, continues)
-		}
-		return t.tokenizeText(x, continues), nil
-	case schema.TypeTokenCls:
-		return t.tokenizeWords(x)
-	case schema.TypeClassification, schema.TypeMultiLabel, schema.TypeRegression:
-		return t.tokenizeLabelled(x)
-	case schema.TypeShareGPT, schema.TypeMessages:
-		return t.tokenizeChat(x)
+	if !slices.Contains(t.encoder.types, x.Type) { // evaluation reads records without Resolve
+		return tokenizedExample{}, fmt.Errorf("%s: task_type %s cannot use a record of type %s", x.From, t.spec.TaskType, x.Type)
 	}
-	switch {
-	case t.spec.TaskType.Output() == job.TargetTokens:
-		return t.tokenizeSeq2Seq(x)
-	case x.Type == schema.TypeSeq2Seq:
-		return t.tokenizePair(x, t.spec.SourcePrefix+x.Prompt)
+	out, err := t.encoder.encode(t, x, continues)
+	for i := range out.rows {
+		out.rows[i].Validation = x.Validation
 	}
-	return t.tokenizePair(x, x.Prompt)
+	return out, err
+}
+
+// checkLength returns kept for an example of n tokens if key allows as many. Otherwise
+// excess_length_strategy decides between truncated and dropped.
+func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key string) (outcome, error) {
+	if n <= maxLen {
+		return kept, nil
+	}
+	switch t.spec.ExcessLengthStrategy {
+	case "truncate":
+		return truncated, nil
+	case "drop":
+		return dropped, nil
+	case "error":
+		return dropped, fmt.Errorf("%s: %d tokens, more than %s %d", x.From, n, key, maxLen)
+	}
+	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.spec.ExcessLengthStrategy)
+}
+
+// skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.
+func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
+	err := fmt.Errorf("%s: %w", x.From, why)
+	if t.spec.OnBadRow != "skip" {
+		return tokenizedExample{}, err
+	}
+	return tokenizedExample{outcome: unusable, err: err}, nil
 }

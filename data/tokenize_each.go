@@ -30,9 +30,9 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs, min(f.MaxTargetLength, limit)
 	spec.SequenceLen, spec.ExcessLengthStrategy, spec.OnBadRow = f.Limit(limit), "truncate", "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
-	if spec.TaskType.Output() == job.MaskedTokens {
+	if spec.TaskType.SplitsLongTexts() {
 		spec.SequenceLen, spec.ExcessLengthStrategy, spec.MLMProbability = rowLength, "", f.MLMProbability
-		spec.SetTask(job.MaskedLM)
+		spec.SetTask(spec.TaskType)
 	}
 	t, err := newExampleTokenizer(spec, tok, limit, examples)
 	if err != nil {
@@ -41,8 +41,10 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	all := make([]Tokens, 0, len(examples))
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(rowLength, spec.SequenceLen)
-		for k := 0; spec.TaskType.Output() == job.MaskedTokens && k < len(x.Rows); k++ {
-			x.Rows[k] = masked(x.Rows[k], spec.MLMProbability, tok, shard.ValidationMaskKey(x.Rows[k].Tokens))
+		if change := t.encoder.forEvaluation; change != nil {
+			for i, row := range x.Rows {
+				x.Rows[i] = change(t, row)
+			}
 		}
 		all = append(all, x)
 		return nil
@@ -51,17 +53,19 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 }
 
 func (x tokenizedExample) forEvaluation(rowLength, limit int) Tokens {
-	t := Tokens{Rows: x.chunks, Cut: x.outcome == truncated || x.chunksTruncated+x.chunksDropped > 0}
+	t := Tokens{Cut: x.outcome == truncated || x.rowsTruncated+x.rowsDropped > 0}
 	switch {
 	case x.outcome == dropped:
 		return Tokens{LeftOut: fmt.Sprintf("the answer begins after the first %d tokens", limit)}
 	case x.outcome == unusable:
 		return Tokens{LeftOut: errors.Unwrap(x.err).Error()}
-	case x.Labels != nil:
-		t.Rows = []shard.Example{x.Example}
-	}
-	for at := 0; x.Labels == nil && at+1 < len(x.Tokens); at += rowLength {
-		t.Rows = append(t.Rows, shard.Example{Tokens: x.Tokens[at:min(at+rowLength, len(x.Tokens))]})
+	case x.plainText:
+		text := x.rows[0].Tokens
+		for at := 0; at+1 < len(text); at += rowLength {
+			t.Rows = append(t.Rows, shard.Example{Tokens: text[at:min(at+rowLength, len(text))]})
+		}
+	default:
+		t.Rows = x.rows
 	}
 	if len(t.Rows) == 0 {
 		t.LeftOut = "no token has a loss"

@@ -3,19 +3,16 @@ package data
 import (
 	"errors"
 	"fmt"
-	"math"
-	"slices"
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/shard"
 )
 
-// tokenizeLabelled tokenizes one or two texts with a class or a number.
-func (t *exampleTokenizer) tokenizeLabelled(x schema.Example) (tokenizedExample, error) {
+// tokenizeLabelled tokenizes one or two texts that have labels as a whole. Of two long texts the longer one is truncated first.
+func (t *exampleTokenizer) tokenizeLabelled(x schema.Example, labels []int32) (tokenizedExample, error) {
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
-	out.Validation = x.Validation
 	var err error
 	if out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
 		return out, err
@@ -23,9 +20,9 @@ func (t *exampleTokenizer) tokenizeLabelled(x schema.Example) (tokenizedExample,
 	if len(texts.a)+len(texts.b) == 0 {
 		return t.skipOrFail(x, errors.New("no token to train on: the text is empty"))
 	}
-	out.Tokens, out.Starts = texts.wrap(t.spec.SequenceLen)
-	out.Labels, err = t.labels(x)
-	return out, err
+	tokens, starts := texts.wrap(t.spec.SequenceLen)
+	out.rows = []shard.Example{{Tokens: tokens, Starts: starts, Labels: labels}}
+	return out, nil
 }
 
 // encodedTexts are the tokens of one text or two, and the special tokens around them.
@@ -68,19 +65,6 @@ func (e encodedTexts) wrap(limit int) (tokens, starts []int32) {
 		starts = []int32{int32(second)}
 	}
 	return tokens, starts
-}
-
-// labels returns the id of the class, the ascending ids of several, or the bits of the number as float32.
-func (t *exampleTokenizer) labels(x schema.Example) ([]int32, error) {
-	switch x.Type {
-	case schema.TypeRegression:
-		return []int32{int32(math.Float32bits(float32(x.Value)))}, nil
-	case schema.TypeMultiLabel:
-		ids, err := t.classIDs(x.From, x.Labels...)
-		slices.Sort(ids)
-		return ids, err
-	}
-	return t.classIDs(x.From, x.Label)
 }
 
 // classIDs returns the id of each label. from is their file and line.

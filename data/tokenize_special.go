@@ -1,9 +1,11 @@
 package data
 
 import (
+	"fmt"
 	"slices"
 
 	"carillon/internal/tokenizer"
+	"carillon/job"
 )
 
 // specialTokens are the tokens that a tokenizer adds around texts, such as <s>, [CLS],
@@ -40,4 +42,23 @@ func (s specialTokens) wrap(a, b []int32) (tokens []int32, second int) {
 	tokens = make([]int32, 0, s.len()+len(a)+len(b))
 	tokens = append(append(append(tokens, s.before...), a...), s.between...)
 	return append(append(tokens, b...), s.after...), len(tokens)
+}
+
+// appendEOS appends the tokenizer's closing special tokens, and an end of text unless
+// there is one.
+func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
+	tokens = append(tokens, t.single.after...)
+	if n := len(tokens); n == 0 || tokens[n-1] != t.eos {
+		tokens = append(tokens, t.eos)
+	}
+	return tokens
+}
+
+// checkEOS returns an error if the tokenizer has no end of text for appendEOS.
+func (t *exampleTokenizer) checkEOS() error {
+	if t.eos >= 0 {
+		return nil
+	}
+	return fmt.Errorf("the base model has no end-of-text token: add eos_token to its tokenizer_config.json; "+
+		"an encoder such as BERT cannot write text, only learn classes, numbers or task_type: %s", job.MaskedTokens.DefaultTask())
 }

@@ -123,17 +123,17 @@ func TestTokenize(t *testing.T) {
 			Report{Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, Dropped: 1, LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8}},
 		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
-			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5, TextBytes: 13}},
+			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5}},
 		{"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
-			Report{Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3, Longest: 5, P50: 5, P95: 5, TextBytes: 9, ValidationTextBytes: 2}},
+			Report{Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3, Longest: 5, P50: 5, P95: 5}},
 		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
-			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4, TextBytes: 4}},
+			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4}},
 		{"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}}, job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
 			[]string{"[x][:][a]b<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5}},
 		{"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
 			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
-			Report{Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, ValidationTokens: 3, Longest: 5, P50: 4, P95: 5, TextBytes: 3}},
+			Report{Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, ValidationTokens: 3, Longest: 5, P50: 4, P95: 5}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			out, report, err := tokenize(t, tok, tt.spec, tt.examples...)
@@ -184,10 +184,10 @@ func TestTokenizeRefuses(t *testing.T) {
 		}
 	}
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := rowsOf(t, r, job.Spec{SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
+	if _, _, err := rowsOf(t, r, job.Spec{TaskType: job.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
-	if _, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{SequenceLen: 4}); !errors.Is(err, ErrEmpty) {
+	if _, err := new(Corpus).Resolve(job.Spec{}, false); !errors.Is(err, ErrEmpty) {
 		t.Errorf("err = %v; want ErrEmpty", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
-	"carillon/shard"
 )
 
 // unknownTokens counts the tokens that stand for text which the tokenizer cannot write.
@@ -46,13 +45,13 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 		return
 	}
 	var tokens, inInput, inTarget int
-	for _, row := range append([]shard.Example{tokenized.Example}, tokenized.chunks...) {
+	for _, row := range tokenized.rows {
 		n, unknown := u.count(row.Tokens)
 		tokens, inInput = tokens+n, inInput+unknown
-		if u.task.Output() == job.NextTokens && row.Labels == nil { // a plain text is its own target
+		if tokenized.plainText { // a plain text is its own target
 			row.Labels = row.Tokens
 		}
-		if u.task.Output() == job.NextTokens || u.task.Output() == job.TargetTokens {
+		if u.task.Generates() {
 			_, unknown = u.count(row.Labels)
 			inTarget += unknown
 		}

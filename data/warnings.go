@@ -25,18 +25,10 @@ func (r Report) Warnings() []string {
 	}
 	date := r.dateColumn()
 	warn(r.AtRandom && date != "", "the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
-	warn(r.Task.Output() == job.OneClass && len(r.Labels) > 10 && 3*len(r.Labels) > r.Examples, "%d classes for %s: these may be answers, ids or numbers, not classes; check output and type", len(r.Labels), plural(r.Examples, "example"))
-	few, many := r.extremes()
-	warn(many.Train > 10*few.Train && r.Balance == "none" && !r.Task.HasLabelLists(), "class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
-	out = append(out, r.labelListWarnings()...)
+	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records, "%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)", percent(incomplete, records))
-	warn(r.EmptyCompletions > 0, "%s without text: the model learns to answer nothing", plural(r.EmptyCompletions, "completion"))
-	warn(r.MaybeUnlabelled, `the label -1 counts as a class; if it means that there is no label, set labels: ["0", "1"]`)
-	warn(r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) && r.Task.Output() == job.MaskedTokens, "texts are very short: at least one token of each is masked, which is more than mlm_probability %v",
-		r.MLMProbability)
-	warn(r.needsBias(), "the values differ little beside their size, and the head of a decoder has no bias that could add their mean: take an encoder such as BERT, or method feature, or subtract the mean yourself")
 	warn(r.Validation == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
@@ -101,10 +93,6 @@ func (r Report) lessPadding() string {
 		return "sequence_len is longer than the data needs"
 	case 2*r.Longest < r.SequenceLen && r.SequenceLen > job.PaddedLength(r.Longest):
 		return fmt.Sprintf("the longest example has %d tokens, so lower sequence_len, or leave it out", r.Longest)
-	case r.Task.Output() == job.TargetTokens:
-		return "consider length_buckets, or a smaller max_target_length"
-	case r.Task.Output() == job.NextTokens:
-		return "consider sample_packing: true, or length_buckets"
 	}
-	return "consider length_buckets"
+	return cmp.Or(r.describeTask().lessPadding, "consider length_buckets")
 }

@@ -116,10 +116,11 @@ func (r reader) kind() guess.Base {
 // taskOf returns the task of the data, and an error if that is not the model's.
 func (r reader) taskOf(d *Data) (job.Task, error) {
 	first := d.Examples[0]
-	task := cmp.Or(d.spec.TaskType, schema.TaskOf(first.Type, r.task.Output() == job.TargetTokens))
-	if task == r.task || d.spec.TaskType == "" && r.task.Output() == job.MaskedTokens && first.Type == schema.TypeText {
+	encoderDecoder := r.task.Output() == job.TargetTokens
+	if d.spec.TaskType == r.task || d.spec.TaskType == "" && data.Accepts(r.task, first.Type, encoderDecoder) {
 		return r.task, nil
 	}
+	task := cmp.Or(d.spec.TaskType, data.DefaultTask(first.Type, encoderDecoder))
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.task, first.From, first.Type, task)
 }
 

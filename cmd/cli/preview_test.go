@@ -170,7 +170,7 @@ func TestPreviewRefuses(t *testing.T) {
 		{[]string{recipe, "--color", "red"}, "--color red: expected auto, always or never"},
 		{[]string{recipe, "-n", "0"}, "--number 0"},
 		{[]string{recipe, "--set", "sequence_len=600"}, "takes at most 512 tokens"},
-		{[]string{recipe, "--set", "balance=weights"}, "balance: weights; the data is for causal_lm"},
+		{[]string{recipe, "--set", "balance=weights"}, "balance: weights is not supported with task_type causal_lm"},
 		{[]string{recipe, "--set", "base_model=" + t.TempDir()}, "config.json"},
 		{[]string{recipe, "--set", "base_model=" + small}, "the tokenizer has 270 tokens, and the model's vocab_size is 260"},
 	} {

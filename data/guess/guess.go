@@ -42,6 +42,7 @@ const (
 type Options struct {
 	Base              Base
 	Task              job.Task // task_type, or ""
+	RecordType        string   // the only type that Task accepts; "": it accepts several
 	SplitBy, Baseline string   // columns that are neither input nor output, unless the dataset says so
 	BalanceBy         string   // another one
 
@@ -185,21 +186,16 @@ var typeByKind = map[Kind]string{
 	Number: schema.TypeRegression, Labels: schema.TypeMultiLabel, Tags: schema.TypeTokenCls,
 }
 
-// typeByTask is the type for a recipe's task_type, if that is not to write text.
-var typeByTask = map[job.Task]string{
-	job.SeqCls: schema.TypeClassification, job.Regression: schema.TypeRegression, job.MultiLabel: schema.TypeMultiLabel,
-	job.TokenCls: schema.TypeTokenCls, job.MaskedLM: schema.TypeText,
-}
-
 // writingType is the type with which a base model learns to write an output.
 var writingType = map[Base]string{Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq}
 
-var errNothingToPredict = errors.New("no column has classes, labels or numbers, and the base model is an encoder, which cannot write text: name the output, take a base model that writes, or set task_type: masked_lm")
+var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
+	"which cannot write text: name the output, use a generative model, or set task_type: %s", job.MaskedTokens.DefaultTask())
 
 // typeFor returns the type for an output, which may be "". A type that is given stays.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	c := t.column(output)
-	switch typ := cmp.Or(d.Type, typeByTask[t.Task]); {
+	switch typ := cmp.Or(d.Type, t.RecordType); {
 	case typ != "":
 		return typ, nil
 	case output == "" && t.Base == Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():

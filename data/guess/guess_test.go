@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -71,7 +72,7 @@ func TestTheRecipeDecides(t *testing.T) {
 		{job.Dataset{}, Options{}, "prompt_completion question,context -> answer", "question: {question}\ncontext: {context}\nanswer:"},
 		{job.Dataset{}, Options{Base: Encoder}, "ask", ""},
 		{job.Dataset{}, Options{Base: Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
-		{job.Dataset{}, Options{Task: job.Regression}, "regression question,context -> price", ""},
+		{job.Dataset{}, Options{Task: job.Regression, RecordType: schema.TypeRegression}, "regression question,context -> price", ""},
 		{job.Dataset{Type: "classification"}, Options{}, "classification question,context -> topic", ""},
 		{job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic", "question: {question}\ncontext: {context}"},
 		{job.Dataset{Input: []string{"context", "price"}, Output: "topic"}, Options{}, "classification context,price -> topic", "context: {context}\nprice: {price}"},

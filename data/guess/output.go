@@ -53,10 +53,10 @@ var errNoOutput = errors.New("no column suits the task as its output: name one")
 
 // findOutput returns the column to predict, or several with commas, or "" if the model is to continue a text.
 func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
-	if d.Type == schema.TypeText || d.Type == "completion" || t.Task.Output() == job.MaskedTokens {
+	if d.Type == schema.TypeText || d.Type == "completion" || t.RecordType == schema.TypeText {
 		return "", nil
 	}
-	free, typ := t.free(inputs...), cmp.Or(d.Type, typeByTask[t.Task])
+	free, typ := t.free(inputs...), cmp.Or(d.Type, t.RecordType)
 	targets, answers := t.targets(free, typ), t.answers(free, typ, inputs)
 	if d.FieldText != "" { // no type with an answer has this key
 		answers = nil
@@ -82,7 +82,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return answers[0].Name, nil
 	case len(answers) > 1:
 		return "", t.askWhatToLearn(answers, free)
-	case slices.Contains(slices.Collect(maps.Values(typeByTask)), typ) && len(free) > 1:
+	case slices.Contains(slices.Collect(maps.Values(typeByKind)), typ) && len(free) > 1:
 		return "", t.undecided("no column has the values that type "+typ+" predicts", outputs(free.where(func(c *Column) bool { return c.Kind != LongText }))...)
 	case typ != "":
 		return "", errNoOutput

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"carillon/data/records"
-	"carillon/job"
 )
 
 // The recipe's keys for the fields of an example's parts.
@@ -32,7 +31,6 @@ const (
 // datasetType describes the rows of one type.
 type datasetType struct {
 	name, alias string
-	task        job.Task // for models without an encoder-decoder
 	parse       func(p *rowParser, x *Example)
 	fields      []typeField
 }
@@ -45,28 +43,28 @@ type typeField struct {
 }
 
 var datasetTypes = []datasetType{
-	{TypeText, "completion", job.CausalLM,
+	{TypeText, "completion",
 		func(p *rowParser, x *Example) { x.Text = p.text(keyText) }, []typeField{{keyText, []string{"text", "content"}, false}}},
-	{TypePromptCompletion, "", job.CausalLM,
+	{TypePromptCompletion, "",
 		(*rowParser).promptAndCompletion, []typeField{
 			{keyPrompt, []string{"prompt"}, false},
 			{keyCompletion, []string{"completion", "response"}, false},
 		}},
-	{TypeAlpaca, "", job.CausalLM,
+	{TypeAlpaca, "",
 		(*rowParser).alpaca, []typeField{
 			{keyInstruction, []string{"instruction"}, false},
 			{keyInput, []string{"input", "context"}, true},
 			{keyOutput, []string{"output", "response"}, false},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeInstruction, "", job.CausalLM,
+	{TypeInstruction, "",
 		(*rowParser).instruction, []typeField{
 			{keyInstruction, []string{"instruction"}, false},
 			{keyInput, []string{"input", "context"}, true},
 			{keyOutput, []string{"output", "response"}, false},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeShareGPT, "", job.CausalLM,
+	{TypeShareGPT, "",
 		(*rowParser).conversation, []typeField{
 			{keyMessages, []string{"conversations", "messages"}, false},
 			{keyRole, []string{"from"}, false},
@@ -75,7 +73,7 @@ var datasetTypes = []datasetType{
 			{keyTrainingDetail, nil, true},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeMessages, "chat_template", job.CausalLM,
+	{TypeMessages, "chat_template",
 		(*rowParser).conversation, []typeField{
 			{keyMessages, []string{"messages", "conversations"}, false},
 			{keyRole, []string{"role"}, false},
@@ -84,30 +82,30 @@ var datasetTypes = []datasetType{
 			{keyTrainingDetail, nil, true},
 			{keySystem, []string{"system"}, true},
 		}},
-	{TypeClassification, "", job.SeqCls,
+	{TypeClassification, "",
 		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Label = p.text(keyText), p.secondText(), p.class() }, []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"label", "labels", "target", "class", "category"}, false},
 		}},
-	{TypeMultiLabel, "", job.MultiLabel,
+	{TypeMultiLabel, "",
 		(*rowParser).multiLabel, []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"labels", "label", "tags"}, false},
 		}},
-	{TypeTokenCls, "", job.TokenCls,
+	{TypeTokenCls, "",
 		(*rowParser).taggedWords, []typeField{
 			{keyText, []string{"tokens", "words"}, false},
 			{keyLabel, []string{"ner_tags", "tags"}, false},
 		}},
-	{TypeRegression, "", job.Regression,
+	{TypeRegression, "",
 		func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, []typeField{
 			{keyText, []string{"text", "sentence", "content", "review"}, false},
 			{keyText2, nil, true},
 			{keyLabel, []string{"label", "labels", "score", "target", "value"}, false},
 		}},
-	{TypeSeq2Seq, "", job.Seq2SeqLM,
+	{TypeSeq2Seq, "",
 		func(p *rowParser, x *Example) { x.Prompt, x.Completion = p.text(keySource), p.text(keyTarget) }, []typeField{
 			{keySource, []string{"source", "document", "article"}, false},
 			{keyTarget, []string{"target", "summary", "highlights"}, false},
@@ -218,17 +216,4 @@ func (t datasetType) keys() string {
 		keys = append(keys, p.key)
 	}
 	return strings.Join(keys, ", ")
-}
-
-// TaskOf returns the task of examples of a type. Without an encoder, source and target
-// are a prompt and its completion; an encoder-decoder takes a prompt as source.
-func TaskOf(typ string, encoderDecoder bool) job.Task {
-	switch {
-	case typ == TypeSeq2Seq && !encoderDecoder:
-		return job.CausalLM
-	case (typ == TypePromptCompletion || typ == TypeAlpaca) && encoderDecoder:
-		return job.Seq2SeqLM
-	}
-	t, _ := findType(typ) // an example's type exists
-	return t.task
 }

@@ -7,22 +7,65 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
+	"carillon/job"
 	"carillon/shard"
 )
+
+// These tokens have a loss:
+//
+//   - Prompt and completion: the completion and one end of text after it; with train_on_inputs the prompt too.
+//     A source counts as a prompt, and its target as the completion.
+//   - Text: all tokens. Texts are concatenated, with an end of text after each, and cut into rows.
+//     With sample_packing each text is an example of its own.
+//   - Conversation: what the assistant says, up to and including the end of its turn; with mask_history only in its last turn.
+//
+// The first token of a row or of a packed example has none, because no token before it could predict it.
+// A truncated example loses its end of text, so that the model does not learn to stop in the middle.
+var _ = addEncoder(job.CausalLM, encoder{
+	types: []string{
+		schema.TypeText, schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq,
+		schema.TypeInstruction, schema.TypeShareGPT, schema.TypeMessages,
+	},
+	check:    checkCausal,
+	encode:   encodeCausal,
+	count:    countCausal,
+	preview:  previewCausal,
+	describe: describeCausal,
+})
+
+// checkCausal requires an end of text, except for conversations: their template writes it.
+func checkCausal(t *exampleTokenizer, types map[string]bool) error {
+	if types[schema.TypeText] || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq] {
+		return t.checkEOS()
+	}
+	return nil
+}
+
+func encodeCausal(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
+	switch x.Type {
+	case schema.TypeText:
+		return t.tokenizeText(x, continues), nil
+	case schema.TypeShareGPT, schema.TypeMessages:
+		return t.tokenizeChat(x)
+	case schema.TypeSeq2Seq:
+		return t.tokenizePair(x, t.spec.SourcePrefix+x.Prompt)
+	}
+	return t.tokenizePair(x, x.Prompt)
+}
 
 // tokenizeText tokenizes a text, or a chunk of one. All tokens have a loss. rowBuilder
 // cuts it, so it is never too long.
 func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokenizedExample {
-	var out tokenizedExample
+	var tokens []int32
 	if continues {
-		out.Tokens = t.tok.EncodeAfter(x.Text, nil)
+		tokens = t.tok.EncodeAfter(x.Text, nil)
 	} else {
-		out.Tokens = t.encodeStart(x.Text)
+		tokens = t.encodeStart(x.Text)
 	}
 	if !x.Continued {
-		out.Tokens = t.appendEOS(out.Tokens)
+		tokens = t.appendEOS(tokens)
 	}
-	return out
+	return tokenizedExample{rows: []shard.Example{{Tokens: tokens}}, plainText: true}
 }
 
 // tokenizePair tokenizes prompt and completion. The loss is on the completion and the end
@@ -62,7 +105,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	if len(rows) == 0 {
 		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s writes no answer of the assistant", t.chat.Name()))
 	}
-	all := tokenizedExample{outcome: dropped}
+	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
 		if err != nil || len(rows) == 1 {
@@ -75,13 +118,13 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 			all.fullLen = max(all.fullLen, one.fullLen)
 		}
 		if one.outcome == dropped {
-			all.chunksDropped++
+			all.rowsDropped++
 			continue
 		}
 		if one.outcome == truncated {
-			all.chunksTruncated++
+			all.rowsTruncated++
 		}
-		all.chunks = append(all.chunks, one.Example)
+		all.rows = append(all.rows, one.rows...)
 		all.outcome = kept
 	}
 	return all, nil
@@ -97,28 +140,19 @@ func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
 	return labels
 }
 
-// appendEOS appends the tokenizer's closing special tokens, and an end of text unless
-// there is one.
-func (t *exampleTokenizer) appendEOS(tokens []int32) []int32 {
-	tokens = append(tokens, t.single.after...)
-	if n := len(tokens); n == 0 || tokens[n-1] != t.eos {
-		tokens = append(tokens, t.eos)
-	}
-	return tokens
-}
-
 // truncate cuts or drops an example that is too long, as the recipe says. It also drops
 // an example that has no token with a loss after the cut.
 func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (tokenizedExample, error) {
 	maxLen := t.spec.SequenceLen
-	out := tokenizedExample{Example: shard.Example{Tokens: tokens, Labels: labels, Validation: x.Validation}, fullLen: len(tokens)}
+	out := tokenizedExample{fullLen: len(tokens)}
 	var err error
 	if out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len"); out.outcome == dropped {
 		return out, err
 	}
-	out.Tokens, out.Labels = tokens[:min(len(tokens), maxLen)], labels[:min(len(labels), maxLen)]
+	tokens, labels = tokens[:min(len(tokens), maxLen)], labels[:min(len(labels), maxLen)]
 	switch {
-	case hasTrainedToken(out.Labels):
+	case hasTrainedToken(labels):
+		out.rows = []shard.Example{{Tokens: tokens, Labels: labels}}
 		return out, nil
 	case out.outcome == truncated:
 		out.outcome = dropped
@@ -138,28 +172,23 @@ func hasTrainedToken(labels []int32) bool {
 	return false
 }
 
-// checkLength returns kept for an example of n tokens if key allows as many. Otherwise
-// excess_length_strategy decides between truncated and dropped.
-func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key string) (outcome, error) {
-	if n <= maxLen {
-		return kept, nil
+func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
+	if tokenized.splitChat {
+		r.SplitChats++
 	}
-	switch t.spec.ExcessLengthStrategy {
-	case "truncate":
-		return truncated, nil
-	case "drop":
-		return dropped, nil
-	case "error":
-		return dropped, fmt.Errorf("%s: %d tokens, more than %s %d", x.From, n, key, maxLen)
+	if !tokenized.plainText {
+		countAnswer(r, x, tokenized)
 	}
-	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.spec.ExcessLengthStrategy)
 }
 
-// skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.
-func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
-	err := fmt.Errorf("%s: %w", x.From, why)
-	if t.spec.OnBadRow != "skip" {
-		return tokenizedExample{}, err
+func previewCausal(t *Tokenized, _ int, p *PreviewRow) {
+	p.Segments = segmentsOf(t.tok, p.Example, func(at int) bool { return p.Labels == nil || p.Labels[at] != shard.Ignore })
+}
+
+func describeCausal(r Report) description {
+	return description{
+		trained:     percent(r.TrainedTokens, r.Tokens) + " of them with loss",
+		lessPadding: "consider sample_packing: true, or length_buckets",
+		warnings:    emptyAnswerWarnings(r),
 	}
-	return tokenizedExample{outcome: unusable, err: err}, nil
 }

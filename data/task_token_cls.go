@@ -1,24 +1,32 @@
 package data
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 	"carillon/shard"
 )
 
-// tokenizeWords tokenizes words with a label each.
-func (t *exampleTokenizer) tokenizeWords(x schema.Example) (tokenizedExample, error) {
+// The first token of each word has a loss. A long text is split between words into several rows.
+var _ = addEncoder(job.TokenCls, encoder{
+	types:    []string{schema.TypeTokenCls},
+	resolve:  resolveLabelLists,
+	encode:   encodeWords,
+	count:    countWords,
+	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labelledWords(t.tok, p.Example, t.spec.Labels) },
+	describe: describeWords,
+})
+
+func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	classes, err := t.classIDs(x.From, x.Labels...)
 	if err != nil {
 		return tokenizedExample{}, err
 	}
-	rows := t.wordRows(x.Words, classes, t.spec.SequenceLen)
-	for i := range rows {
-		rows[i].Validation = x.Validation
-	}
-	return tokenizedExample{chunks: rows}, nil
+	return tokenizedExample{rows: t.wordRows(x.Words, classes, t.spec.SequenceLen)}, nil
 }
 
 // wordRows returns rows of at most limit tokens that have all the words, in order. The first token of a word has its
@@ -78,4 +86,37 @@ func WordStarts(row shard.Example) (starts []int) {
 		}
 	}
 	return starts
+}
+
+func countWords(r *Report, x schema.Example, tokenized tokenizedExample) {
+	if len(tokenized.rows) > 1 {
+		r.Divided++
+	}
+	countClasses(r, x, tokenized)
+}
+
+// labelledWords returns the words of a row for token_cls, each followed by a slash and its label.
+func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
+	starts := WordStarts(x)
+	for i, from := range starts {
+		to := len(x.Tokens)
+		if i+1 < len(starts) {
+			to = starts[i+1]
+		}
+		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
+		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"}, Span{Text: names[x.Labels[from]], Trained: true})
+	}
+	return words
+}
+
+func describeWords(r Report) description {
+	d := description{
+		trained:  plural(r.TrainedTokens, "word") + " with a label",
+		lines:    [][2]string{r.labelsLine(r.TrainedTokens)},
+		warnings: untrainedLabelWarnings(r),
+	}
+	if !slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) }) {
+		d.warn("the labels are numbers, so entities cannot be found or scored: name them in their order, as in labels: [O, B-PER, I-PER]")
+	}
+	return d
 }

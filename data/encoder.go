@@ -1,0 +1,91 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"carillon/data/guess"
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// encoder is all that this package knows about a task. The fields are in the order of their use.
+// types, encode, preview and describe are required; the other functions may be nil.
+type encoder struct {
+	types          []string // the record types that it accepts
+	encoderDecoder bool     // the task is for encoder-decoder models, and only for those
+
+	// resolve fills in the keys that follow from the data, such as labels. A second call must change nothing.
+	resolve func(c *Corpus, spec job.Spec) (job.Spec, error)
+	// check returns an error if the tokenizer lacks a token that examples of these types need.
+	check func(t *exampleTokenizer, types map[string]bool) error
+	// encode tokenizes an example. continues means that it is a text that continues the previous example.
+	// It is called concurrently.
+	encode func(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error)
+	// count adds an example that is kept to the task's own counts. The report does not include its rows yet.
+	count func(r *Report, x schema.Example, tokenized tokenizedExample)
+	// completeInfo sets the task's own fields of the shard's header.
+	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
+	// forEvaluation changes a row as a validation batch would.
+	forEvaluation func(t *exampleTokenizer, row shard.Example) shard.Example
+	// preview decodes the labels of row i into p, which already has the input.
+	preview func(t *Tokenized, i int, p *PreviewRow)
+	// describe returns the task's part of the report.
+	describe func(r Report) description
+}
+
+// description is a task's part of the text of a Report.
+type description struct {
+	trained     string      // which tokens have a loss; it follows the number of tokens
+	lines       [][2]string // further lines, as in Report.lines
+	lessPadding string      // how to reduce padding, if there is more to suggest than length_buckets
+	warnings    []string
+}
+
+func (d *description) warn(format string, args ...any) {
+	d.warnings = append(d.warnings, fmt.Sprintf(format, args...))
+}
+
+var encoders = map[job.Task]encoder{}
+
+// addEncoder sets the encoder of a task. Each task's file calls it, so there is no list of encoders.
+// It returns a value so that a variable can call it.
+func addEncoder(task job.Task, e encoder) struct{} {
+	encoders[task] = e
+	return struct{}{}
+}
+
+// Accepts reports whether a task can use records of a type, with a base model that is an encoder-decoder or not.
+func Accepts(task job.Task, recordType string, encoderDecoder bool) bool {
+	e := encoders[task]
+	return e.encoderDecoder == encoderDecoder && slices.Contains(e.types, recordType)
+}
+
+// DefaultTask returns the task that records of a type suggest: the first of job.Tasks that accepts them.
+// If none does with this kind of base model, it is the first that does with the other kind.
+func DefaultTask(recordType string, encoderDecoder bool) job.Task {
+	withThisKind := job.FindTask(func(t job.Task) bool { return Accepts(t, recordType, encoderDecoder) })
+	withOtherKind := job.FindTask(func(t job.Task) bool { return Accepts(t, recordType, !encoderDecoder) })
+	return cmp.Or(withThisKind, withOtherKind)
+}
+
+// guessOptions returns the options for reading the records of a task, which may be "".
+func guessOptions(task job.Task, spec job.Spec, base guess.Base) guess.Options {
+	o := guess.Options{Base: base, Task: task, Baseline: spec.Baseline, BalanceBy: spec.BalanceBy}
+	if types := encoders[task].types; len(types) == 1 {
+		o.RecordType = types[0]
+	}
+	return o
+}
+
+// describeTask returns the task's part of the report. It is empty before the task is known.
+func (r Report) describeTask() description {
+	e, known := encoders[r.Task]
+	if !known {
+		return description{}
+	}
+	return e.describe(r)
+}

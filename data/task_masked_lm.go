@@ -1,0 +1,122 @@
+package data
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// The masked tokens have a loss. Each text is an example of its own, between the tokenizer's special tokens, which are
+// never masked. Package shard draws the masks for each batch. A recipe must name this task: texts suggest causal_lm.
+var _ = addEncoder(job.MaskedLM, encoder{
+	types:         []string{schema.TypeText},
+	check:         checkMaskToken,
+	encode:        encodeMasked,
+	completeInfo:  setMaskToken,
+	forEvaluation: maskForEvaluation,
+	preview:       previewMasked,
+	describe:      describeMasked,
+})
+
+func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
+	if t.tok.SpecialText("mask_token") == "" {
+		return fmt.Errorf("task_type: %s; the base model has no mask token: add mask_token to its tokenizer_config.json", t.spec.TaskType)
+	}
+	return nil
+}
+
+// encodeMasked splits a text that is too long into several rows, unless excess_length_strategy says otherwise.
+func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
+	tokens, room := t.tok.Encode(x.Text, nil), t.spec.SequenceLen-t.single.len()
+	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
+	if t.spec.ExcessLengthStrategy != "" {
+		var err error
+		if out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
+			return out, err
+		}
+		tokens = tokens[:min(len(tokens), room)]
+	}
+	for chunk := range slices.Chunk(tokens, room) {
+		// A last chunk of a single token has no context to predict it from.
+		if example, ok := t.maskableExample(chunk); ok && (len(chunk) > 1 || len(out.rows) == 0) {
+			out.rows = append(out.rows, example)
+		}
+	}
+	if len(out.rows) == 0 && !continues && !x.Continued {
+		return t.skipOrFail(x, errors.New("no token to train on: none can be masked"))
+	}
+	return out, nil
+}
+
+// maskableExample adds special tokens to a text and labels all other tokens: package
+// shard may mask these. ok is false if there are none.
+func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bool) {
+	x.Tokens, _ = t.single.wrap(text, nil)
+	x.Labels = slices.Clone(x.Tokens)
+	for i, id := range x.Tokens {
+		isAdded := i < len(t.single.before) || i >= len(t.single.before)+len(text)
+		if isAdded || t.tok.IsSpecial(id) {
+			x.Labels[i] = shard.Ignore
+		} else {
+			ok = true
+		}
+	}
+	return x, ok
+}
+
+// masked returns a copy of an example with some tokens masked, as in a batch.
+func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key job.RandomKey) shard.Example {
+	x.Tokens, x.Labels = slices.Clone(x.Tokens), slices.Clone(x.Labels)
+	id, _ := tok.MASK() // checkMaskToken has checked that there is one
+	shard.Masking{Probability: probability, Token: id, Vocab: tok.VocabSize()}.Apply(key, x.Tokens, x.Labels)
+	return x
+}
+
+func setMaskToken(info *shard.Info, tok *tokenizer.Tokenizer) error {
+	info.Blank, _ = tok.MASK()   // checkMaskToken has checked that there is one
+	info.Vocab = tok.VocabSize() // random replacements must be real tokens
+	return nil
+}
+
+func maskForEvaluation(t *exampleTokenizer, row shard.Example) shard.Example {
+	return masked(row, t.spec.MLMProbability, t.tok, shard.ValidationMaskKey(row.Tokens))
+}
+
+// previewMasked masks tokens as a batch does.
+func previewMasked(t *Tokenized, i int, p *PreviewRow) {
+	original := p.Tokens
+	p.Example = masked(p.Example, t.spec.MLMProbability, t.tok, t.maskKey(i))
+	isMasked := func(at int) bool { return p.Labels[at] != shard.Ignore }
+	p.Segments = segmentsOf(t.tok, p.Example, isMasked)
+	p.Target = spansOf(t.tok, original, isMasked)
+}
+
+// maskKey returns the key for the masks of a row. For a training row it is the key of its first use.
+func (t *Tokenized) maskKey(i int) job.RandomKey {
+	row, seed, before := t.rows[i], t.spec.Seed, 0
+	if row.Validation {
+		return shard.ValidationMaskKey(row.Tokens)
+	}
+	for _, other := range t.rows[:i] {
+		if !other.Validation && other.Pool == row.Pool {
+			before++
+		}
+	}
+	if t.pools != nil {
+		return shard.MaskKey(seed, shard.FirstPositionIn(seed, t.pools, row.Pool, before))
+	}
+	return shard.MaskKey(seed, shard.FirstPosition(seed, uint64(before), uint64(t.Report.Train)))
+}
+
+func describeMasked(r Report) description {
+	d := description{trained: fmt.Sprintf("%.4g %% of %d masked, others each time", 100*r.MLMProbability, r.TrainedTokens)}
+	if r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) {
+		d.warn("texts are very short: at least one token of each is masked, which is more than mlm_probability %v", r.MLMProbability)
+	}
+	return d
+}

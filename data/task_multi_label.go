@@ -1,0 +1,37 @@
+package data
+
+import (
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// Each label of the job has a loss, whether the text has it or not. A row stores the ascending ids of those that it has.
+var _ = addEncoder(job.MultiLabel, encoder{
+	types:    []string{schema.TypeMultiLabel},
+	resolve:  resolveLabelLists,
+	encode:   encodeLabelSet,
+	count:    countClasses,
+	preview:  previewLabelSet,
+	describe: describeLabelSets,
+})
+
+func encodeLabelSet(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	ids, err := t.classIDs(x.From, x.Labels...)
+	if err != nil {
+		return tokenizedExample{}, err
+	}
+	slices.Sort(ids)
+	return t.tokenizeLabelled(x, ids)
+}
+
+func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {
+	for _, class := range p.Labels {
+		p.Names = append(p.Names, t.spec.Labels[class])
+	}
+}
+
+func describeLabelSets(r Report) description {
+	return description{lines: [][2]string{r.labelsLine(r.Examples)}, warnings: untrainedLabelWarnings(r)}
+}

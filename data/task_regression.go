@@ -1,0 +1,82 @@
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+var _ = addEncoder(job.Regression, numberEncoder)
+
+// numberEncoder is for tasks that predict a number for a text, or for two texts. A row stores the bits of the number as float32.
+var numberEncoder = encoder{
+	types:    []string{schema.TypeRegression},
+	encode:   encodeNumber,
+	count:    countNumber,
+	preview:  func(_ *Tokenized, _ int, p *PreviewRow) { p.Value = float64(math.Float32frombits(uint32(p.Labels[0]))) },
+	describe: describeNumbers,
+}
+
+func encodeNumber(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	return t.tokenizeLabelled(x, []int32{int32(math.Float32bits(float32(x.Value)))})
+}
+
+func countNumber(r *Report, x schema.Example, _ tokenizedExample) {
+	if x.Validation {
+		return
+	}
+	if r.Examples == 0 {
+		r.MinValue, r.MaxValue = x.Value, x.Value
+	}
+	r.MinValue = min(r.MinValue, x.Value)
+	r.MaxValue = max(r.MaxValue, x.Value)
+	r.ValueSum += x.Value
+}
+
+func describeNumbers(r Report) (d description) {
+	if r.Examples == 0 {
+		return d
+	}
+	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))
+	if r.Scale.Std != 0 {
+		text += fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
+	}
+	d.lines = [][2]string{{"values", text}}
+	if r.needsBias() {
+		d.warn("the values differ little beside their size, and the head of a decoder has no bias that could add their mean: " +
+			"take an encoder such as BERT, or method feature, or subtract the mean yourself")
+	}
+	return d
+}
+
+// TargetScale returns the scale of a regression's training targets. A head without a bias cannot add their mean
+// later, so for such a head they are only divided, by their root mean square.
+func (c *Corpus) TargetScale(headHasBias bool) (s job.Scale) {
+	if headHasBias {
+		s.Mean = float32(c.meanOfTargets(func(y float64) float64 { return y }))
+	}
+	variance := c.meanOfTargets(func(y float64) float64 { return (y - float64(s.Mean)) * (y - float64(s.Mean)) })
+	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // all targets may be equal
+	return s
+}
+
+// meanOfTargets returns the mean of f over the training targets, as the shard stores them.
+func (c *Corpus) meanOfTargets(f func(y float64) float64) float64 {
+	sum := 0.0
+	for _, x := range c.examples {
+		if !x.Validation {
+			sum += float64(f(float64(float32(x.Value)))) // the outer conversion keeps Go from fusing f's product with the sum
+		}
+	}
+	return sum / float64(max(1, c.Len()-countValidation(c.examples)))
+}
+
+// needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
+// tell them apart.
+func (r Report) needsBias() bool {
+	return r.Scale.Mean == 0 && !job.MethodNamed(r.Method).Fitted &&
+		5*(r.MaxValue-r.MinValue) < math.Abs(r.ValueSum)/float64(r.Examples)
+}

@@ -1,0 +1,90 @@
+package data
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/shard"
+)
+
+// The encoder reads the source or prompt. The whole target or completion has a loss, with its end of text.
+// Both keep their closing special tokens when they are truncated.
+var _ = addEncoder(job.Seq2SeqLM, encoder{
+	types:          []string{schema.TypeSeq2Seq, schema.TypePromptCompletion, schema.TypeAlpaca},
+	encoderDecoder: true,
+	check:          func(t *exampleTokenizer, _ map[string]bool) error { return t.checkEOS() },
+	encode:         encodeSeq2Seq,
+	count:          countSeq2Seq,
+	completeInfo:   setDecoderStart,
+	preview:        previewSeq2Seq,
+	describe:       describeSeq2Seq,
+})
+
+func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	source := t.tok.Encode(t.spec.SourcePrefix+x.Prompt, nil)
+	target := t.tok.Encode(x.Completion, nil)
+	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
+	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.spec.SequenceLen, "sequence_len")
+	if sourceOutcome == dropped {
+		out.outcome = dropped
+		return out, err
+	}
+	maxTarget := cmp.Or(t.spec.MaxTargetLength, t.spec.SequenceLen)
+	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length")
+	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
+	out.outcome = max(sourceOutcome, targetOutcome)
+	if out.outcome != dropped {
+		out.rows = []shard.Example{{Tokens: tokens, Labels: labels}}
+	}
+	return out, err
+}
+
+// targetTokens returns the special tokens around a target. The last one is an end of
+// text.
+func (t *exampleTokenizer) targetTokens() specialTokens {
+	return specialTokens{before: t.single.before, after: t.appendEOS(nil)}
+}
+
+// truncateText adds special tokens to ids, and truncates or drops them if there are more
+// than maxLen.
+func (t *exampleTokenizer) truncateText(x schema.Example, ids []int32, special specialTokens, maxLen int, key string) ([]int32, outcome, error) {
+	result, err := t.checkLength(x, len(ids)+special.len(), maxLen, key)
+	switch result {
+	case dropped:
+		return nil, result, err
+	case truncated:
+		ids = ids[:max(0, maxLen-special.len())]
+	}
+	tokens, _ := special.wrap(ids, nil)
+	return tokens, result, nil
+}
+
+func countSeq2Seq(r *Report, x schema.Example, tokenized tokenizedExample) {
+	r.LongestTarget = max(r.LongestTarget, len(tokenized.rows[0].Labels))
+	countAnswer(r, x, tokenized)
+}
+
+func setDecoderStart(info *shard.Info, tok *tokenizer.Tokenizer) error {
+	start, ok := tok.PAD() // T5's decoder starts with it
+	if !ok {
+		return errors.New("the base model has no pad_token, which its decoder starts with: add it to its tokenizer_config.json")
+	}
+	info.DecoderStart = start
+	return nil
+}
+
+func previewSeq2Seq(t *Tokenized, _ int, p *PreviewRow) {
+	p.Target = spansOf(t.tok, p.Labels, func(int) bool { return true })
+}
+
+func describeSeq2Seq(r Report) description {
+	return description{
+		trained:     fmt.Sprintf("targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget),
+		lessPadding: "consider length_buckets, or a smaller max_target_length",
+		warnings:    emptyAnswerWarnings(r),
+	}
+}
