@@ -54,7 +54,9 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 		for i := range 100 {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
-		if c.chooseSplit(Split, job.Spec{Seed: 42}); countValidation(c.examples) > 0 || c.valSetSize != 0 {
+		var v ValidationSplit
+		v.chooseSize(&c.examples, job.Spec{Seed: 42})
+		if countValidation(c.examples) > 0 || v.chosenSize != 0 {
 			t.Errorf("%d groups: %d of 100 examples are held out", groups, countValidation(c.examples))
 		}
 	}

@@ -119,12 +119,3 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 	source.Examples, source.Validation = len(examples), countValidation(examples)
 	return examples, source, nil
 }
-
-func countValidation(examples []schema.Example) (n int) {
-	for _, x := range examples {
-		if x.Validation {
-			n++
-		}
-	}
-	return n
-}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"hash"
 	"math"
-	"slices"
 	"strings"
 
 	"carillon/data/schema"
@@ -22,14 +21,14 @@ func (f contentHash) String() string { return hex.EncodeToString(f[:]) }
 
 // dropDuplicates counts the examples that equal an earlier one of the same split, and
 // removes them if drop is set. Chunks of a longer text are not compared.
-func (c *Corpus) dropDuplicates(drop bool) {
+func (s *exampleSet) dropDuplicates(drop bool) int {
 	type content struct {
 		contentHash
 		validation bool
 	}
 	seen := map[content]bool{}
 	inText := false // the previous example continues in this one
-	c.countAndDrop(drop, &c.report.Duplicates, func(x schema.Example) bool {
+	return s.countAndDrop(drop, func(x schema.Example) bool {
 		isChunk := inText || x.Continued
 		inText = x.Continued
 		if isChunk {
@@ -40,38 +39,26 @@ func (c *Corpus) dropDuplicates(drop bool) {
 		seen[key] = true
 		return duplicate
 	})
-	c.report.DuplicatesDropped = drop
 }
 
 // dropOverlap counts the training examples whose normalized input also occurs in a
 // validation example, and removes them if drop is set.
-func (c *Corpus) dropOverlap(drop bool) {
-	validation := c.validationInputs()
-	c.report.OverlapDropped = drop
-	if len(validation) > 0 {
-		c.countAndDrop(drop, &c.report.Overlap, func(x schema.Example) bool { return !x.Validation && validation[inputOf(x)] })
+func (s *exampleSet) dropOverlap(drop bool) int {
+	validation := s.validationInputs()
+	if len(validation) == 0 {
+		return 0
 	}
+	return s.countAndDrop(drop, func(x schema.Example) bool { return !x.Validation && validation[inputOf(x)] })
 }
 
-func (c *Corpus) validationInputs() map[contentHash]bool {
+func (s exampleSet) validationInputs() map[contentHash]bool {
 	validation := map[contentHash]bool{}
-	for _, x := range c.examples {
+	for _, x := range s {
 		if x.Validation {
 			validation[inputOf(x)] = true
 		}
 	}
 	return validation
-}
-
-// countAndDrop counts the matching examples, and removes them if drop is set.
-func (c *Corpus) countAndDrop(drop bool, count *int, matches func(schema.Example) bool) {
-	c.examples = slices.DeleteFunc(c.examples, func(x schema.Example) bool {
-		match := matches(x)
-		if match {
-			*count++
-		}
-		return match && drop
-	})
 }
 
 // contentOf returns the hash of everything that an example trains on.

@@ -21,13 +21,13 @@ func TestDropDuplicates(t *testing.T) {
 	}
 	for _, drop := range []bool{false, true} {
 		r := &Corpus{examples: examples}
-		r.dropDuplicates(drop)
+		n := r.examples.dropDuplicates(drop)
 		want := len(examples)
 		if drop {
 			want -= 3
 		}
-		if r.report.Duplicates != 3 || len(r.examples) != want || r.report.DuplicatesDropped != drop {
-			t.Errorf("drop %v: %d duplicates, %d examples; want 3 and %d", drop, r.report.Duplicates, len(r.examples), want)
+		if n != 3 || len(r.examples) != want {
+			t.Errorf("drop %v: %d duplicates, %d examples; want 3 and %d", drop, n, len(r.examples), want)
 		}
 	}
 }
@@ -48,13 +48,13 @@ func TestDropOverlap(t *testing.T) {
 	} {
 		for _, drop := range []bool{false, true} {
 			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asValidation(tt.validation)}}
-			r.dropOverlap(drop)
+			n := r.examples.dropOverlap(drop)
 			left := 3
 			if drop {
 				left -= tt.want
 			}
-			if r.report.Overlap != tt.want || len(r.examples) != left || !r.examples[left-1].Validation {
-				t.Errorf("%+v and %+v: overlap %d, %d left; want %d and %d", tt.train, tt.validation, r.report.Overlap, len(r.examples), tt.want, left)
+			if n != tt.want || len(r.examples) != left || !r.examples[left-1].Validation {
+				t.Errorf("%+v and %+v: overlap %d, %d left; want %d and %d", tt.train, tt.validation, n, len(r.examples), tt.want, left)
 			}
 		}
 	}

@@ -25,7 +25,7 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 	if form == nil || slices.ContainsFunc(c.examples, func(x schema.Example) bool { _, ok := x.Record.Fields[baseline]; return ok }) {
 		return c.examples, nil
 	}
-	byDate, err := c.firstOfEachDate()
+	byDate, err := c.examples.firstOfEachDate()
 	if err != nil {
 		return nil, fmt.Errorf("baseline: %s; %w", baseline, err)
 	}
@@ -43,9 +43,9 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 }
 
 // firstOfEachDate returns an example for each Group. It is an error unless the others of its date have the same output.
-func (c *Corpus) firstOfEachDate() (map[string]schema.Example, error) {
+func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
 	byDate := map[string]schema.Example{}
-	for _, x := range c.examples {
+	for _, x := range s {
 		first, known := byDate[x.Group]
 		switch {
 		case dateOf(x.Group).IsZero():

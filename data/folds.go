@@ -15,21 +15,21 @@ import (
 // holdOutFold holds out one of num_folds folds. No group is divided. With dates, the folds follow each other in time,
 // after a first part that is only trained on, and the examples after the fold are removed: a model must not learn from
 // the future.
-func (c *Corpus) holdOutFold(spec job.Spec, byDate bool) error {
-	groups, divide, parts := c.trainingGroups(), stratifiedFolds, spec.NumFolds
-	if byDate {
+func (v *ValidationSplit) holdOutFold(examples *exampleSet, spec job.Spec) error {
+	groups, divide, parts := examples.trainingGroups(), stratifiedFolds, spec.NumFolds
+	if v.byDate {
 		divide, parts = foldsInTime, parts+1
 	}
 	if len(groups.members) < parts {
 		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: expected fewer folds", spec.NumFolds, plural(len(groups.members), "group"), parts)
 	}
 	foldOf := divide(groups, spec)
-	for i, x := range c.examples {
-		c.examples[i].Validation = foldOf[foldGroup(x)] == spec.Fold
+	for i, x := range *examples {
+		(*examples)[i].Validation = foldOf[foldGroup(x)] == spec.Fold
 	}
-	c.countAndDrop(true, &c.report.Later, func(x schema.Example) bool { return byDate && foldOf[foldGroup(x)] > spec.Fold })
-	c.describeSplit(spec.SplitBy, byDate)
-	c.report.ValidationHow = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, c.report.ValidationHow), ", ")
+	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[foldGroup(x)] > spec.Fold })
+	v.describe(*examples, spec.SplitBy)
+	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", spec.Fold, spec.NumFolds, v.How), ", ")
 	return nil
 }
 
@@ -42,9 +42,9 @@ type grouping struct {
 // foldGroup returns an example's group. Without one, all examples with the same input are a group, whatever its case and spaces.
 func foldGroup(x schema.Example) string { return cmp.Or(x.Group, inputOf(x).String()) }
 
-func (c *Corpus) trainingGroups() grouping {
-	g := grouping{c.examples, map[string][]int{}}
-	for i, x := range c.examples {
+func (s exampleSet) trainingGroups() grouping {
+	g := grouping{s, map[string][]int{}}
+	for i, x := range s {
 		if !x.Validation {
 			g.members[foldGroup(x)] = append(g.members[foldGroup(x)], i)
 		}
@@ -133,11 +133,11 @@ func foldsInTime(g grouping, spec job.Spec) map[string]int {
 
 // keepShare removes the training examples beyond train_share. It takes groups in a random order, for as long as one of
 // their classes lacks its share, so a smaller share is a part of each larger one, and no class is lost.
-func (c *Corpus) keepShare(spec job.Spec) {
+func (s *exampleSet) keepShare(spec job.Spec) (removed int) {
 	if spec.TrainShare == 0 || spec.TrainShare == 1 {
-		return
+		return 0
 	}
-	g, kept, earlier := c.trainingGroups(), map[string]bool{}, map[string]int{}
+	g, kept, earlier := s.trainingGroups(), map[string]bool{}, map[string]int{}
 	sizes, _ := g.sizes()
 	for _, name := range shuffledGroups(g.members, ^spec.SeedOfSplit()) { // another order than that of the split
 		for class, n := range g.classes(name) {
@@ -145,5 +145,5 @@ func (c *Corpus) keepShare(spec job.Spec) {
 			earlier[class] += n
 		}
 	}
-	c.countAndDrop(true, &c.report.NotInShare, func(x schema.Example) bool { return !x.Validation && !kept[foldGroup(x)] })
+	return s.countAndDrop(true, func(x schema.Example) bool { return !x.Validation && !kept[foldGroup(x)] })
 }

@@ -23,7 +23,8 @@ func noGroup(int) string { return "" }
 func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (train, validation []schema.Example, later int) {
 	t.Helper()
 	c := &Corpus{examples: slices.Clone(all)}
-	if err := c.holdOutFold(job.Spec{NumFolds: folds, Fold: fold, Seed: 1}, byDate); err != nil {
+	v := ValidationSplit{byDate: byDate}
+	if err := v.holdOutFold(&c.examples, job.Spec{NumFolds: folds, Fold: fold, Seed: 1}); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range c.examples {
@@ -33,7 +34,7 @@ func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (t
 			train = append(train, x)
 		}
 	}
-	return train, validation, c.report.Later
+	return train, validation, v.Later
 }
 
 func countRare(all []schema.Example) int {
@@ -84,7 +85,8 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 
 func TestFoldsNeedGroups(t *testing.T) {
 	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
-	if err := c.holdOutFold(job.Spec{NumFolds: 3, Fold: 1}, true); err == nil || !strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
+	v := ValidationSplit{byDate: true}
+	if err := v.holdOutFold(&c.examples, job.Spec{NumFolds: 3, Fold: 1}); err == nil || !strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -96,8 +98,8 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		train, rare int
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
 		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
-		c.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
-		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || c.report.NotInShare != 200-got {
+		removed := c.examples.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
+		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || removed != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
 		}
 		for _, x := range smaller {
@@ -115,7 +117,8 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 		text, group  string
 		byDate, want bool
 	}{{"B ", "", false, true}, {"c", "", true, false}, {"c", "2020-01-01", true, false}, {"c", "2020-02-01", false, true}, {"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true}} {
-		if c.byDate = tt.byDate; c.givesAway()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
+		c.report.Split.byDate = tt.byDate
+		if c.givesAway()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
 			t.Errorf("%+v", tt)
 		}
 	}

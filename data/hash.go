@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"hash"
 	"math"
 
 	"carillon/data/chat"
@@ -13,18 +14,22 @@ import (
 
 // Hash returns the hash of all examples in their order, including which are held out. The
 // files and lines that they came from do not count.
-func (c *Corpus) Hash() (sum [sha256.Size]byte) {
-	h := sha256.New()
-	var b []byte
-	for i := range c.examples {
-		b = appendExample(b[:0], &c.examples[i])
-		h.Write(b)
-	}
-	if c.replay != nil {
-		replayed := c.replay.Hash()
-		h.Write(replayed[:])
+func (c *Corpus) Hash() [sha256.Size]byte {
+	h := c.examples.hash()
+	if c.replayed != nil {
+		h.Write(c.replayed.hash().Sum(nil))
 	}
 	return [sha256.Size]byte(h.Sum(nil))
+}
+
+func (s exampleSet) hash() hash.Hash {
+	h := sha256.New()
+	var b []byte
+	for i := range s {
+		b = appendExample(b[:0], &s[i])
+		h.Write(b)
+	}
+	return h
 }
 
 // appendExample appends everything except From and Record. Different examples give different bytes.

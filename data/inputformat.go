@@ -2,7 +2,6 @@ package data
 
 import (
 	"cmp"
-	"slices"
 
 	"carillon/data/schema"
 	"carillon/job"
@@ -17,7 +16,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	}
 	f := job.InputFormat{
 		Dataset: &d, Text: cmp.Or(d.FieldInstruction, d.FieldText, d.FieldSource, d.FieldPrompt), Text2: d.FieldText2, InputField: d.FieldInput,
-		Template: c.template(d), SourcePrefix: spec.SourcePrefix,
+		Template: c.examples.template(d), SourcePrefix: spec.SourcePrefix,
 		MaskHistory: spec.MaskHistory, TrainOnInputs: spec.TrainOnInputs, MLMProbability: spec.MLMProbability,
 	}
 	if !spec.Auto.Lengths {
@@ -26,28 +25,23 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	if !spec.Auto.Target { // a chosen length only pads: it must not cut new targets
 		f.MaxTargetLength = spec.MaxTargetLength
 	}
-	if f.IsChat() && c.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
+	if f.IsChat() && c.examples.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {
 		f.System = systemMessage(c.examples[0])
 	}
 	return f
 }
 
 // template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template.
-func (c *Corpus) template(d job.Dataset) string {
+func (s exampleSet) template(d job.Dataset) string {
 	switch {
-	case c.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca }):
+	case s.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca }):
 		return job.AlpacaPrompt
-	case !c.all(func(x schema.Example) bool { return len(x.Messages) > 0 }):
+	case !s.all(func(x schema.Example) bool { return len(x.Messages) > 0 }):
 		return ""
 	case d.Type == schema.TypeInstruction:
 		return job.InstructionPrompt
 	}
 	return job.ChatPrompt
-}
-
-// all reports whether there are examples, and each of them matches.
-func (c *Corpus) all(matches func(schema.Example) bool) bool {
-	return len(c.examples) > 0 && !slices.ContainsFunc(c.examples, func(x schema.Example) bool { return !matches(x) })
 }
 
 // systemMessage returns the text of a conversation's system message, or "".

@@ -14,8 +14,9 @@ import (
 // Those that only validation examples have count too, because a split cannot keep every rare label for the training.
 func resolveLabelLists(c *Corpus, spec job.Spec) (job.Spec, error) {
 	c.NameLabelLists(spec.Labels)
-	found := c.replayedLabels(spec.Labels)
-	maps.Copy(found, c.listedLabels())
+	c.replayed.nameLabelLists(spec.Labels)
+	found := c.replayed.listedLabels()
+	maps.Copy(found, c.examples.listedLabels())
 	if len(spec.Labels) == 0 {
 		spec.Labels = c.inFileOrder(sortedLabels(found))
 	}
@@ -31,9 +32,9 @@ func resolveLabelLists(c *Corpus, spec job.Spec) (job.Spec, error) {
 }
 
 // listedLabels returns the labels in the examples' lists, each with the file and line where it first occurs.
-func (c *Corpus) listedLabels() map[string]string {
+func (s exampleSet) listedLabels() map[string]string {
 	found := map[string]string{}
-	for _, x := range slices.Backward(c.examples) {
+	for _, x := range slices.Backward(s) {
 		for _, label := range slices.Concat(x.Labels, x.Absent) {
 			found[label] = x.From
 		}
@@ -42,15 +43,17 @@ func (c *Corpus) listedLabels() map[string]string {
 }
 
 // NameLabelLists is NameClasses for examples with lists of labels.
-func (c *Corpus) NameLabelLists(names []string) bool {
+func (c *Corpus) NameLabelLists(names []string) bool { return c.examples.nameLabelLists(names) }
+
+func (s exampleSet) nameLabelLists(names []string) bool {
 	found := map[string]bool{}
-	for label := range c.listedLabels() {
+	for label := range s.listedLabels() {
 		found[label] = true
 	}
 	if !areNumbered(found, len(names)) || slices.ContainsFunc(names, isNumber) {
 		return false
 	}
-	for _, x := range c.examples {
+	for _, x := range s {
 		for _, list := range [][]string{x.Labels, x.Absent} {
 			for i, label := range list {
 				number, _ := strconv.Atoi(label)

@@ -17,57 +17,65 @@ const unlabelled = "-1"
 
 // dropUnlabelled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
 // are the numbers 0, 1, 2 and so on. With 0 and 1 alone, -1 may as well be a class, such as a negative opinion.
-func (c *Corpus) dropUnlabelled(labels []string) {
-	found := map[string]bool{}
-	for _, x := range c.examples {
-		found[x.Label] = true
-	}
+// It returns how many it has removed, and whether -1 stays because of that doubt.
+func (s *exampleSet) dropUnlabelled(labels []string) (removed int, inDoubt bool) {
+	found := s.classes()
 	if !found[unlabelled] || slices.Contains(labels, unlabelled) {
-		return
+		return 0, false
 	}
 	delete(found, unlabelled)
 	switch numbered := areNumbered(found, len(found)); {
 	case len(labels) == 0 && numbered && len(found) == 2:
-		c.report.MaybeUnlabelled = true
-		return
+		return 0, true
 	case len(labels) == 0 && (!numbered || len(found) < 3):
-		return
+		return 0, false
 	}
-	n := len(c.examples)
-	c.examples = slices.DeleteFunc(c.examples, func(x schema.Example) bool { return x.Label == unlabelled })
-	c.report.Unlabelled = n - len(c.examples)
+	return s.countAndDrop(true, func(x schema.Example) bool { return x.Label == unlabelled }), false
+}
+
+// classes returns the set of the examples' Label.
+func (s exampleSet) classes() map[string]bool {
+	found := map[string]bool{}
+	for _, x := range s {
+		found[x.Label] = true
+	}
+	return found
 }
 
 // NameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
 // has only numbers, from 0. Labels also replace a file's own names, by number, if they are as many and all differ.
 // It reports whether it has replaced any.
 func (c *Corpus) NameClasses(labels []string) bool {
-	renamed := c.renameFileClasses(labels)
-	found := map[string]bool{}
-	for _, x := range c.examples {
-		found[x.Label] = true
+	renamed := c.examples.renameClasses(c.fileClasses(), labels)
+	named := c.examples.nameClasses(labels)
+	return renamed || named
+}
+
+// nameClasses replaces numbers by labels, as NameClasses describes.
+func (s exampleSet) nameClasses(labels []string) bool {
+	found := s.classes()
+	isNoNewName := func(name string) bool { return found[name] || isNumber(name) }
+	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, isNoNewName) {
+		return false
 	}
-	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, func(name string) bool { return found[name] || isNumber(name) }) {
-		return renamed
-	}
-	for i, x := range c.examples {
+	for i, x := range s {
 		number, _ := strconv.Atoi(x.Label)
-		c.examples[i].Label = labels[number]
+		s[i].Label = labels[number]
 	}
 	return true
 }
 
-func (c *Corpus) renameFileClasses(labels []string) (renamed bool) {
-	own := c.fileClasses()
+// renameClasses replaces a file's own names by labels, as NameClasses describes.
+func (s exampleSet) renameClasses(own, labels []string) (renamed bool) {
 	isShared := func(name string) bool {
 		return slices.ContainsFunc(labels, func(label string) bool { return spellingKey(label) == spellingKey(name) })
 	}
 	if len(own) != len(labels) || slices.ContainsFunc(own, isShared) {
 		return false
 	}
-	for i, x := range c.examples {
+	for i, x := range s {
 		if number := slices.Index(own, x.Label); number >= 0 {
-			c.examples[i].Label, renamed = labels[number], true
+			s[i].Label, renamed = labels[number], true
 		}
 	}
 	return renamed

@@ -17,7 +17,7 @@ import (
 func (c *Corpus) FileHashes() map[string]string {
 	hashes, sums := map[string]hash.Hash{}, map[string]string{}
 	var b []byte
-	for _, x := range slices.Concat(c.examples, cmp.Or(c.replay, &Corpus{}).examples) {
+	for _, x := range slices.Concat(c.examples, c.replayed) {
 		file := cmp.Or(x.Record.File, &records.File{}).Name
 		if hashes[file] == nil {
 			hashes[file] = sha256.New()

@@ -44,21 +44,21 @@ func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base gues
 // givesAway returns a function that reports whether an example has the input or the group of a validation example, or with
 // dates is as new as one.
 func (c *Corpus) givesAway() func(schema.Example) bool {
-	inputs, groups, oldest := c.validationInputs(), map[string]bool{}, ""
+	inputs, groups, oldest := c.examples.validationInputs(), map[string]bool{}, ""
 	for _, x := range c.examples {
 		if x.Validation && x.Group != "" {
 			groups[x.Group], oldest = true, min(x.Group, cmp.Or(oldest, x.Group))
 		}
 	}
 	return func(x schema.Example) bool {
-		return inputs[inputOf(x)] || groups[x.Group] || c.byDate && oldest != "" && x.Group >= oldest
+		return inputs[inputOf(x)] || groups[x.Group] || c.report.Split.byDate && oldest != "" && x.Group >= oldest
 	}
 }
 
 // CountTrained returns how many of some examples have the input of a training or replayed example.
 func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	trained := map[contentHash]bool{}
-	for _, x := range slices.Concat(c.examples, c.replayed()) {
+	for _, x := range slices.Concat(c.examples, c.replayed) {
 		trained[inputOf(x)] = trained[inputOf(x)] || !x.Validation
 	}
 	for _, x := range examples {
@@ -69,43 +69,34 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	return n
 }
 
-// setReplayedAside moves the replayed examples to a corpus of their own, so that they play no part in the split, the input
+// setReplayedAside moves the replayed examples to a set of their own, so that they play no part in the split, the input
 // format and the automatic settings.
 func (c *Corpus) setReplayedAside(spec job.Spec) {
 	isReplayed := func(x schema.Example) bool { return x.Set > 0 && spec.Datasets[x.Set-1].Replay }
 	if spec.ReplayShare() == 0 {
 		return
 	}
-	c.replay = &Corpus{examples: slices.DeleteFunc(slices.Clone(c.examples), func(x schema.Example) bool { return !isReplayed(x) })}
+	c.replayed = c.examples.where(isReplayed)
 	c.examples = slices.DeleteFunc(c.examples, isReplayed)
 }
 
 // tidyReplayed spells the replayed classes as the task does, and treats duplicates as the recipe says.
 func (c *Corpus) tidyReplayed(spec job.Spec) {
-	if c.replay == nil {
+	if c.replayed == nil {
 		return
 	}
-	known := c.listedLabels()
+	known := c.examples.listedLabels()
 	for _, x := range c.examples {
 		known[x.Label] = x.From
 	}
-	c.replay.mergeSpellings(slices.Concat(spec.Labels, slices.Sorted(maps.Keys(known))))
-	c.replay.dropDuplicates(spec.DatasetExactDeduplication)
-	c.report.Spellings = append(c.report.Spellings, c.replay.report.Spellings...)
-	c.report.Duplicates += c.replay.report.Duplicates
-}
-
-// replayed returns the examples of all replayed datasets.
-func (c *Corpus) replayed() []schema.Example {
-	if c.replay == nil {
-		return nil
-	}
-	return c.replay.examples
+	merged := c.replayed.mergeSpellings(slices.Concat(spec.Labels, slices.Sorted(maps.Keys(known))))
+	c.report.Spellings = append(c.report.Spellings, merged...)
+	c.report.Duplicates += c.replayed.dropDuplicates(spec.DatasetExactDeduplication)
 }
 
 // checkReplayed returns an error unless the replayed examples are for the task.
 func (c *Corpus) checkReplayed(task job.Task, encoderDecoder bool) error {
-	for _, x := range c.replayed() {
+	for _, x := range c.replayed {
 		if !Accepts(task, x.Type, encoderDecoder) {
 			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; "+
 				"expected records of that task, or set the type of datasets[%d]",
@@ -118,31 +109,18 @@ func (c *Corpus) checkReplayed(task job.Task, encoderDecoder bool) error {
 // replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
 func (c *Corpus) replayedClasses(spec job.Spec) map[string]int {
 	counts, drawn := map[string]int{}, map[string]float64{}
-	if c.replay == nil {
+	if c.replayed == nil {
 		return counts
 	}
-	n := c.replay.Len()
-	c.replay.dropUnlabelled(spec.Labels)
-	c.replay.NameClasses(spec.Labels)
-	c.report.Unlabelled += n - c.replay.Len()
-	sizes := setSizes(spec, slices.Concat(c.examples, c.replay.examples))
+	sizes := setSizes(spec, slices.Concat(c.examples, c.replayed))
 	draws := drawsOfSets(spec, sizes)
-	for _, x := range c.replay.examples {
+	for _, x := range c.replayed {
 		drawn[x.Label] += draws[x.Set] / float64(sizes[x.Set])
 	}
 	for label, n := range drawn {
 		counts[label] = max(1, int(math.Round(n)))
 	}
 	return counts
-}
-
-// replayedLabels is listedLabels for the replayed examples.
-func (c *Corpus) replayedLabels(names []string) map[string]string {
-	if c.replay == nil {
-		return map[string]string{}
-	}
-	c.replay.NameLabelLists(names)
-	return c.replay.listedLabels()
 }
 
 // replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is held out in the task,
@@ -152,8 +130,8 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 	if spec.TaskType.SplitsLongTexts() {
 		spec.ExcessLengthStrategy = ""
 	}
-	own := &Corpus{examples: slices.DeleteFunc(slices.Clone(c.replayed()), func(x schema.Example) bool { return x.Set != set })}
-	own.countAndDrop(true, &own.report.Overlap, c.givesAway())
+	own := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
+	own.report.Overlap = own.examples.countAndDrop(true, c.givesAway())
 	own.report.OverlapDropped = true
 	rows, report, err := own.tokenizeRows(ctx, spec, tok, 0, env)
 	if err != nil {
@@ -170,7 +148,7 @@ func (c *Corpus) fitReplayed(ctx context.Context, spec, open job.Spec, tok *toke
 	}
 	for i, d := range spec.Datasets {
 		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }
-		if !d.Replay || !spec.Auto.Lengths && !spec.Auto.Target || !slices.ContainsFunc(c.replayed(), isWhole) {
+		if !d.Replay || !spec.Auto.Lengths && !spec.Auto.Target || !slices.ContainsFunc(c.replayed, isWhole) {
 			continue
 		}
 		_, report, err := c.replayRows(ctx, open, i+1, tok, env)

@@ -59,22 +59,23 @@ type Report struct {
 
 	Padding shard.Padding // of the training batches; zero for a method that takes no steps
 
-	AtRandom      bool   // val_set_size has drawn the validation examples without split_by
-	ValidationHow string // what split_by or num_folds has done
-	Later         int    // examples that are newer than the validation fold, and not used
-	NotInShare    int    // training examples beyond train_share
+	Split      ValidationSplit
+	NotInShare int // training examples beyond train_share
 
-	Duplicates                   int // examples that repeat an earlier one of the same split
-	DuplicatesDropped            bool
-	Overlap                      int // training examples whose input is held out too
-	OverlapDropped               bool
-	Labels                       []LabelCount // in the order of class ids
-	MinValue, MaxValue, ValueSum float64      // of the training values, for job.Number
-	Scale                        job.Scale    // for job.Number
+	Duplicates        int // examples that repeat an earlier one of the same split
+	DuplicatesDropped bool
+	Overlap           int // training examples whose input is held out too
+	OverlapDropped    bool
+	Labels            []LabelCount // in the order of class ids
+	Values            ValueRange   // of the training examples, for job.Number
+	Scale             job.Scale    // for job.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 }
+
+// ValueRange summarizes numbers.
+type ValueRange struct{ Min, Max, Sum float64 }
 
 // LabelCount is the number of examples of a class, or of its words if each word has a class.
 type LabelCount struct {
@@ -141,8 +142,8 @@ func (r Report) lines() [][2]string {
 	task := r.describeTask()
 	sizes := [][2]string{
 		{"training", r.trainingLine(task.trained)},
-		{"held out", strings.TrimSuffix(r.validationLine()+"; "+r.ValidationHow, "; ")},
-		{"later", countedIfAny(r.Later, "example", "newer than the validation fold, and not used")},
+		{"held out", strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
+		{"later", countedIfAny(r.Split.Later, "example", "newer than the validation fold, and not used")},
 		{"share", countedIfAny(r.NotInShare, "training example", "beyond train_share, and not used")},
 	}
 	changes := [][2]string{

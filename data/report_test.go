@@ -85,7 +85,7 @@ warning: 28.6 % of the records are left out for other reasons than their length:
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are cut: raise it") {
 		t.Errorf("got\n%s", got)
 	}
-	r.Task, r.MinValue, r.MaxValue, r.ValueSum = job.Regression, -1, 4, 10
+	r.Task, r.Values = job.Regression, ValueRange{-1, 4, 10}
 	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {
 		t.Errorf("got\n%s", got)
 	}

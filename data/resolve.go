@@ -17,7 +17,7 @@ import (
 // again changes nothing.
 func (c *Corpus) Resolve(spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	spec = c.withGuessed(spec)
-	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.valSetSize)
+	spec.ValSetSize = cmp.Or(spec.ValSetSize, c.report.Split.chosenSize)
 	task, err := c.chooseTask(spec.TaskType, encoderDecoder)
 	if err != nil {
 		return spec, err
@@ -85,7 +85,8 @@ func (c *Corpus) withGuessed(spec job.Spec) job.Spec {
 // checkUnusedKeys returns an error for a key that would have no effect on this data.
 func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	has := func(types ...string) bool {
-		return slices.ContainsFunc(slices.Concat(c.examples, c.replayed()), func(x schema.Example) bool { return slices.Contains(types, x.Type) })
+		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
+		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
 	}
 	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), encoderDecoder || has(schema.TypeSeq2Seq)
 	switch {

@@ -148,8 +148,8 @@ func TestClassesAndNumbers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := math.Float32frombits(uint32(out[0].Labels[0])); got != float32(-0.1) || report.MinValue != -0.1 || report.MaxValue != 3 || report.ValueSum != 2.9 {
-		t.Errorf("value %v, from %v to %v, %v in all", got, report.MinValue, report.MaxValue, report.ValueSum)
+	if got := math.Float32frombits(uint32(out[0].Labels[0])); got != float32(-0.1) || report.Values != (ValueRange{-0.1, 3, 2.9}) {
+		t.Errorf("value %v, all values %+v", got, report.Values)
 	}
 	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}, number); err == nil || !strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)

@@ -27,7 +27,7 @@ func TestTargetScale(t *testing.T) {
 
 func TestYearsNeedAHeadWithABias(t *testing.T) {
 	for scale, want := range map[job.Scale]bool{{Std: 2000}: true, {Mean: 2000, Std: 10}: false} {
-		r := Report{Task: job.Regression, Method: "lora", Examples: 2, MinValue: 1990, MaxValue: 2010, ValueSum: 4000, Scale: scale}
+		r := Report{Task: job.Regression, Method: "lora", Examples: 2, Values: ValueRange{1990, 2010, 4000}, Scale: scale}
 		if got := strings.Contains(strings.Join(r.Warnings(), "\n"), "has no bias"); got != want {
 			t.Errorf("%+v: warnings %q", scale, r.Warnings())
 		}

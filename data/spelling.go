@@ -17,9 +17,9 @@ func tidy(label string) string { return strings.Join(strings.Fields(label), " ")
 
 // mergeSpellings gives each class one spelling: that in labels, or else the commonest. What labels has stays as it is,
 // so they can keep two classes apart.
-func (c *Corpus) mergeSpellings(labels []string) {
+func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 	counts := map[string]int{}
-	for _, x := range c.examples {
+	for _, x := range s {
 		if x.Type == schema.TypeClassification {
 			counts[x.Label]++
 		}
@@ -31,15 +31,16 @@ func (c *Corpus) mergeSpellings(labels []string) {
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
 		if to := chosen[spellingKey(label)]; to != label && !slices.Contains(labels, label) {
 			renamed[label] = to
-			c.report.Spellings = append(c.report.Spellings, Spelling{label, to, counts[label]})
+			merged = append(merged, Spelling{label, to, counts[label]})
 		}
 	}
-	for i, x := range c.examples {
-		c.examples[i].Label = cmp.Or(renamed[x.Label], x.Label)
+	for i, x := range s {
+		s[i].Label = cmp.Or(renamed[x.Label], x.Label)
 		if x.Type == schema.TypeMultiLabel {
-			c.examples[i].Labels, c.examples[i].Absent = renameSet(x.Labels, renamed), renameSet(x.Absent, renamed)
+			s[i].Labels, s[i].Absent = renameSet(x.Labels, renamed), renameSet(x.Absent, renamed)
 		}
 	}
+	return merged
 }
 
 // renameSet renames labels, and returns them sorted and each once.

@@ -39,7 +39,7 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 }
 
 // splitByDate is Split for groups that are dates: it holds out the newest, and never the oldest.
-func splitByDate(examples []schema.Example, size float64, _ uint64) error {
+func splitByDate(examples []schema.Example, size float64) error {
 	s, err := newSplitter(examples, size)
 	if s == nil {
 		return err

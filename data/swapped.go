@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -9,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// Swapped counts what the recipe's swap has done.
+// Swapped adds the copies that the recipe's swap asks for, and counts them.
 type Swapped struct {
 	Copies     int // added to the training examples
 	Originals  int // training examples with a listed word
@@ -32,52 +31,55 @@ func WithSwapLists(spec job.Spec) (job.Spec, error) {
 	return spec, nil
 }
 
-// addSwapped appends the swapped copies of the training examples. It must follow the split.
-func (c *Corpus) addSwapped(spec job.Spec) error {
+// add appends the swapped copies of the training examples. It must follow the split.
+func (s *Swapped) add(examples *exampleSet, spec job.Spec) error {
 	if spec.Swap == "" {
 		return nil
 	}
 	lists, err := swap.Open(spec.Swap)
-	if err = cmp.Or(err, swap.Check(c.examples[0])); err == nil {
-		c.addCopies(c.copies(lists), spec.DatasetExactDeduplication)
-	}
-	if err == nil && c.report.Swapped.Originals == 0 {
-		err = errors.New("no training example has a listed word; expected whole words of the texts")
+	if err == nil {
+		err = swap.Check((*examples)[0])
 	}
 	if err != nil {
 		return fmt.Errorf("swap: %w", err)
 	}
+	s.addCopies(examples, s.copies(*examples, lists), spec.DatasetExactDeduplication)
+	if s.Originals == 0 {
+		return errors.New("swap: no training example has a listed word; expected whole words of the texts")
+	}
 	return nil
 }
 
-func (c *Corpus) copies(lists *swap.Lists) (all []swap.Copy) {
-	for _, x := range c.examples {
+func (s *Swapped) copies(examples exampleSet, lists *swap.Lists) (all []swap.Copy) {
+	for _, x := range examples {
 		if x.Validation {
 			continue
 		}
 		if copies := lists.Copies(x); copies == nil {
-			c.report.Swapped.Without++
+			s.Without++
 		} else {
-			all, c.report.Swapped.Originals = append(all, copies...), c.report.Swapped.Originals+1
+			s.Originals++
+			all = append(all, copies...)
 		}
 	}
 	return all
 }
 
 // addCopies leaves out the copies that would give away a validation example.
-func (c *Corpus) addCopies(copies []swap.Copy, once bool) {
-	validation, trained, count := c.validationInputs(), map[contentHash]bool{}, &c.report.Swapped
-	for _, x := range c.examples {
+func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, once bool) {
+	validation, trained := examples.validationInputs(), map[contentHash]bool{}
+	for _, x := range *examples {
 		trained[contentOf(x)] = true
 	}
 	for _, x := range copies {
 		switch {
 		case validation[inputOf(x.Example)]:
-			count.Validation++
+			s.Validation++
 		case once && trained[contentOf(x.Example)]:
-			count.Duplicates++
+			s.Duplicates++
 		default:
-			c.examples, count.Copies = append(c.examples, x.Example), count.Copies+1
+			s.Copies++
+			*examples = append(*examples, x.Example)
 			trained[contentOf(x.Example)] = true
 		}
 	}

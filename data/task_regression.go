@@ -29,18 +29,18 @@ func countNumber(r *Report, x schema.Example, _ tokenizedExample) {
 		return
 	}
 	if r.Examples == 0 {
-		r.MinValue, r.MaxValue = x.Value, x.Value
+		r.Values.Min, r.Values.Max = x.Value, x.Value
 	}
-	r.MinValue = min(r.MinValue, x.Value)
-	r.MaxValue = max(r.MaxValue, x.Value)
-	r.ValueSum += x.Value
+	r.Values.Min = min(r.Values.Min, x.Value)
+	r.Values.Max = max(r.Values.Max, x.Value)
+	r.Values.Sum += x.Value
 }
 
 func describeNumbers(r Report) (d description) {
 	if r.Examples == 0 {
 		return d
 	}
-	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.MinValue, r.MaxValue, r.ValueSum/float64(r.Examples))
+	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.Values.Min, r.Values.Max, r.Values.Sum/float64(r.Examples))
 	if r.Scale.Std != 0 {
 		text += fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
 	}
@@ -56,27 +56,27 @@ func describeNumbers(r Report) (d description) {
 // later, so for such a head they are only divided, by their root mean square.
 func (c *Corpus) TargetScale(headHasBias bool) (s job.Scale) {
 	if headHasBias {
-		s.Mean = float32(c.meanOfTargets(func(y float64) float64 { return y }))
+		s.Mean = float32(c.examples.meanOfTargets(func(y float64) float64 { return y }))
 	}
-	variance := c.meanOfTargets(func(y float64) float64 { return (y - float64(s.Mean)) * (y - float64(s.Mean)) })
+	variance := c.examples.meanOfTargets(func(y float64) float64 { return (y - float64(s.Mean)) * (y - float64(s.Mean)) })
 	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // all targets may be equal
 	return s
 }
 
 // meanOfTargets returns the mean of f over the training targets, as the shard stores them.
-func (c *Corpus) meanOfTargets(f func(y float64) float64) float64 {
+func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 	sum := 0.0
-	for _, x := range c.examples {
+	for _, x := range s {
 		if !x.Validation {
 			sum += float64(f(float64(float32(x.Value)))) // the outer conversion keeps Go from fusing f's product with the sum
 		}
 	}
-	return sum / float64(max(1, c.Len()-countValidation(c.examples)))
+	return sum / float64(max(1, len(s)-countValidation(s)))
 }
 
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
 // tell them apart.
 func (r Report) needsBias() bool {
 	return r.Scale.Mean == 0 && !job.MethodNamed(r.Method).Fitted &&
-		5*(r.MaxValue-r.MinValue) < math.Abs(r.ValueSum)/float64(r.Examples)
+		5*(r.Values.Max-r.Values.Min) < math.Abs(r.Values.Sum)/float64(r.Examples)
 }

@@ -21,8 +21,12 @@ var _ = addEncoder(job.SeqCls, encoder{
 
 // resolveClasses fills in labels and class_weights.
 func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
-	c.dropUnlabelled(spec.Labels)
+	removed, inDoubt := c.examples.dropUnlabelled(spec.Labels)
+	removedReplayed, _ := c.replayed.dropUnlabelled(spec.Labels)
+	c.report.Unlabelled += removed + removedReplayed
+	c.report.MaybeUnlabelled = c.report.MaybeUnlabelled || inDoubt
 	c.NameClasses(spec.Labels)
+	c.replayed.nameClasses(spec.Labels)
 	counts, validation := c.replayedClasses(spec), map[string]string{}
 	for _, x := range c.examples {
 		if !x.Validation {
@@ -61,7 +65,7 @@ func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
 	if !spec.Auto.Balance || !spec.TaskType.Accepts("balance") || spec.BalanceBy != "" || spec.HasWeights() {
 		return spec, nil
 	}
-	counts, _ := c.trainingGroups().sizes()
+	counts, _ := c.examples.trainingGroups().sizes()
 	sizes := slices.Sorted(maps.Values(counts))
 	if len(sizes) < len(spec.Labels) || sizes[0] < minWeighted || !job.IsRare(sizes[0], sizes[len(sizes)-1]) {
 		return spec, nil

@@ -24,7 +24,7 @@ func (r Report) Warnings() []string {
 		out = append(out, s.Reading.Warnings...)
 	}
 	date := r.dateColumn()
-	warn(r.AtRandom && date != "", "the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
+	warn(r.Split.AtRandom && date != "", "the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()

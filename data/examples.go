@@ -1,0 +1,42 @@
+package data
+
+import (
+	"slices"
+
+	"carillon/data/schema"
+)
+
+// exampleSet is a list of examples in the order of the data: those of the task, or the replayed ones.
+// A method that removes or changes examples returns what it has done, for the Report.
+type exampleSet []schema.Example
+
+// countAndDrop counts the matching examples, and removes them if drop is set.
+func (s *exampleSet) countAndDrop(drop bool, matches func(schema.Example) bool) (count int) {
+	*s = slices.DeleteFunc(*s, func(x schema.Example) bool {
+		match := matches(x)
+		if match {
+			count++
+		}
+		return match && drop
+	})
+	return count
+}
+
+// where returns a copy with only the matching examples.
+func (s exampleSet) where(matches func(schema.Example) bool) exampleSet {
+	return slices.DeleteFunc(slices.Clone(s), func(x schema.Example) bool { return !matches(x) })
+}
+
+// all reports whether there are examples, and each of them matches.
+func (s exampleSet) all(matches func(schema.Example) bool) bool {
+	return len(s) > 0 && !slices.ContainsFunc(s, func(x schema.Example) bool { return !matches(x) })
+}
+
+func countValidation(examples []schema.Example) (n int) {
+	for _, x := range examples {
+		if x.Validation {
+			n++
+		}
+	}
+	return n
+}

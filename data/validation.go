@@ -1,0 +1,75 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/guess"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// ValidationSplit holds out the validation examples, and records how.
+type ValidationSplit struct {
+	AtRandom bool   // val_set_size has drawn them without split_by
+	How      string // what split_by or num_folds has done
+	Later    int    // examples that are newer than the validation fold, and not used
+
+	byDate     bool    // split_by has dates
+	chosenSize float64 // the val_set_size that was chosen, if the recipe does not set it
+}
+
+// hasDates reports whether a column, which may be "", has dates in all datasets that are not replayed.
+func hasDates(sources []Source, column string) bool {
+	lacksDates := func(s Source) bool { return !s.Replay && s.Reading.Column(column).Kind != guess.Date }
+	return column != "" && !slices.ContainsFunc(sources, lacksDates)
+}
+
+// holdOut marks the validation examples.
+func (v *ValidationSplit) holdOut(examples *exampleSet, spec job.Spec) (err error) {
+	if spec.NumFolds > 0 {
+		return v.holdOutFold(examples, spec)
+	}
+	if spec.Auto.Validation && spec.ValSetSize == 0 {
+		v.chooseSize(examples, spec)
+	} else {
+		err = v.split(*examples, spec.ValSetSize, spec.SeedOfSplit())
+	}
+	if spec.ValSetSize > 0 || v.chosenSize > 0 {
+		v.describe(*examples, spec.SplitBy)
+	}
+	return err
+}
+
+func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) error {
+	if v.byDate {
+		return splitByDate(examples, size)
+	}
+	return Split(examples, size, seed)
+}
+
+// chooseSize holds out a fraction that suits the number of examples. It holds out nothing if the data cannot be
+// split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
+// third would be missing from the training.
+func (v *ValidationSplit) chooseSize(examples *exampleSet, spec job.Spec) {
+	size, all := job.ChooseValidation(len(*examples)), slices.Clone(*examples)
+	err := v.split(all, size, spec.SeedOfSplit())
+	if err == nil && (spec.SplitBy != "" || 3*countValidation(all) <= len(all)) {
+		*examples, v.chosenSize = all, size
+	}
+}
+
+func (v *ValidationSplit) describe(examples exampleSet, by string) {
+	v.AtRandom = by == ""
+	if by != "" {
+		v.How = fmt.Sprintf("whole groups by %q", by)
+	}
+	if !v.byDate {
+		return
+	}
+	if validation := examples.where(func(x schema.Example) bool { return x.Validation }); len(validation) > 0 {
+		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
+		v.How = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
+	}
+}
