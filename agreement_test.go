@@ -113,7 +113,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		{labelSets, "method=lora"}, {labelSets, "method=feature"},
 		{entities, "method=lora"}, {entities, "method=prompt sequence_len=6"}, {entities, "method=feature"},
 		{answers, "method=lora"}, {answers, "method=full"}, {answers, "method=prefix"}, {answers, "method=feature"},
-		{targets, "method=lora"}, {targets, "method=full"}, {masked, "method=lora"},
+		{targets, "method=lora"}, {targets, "method=full"}, {targets, "method=feature"}, {masked, "method=lora"},
 	} {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
 			t.Parallel()
@@ -132,7 +132,7 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 
 // checkNodesAgree compares the run's scores with the nodes' last evaluation.
 func checkNodesAgree(t *testing.T, r *carillon.Run) {
-	if curve := must(r.Curve()); r.Method != "feature" && r.Task != job.MaskedLM { // these have no nodes, or other masks
+	if curve := must(r.Curve()); !r.IsFitted() && r.Task != job.MaskedLM { // these have no nodes, or other masks
 		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
 		}

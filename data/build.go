@@ -36,7 +36,7 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
 		return nil, err
 	}
-	if t.info, err = shardInfo(spec, m); err != nil || job.MethodNamed(spec.Method).Fitted {
+	if t.info, err = shardInfo(spec, m); err != nil || spec.IsFitted() {
 		return t, err
 	}
 	if err := t.mix(ctx, c, env); err != nil {

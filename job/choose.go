@@ -147,7 +147,7 @@ func (s Spec) Chosen() string {
 			all = append(all, fmt.Sprintf(format, values...))
 		}
 	}
-	trains := !MethodNamed(s.Method).Fitted
+	trains := !s.IsFitted()
 	add(s.Auto.Rate && trains, "learning_rate %.2g (for method %s and this size of model and data)", s.LearningRate, s.Method)
 	add(s.Auto.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", maxEpochs: "the data is small"}[s.NumEpochs]

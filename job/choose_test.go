@@ -52,7 +52,7 @@ func TestChoose(t *testing.T) {
 
 func TestChosen(t *testing.T) {
 	for method, want := range map[string]string{
-		"feature": "",
+		"feature\ntask_type: seq_cls": "",
 		"full": "learning_rate 0.0001 (for method full and this size of model and data), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), " +
 			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
 	} {

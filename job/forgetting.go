@@ -44,7 +44,7 @@ const curvePoints, curveSteps = 4, 40
 // WatchesState reports whether forgetting is measured after a step that is not the last of all steps.
 func (s Spec) WatchesState(step, steps uint64) bool {
 	points := uint64(s.WatchPoints)
-	if points == 0 && steps >= curveSteps && !MethodNamed(s.Method).FullModel {
+	if points == 0 && steps >= curveSteps && !s.ExportsFullModel() {
 		points = curvePoints
 	}
 	return step > 0 && step < steps && step*points/steps > (step-1)*points/steps && len(s.Watched()) > 0
@@ -70,8 +70,6 @@ func (s Spec) checkKL() *keyError {
 		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; expected kl_weight too", s.KLTexts)}
 	case s.KLWeight == 0:
 		return nil
-	case MethodNamed(s.Method).Fitted:
-		return &keyError{"kl_weight", fmt.Sprintf("%v with method %s, which has no steps; expected another method", s.KLWeight, s.Method)}
 	case s.ReinitWeights:
 		return &keyError{"kl_weight", fmt.Sprintf("%v with reinit_weights; random weights have nothing to forget", s.KLWeight)}
 	}

@@ -35,7 +35,6 @@ func TestWatchedStates(t *testing.T) {
 func TestForgettingKeysThatCannotApply(t *testing.T) {
 	for want, spec := range map[string]Spec{
 		"kl_weight: 1 is not supported with task_type seq_cls": {KLWeight: 1, TaskType: SeqCls},
-		"kl_weight: 1 with method feature":                     {KLWeight: 1, Method: "feature"},
 		"kl_weight: 1 with reinit_weights":                     {KLWeight: 1, ReinitWeights: true},
 		"kl_texts: 8 without the KL term":                      {KLTexts: 8},
 		`watch: "a.txt,none"; expected files`:                  {Watch: "a.txt,none"},

@@ -46,7 +46,7 @@ func (s Spec) Identity(base, data [32]byte) [32]byte {
 // steps that it has made would be the same: their learning rates do not follow from max_steps, as
 // with a constant lr_scheduler, and no state is chosen at the end.
 func (s Spec) CanContinue() bool {
-	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && !MethodNamed(s.Method).Fitted
+	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && !s.IsFitted()
 }
 
 // IdentityDiff returns why s and other are different jobs: a sentence for each key that

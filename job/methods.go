@@ -26,8 +26,8 @@ type Method struct {
 	MaxRate   float64
 	otherRate *otherRate // nil: LearningRate is always the default
 
-	Fitted        bool // it is fitted to convergence in one process: it has no steps, nodes or checkpoints
-	FullModel     bool // its export is a full model, not an adapter
+	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
+	fullModel     bool // unless it is fitted, its export is a full model, not an adapter
 	Merges        bool // its adapter can be merged into the base model
 	InitFrom      bool // it can continue from an adapter
 	ChangesOutput bool // its initial values change what the model computes
@@ -42,7 +42,7 @@ const usualWidth = 768
 // otherRate is the default learning rate for some settings of a method.
 type otherRate struct {
 	rate    float64
-	when    string // for docs/reference/recipe.md
+	when    string // for docs/reference/recipe.md; "": not mentioned
 	applies func(Spec) bool
 }
 
@@ -54,7 +54,7 @@ type otherRate struct {
 var Methods = []Method{
 	{
 		Name: "full", Summary: "all weights", Use: "large changes of domain",
-		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, FullModel: true,
+		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, fullModel: true,
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
@@ -85,12 +85,14 @@ var Methods = []Method{
 	},
 	{
 		Name: "bitfit", Summary: "only biases", Use: "a cheap strong baseline", aliases: []string{"bias-only"},
-		LearningRate: 5e-4, FullModel: true,
+		LearningRate: 5e-4, fullModel: true,
 	},
 	{
-		Name: "feature", Summary: "the model stays frozen; a small classifier is trained on its embeddings", Use: "quick tasks, few resources",
-		Fitted: true, LearningRate: 1, // the rate is not used
-		section: "feature", settings: &Feature{},
+		Name: "feature", Use: "quick tasks, few resources",
+		Summary:      "the model stays frozen; a small classifier is fitted to its embeddings, or a language model's output layer is trained",
+		LearningRate: 1e-3, MaxRate: 3e-3, Fitted: true, fullModel: true,
+		otherRate: &otherRate{rate: 1, applies: func(s Spec) bool { return s.TaskType.HasHead() }}, // not used, but part of the identity
+		section:   "feature", settings: &Feature{},
 	},
 }
 
@@ -103,6 +105,13 @@ func MethodNamed(name string) Method {
 	}
 	return Method{}
 }
+
+// IsFitted reports whether the job fits a linear model to convergence in one process, and so has no steps, nodes or
+// checkpoints. It is false until the task is known.
+func (s Spec) IsFitted() bool { return MethodNamed(s.Method).Fitted && s.TaskType.HasHead() }
+
+// ExportsFullModel reports whether the job's result is a full model, not an adapter or a fitted classifier. The task must be known.
+func (s Spec) ExportsFullModel() bool { return MethodNamed(s.Method).fullModel && !s.IsFitted() }
 
 // MethodNames returns the names of all methods.
 func MethodNames() []string { return namesOf(func(Method) bool { return true }) }

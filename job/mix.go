@@ -74,7 +74,7 @@ func (s Spec) checkMix() *keyError {
 		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task", replayed)}
 	case open && replayed+others > maxWeights:
 		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight", replayed+others)}
-	case MethodNamed(s.Method).Fitted && (s.BalanceBy != "" || s.HasWeights()):
+	case s.IsFitted() && (s.BalanceBy != "" || s.HasWeights()):
 		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; expected another method, such as lora"}
 	}
 	return nil

@@ -91,18 +91,16 @@ func describeRates() string {
 		if !slices.Contains(rates, m.LearningRate) {
 			rates = append(rates, m.LearningRate)
 		}
-		if o := m.otherRate; o != nil {
+		if o := m.otherRate; o != nil && o.when != "" {
 			m.Name += fmt.Sprintf(" (%s %s)", formatRate(o.rate), o.when)
 		}
 		names[m.LearningRate] = append(names[m.LearningRate], m.Name)
 	}
 	var all []string
 	for _, rate := range rates {
-		if rate < 1 { // feature's is not used
-			all = append(all, formatRate(rate)+" for "+strings.Join(names[rate], " and "))
-		}
+		all = append(all, formatRate(rate)+" for "+strings.Join(names[rate], " and "))
 	}
-	return strings.Replace(strings.Join(all, ", "), "for", "for method", 1) + "; feature does not use it"
+	return strings.Replace(strings.Join(all, ", "), "for", "for method", 1) + "; a classifier of method feature does not use it"
 }
 
 // formatRate writes 0.0003 as 3e-4.

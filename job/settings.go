@@ -262,7 +262,7 @@ func (*IA3) check(Spec) *keyError { return nil }
 
 // Feature configures method feature.
 type Feature struct {
-	// Pooling says how to make one embedding of a text: mean or max (of all its tokens), cls (its
+	// Pooling says how a classifier makes one embedding of a text: mean or max (of all its tokens), cls (its
 	// first token), last (its last token), weightedmean (later tokens count more) or
 	// mean_sqrt_len (the sum divided by the root of the length). Default: what the base
 	// model's 1_Pooling/config.json says, and without that file mean.
@@ -271,7 +271,7 @@ type Feature struct {
 
 func (f *Feature) check(s Spec) *keyError {
 	switch {
-	case s.TaskType.Output() == MaskedTokens:
+	case s.TaskType.Check() == nil && !s.TaskType.Generates() && s.TaskType.LinearModel() == "":
 		return &keyError{"method", fmt.Sprintf("feature does not support task_type %s; use method lora or prefix", s.TaskType)}
 	case s.Balance == "sampling":
 		return &keyError{"balance", "sampling; method feature uses all examples in each step: expected balance: weights"}

@@ -78,7 +78,7 @@ func TestFormatPageDescribesEveryAdapter(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range Methods {
-		if !m.FullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
+		if !m.fullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
 			t.Errorf("docs/reference/formats.md does not say what method %s saves", m.Name)
 		}
 	}

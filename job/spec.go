@@ -210,8 +210,8 @@ type Spec struct {
 
 	// Optimizer is the optimizer: adamw. No other is supported. Default: adamw.
 	Optimizer string `json:"optimizer" yaml:"optimizer"`
-	// LearningRate is the peak learning rate. The defaults of full, lora and adapter are for a
-	// hidden size of 768, and [scaled](../guides/settings.md) for others. Default: the rate in Methods.
+	// LearningRate is the peak learning rate. The defaults of full, lora, adapter and feature are
+	// for a hidden size of 768, and [scaled](../guides/settings.md) for others. Default: the rate in Methods.
 	LearningRate float64 `json:"learning_rate" yaml:"learning_rate"`
 	// LRScheduler is the learning rate schedule after the warm-up: linear, cosine or
 	// constant, as in transformers. Default: cosine.

@@ -45,6 +45,15 @@ type HFNames struct {
 	Pipeline    string // pipeline_tag on the Hub
 }
 
+// LinearModel is a kind of linear model that can be fitted to a frozen model's embeddings.
+type LinearModel string
+
+// The linear models, and their losses.
+const (
+	Logistic LinearModel = "logistic" // cross-entropy
+	Ridge    LinearModel = "ridge"    // squared error
+)
+
 // taskRow describes a task.
 type taskRow struct {
 	name    Task
@@ -59,6 +68,8 @@ type taskRow struct {
 	// metrics are the keys of its scores in package metrics. Models are usually compared by the first.
 	metrics []string
 	hf      HFNames
+	// linear is the linear model that minimizes its loss, which method feature fits. "": there is none.
+	linear LinearModel
 }
 
 var textMetrics = []string{"exact_match", "token_f1", "rouge1", "rouge2", "rougeL", "bleu"}
@@ -95,6 +106,7 @@ var tasks = []taskRow{
 		excessLength: "truncate",
 		metrics:      []string{"accuracy", "macro_f1", "matthews", "auc", "loss"},
 		hf:           sequenceClassification("single_label_classification"),
+		linear:       Logistic,
 	},
 	{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
@@ -103,6 +115,7 @@ var tasks = []taskRow{
 		excessLength: "truncate",
 		metrics:      []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "loss"},
 		hf:           sequenceClassification("multi_label_classification"),
+		linear:       Logistic,
 	},
 	{
 		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
@@ -110,6 +123,7 @@ var tasks = []taskRow{
 		keys:    []string{"labels", "token_dropout"},
 		metrics: []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
 		hf:      HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
+		linear:  Logistic,
 	},
 	{
 		name: Regression, code: 2,
@@ -118,6 +132,7 @@ var tasks = []taskRow{
 		excessLength: "truncate",
 		metrics:      []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
 		hf:           sequenceClassification("regression"),
+		linear:       Ridge,
 	},
 }
 
@@ -185,6 +200,9 @@ func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
 
 // HF returns the task's names in transformers, in PEFT and on the Hub.
 func (t Task) HF() HFNames { return t.row().hf }
+
+// LinearModel returns the linear model that has the task's loss, or "" if there is none.
+func (t Task) LinearModel() LinearModel { return t.row().linear }
 
 // traits are what several outputs have in common.
 type traits struct{ generates, hasHead, hasClasses, perText bool }

@@ -120,7 +120,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 var ErrNeedsNoNodes = errors.New("runs on one machine")
 
 func checkHasNodes(s job.Spec) error {
-	if job.MethodNamed(s.Method).Fitted {
+	if s.IsFitted() {
 		return job.BadInput(fmt.Errorf("method %s %w", s.Method, ErrNeedsNoNodes))
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/model/feature"
@@ -15,7 +14,7 @@ import (
 	"carillon/shard"
 )
 
-// fit trains with method feature, in this process. The store only caches the base model's vectors.
+// fit fits a classifier of method feature, in this process. The store only caches the base model's vectors.
 func (l Local) fit(ctx context.Context, t *training) error {
 	cache, err := l.checkFit(ctx, t)
 	if err != nil {
@@ -64,9 +63,9 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 		return err
 	}
 	defer set.Close()
-	r, export := t.run, run.ExportDir(t.spec.Method)
+	r, export := t.run, run.ExportDir(t.spec)
 	fit, err := feature.Train(ctx, be, feature.Job{
-		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Memory: hostmemory.Total(), Progress: t.env.Progress,
+		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Progress: t.env.Progress,
 	})
 	if err != nil {
 		return err
@@ -76,9 +75,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	}
 	t.env.Note(fit.Summary)
 	r.SetExport(export)
-	if r.Task.HasHead() { // the classifier is no part of the model
-		r.Parameters += fit.Trainable - r.Trainable
-	}
+	r.Parameters += fit.Trainable - r.Trainable // the classifier is no part of the model
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
 	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed, time.Since(t.began).Seconds()
 	return nil

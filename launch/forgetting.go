@@ -133,7 +133,7 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, d *eval.Data
 
 // addCurves measures the other states that were kept. Whoever only compares results (OnResult) gets no curve.
 func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eval.Watch) error {
-	if job.MethodNamed(e.spec.Method).Fitted || e.OnResult != nil && e.spec.WatchPoints == 0 {
+	if e.spec.IsFitted() || e.OnResult != nil && e.spec.WatchPoints == 0 {
 		return nil
 	}
 	states, err := e.watchedStates(ctx)
@@ -179,7 +179,7 @@ func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
 func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
 	const anyway = 3 // of the checkpoints that a full model has anyway
 	r, steps := e.run, e.spec.TotalSteps(e.data.train)
-	takesAny := job.MethodNamed(e.spec.Method).FullModel && e.spec.WatchPoints == 0
+	takesAny := e.spec.ExportsFullModel() && e.spec.WatchPoints == 0
 	states, err := e.storedStates(ctx, func(step uint64) bool {
 		return step > 0 && step != cmp.Or(r.BestStep, r.Steps) && (takesAny || e.spec.WatchesState(step, steps) || step == r.Steps)
 	})

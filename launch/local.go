@@ -39,7 +39,7 @@ func (Local) store(_ context.Context, spec job.Spec) (string, error) {
 }
 
 func (l Local) train(ctx context.Context, t *training) error {
-	if job.MethodNamed(t.spec.Method).Fitted {
+	if t.spec.IsFitted() {
 		return l.fit(ctx, t)
 	}
 	flags, err := l.check(ctx, t)
@@ -113,7 +113,7 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 // PredictMemory returns the memory that a plan needs, and the *TooLargeError with which Train would refuse it. It
 // writes and starts nothing.
 func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
-	if job.MethodNamed(p.Spec.Method).Fitted {
+	if p.Spec.IsFitted() {
 		return Prediction{}, job.BadInput(fmt.Errorf("the memory use of method %s is not predicted", p.Spec.Method))
 	}
 	prediction, _, err := l.predict(ctx, env, p)

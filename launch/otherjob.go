@@ -79,7 +79,7 @@ func (t *training) withLongerAdvice(diff []string, err error) error {
 			e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
 		}
 	}
-	s, whole, result := t.spec, job.MethodNamed(t.spec.Method).FullModel, t.run.Path(run.ExportDir(t.spec.Method))
+	s, whole, result := t.spec, t.spec.ExportsFullModel(), t.run.Path(run.ExportDir(t.spec))
 	set(whole, "base_model", result)
 	set(!whole, "init_from", result)
 	set(s.MaxSteps > 0, "max_steps", s.MaxSteps)

@@ -27,7 +27,7 @@ func (w *watcher) export(ctx context.Context) error {
 		}
 		return nil
 	}
-	name := run.ExportDir(w.spec.Method)
+	name := run.ExportDir(w.spec)
 	best, err := w.chooseState(afterStop(ctx))
 	if err != nil {
 		return fmt.Errorf("choose the best state by %s: %w", w.spec.MetricForBestModel, err)

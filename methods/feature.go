@@ -7,16 +7,15 @@ import (
 	"carillon/nn"
 )
 
-// feature leaves the model unchanged: package feature trains a classifier on its outputs.
-// This type exists so that Inspect accepts such a spec; a session refuses it, because it
-// trains nothing. For a language model it trains the output layer, separately from the
-// token embeddings if they are tied.
+// feature trains only the output layer of a language model, separately from the token
+// embeddings if they are tied. For a task with a head it trains nothing, and a session
+// refuses it: package feature fits a classifier to the frozen model's outputs.
 type feature struct{ languageModel bool }
 
 var _ = register("feature", newFeature)
 
 func newFeature(spec job.Spec) (nn.Method, error) {
-	return feature{spec.TaskType.Output() == job.NextTokens || spec.TaskType.Output() == job.TargetTokens}, nil
+	return feature{spec.TaskType.Generates()}, nil
 }
 
 // outputLayer is the name of the output layer's weight in files.

@@ -28,7 +28,7 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 	if _, err := export.FromStore(t.Context(), r.store(t, s, end), export.Job{ID: "j"}, out, ""); err != nil {
 		t.Fatal(err)
 	}
-	if job.MethodNamed(r.spec.Method).FullModel {
+	if r.spec.ExportsFullModel() {
 		compare(t, "read back", r.outputsOfDir(t, out), want, 0)
 		return
 	}
@@ -53,7 +53,7 @@ func (r row) outputsOfDir(t *testing.T, dir string) []float32 {
 // checkMerge merges an adapter, or expects an error if the method cannot be merged.
 func (r row) checkMerge(t *testing.T, adapter string, want []float32) {
 	t.Helper()
-	if m := job.MethodNamed(r.spec.Method); r.merges != (m.Merges || m.FullModel) {
+	if m := job.MethodNamed(r.spec.Method); r.merges != (m.Merges || r.spec.ExportsFullModel()) {
 		t.Errorf("job.Methods has Merges: %t for %s", m.Merges, m.Name)
 	}
 	out := filepath.Join(t.TempDir(), "merged")

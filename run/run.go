@@ -50,12 +50,20 @@ type Run struct {
 	Record
 }
 
-// ExportDir returns the name of the folder for a method's result.
-func ExportDir(method string) string {
-	if job.MethodNamed(method).FullModel {
+// ExportDir returns the name of the folder for a job's result.
+func ExportDir(spec job.Spec) string {
+	if spec.ExportsFullModel() {
 		return "model"
 	}
 	return "adapter"
+}
+
+// IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].
+func (r Record) IsFitted() bool { return job.Spec{Method: r.Method, TaskType: r.Task}.IsFitted() }
+
+// ExportsFullModel reports whether the run's result is a full model.
+func (r Record) ExportsFullModel() bool {
+	return job.Spec{Method: r.Method, TaskType: r.Task}.ExportsFullModel()
 }
 
 // Is reports whether dir is the directory of a run.

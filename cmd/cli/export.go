@@ -103,7 +103,7 @@ func (f exportFlags) writeReference(cmd *cobra.Command, out string, m checkpoint
 		return err
 	}
 	base := cmp.Or(f.base, spec.BaseModel)
-	if job.MethodNamed(spec.Method).FullModel {
+	if spec.ExportsFullModel() {
 		base = ""
 	}
 	return envFlags{offline: true}.writeReference(cmd, out, base, carillon.Probes{File: spec.Probes})
@@ -148,12 +148,12 @@ func (f exportFlags) outputDir(m checkpoint.Manifest) (string, error) {
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return "", fmt.Errorf("checkpoint %s: its spec: %w", m.Name(), err)
 	}
-	whole := job.MethodNamed(spec.Method).FullModel
+	whole := spec.ExportsFullModel()
 	switch {
 	case f.gguf != "" && !whole:
 		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a full model: export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
 	case f.out != "":
 		return f.out, nil
 	}
-	return filepath.Join(f.run, run.ExportDir(spec.Method)), nil
+	return filepath.Join(f.run, run.ExportDir(spec)), nil
 }

@@ -58,16 +58,28 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if err == nil {
 		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", strings.Join(f.watch, ","))...)
 	}
-	if err == nil && f.metric != "" && !f.keepsLast && !job.MethodNamed(recipe.Spec().Method).Fitted {
-		recipe, err = recipe.With("load_best_model_at_end=true")
-	}
-	switch recipe.Name = cmp.Or(job.ID(f.name), recipe.Name); {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case f.resume:
-		return carillon.Resume(cmd.Context(), env, recipe, runner)
 	}
-	return f.planOf(cmd, env, recipe)
+	recipe.Name = cmp.Or(job.ID(f.name), recipe.Name)
+	plan := func(recipe carillon.Recipe) (*carillon.Plan, error) {
+		if f.resume {
+			return carillon.Resume(cmd.Context(), env, recipe, runner)
+		}
+		return f.planOf(cmd, env, recipe)
+	}
+	if f.metric == "" || f.keepsLast {
+		return plan(recipe)
+	}
+	if job.MethodNamed(recipe.Spec().Method).Fitted { // the data decides whether there are states to choose from
+		if p, err := plan(recipe); err != nil || p.Spec.IsFitted() {
+			return p, err
+		}
+	}
+	if recipe, err = recipe.With("load_best_model_at_end=true"); err != nil {
+		return nil, err
+	}
+	return plan(recipe)
 }
 
 func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Recipe, err error) {
@@ -146,7 +158,7 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, spec job.Spec) string {
 // useCommand returns a command that uses a run's result.
 func useCommand(r *carillon.Run) string {
 	model := "--adapter " + shellescape.Quote(r.Export)
-	if job.MethodNamed(r.Method).FullModel {
+	if r.ExportsFullModel() {
 		model = "--base " + shellescape.Quote(r.Export)
 	}
 	switch input, _ := export.ReadInputFormat(r.Export); {

@@ -68,9 +68,9 @@ model that has not seen it: that gives a better score, and the likely wrong labe
 0.25,0.5,1 draws a learning curve, which shows whether more data would help. Neither changes
 the result; --metric then only names their score.
 
-Method "feature" needs no nodes. This process runs each example once through the frozen base
-model, caches the vectors in the store's folder "features", and trains a classifier or a new
-output layer on them.`,
+A classifier of method "feature" needs no nodes. This process runs each example once through the
+frozen base model, caches the vectors in the store's folder "features", and fits the classifier
+to them. For a language model, "feature" is an ordinary job that trains only the output layer.`,
 		Args: arguments(1, 1, "RECIPE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}

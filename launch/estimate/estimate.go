@@ -67,7 +67,7 @@ func (e Estimate) Cost() float64 { return e.Hours() * float64(e.Machines.Count) 
 
 func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	switch {
-	case job.MethodNamed(p.Spec.Method).Fitted:
+	case p.Spec.IsFitted():
 		return j, fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
 	case !p.HasData():
 		return j, fmt.Errorf("a job that continues a checkpoint is not estimated; expected the plan of a new job")

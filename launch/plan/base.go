@@ -74,7 +74,7 @@ func (p *Plan) announceBase(env run.Env) {
 	if takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead(); p.Base.HeadNote != "" && !takesHead {
 		env.Note(p.Base.HeadNote)
 	}
-	if m := job.MethodNamed(p.Spec.Method); p.Base.NewPooler && !m.FullModel && !m.Fitted && !p.savesPooler() {
+	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon computes this adapter right; for other programs take method lora or full")
 	}
 }

@@ -106,7 +106,7 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return err
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
-	case job.MethodNamed(p.Spec.Method).Fitted && p.Spec.TaskType.HasHead() && p.Report().Train < linear.Folds:
+	case p.Spec.IsFitted() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
 	}
 	return nil
@@ -120,7 +120,7 @@ func (p *Plan) Report() data.Report { return p.tokenized.Report }
 
 // Steps returns the number of the job's steps; 0 for a method that makes none. It needs HasData.
 func (p *Plan) Steps() uint64 {
-	if job.MethodNamed(p.Spec.Method).Fitted {
+	if p.Spec.IsFitted() {
 		return 0
 	}
 	return p.Spec.TotalSteps(p.Report().EpochRows())

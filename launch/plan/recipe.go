@@ -8,7 +8,6 @@ import (
 	"text/template"
 
 	"carillon/internal/hub"
-	"carillon/job"
 )
 
 // Commented returns a short recipe of a plan: its chosen settings, each with a comment.
@@ -16,7 +15,7 @@ func (p *Plan) Commented() ([]byte, error) {
 	var b bytes.Buffer
 	spec := p.Spec
 	spec.BaseModel, spec.Swap = hub.Portable(spec.BaseModel), p.Recipe.Spec().Swap
-	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Examples": p.corpus.Len(), "Trains": !job.MethodNamed(spec.Method).Fitted})
+	err := recipeTemplate.Execute(&b, map[string]any{"Spec": spec, "Examples": p.corpus.Len(), "Trains": !spec.IsFitted()})
 	return b.Bytes(), err
 }
 

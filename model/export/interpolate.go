@@ -30,7 +30,7 @@ type scaler struct {
 	scale    float64
 	sameHead bool // the base's head predicts the same classes, or in the same unit
 	whole    []string
-	quantize func(name string, x []float32) // makes the base's values those of the training; may be nil
+	adjust   func(name string, x []float32) // makes the base's values those that the training started from; may be nil
 }
 
 func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (*scaler, error) {
@@ -58,8 +58,8 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 	if err := base.Float32(inBase, from); err != nil {
 		return err
 	}
-	if s.quantize != nil {
-		s.quantize(name, from)
+	if s.adjust != nil {
+		s.adjust(name, from)
 	}
 	for i, x := range from {
 		dst[i] = float32(float64(x) + float64(s.scale*(float64(dst[i])-float64(x))))
@@ -108,6 +108,11 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 		return "", err
 	}
 	defer func() { err = cmp.Or(err, result.Close()) }()
+	s.adjust = func(name string, x []float32) {
+		if names.Tied && name == names.LMHead+".weight" {
+			foldTiedScale(x, names.TiedScale)
+		}
+	}
 	infos := slices.DeleteFunc(slices.Clone(result.Tensors()), func(t safetensors.Info) bool { return !t.DType.Float() })
 	return writeModel(dir, infos, shardSize, func(t safetensors.Info, dst []float32) error {
 		inBase, err := counterpart(base, names, t)
@@ -124,6 +129,9 @@ func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (st
 	i := slices.IndexFunc(all, func(b safetensors.Info) bool { return names.ParamName(b.Name) == name })
 	if i < 0 { // files may hold only a copy
 		i = slices.IndexFunc(all, func(b safetensors.Info) bool { return names.TiedTo(b.Name) == name })
+	}
+	if original := names.TiedTo(t.Name); i < 0 && original != "" { // the result has untied it
+		i = slices.IndexFunc(all, func(b safetensors.Info) bool { return names.ParamName(b.Name) == original })
 	}
 	switch {
 	case i >= 0 && slices.Equal(all[i].Shape, t.Shape):

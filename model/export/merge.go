@@ -93,7 +93,7 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 		return "", err
 	}
 	if m.scaler, spec.SaveDtype = s, dtypeName(infos); s != nil {
-		s.quantize = m.quantize
+		s.adjust = m.quantize
 	}
 	config, err := fullConfig(baseDir, spec, m.untied != "")
 	if err != nil {
@@ -114,7 +114,7 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 	}
 	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
 	var ok bool
-	if m.method, ok = method.(methods.Merger); !ok && !job.MethodNamed(spec.Method).FullModel {
+	if m.method, ok = method.(methods.Merger); !ok && !spec.ExportsFullModel() {
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model", spec.Method)
 	}
 	info, err := newAdapterInfo(spec, baseDir)
@@ -161,7 +161,9 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 	if len(infos) == 0 {
 		return nil, fmt.Errorf("%s has no parameters", baseDir)
 	}
-	if i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return names.Tied && t.Name == names.Table+".weight" }); i >= 0 && !names.Bare && m.changes(names.Table, names.LMHead) {
+	_, ownHead := m.trained[names.LMHead+".weight"]
+	unties := names.Tied && (ownHead || !names.Bare && m.changes(names.Table, names.LMHead))
+	if i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == names.Table+".weight" }); i >= 0 && unties {
 		m.untied, m.untiedScale = names.LMHead+".weight", names.TiedScale
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
@@ -240,23 +242,39 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 	} else {
 		m.quantize(t.Name, dst)
 	}
+	if err := m.applyMethod(t, dst); err != nil {
+		return err
+	}
+	if t.Name == m.untied {
+		foldTiedScale(dst, m.untiedScale)
+	}
+	return nil
+}
+
+// foldTiedScale multiplies an untied head's weight by what the tied head's input was multiplied by. 0 is no scale.
+func foldTiedScale(weight []float32, scale float64) {
+	if scale == 0 {
+		return
+	}
+	for i := range weight {
+		weight[i] = float32(float64(weight[i]) * scale)
+	}
+}
+
+// applyMethod changes a parameter's values by the method's formula, if it has one.
+func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	if m.method == nil {
 		return nil
 	}
 	inOut := m.fanInFanOut && !strings.HasPrefix(t.Name, "lm_head.")
 	used, err := m.method.Merge(safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
+	if err != nil {
+		return err
+	}
 	for _, key := range used {
 		m.used[key] = true
 	}
-	if err == nil {
-		err = m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
-	}
-	if t.Name == m.untied && m.untiedScale != 0 {
-		for i := range dst {
-			dst[i] = float32(float64(dst[i]) * m.untiedScale)
-		}
-	}
-	return err
+	return m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
 }
 
 // quantize gives a parameter of the base model the values that the training has seen.

@@ -142,7 +142,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	switch {
 	case spec.Method == "full" && spec.UnfrozenParameters == nil:
 		return FullModel(out, baseDir, spec, tensors)
-	case job.MethodNamed(spec.Method).FullModel:
+	case spec.ExportsFullModel():
 		return mergeWeights(out, baseDir, spec, tensors, shardSize, nil)
 	}
 	info, err := newAdapterInfo(spec, baseDir)

@@ -60,6 +60,34 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 	}
 }
 
+// Method feature unties the output layer. The exported model computes what the training did, with the base's embeddings, and
+// can be scaled back to the base. t5 scales the input of a tied head; t5-v1_1 has an untied one.
+func TestExportOfAnOutputLayer(t *testing.T) {
+	for name, task := range map[string]job.Task{"gpt2": job.CausalLM, "llama": job.CausalLM, "t5": job.Seq2SeqLM, "t5-v1_1": job.Seq2SeqLM} {
+		t.Run(name, func(t *testing.T) {
+			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
+			spec := job.Spec{BaseModel: base, Method: "feature", Feature: &job.Feature{}, TaskType: task}
+			facts, err := model.Inspect(spec)
+			if err != nil || len(facts.Trainables) != 1 {
+				t.Fatalf("%v are trained, %v", facts.Trainables, err)
+			}
+			head := safetensors.Tensor{Name: "lm_head.weight", Shape: facts.Trainables[0].Shape, Data: make([]float32, facts.Vocab*facts.Width)}
+			for i := range head.Data {
+				head.Data[i] = float32(i%7-3) / 10
+			}
+			trained := []safetensors.Tensor{head}
+			if _, err := mergeWeights(out, base, spec, trained, shardSize, nil); err != nil {
+				t.Fatal(err)
+			}
+			checkLogits(t, "exported", out, job.Spec{}, nil, logitsOf(t, base, spec, trained))
+			if _, err := ScaleModel(back, base, out, 0); err != nil {
+				t.Fatal(err)
+			}
+			checkLogits(t, "scaled to 0", back, job.Spec{}, nil, logitsOf(t, base, job.Spec{}, nil))
+		})
+	}
+}
+
 // PEFT also writes weights that it has not trained. They must be the base model's.
 func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 	info, _, err := Open("testdata/tied/gpt2-lora-both")
@@ -86,6 +114,19 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 
 // checkLogits compares the logits of a model directory, with a method and its trained tensors.
 func checkLogits(t *testing.T, what, dir string, spec job.Spec, tensors []safetensors.Tensor, want [][]float64) {
+	t.Helper()
+	got, all := logitsOf(t, dir, spec, tensors)[0], slices.Concat(want...)
+	largest := 0.0
+	for i, x := range all {
+		largest = max(largest, math.Abs(x-got[i]))
+	}
+	if largest > 1e-4 || len(got) != len(all) {
+		t.Errorf("%s: the largest difference to the expected logits is %v", what, largest)
+	}
+}
+
+// logitsOf returns the logits of a fixed batch, as one row.
+func logitsOf(t *testing.T, dir string, spec job.Spec, tensors []safetensors.Tensor) [][]float64 {
 	t.Helper()
 	m, err := model.Load(backendtest.Go(t), dir, model.Options{})
 	if err != nil {
@@ -121,13 +162,9 @@ func checkLogits(t *testing.T, what, dir string, spec job.Spec, tensors []safete
 	if err != nil {
 		t.Fatal(err)
 	}
-	largest := 0.0
-	for i, row := range want {
-		for j, x := range row {
-			largest = max(largest, math.Abs(x-float64(got[i*len(row)+j])))
-		}
+	row := make([]float64, len(got))
+	for i, x := range got {
+		row[i] = float64(x)
 	}
-	if largest > 1e-4 || len(got) != len(want)*len(want[0]) {
-		t.Errorf("%s: the largest difference to PEFT's logits is %v", what, largest)
-	}
+	return [][]float64{row}
 }

@@ -29,15 +29,15 @@ import (
 // Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
 // token.
 type Classifier struct {
-	Format   int      `json:"format"`
-	Task     job.Task `json:"task_type"`
-	Base     string   `json:"base_model"`
-	BaseHash string   `json:"base_sha256"`
-	BaseBits int      `json:"base_bits,omitempty"` // see job.Spec.BaseBits
-	Pooling  string   `json:"pooling"`
-	Kind     string   `json:"classifier"` // logistic or ridge
-	Labels   []string `json:"labels"`
-	C        float64  `json:"c"` // the larger, the weaker the weight penalty
+	Format   int             `json:"format"`
+	Task     job.Task        `json:"task_type"`
+	Base     string          `json:"base_model"`
+	BaseHash string          `json:"base_sha256"`
+	BaseBits int             `json:"base_bits,omitempty"` // see job.Spec.BaseBits
+	Pooling  string          `json:"pooling"`
+	Kind     job.LinearModel `json:"classifier"`
+	Labels   []string        `json:"labels"`
+	C        float64         `json:"c"` // the larger, the weaker the weight penalty
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
@@ -55,7 +55,7 @@ const (
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	pooling := t.Spec.Feature.Pooling
-	if t.Spec.TaskType.Output() == job.TokenClasses {
+	if !t.Spec.TaskType.PerText() {
 		pooling = model.NoPooling
 	}
 	encoder, err := t.model.Encoder(pooling)
@@ -80,32 +80,45 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 
 // encode computes the vectors of the examples [from, to).
 func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
-	if t.Spec.TaskType.Output() == job.TokenClasses {
-		return t.states(ctx, encoder.Features, from, to)
-	}
-	width, done := t.Base.Width, from
-	out := make([]float32, (to-from)*width)
-	for batch, in := range shard.Batches(t.examples(from, to), t.Base.Context, math.MaxInt) {
+	examples, width, done := t.examples(from, to), t.Base.Width, from
+	byExample := make([][]float32, len(examples))
+	for batch, in := range shard.Batches(examples, t.Base.Context, math.MaxInt) {
 		t.Progress("encoding", done, t.Data.Len())
 		vectors, err := encoder.Features(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {
 			return nil, err
 		}
 		for r, i := range batch {
-			copy(out[i*width:][:width], vectors[r*width:])
+			row := vectors[r*len(vectors)/in.Rows:]
+			positions, _ := t.labelled(examples[i])
+			for _, at := range positions {
+				byExample[i] = append(byExample[i], row[at*width:][:width]...)
+			}
 		}
 		done += len(batch)
 	}
-	return out, nil
+	return slices.Concat(byExample...), nil
 }
 
-// targets returns the labels of each vector, as the shard has them: of each training example, or of each word.
-func (t *training) targets() (all [][]int32) {
-	if t.Spec.TaskType.Output() == job.TokenClasses {
-		return slices.Collect(slices.Chunk(t.lossTokens().labels, 1))
+// labelled returns which of an example's vectors have labels, and those labels: the text's only
+// vector, or that of each word's first token.
+func (t *training) labelled(x shard.Example) (positions []int, labels [][]int32) {
+	if t.Spec.TaskType.PerText() {
+		return []int{0}, [][]int32{slices.Clone(x.Labels)}
 	}
+	for i, label := range x.Labels {
+		if label >= 0 {
+			positions, labels = append(positions, i), append(labels, []int32{label})
+		}
+	}
+	return positions, labels
+}
+
+// targets returns the labels of each vector, as the shard has them.
+func (t *training) targets() (all [][]int32) {
 	for i := range t.Data.Len() {
-		all = append(all, slices.Clone(t.Data.Example(i).Labels))
+		_, labels := t.labelled(t.Data.Example(i))
+		all = append(all, labels...)
 	}
 	return all
 }
@@ -127,7 +140,7 @@ func (c *Classifier) labelSet(labels []int32) []bool {
 	return has
 }
 
-// fitLabelSets is fit for multi_label.
+// fitLabelSets is fit for texts with any number of labels.
 func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint64) (string, error) {
 	sets := make([][]bool, len(labels))
 	for i := range sets {
@@ -137,7 +150,7 @@ func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint6
 	if err != nil {
 		return "", err
 	}
-	c.set("logistic", strength, w)
+	c.set(strength, w)
 	return fmt.Sprintf("a logistic regression for each label with C %g, loss %.4f in cross-validation", strength, loss), nil
 }
 
@@ -150,12 +163,12 @@ func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (str
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
-	if c.Task.Output() == job.Number {
+	if c.Task.LinearModel() == job.Ridge {
 		w, strength, squared, err := chooseRidge(vectors, targets, spec)
 		if err != nil {
 			return "", err
 		}
-		c.set("ridge", strength, [][]float64{w})
+		c.set(strength, [][]float64{w})
 		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
 	}
 	classes := make([]int, len(targets))
@@ -166,7 +179,7 @@ func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (str
 	if err != nil {
 		return "", err
 	}
-	c.set("logistic", strength, m.W)
+	c.set(strength, m.W)
 	return fmt.Sprintf("logistic regression with C %g, accuracy %.4f in cross-validation", strength, accuracy), nil
 }
 
@@ -187,8 +200,8 @@ func chooseRidge(vectors *Vectors, targets []float64, spec job.Spec) (w []float6
 }
 
 // set takes rows of weights, each followed by its bias.
-func (c *Classifier) set(kind string, strength float64, rows [][]float64) {
-	c.Kind, c.C = kind, strength
+func (c *Classifier) set(strength float64, rows [][]float64) {
+	c.Kind, c.C = c.Task.LinearModel(), strength
 	for _, row := range rows {
 		for _, w := range row[:len(row)-1] {
 			c.weights = append(c.weights, float32(w))
@@ -246,14 +259,17 @@ func Load(dir string) (*Classifier, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Classifier{Task: job.SeqCls}
+	c := &Classifier{}
 	switch err := cmp.Or(json.Unmarshal(text, c), job.CheckBaseBits(c.BaseBits)); {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
-	case c.Format != format || c.Kind != "logistic" && c.Kind != "ridge":
-		return nil, fmt.Errorf("%s: format %d with classifier %q; expected format %d, and logistic or ridge", InfoFile, c.Format, c.Kind, format)
-	case (c.Task.Output() == job.TokenClasses) != (c.Pooling == model.NoPooling):
-		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s with %s, and only with that", InfoFile, c.Pooling, c.Task, model.NoPooling, job.TokenCls)
+	case c.Format != format:
+		return nil, fmt.Errorf("%s: unknown format %d; expected %d", InfoFile, c.Format, format)
+	case c.Kind == "" || c.Kind != c.Task.LinearModel():
+		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", InfoFile, c.Kind, c.Task)
+	case c.Task.PerText() == (c.Pooling == model.NoPooling):
+		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s if words have classes, and only then",
+			InfoFile, c.Pooling, c.Task, model.NoPooling)
 	}
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {

@@ -1,23 +1,21 @@
-// Package feature trains on a frozen base model: the model reads each text once, and a
-// classifier, a regression or a new output layer is fitted to the vectors that it returns.
+// Package feature fits a classifier or a regression on a frozen base model: the model reads each
+// text once, and a linear model is fitted to the vectors that it returns. (For a language model, method
+// feature is an ordinary job that trains the output layer: see package methods.)
 //
 // # How
 //
-// The base model computes one vector for each training example; for text generation, one for each token with loss;
-// for token_cls, one for each word.
+// The base model computes one vector for each training example, or for each word if words have classes.
 // The vectors are stored in a file that is named by what they depend on: hash of the base, hash of the shard, pooling
 // and backend. So a second run, with another seed or other class weights, reads no text again.
 //
 // Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence, and cross-validation
-// chooses the strength of the weight penalty. Text generation gets a new output layer, trained in large batches from the
-// base's own until the loss on every tenth training example stops improving. The validation examples are never read, so
-// their score is not optimistic.
+// chooses the strength of the weight penalty. The validation examples are never read, so their score is not optimistic.
 //
 // The same shard, base, backend and seed give the same bits.
 //
 // # Failure
 //
-// A damaged file of vectors is computed again. An output layer that does not fit into memory is refused.
+// A damaged file of vectors is computed again. A task whose loss no linear model here has is refused.
 //
 // # Who decides
 //
@@ -44,7 +42,6 @@ type Job struct {
 	Data     *shard.Set
 	Cache    string // folder for the vectors
 	Out      string // directory for the result
-	Memory   int64  // this machine's memory, in bytes; 0: unknown
 	Progress func(what string, done, total int)
 }
 
@@ -59,16 +56,16 @@ type Result struct {
 
 // Train fits what the job's task needs, and writes it.
 func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
+	if j.Spec.TaskType.LinearModel() == "" {
+		return Result{}, fmt.Errorf("method feature has no linear model with the loss of task_type %s", j.Spec.TaskType)
+	}
 	m, err := model.Load(be, j.Spec.BaseModel, model.OptionsOf(j.Spec))
 	if err != nil {
 		return Result{}, err
 	}
 	defer m.Close()
 	t := &training{Job: j, model: m, backend: be.Kind()}
-	if j.Spec.TaskType.HasHead() {
-		return t.trainClassifier(ctx)
-	}
-	return t.trainOutputLayer(ctx)
+	return t.trainClassifier(ctx)
 }
 
 // training is a Job under way.

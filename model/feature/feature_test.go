@@ -174,7 +174,7 @@ func TestDamagedVectorsAreComputedAgain(t *testing.T) {
 func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
 	be := backendtest.Go(t)
 	base := tinyBase(t, be)
-	for _, j := range []Job{newJob(t, base, 72, class, ""), newJob(t, base, 72, number, "task_type: regression"), newJob(t, base, 24, pair, "")} {
+	for _, j := range []Job{newJob(t, base, 72, class, ""), newJob(t, base, 72, number, "task_type: regression")} {
 		first, _ := train(t, be, j)
 		training, validation := examplesOf(j.Data)
 		dir := t.TempDir()
@@ -202,7 +202,10 @@ func TestAClassifierIsReadBack(t *testing.T) {
 }
 
 func TestLoadRefuses(t *testing.T) {
-	for info, want := range map[string]string{`{"format": 9}`: "format 9", `{"format": 1, "classifier": "mlp"}`: `classifier "mlp"`} {
+	for info, want := range map[string]string{
+		`{"format": 9}`: "format 9", `{"format": 1, "classifier": "mlp"}`: `classifier "mlp"`,
+		`{"format": 1, "classifier": "ridge", "task_type": "seq_cls"}`: "does not fit task_type",
+	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, InfoFile), []byte(info), 0o644); err != nil {
 			t.Fatal(err)
@@ -213,11 +216,18 @@ func TestLoadRefuses(t *testing.T) {
 	}
 }
 
+func TestATaskWithoutALinearModelIsRefused(t *testing.T) {
+	_, err := Train(t.Context(), nil, Job{Spec: job.Spec{TaskType: job.MaskedLM}})
+	if err == nil || !strings.Contains(err.Error(), "no linear model with the loss of task_type masked_lm") {
+		t.Error(err)
+	}
+}
+
 func TestTrainingEndsWithItsContext(t *testing.T) {
 	be := backendtest.Go(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, record := range []func(int) string{class, pair} {
+	for _, record := range []func(int) string{class, number} {
 		if _, err := Train(ctx, be, newJob(t, tinyBase(t, be), 36, record, "")); !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", record(0), err)
 		}

@@ -19,7 +19,7 @@ func FuzzLoad(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add([]byte(`{"format":1,"classifier":"logistic","labels":["a","b","c"],"pooling":"mean"}`), []byte(weights.String()))
+	f.Add([]byte(`{"format":1,"classifier":"logistic","task_type":"seq_cls","labels":["a","b","c"],"pooling":"mean"}`), []byte(weights.String()))
 	f.Add([]byte(`{"format":1,"classifier":"ridge","task_type":"regression","labels":null}`), []byte(weights.String()))
 	f.Fuzz(func(t *testing.T, facts, weights []byte) {
 		dir := t.TempDir()

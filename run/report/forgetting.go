@@ -84,14 +84,13 @@ func ForgettingWarning(spec job.Spec, f run.Forgetting) string {
 }
 
 func remedies(spec job.Spec) (all []string) {
-	m := job.MethodNamed(spec.Method)
 	if spec.KLWeight > 0 {
 		all = append(all, "raise kl_weight")
-	} else if spec.TaskType.Generates() && !m.Fitted {
+	} else if spec.TaskType.Generates() {
 		all = append(all, "set kl_weight: 1")
 	}
 	all = append(all, "replay such data in the training")
-	if spec.InitFrom == "" && !spec.TaskType.HasHead() && !m.Fitted && (m.Merges || m.FullModel) {
+	if spec.InitFrom == "" && !spec.TaskType.HasHead() && (job.MethodNamed(spec.Method).Merges || spec.ExportsFullModel()) {
 		all = append(all, "merge with a scale of 0.5")
 	}
 	return all

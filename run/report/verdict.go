@@ -29,7 +29,7 @@ func Summary(r *run.Run) []string {
 // effort says how long a run has trained, and to which losses.
 func effort(r run.Record) string {
 	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
-	if job.MethodNamed(r.Method).Fitted {
+	if r.IsFitted() {
 		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
 	}
 	if r.Loss != nil {
@@ -80,7 +80,7 @@ func (t Training) Advise() *run.Advice {
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case text == "":
 		return nil
-	case job.MethodNamed(t.Spec.Method).Fitted:
+	case t.Spec.IsFitted():
 		return try("Try a method that trains the model itself", "method=lora", fmt.Sprintf("learning_rate=%g", job.Spec{Method: "lora"}.DefaultLearningRate(t.Width)))
 	case t.wasTooShort():
 		return try("Try more steps", fmt.Sprint("max_steps=", job.MinSteps))

@@ -64,8 +64,12 @@ func TestVerdict(t *testing.T) {
 	} {
 		tt.record.Steps = cmp.Or(tt.record.Steps, 100)
 		recipe, err := job.NewRecipe("base", job.Dataset{}).With("method=" + tt.method)
+		spec := recipe.Spec()
+		if tt.record.Scores != nil {
+			spec.TaskType = tt.record.Scores.Task
+		}
 		lines := Summary(&run.Run{Record: tt.record})
-		got := fmt.Sprint(lines[len(lines)-1], " ", Training{Record: tt.record, Spec: recipe.Spec().Choose(job.Facts{}), Curve: steps()}.Advise())
+		got := fmt.Sprint(lines[len(lines)-1], " ", Training{Record: tt.record, Spec: spec.Choose(job.Facts{}), Curve: steps()}.Advise())
 		if !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %q, %v; want %s", tt.name, got, err, tt.want)
 		}

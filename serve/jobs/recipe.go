@@ -163,7 +163,7 @@ func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	case !run.Is(e.Path):
 		return nil
 	case err != nil:
-	case job.MethodNamed(r.Method).FullModel:
+	case r.ExportsFullModel():
 		keys["base_model"] = r.Export
 	default:
 		keys["init_from"], keys["method"] = r.Export, r.Method

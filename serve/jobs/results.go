@@ -134,6 +134,14 @@ func (q *Queue) DeleteModel(model string) error {
 	return os.RemoveAll(q.RunDir(j.ID))
 }
 
+// madeFullModel reports whether a job's result is a full model. Its recipe's spec may leave the task to the data.
+func (q *Queue) madeFullModel(j Job, spec job.Spec) bool {
+	if r, err := carillon.OpenRun(q.RunDir(j.ID)); err == nil {
+		spec.TaskType = r.Task
+	}
+	return spec.ExportsFullModel()
+}
+
 // checkUnneeded returns an error if another job, or its adapter, needs the model that a job has made.
 func (q *Queue) checkUnneeded(made, other Job) error {
 	recipe, err := parseRecipe(other.ID, other.Recipe)
@@ -141,7 +149,7 @@ func (q *Queue) checkUnneeded(made, other Job) error {
 	switch {
 	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
 		return httperr.Conflict("job %s still needs model %s: wait for its end, or cancel it", other.ID, made.ModelID())
-	case isBase && other.AdapterSHA256 != "" && !job.MethodNamed(recipe.Spec().Method).FullModel:
+	case isBase && other.AdapterSHA256 != "" && !q.madeFullModel(other, recipe.Spec()):
 		return httperr.Conflict("model %s is the base of %s: delete that first", made.ModelID(), other.ModelID())
 	}
 	return nil

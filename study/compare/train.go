@@ -15,7 +15,7 @@ import (
 // train trains a variant with each seed.
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about, first := job.MethodNamed(v.method), c.series.Plan.Spec.Seed
-	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || about.FullModel, Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
+	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || c.jobWith(v.method).ExportsFullModel(), Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
 	var scores []trial.Score
 	for seed := first; seed < first+uint64(c.Seeds); seed++ {
 		r, err := c.series.Run(ctx, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed))})
@@ -31,6 +31,11 @@ func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) 
 	return row, nil
 }
 
+// jobWith returns a spec that has only a method and the comparison's task.
+func (c *comparison) jobWith(method string) job.Spec {
+	return job.Spec{Method: method, TaskType: c.series.Plan.Spec.TaskType}
+}
+
 // defaultsOf returns the changes of the recipe for a method: none for its own.
 func (c *comparison) defaultsOf(method string) []string {
 	p := c.series.Plan
@@ -38,7 +43,7 @@ func (c *comparison) defaultsOf(method string) []string {
 		return nil
 	}
 	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"} // that adapter fits the recipe's method only
-	if job.MethodNamed(method).Fitted || p.Spec.Auto.Rate {
+	if c.jobWith(method).IsFitted() || p.Spec.Auto.Rate {
 		return changes
 	}
 	spec := p.Spec
@@ -51,7 +56,7 @@ func (row *Row) add(t trial.Result) error {
 	r := t.Runs[len(t.Runs)-1]
 	curve, err := r.Curve()
 	_, trainingLoss := curve.Ends()
-	if !job.MethodNamed(r.Method).Fitted {
+	if !r.IsFitted() {
 		row.LearningRate = t.Plan.Spec.LearningRate
 	}
 	if len(t.Runs) == 1 { // a fold's model is only a measurement

@@ -132,7 +132,7 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 	if !recorded {
 		samplers[0] = samplers[1]
 	}
-	if x.isFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
+	if x.run.IsFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
 		return ""
 	}
 	step := firstOtherBatch([2]*shard.Set{then, now}, samplers, x.want.last())

@@ -101,16 +101,13 @@ func newDir(runDir, out string) (string, error) {
 	return out, nil
 }
 
-// isFitted reports whether the run's method has no steps.
-func (x *reproduction) isFitted() bool { return job.MethodNamed(x.run.Method).Fitted }
-
 // readRun reads what the run has recorded, and chooses the steps to compare.
 func (x *reproduction) readRun(ctx context.Context) error {
 	recipe, err := x.run.Settings()
 	switch x.spec = recipe.Spec(); {
 	case err != nil:
 		return err
-	case !x.isFitted():
+	case !x.run.IsFitted():
 		return x.chooseSteps(ctx)
 	case x.From > 0 || x.Steps > 0:
 		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it is reproduced as a whole", x.run.Method))

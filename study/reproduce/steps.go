@@ -96,7 +96,7 @@ func (x *reproduction) checkDrills() error {
 func (x *reproduction) trainOptions() carillon.TrainOptions {
 	r, last := x.run, x.result.Last
 	o := carillon.TrainOptions{Runner: x.Runner, Answers: -1, PauseAfter: last}
-	if x.isFitted() {
+	if x.run.IsFitted() {
 		return o
 	}
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
@@ -146,7 +146,7 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	got, curve, err := digestsOf(again)
 	differs, lastEqual, equal := got.compare(x.want)
 	switch r.curves[1], r.Compared = curve, equal; {
-	case err != nil || x.isFitted():
+	case err != nil || x.run.IsFitted():
 		return err
 	case differs > 0:
 		if r.Step = differs; differs > max(lastEqual, x.From)+1 {

@@ -18,7 +18,7 @@ var rateFactors = []float64{0.1, 0.3, 1, 3}
 
 // BestRate trains a few steps with several learning rates, and returns the plan with the best. The table is a Note.
 func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner carillon.Runner) (*carillon.Plan, error) {
-	if job.MethodNamed(p.Spec.Method).Fitted {
+	if p.Spec.IsFitted() {
 		return nil, job.BadInput(fmt.Errorf("method %s has no learning rate to find", p.Spec.Method))
 	}
 	rates := Dimension{Key: "learning_rate"}

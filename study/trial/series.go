@@ -109,9 +109,10 @@ func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error
 
 // placed gives a job its directory, its store and its name.
 func (s *Series) placed(recipe carillon.Recipe, folder string) (carillon.Recipe, error) {
-	dir := "output_dir=" + s.Path(folder)
+	dir, spec := "output_dir="+s.Path(folder), recipe.Spec()
+	spec.TaskType = cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
 	switch _, isLocal := s.Runner.(carillon.Local); {
-	case job.MethodNamed(recipe.Spec().Method).Fitted: // the first run encodes the texts for all
+	case spec.IsFitted(): // the first run encodes the texts for all
 		return recipe.With(dir, "store="+s.Path(run.StoreDir), "min_nodes=1", "max_nodes=0", "nodes=1")
 	case isLocal || s.Runner == nil: // these checkpoints are not worth a bucket
 		return recipe.With(dir, "store=")

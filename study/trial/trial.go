@@ -156,7 +156,7 @@ func pauseOf(p *carillon.Plan, share float64) uint64 {
 func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runner {
 	local, isLocal := s.Runner.(carillon.Local)
 	switch {
-	case job.MethodNamed(p.Spec.Method).Fitted:
+	case p.Spec.IsFitted():
 		return carillon.Local{}
 	case !isLocal:
 		return s.Runner
