@@ -17,7 +17,6 @@ type plain Spec
 type encoded struct {
 	Version int `json:"version"`
 	plain
-	Resume string `json:"resume_from_checkpoint,omitempty"` // older specs have this key, always empty
 }
 
 // MarshalJSON writes the spec's keys and their version.

@@ -178,11 +178,8 @@ func (w metricsWorker) note(written uint64, err error) {
 // metricsPath returns the path of a job's metrics file. In a cluster it has the job's first
 // submission, because names are used again.
 func (l *Leader) metricsPath(j *ledger.Job) string {
-	switch {
-	case !l.cfg.Cluster:
+	if !l.cfg.Cluster {
 		return filepath.Join(l.cfg.OutputDir, "metrics.jsonl")
-	case j.FirstSubmission == "": // the job is from version 1 of the ledger
-		return filepath.Join(l.cfg.OutputDir, string(j.ID), "metrics.jsonl")
 	}
 	return filepath.Join(l.cfg.OutputDir, fmt.Sprintf("%s.%s.jsonl", j.ID, j.FirstSubmission))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // A state of the ledger outlives its leader, so a panic on one would end all coordinators for good.
-// Random entries, of this version and of the last, lead to states. On each the leader decides and
+// Random entries lead to states. On each the leader decides and
 // answers with random heartbeats, and the ledger must accept what it decides.
 func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
 	specs := []wire.JobInfo{
@@ -57,12 +57,12 @@ func oneOf[T any](g *generator, from ...T) T { return from[g.IntN(len(from))] }
 func (g *generator) chance(oneIn int) bool { return g.IntN(oneIn) == 0 }
 
 func (g *generator) entry() ledger.Entry {
-	e := ledger.Entry{Version: oneOf(g, 1, ledger.Version, ledger.Version), Job: oneOf[job.ID](g, "j", "j", "k"), Time: start}
+	e := ledger.Entry{Version: ledger.Version, Job: oneOf[job.ID](g, "j", "j", "k"), Time: start}
 	j, step := g.state.Jobs[e.Job], g.Uint64N(22)
 	if j == nil {
 		j = &ledger.Job{}
 	}
-	switch g.IntN(14) {
+	switch g.IntN(13) {
 	case 0, 1:
 		i := oneOf(g, g.specs...)
 		e.Submit = &ledger.Submit{Spec: i.Spec, Identity: i.Identity, Params: i.Params, Steps: i.Steps, Ledger: fmt.Sprint(g.Uint32())}
@@ -82,14 +82,9 @@ func (g *generator) entry() ledger.Entry {
 		e.End = &ledger.End{Error: oneOf(g, "", "failed")}
 	case 12:
 		e.Forget = &ledger.Forget{}
-	default:
-		g.emptyRosterAsVersion1Did(j)
 	}
 	return e
 }
-
-// emptyRosterAsVersion1Did makes a state that only an old snapshot can have.
-func (g *generator) emptyRosterAsVersion1Did(j *ledger.Job) { j.Roster.Members = nil }
 
 func (g *generator) roster(j *ledger.Job) *roster.Roster {
 	r := &roster.Roster{

@@ -186,12 +186,8 @@ func manifestOf(j *ledger.Job) checkpoint.Manifest {
 		Job: j.ID, Identity: j.Info.Identity, BaseHash: j.Info.BaseHash, DataHash: j.Info.DataHash,
 		Incarnation: uint64(j.Incarnation), Generation: c.Generation, Step: c.Step, Digest: c.Digest,
 		Spec: j.Info.Spec, Size: c.Size, Eval: c.Eval, EvalDue: c.EvalDue, BestSoFar: c.BestSoFar,
-		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed,
+		Fingerprint: j.Fingerprint.Hash, Mixed: c.Mixed, Chunks: c.Chunks,
 	}
 	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that it parses
-	for i, chunk := range c.Chunks {
-		chunk.Index = i // ledgers of older versions lack it
-		m.Chunks = append(m.Chunks, chunk)
-	}
 	return m
 }

@@ -18,8 +18,6 @@ import (
 // field omitempty, and older coordinators go on until it is used. Raise Version if Apply
 // treats an old entry differently, and keep the old rule for entries of older versions: all
 // coordinators must make the same state from the same log.
-//
-// Version 2 tells submissions apart, bounds the list of jobs, and lets no decision undo a cancel.
 const Version = 2
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
@@ -180,25 +178,19 @@ func Decode(data []byte) (e Entry, err error) {
 // ErrNewer is in the chain of the errors about data that another version of this program wrote.
 var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, and start this one again with the same folder")
 
-// decodeKnown decodes JSON of at most this version, all of whose fields are known.
+// decodeKnown decodes JSON of this version, all of whose fields are known.
 func decodeKnown(data []byte, to any) error {
 	var header struct{ Version int }
 	if err := json.Unmarshal(data, &header); err != nil {
 		return err
 	}
-	if header.Version < 1 || header.Version > Version {
+	if header.Version != Version {
 		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrNewer)
 	}
-	if err := decodeStrict(data, to); err != nil {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	if err := d.Decode(to); err != nil {
 		return fmt.Errorf("%w: %w", err, ErrNewer)
 	}
 	return nil
-}
-
-// decodeStrict refuses unknown fields. An UnmarshalJSON method must call it too, because it does
-// not inherit the decoder's options.
-func decodeStrict(data []byte, to any) error {
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	return d.Decode(to)
 }

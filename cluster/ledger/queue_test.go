@@ -81,14 +81,6 @@ func TestEmptiedRosterHasNoJoiners(t *testing.T) {
 	}
 }
 
-// A snapshot of version 1 has jobs that users have removed.
-func TestForgottenJobsOfAnOldSnapshotAreDropped(t *testing.T) {
-	s, err := decodeState([]byte(`{"version":1,"jobs":{"a":{"id":"a","end":{},"forgotten":true},"b":{"id":"b","earlier":1}},"order":["a","b"]}`))
-	if err != nil || len(s.Jobs) != 1 || len(s.Order) != 1 || s.Current().ID != "b" {
-		t.Errorf("the state is %+v, %v", s, err)
-	}
-}
-
 func TestStateOfAJob(t *testing.T) {
 	for want, j := range map[job.State]Job{
 		job.Queued:   {ID: "b"},

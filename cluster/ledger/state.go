@@ -55,10 +55,6 @@ type Job struct {
 	Fired []job.Drill `json:"fired"`
 	Stop  *Stop       `json:"stop"`
 	End   *End        `json:"end"`
-
-	// Only snapshots of version 1 have these.
-	Forgotten bool `json:"forgotten,omitempty"`
-	Earlier   int  `json:"earlier,omitempty"`
 }
 
 // RosterChange summarizes a past roster.
@@ -111,14 +107,11 @@ func (s *State) Apply(e Entry) error {
 		s.enqueue(next, nil)
 	case e.Forget != nil:
 		s.forget(e.Job)
-	case next.End != nil && !e.isOld():
+	case next.End != nil:
 		s.forgetOldest(e.Job)
 	}
 	return nil
 }
-
-// isOld reports whether a program of version 1 wrote the entry. Its rules still apply to it.
-func (e Entry) isOld() bool { return e.Version == 1 }
 
 // jobAfter returns the job after an entry is applied to it; the job may be nil.
 func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
@@ -126,7 +119,7 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	switch {
 	case e.Job == "" || old == nil && e.Submit == nil:
 		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
-	case e.Submit != nil && !e.isOld() && (old == nil || old.End != nil) && s.openJobs() >= MaxOpenJobs:
+	case e.Submit != nil && (old == nil || old.End != nil) && s.openJobs() >= MaxOpenJobs:
 		return nil, fmt.Errorf("the queue has %d jobs, its maximum; submit it when one has ended: %w", MaxOpenJobs, ErrVoid)
 	case old == nil:
 		next.beginSubmission(e)
@@ -178,7 +171,7 @@ func (j *Job) apply(e Entry) error {
 			return fmt.Errorf("drill %v has fired: %w", *e.Drill, ErrVoid)
 		}
 		j.Fired = append(slices.Clip(j.Fired), *e.Drill)
-	case j.IsCancelled() && !e.isOld() && (e.Stop != nil || e.Suspend != nil): // the leader decided before it knew
+	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil): // the leader decided before it knew
 		return fmt.Errorf("it is being stopped: %w", ErrVoid)
 	case e.Stop != nil:
 		j.Stop = e.Stop
@@ -204,9 +197,7 @@ func (j *Job) suspend(s Suspend) {
 
 // beginSubmission notes that the entry creates or reopens the job.
 func (j *Job) beginSubmission(e Entry) {
-	if !e.isOld() {
-		j.Submission, j.History, j.Requeues = e.Submit.Ledger, nil, 0
-	}
+	j.Submission, j.History, j.Requeues = e.Submit.Ledger, nil, 0
 }
 
 // submit adds what is new. A job's identity cannot change; its recipe can, in the keys
@@ -297,11 +288,6 @@ func decodeState(data []byte) (State, error) {
 	var s State
 	if err := decodeKnown(data, &s); err != nil {
 		return State{}, fmt.Errorf("ledger snapshot: %w", err)
-	}
-	for id, j := range s.Jobs {
-		if j.Earlier = 0; j.Forgotten {
-			s.forget(id)
-		}
 	}
 	return s, nil
 }

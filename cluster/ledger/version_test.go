@@ -11,12 +11,13 @@ import (
 	"carillon/internal/testtool"
 )
 
-// fromAnotherVersion are entries that a later version of the program may write.
+// fromAnotherVersion are entries that another version of the program may write.
 var fromAnotherVersion = map[string]string{
-	"a new kind":    `{"version":1,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
-	"a new field":   `{"version":1,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
+	"a new kind":    `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
+	"a new field":   `{"version":2,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
+	"earlier rules": `{"version":1,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
 	"other rules":   `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"cut by a disk": `{"version":1,`,
+	"cut by a disk": `{"version":2,`,
 }
 
 // A voter that skipped an entry would have another state than the others from then on. It stops
@@ -50,7 +51,7 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{`{"version":3,"jobs":{"j":{}}}`, `{"version":1,"jobs":{"j":{"paused":true}}}`} {
+	for _, text := range []string{`{"version":1,"jobs":{}}`, `{"version":3,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`} {
 		if _, err := decodeState([]byte(text)); !errors.Is(err, ErrNewer) {
 			t.Errorf("%s: %v", text, err)
 		}

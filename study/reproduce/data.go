@@ -122,16 +122,12 @@ func keyOf(row shard.Example) xxh3.Uint128 {
 
 // describeFirstBatch finds the first of the run's steps that would get another batch, and returns the end of a sentence.
 func (x *reproduction) describeFirstBatch(then *shard.Set) string {
-	spec, recorded := x.recordedSpec()
 	now, err := shard.Open(x.shardPath())
 	if err != nil {
 		return ""
 	}
 	defer now.Close()
-	samplers := [2]shard.Sampler{shard.SamplerOf(spec), shard.SamplerOf(x.plan.Spec)}
-	if !recorded {
-		samplers[0] = samplers[1]
-	}
+	samplers := [2]shard.Sampler{shard.SamplerOf(x.recorded), shard.SamplerOf(x.plan.Spec)}
 	if x.run.IsFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
 		return ""
 	}
@@ -139,7 +135,7 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 	if step == 0 {
 		return "; no step of the run gets another batch"
 	}
-	if x.plan.Spec.TargetScale == spec.TargetScale {
+	if x.plan.Spec.TargetScale == x.recorded.TargetScale {
 		x.result.differsAt(step)
 	}
 	return fmt.Sprintf("; step %d is the first with another batch", step)

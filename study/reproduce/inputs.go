@@ -62,17 +62,8 @@ func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 // derivedKeys follow from the data and the base model, and are not in a saved recipe.
 var derivedKeys = []string{"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head"}
 
-// recordedSpec returns the settings in run.json, or the saved recipe's if it has none.
-func (x *reproduction) recordedSpec() (spec job.Spec, recorded bool) {
-	if spec, err := job.DecodeSpec(x.run.Origin.Spec); err == nil {
-		return spec, true
-	}
-	return x.spec, false
-}
-
 func (x *reproduction) compareSettings() {
-	then, recorded := x.recordedSpec()
-	explained := x.result.Causes != nil
+	then, explained := x.recorded, x.result.Causes != nil
 	if now := x.plan.Spec.InitSHA256; now != then.InitSHA256 {
 		x.result.differsAt(x.firstStep())
 		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)
@@ -81,7 +72,7 @@ func (x *reproduction) compareSettings() {
 		key, _, _ := strings.Cut(line, " ")
 		return key == "init_from" || explained && slices.Contains(derivedKeys, key)
 	})
-	if recorded && len(diff) > 0 {
+	if len(diff) > 0 {
 		x.result.Step = 0 // a setting may matter from any step on
 		x.result.add(Recipe, "%s gives other settings than %s has: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
 	}
@@ -89,14 +80,11 @@ func (x *reproduction) compareSettings() {
 
 // explainIdentity names the cause if the job is another one, although no input is known to differ.
 func (x *reproduction) explainIdentity(dataHash string) {
-	switch _, recorded := x.recordedSpec(); {
-	case dataHash != x.run.DataSHA256:
+	if dataHash != x.run.DataSHA256 {
 		x.result.add(Version, "the same examples give other tokens; %s", x.versions())
-	case recorded:
-		x.result.add(Version, "the same inputs and settings make another job; %s", x.versions())
-	default:
-		x.result.add(Recipe, "the job has another identity: %s was changed, or an earlier version, which recorded no settings, computed other bits", x.run.Files.Recipe)
+		return
 	}
+	x.result.add(Version, "the same inputs and settings make another job; %s", x.versions())
 }
 
 func (x *reproduction) versions() string {

@@ -51,12 +51,13 @@ var ErrInputs = errors.New("the run cannot be planned again")
 // reproduction is a comparison under way.
 type reproduction struct {
 	Options
-	env    carillon.Env
-	run    *run.Run
-	spec   job.Spec // the run's saved recipe
-	plan   *carillon.Plan
-	result *Result
-	want   digests
+	env      carillon.Env
+	run      *run.Run
+	spec     job.Spec // the run's saved recipe
+	recorded job.Spec // the settings in run.json
+	plan     *carillon.Plan
+	result   *Result
+	want     digests
 }
 
 // Run trains the run in dir again, and writes a page about the result into the new directory.
@@ -104,9 +105,14 @@ func newDir(runDir, out string) (string, error) {
 // readRun reads what the run has recorded, and chooses the steps to compare.
 func (x *reproduction) readRun(ctx context.Context) error {
 	recipe, err := x.run.Settings()
-	switch x.spec = recipe.Spec(); {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	x.spec = recipe.Spec()
+	if x.recorded, err = job.DecodeSpec(x.run.Origin.Spec); err != nil {
+		return job.BadInput(fmt.Errorf("%s: origin.spec: %w", x.run.Path(run.RecordFile), err))
+	}
+	switch {
 	case !x.run.IsFitted():
 		return x.chooseSteps(ctx)
 	case x.From > 0 || x.Steps > 0:

@@ -183,7 +183,7 @@ func (x *reproduction) compareResult(again *run.Run) {
 // explainResult is explain for equal steps with another result. The keys that make a result of the steps are no part of
 // a job's identity.
 func (x *reproduction) explainResult(again *run.Run) {
-	then, _ := x.recordedSpec()
+	then := x.recorded
 	if now := x.plan.Spec; now.SaveDtype != then.SaveDtype || now.MetricForBestModel != then.MetricForBestModel {
 		x.result.add(Recipe, "save_dtype and metric_for_best_model are %q and %q, and were %q and %q", now.SaveDtype, now.MetricForBestModel, then.SaveDtype, then.MetricForBestModel)
 	} else {

@@ -96,7 +96,7 @@ var mutants = []mutant{
 		"count, last := s.run.failures.report()", "count, last := 0, error(nil)",
 		[]string{"test/sim TestMachineThatCannotStartSaysWhy"}},
 	{"every-job-ends", "a suspension undoes a cancel", "cluster/ledger/state.go",
-		"case j.IsCancelled() && !e.isOld() &&", "case false &&",
+		"case j.IsCancelled() &&", "case false &&",
 		[]string{"cluster/ledger TestLateDecisionsAreVoid"}},
 	{"saving-comes-first", "the last nodes finish their step before they save", "train/stop.go",
 		"\tdrop(errStopped)\n", "\tbefore := t.Status().Step\n\tt.locked(func() { t.orders.stop = false })\n\t_ = t.await(ctx, func() bool { return t.state.Step > before })\n\tt.locked(func() { t.orders.stop = true })\n\tdrop(errStopped)\n",

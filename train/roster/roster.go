@@ -48,7 +48,6 @@ type Roster struct {
 	Joiners  int       `json:"joiners,omitempty"`  // in a planned roster: how many of the last members are not on its base
 	Replaces bool      `json:"replaces,omitempty"` // it replaces another planned roster with the same base
 	Failures []Failure `json:"failures,omitempty"` // which nodes could not train together
-	Repeats  int       `json:"repeats,omitempty"`  // only in ledgers of earlier versions
 }
 
 // Member is a node with its lanes.
@@ -71,8 +70,7 @@ func (r Roster) Has(id job.NodeID) bool { return r.Rank(id) >= 0 }
 // IsJoiner reports whether a node is a member of a planned roster, and not of its base.
 func (r Roster) IsJoiner(id job.NodeID) bool { return r.Rank(id) >= len(r.staying()) }
 
-// staying returns the members without the joiners. Ledgers of version 1 have emptied rosters that
-// still count joiners.
+// staying returns the members without the joiners. It accepts any Joiners, because the ledger does not check them.
 func (r Roster) staying() []Member {
 	return r.Members[:len(r.Members)-max(0, min(r.Joiners, len(r.Members)))]
 }
