@@ -38,6 +38,7 @@ type Chart struct {
 type Series struct {
 	Name   string // in the legend; "": not in it
 	Pale   bool   // it is only the background of the others
+	Dense  bool   // it has too many points to mark, so only its line is drawn
 	Points []Point
 }
 
@@ -104,11 +105,16 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 	}
 	bars := &plotter.YErrorBars{XYs: points.XYs, YErrors: points.YErrors, LineStyle: draw.LineStyle{Color: ink, Width: 1}}
 	line.Color, line.Width, dots.Color, dots.Shape = ink, 1.5, ink, draw.CircleGlyph{}
-	if p.Add(bars, dots); joined {
+	var symbol plot.Thumbnailer = line
+	if !s.Dense {
+		p.Add(bars, dots)
+		symbol = dots
+	}
+	if joined {
 		p.Add(line)
 	}
 	if s.Name != "" {
-		p.Legend.Add(s.Name+"  ", dots) // the spaces keep a wider font off the dot
+		p.Legend.Add(s.Name+"  ", symbol) // the spaces keep a wider font off the symbol
 	}
 	return nil
 }
