@@ -18,12 +18,6 @@ func Parse(file string, text []byte) (Spec, error) {
 	return r.spec, err
 }
 
-// Load returns the spec of a recipe's file.
-func Load(path string) (Spec, error) {
-	r, err := LoadRecipe(path)
-	return r.spec, err
-}
-
 // parseYAML returns the one YAML document in text.
 func parseYAML(text []byte) (*yaml.Node, error) {
 	d := yaml.NewDecoder(bytes.NewReader(text))

@@ -265,14 +265,14 @@ func cutKey(full string) (section, name, value string) {
 }
 
 func TestLoadMissingFile(t *testing.T) {
-	_, err := Load(filepath.Join(t.TempDir(), "none.yaml"))
+	_, err := LoadRecipe(filepath.Join(t.TempDir(), "none.yaml"))
 	if err == nil || !strings.Contains(err.Error(), "none.yaml") {
 		t.Errorf("error %v; want one that names none.yaml", err)
 	}
 }
 
 func TestParseRecipeOfTheDemoBase(t *testing.T) {
-	base, err := Load("../test/tools/demodata/base.yaml")
+	base, err := loadSpec("../test/tools/demodata/base.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -296,7 +296,7 @@ func TestOurRecipesAreValid(t *testing.T) {
 		t.Fatalf("%d recipes, %v", len(files), err)
 	}
 	for _, file := range files {
-		if _, err := Load(file); err != nil {
+		if _, err := LoadRecipe(file); err != nil {
 			t.Error(err)
 		}
 	}
@@ -327,4 +327,9 @@ func FuzzParse(f *testing.F) {
 func normal(s Spec) Spec {
 	s.Auto = Auto{} // only for the program that has read the recipe
 	return s
+}
+
+func loadSpec(path string) (Spec, error) {
+	r, err := LoadRecipe(path)
+	return r.Spec(), err
 }

@@ -2,7 +2,6 @@ package records
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/dustin/go-humanize/english"
 )
@@ -51,25 +50,6 @@ func firstAndCount(files []string) string {
 }
 
 func plural(n int, what string) string { return english.Plural(n, what, what+"s") }
-
-// Columns returns the names of the fields of some records, in the order of their files. A field that the first record
-// lacks comes after those that it has.
-func Columns(rows []Record) (names []string) {
-	var last []string
-	seen := map[string]bool{}
-	for _, r := range rows {
-		if slices.Equal(r.Names(), last) {
-			continue
-		}
-		last = r.Names()
-		for _, name := range last {
-			if !seen[name] {
-				seen[name], names = true, append(names, name)
-			}
-		}
-	}
-	return names
-}
 
 // Classes returns the names that the record's file has for the classes in a field, by number, or nil. The field has
 // these names, not the numbers.

@@ -16,7 +16,7 @@ import (
 
 // shown returns the columns and the cells of records in one line.
 func shown(rows []Record) string {
-	lines := []string{strings.Join(Columns(rows), "|")}
+	lines := []string{strings.Join(fieldNames(rows), "|")}
 	for _, r := range rows {
 		var cells []string
 		for _, name := range r.Names() {
@@ -173,4 +173,23 @@ func TestLines(t *testing.T) {
 	if len(chunks) < 2 || len(got) != 10001 || shown(got[9998:]) != "text / one /  / last" || got[10000].From != "x.txt:10001" {
 		t.Errorf("%d chunks give %d lines, the last from %s", len(chunks), len(got), got[len(got)-1].From)
 	}
+}
+
+// fieldNames returns the names of the fields of some records, in the order of their files. A field that the first record
+// lacks comes after those that it has.
+func fieldNames(rows []Record) (names []string) {
+	var last []string
+	seen := map[string]bool{}
+	for _, r := range rows {
+		if slices.Equal(r.Names(), last) {
+			continue
+		}
+		last = r.Names()
+		for _, name := range last {
+			if !seen[name] {
+				seen[name], names = true, append(names, name)
+			}
+		}
+	}
+	return names
 }

@@ -85,21 +85,6 @@ func find(dir, class string) (path string, data []byte, names map[string]string,
 	return path, nil, nil, fmt.Errorf("open tokenizer: %w", err)
 }
 
-// Parse reads the content of a tokenizer.json. It ignores truncation and padding, because the
-// recipe sets the lengths.
-func Parse(data []byte) (*Tokenizer, error) {
-	f, err := parseFile(data)
-	if err != nil {
-		return nil, err
-	}
-	t, err := f.build()
-	if err != nil {
-		return nil, err
-	}
-	t.source = data
-	return t, nil
-}
-
 func parseFile(data []byte) (*file, error) {
 	f := new(file)
 	if err := unmarshalAll(data, f); err != nil {

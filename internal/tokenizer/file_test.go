@@ -221,3 +221,18 @@ func TestEOSIsFound(t *testing.T) {
 		})
 	}
 }
+
+// Parse reads the content of a tokenizer.json. It ignores truncation and padding, because the
+// recipe sets the lengths.
+func Parse(data []byte) (*Tokenizer, error) {
+	f, err := parseFile(data)
+	if err != nil {
+		return nil, err
+	}
+	t, err := f.build()
+	if err != nil {
+		return nil, err
+	}
+	t.source = data
+	return t, nil
+}

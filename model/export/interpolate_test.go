@@ -20,7 +20,7 @@ func TestScaledIsBetweenBaseAndResult(t *testing.T) {
 		adapter, dir := filepath.Dir(config), t.TempDir()
 		name := filepath.Base(adapter)
 		base := modelDir(name[strings.LastIndex(name, "-")+1:])
-		if _, err := Merge(dir+"/result", base, adapter); err != nil {
+		if _, err := mergeFully(dir+"/result", base, adapter); err != nil {
 			continue // it is for another base, or cannot be merged
 		}
 		tried++

@@ -21,18 +21,12 @@ import (
 // shardSize is the maximum size of a weights file in bytes, as Hugging Face splits them.
 const shardSize = 5_000_000_000
 
-// Merge makes dir a Hugging Face model directory that computes the same as the base model
-// in baseDir with the adapter in adapterDir. The adapter becomes part of the weights,
-// which are stored in the base's type, rounded once. It returns the SHA-256 of the
-// weights in hex. Adapters that change more than weights (prompts, prefixes, bottlenecks)
+// MergeScaled makes dir a Hugging Face model directory that computes the same as the base
+// model in baseDir with the adapter in adapterDir. The adapter becomes part of the weights,
+// which are stored in the base's type, rounded once.
+// Adapters that change more than weights (prompts, prefixes, bottlenecks)
 // cannot be merged. An adapter that was trained on a quantized base is merged into the quantized values.
-func Merge(dir, baseDir, adapterDir string) (sum string, err error) {
-	out, err := MergeScaled(dir, baseDir, adapterDir, 1, false)
-	return out.SHA256, err
-}
-
-// MergeScaled is Merge for a Scaled model. scale is in [0, 1]. With unquantized the adapter is merged into the base's own
-// values in any case.
+// scale is in [0, 1]: see Scaled. With unquantized the adapter is merged into the base's own values in any case.
 func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized bool) (out Scaled, err error) {
 	info, tensors, err := Open(adapterDir)
 	if err != nil {

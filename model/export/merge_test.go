@@ -67,13 +67,13 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 	for _, name := range []string{"dora-gpt2", "ia3-gpt2", "lora-embed-llama", "dora-llama"} {
 		base := modelDir(name[strings.LastIndex(name, "-")+1:])
 		one, several := filepath.Join(t.TempDir(), "one"), filepath.Join(t.TempDir(), "several")
-		sum, err := Merge(one, base, "testdata/"+name)
+		sum, err := mergeFully(one, base, "testdata/"+name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := tensorsOfDir(t, one)
 		checkMerged(t, got, tensorsOfDir(t, "testdata/merged/"+name), 1e-7)
-		if again, err := Merge(one, base, "testdata/"+name); err != nil || again != sum {
+		if again, err := mergeFully(one, base, "testdata/"+name); err != nil || again != sum {
 			t.Errorf("%s: merged again %s (%v), want %s", name, again, err, sum)
 		}
 		info, tensors, err := Open("testdata/" + name)
@@ -104,7 +104,7 @@ func countOthers(names []string) (n int) {
 func TestAHalfBaseIsMergedInFull(t *testing.T) {
 	full, half := filepath.Join(t.TempDir(), "full"), filepath.Join(t.TempDir(), "half")
 	for out, base := range map[string]string{full: "llama", half: "llama-bf16"} {
-		if _, err := Merge(out, modelDir(base), "testdata/lora-llama"); err != nil {
+		if _, err := mergeFully(out, modelDir(base), "testdata/lora-llama"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -169,7 +169,7 @@ func TestWhatCannotBeMergedIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		parent := t.TempDir()
-		if _, err := Merge(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := mergeFully(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s into %s: %v, want %q", tt.adapter, tt.base, err, tt.want)
 		}
 		if left := testtool.NamesIn(t, parent); len(left) > 0 {
@@ -232,4 +232,10 @@ func TestMergeIntoAQuantizedBase(t *testing.T) {
 		}
 	}
 	checkMerged(t, merged(4), want, 1e-6)
+}
+
+// mergeFully merges at the scale 1, and returns the SHA-256 of the weights.
+func mergeFully(dir, baseDir, adapterDir string) (sum string, err error) {
+	out, err := MergeScaled(dir, baseDir, adapterDir, 1, false)
+	return out.SHA256, err
 }

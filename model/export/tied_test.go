@@ -47,7 +47,7 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			checkLogits(t, "with the adapter", base, info.Spec, tensors, want.Logits)
 
 			merged := filepath.Join(t.TempDir(), "merged")
-			if _, err := Merge(merged, base, dir); want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
+			if _, err := mergeFully(merged, base, dir); want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
 				if err == nil || !strings.Contains(err.Error(), "encoder.embed_tokens.weight") && !strings.Contains(err.Error(), "decoder.embed_tokens.weight") {
 					t.Errorf("T5 has one table for encoder and decoder, so this cannot be merged; error %v", err)
 				}

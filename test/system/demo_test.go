@@ -71,7 +71,7 @@ func demo(t *testing.T, algorithm string) job.Spec {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := job.Load(filepath.Join(root, "recipes", "demo.yaml"))
+	s, err := loadSpec(filepath.Join(root, "recipes", "demo.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func spec(t *testing.T, set ...string) job.Spec {
 	write(t, filepath.Join(dir, "data.jsonl"), data.String())
 	file := filepath.Join(dir, "recipe.yaml")
 	write(t, file, fmt.Sprintf(recipe, base(t), filepath.Join(dir, "data.jsonl")))
-	s, err := job.Load(file)
+	s, err := loadSpec(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,4 +273,9 @@ func (r *trial) cancelAt(t *testing.T, step uint64) context.Context {
 		}
 	}
 	return ctx
+}
+
+func loadSpec(path string) (job.Spec, error) {
+	r, err := job.LoadRecipe(path)
+	return r.Spec(), err
 }

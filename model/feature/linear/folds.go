@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"golang.org/x/sync/errgroup"
-	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/mat"
 
 	"carillon/job"
@@ -52,27 +51,6 @@ func (v *validation) totalError(c float64) (sum float64, err error) {
 		sum += m
 	}
 	return sum, err
-}
-
-// CrossValidate returns the weighted accuracy in five-fold cross-validation.
-// fit gets the numbers of the rows in four folds, and returns a function that predicts
-// the class of a row in the fifth. key draws the folds, which run in parallel.
-func CrossValidate(labels []int, weights Weights, key job.RandomKey, fit func(train []int) (predict func(i int) int, err error)) (float64, error) {
-	folds := foldsOf(len(labels), key)
-	right := make([]float64, len(folds))
-	err := eachFold(len(folds), func(fold int) error {
-		predict, err := fit(slices.Concat(slices.Concat(folds[:fold]...), slices.Concat(folds[fold+1:]...)))
-		if err != nil {
-			return err
-		}
-		for _, i := range folds[fold] {
-			if predict(i) == labels[i] {
-				right[fold] += weights.Of(labels[i])
-			}
-		}
-		return nil
-	})
-	return floats.Sum(right) / weights.Of(labels...), err
 }
 
 // foldsOf draws a fold for each row, and leaves out empty folds.

@@ -97,20 +97,3 @@ func (m *Model) Scores(rows Rows, i int) []float64 {
 	}
 	return p
 }
-
-// Predict returns the likeliest class of row i, the first of equals.
-func (m *Model) Predict(rows Rows, i int) int {
-	p := m.Scores(rows, i)
-	return slices.Index(p, slices.Max(p))
-}
-
-// Accuracy returns the share of rows whose likeliest class is their label.
-func (m *Model) Accuracy(rows Rows, labels []int) float64 {
-	right := 0
-	for i, label := range labels {
-		if m.Predict(rows, i) == label {
-			right++
-		}
-	}
-	return float64(right) / float64(len(labels))
-}
