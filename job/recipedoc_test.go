@@ -137,7 +137,7 @@ func keyTable(t *testing.T, s *ast.StructType, keys map[string]string) string {
 		if key == "" || doc == "" {
 			t.Errorf("spec.go: field %s has no key or no comment", f.Names[0].Name)
 		}
-		doc = strings.NewReplacer("one of Methods", describeMethods(), "that of Methods", describeRates()).Replace(doc)
+		doc = strings.NewReplacer("one of Methods", describeMethods(), "the rate in Methods", describeRates()).Replace(doc)
 		doc = subject.ReplaceAllString(doc, "") // the row begins with the key
 		doc = fieldName.ReplaceAllStringFunc(doc, func(name string) string {
 			if k := keys[name]; k != "" && name != "LoRA" {

@@ -263,7 +263,7 @@ type Spec struct {
 	// for causal_lm and seq2seq_lm, else none.
 	Watch string `json:"watch,omitempty" yaml:"watch"`
 	// WatchPoints is the number of evenly spaced steps after which forgetting is measured; the last step is one. Their
-	// checkpoints are kept. Default: 0, which means 4 for an adapter with 40 steps or more, else 1; a whole
+	// checkpoints are kept. Default: 0, which means 4 for an adapter with 40 steps or more, else 1; a full
 	// model's curve also has the last three checkpoints that exist anyway.
 	WatchPoints int `json:"watch_points,omitempty" yaml:"watch_points"`
 	// WatchTokens limits the measurement of a language model: a file's records are taken from all over it, until they
