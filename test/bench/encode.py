@@ -35,7 +35,7 @@ SHARED = ROOT.parent / "shared"
 KINDS = {"gpt2": "byte-level BPE", "llama3": "byte-level BPE", "bert-uncased": "WordPiece", "t5": "Unigram",
          "llama2": "SentencePiece BPE"}
 SIZE, PIECE = 10_000_000, 1 << 20
-HEAD = "## Encoding text beside the Rust tokenizers library"
+HEAD = "## Tokenization vs. the Rust tokenizers library"
 
 
 def main():
@@ -131,13 +131,13 @@ def time_rust(rust, texts):
 def section(rows, turns):
     processor = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "unknown")
     go = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
-    table = ["| tokenizer | model | texts | carillon, MB/s | Rust, MB/s | times as fast | in the first turn |",
+    table = ["| tokenizer | model | texts | carillon, MB/s | Rust, MB/s | times as fast | with a cold cache |",
              "| --- | --- | --- | --- | --- | --- | --- |"]
     table += ["| " + " | ".join(row) + " |" for row in rows]
     return f"""{HEAD}
 
-One thread each, on 10 MB of text, line by line and in pieces of a megabyte. Both give the same ids. Medians over {turns} pairs that
-took turns. The goal is at least 1. Made on {time.strftime('%Y-%m-%d')}, on {processor}, {go}, tokenizers {tokenizers.__version__}. `python3 test/bench/encode.py`
+One thread each, on 10 MB of text, line by line and in pieces of a megabyte. Both give the same ids. Medians over {turns} pairs of
+alternating runs. Measured on {time.strftime('%Y-%m-%d')}, on {processor}, {go}, tokenizers {tokenizers.__version__}. `python3 test/bench/encode.py`
 
 """ + "\n".join(table) + "\n"
 

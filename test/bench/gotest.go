@@ -64,7 +64,7 @@ func parseBenchmark(line string) (benchmark, bool) {
 // gradientSection compares Carillon's gradient with that of a bare GoMLX program. It
 // returns the milliseconds of LoRA's gradient.
 func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
-	r.section("The gradient beside a bare GoMLX program")
+	r.section("Gradient computation vs. a bare GoMLX program")
 	lines, skipped, err := goBench(ctx, "./model", "GradientAgainstBare", "1x")
 	if err != nil {
 		return 0, err
@@ -74,7 +74,7 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 		return 0, nil
 	}
 	r.printf("GPT-2 with 4 layers of width 256, 4 heads and a vocabulary of 1,000, on 8 x 128 tokens with XLA on the CPU. A step uploads")
-	r.printf("the trainable parameters, runs, and fetches the gradients. 20 pairs; the goal is a ratio of at most 1.05.")
+	r.printf("the trainable parameters, runs, and fetches the gradients. 20 pairs.")
 	r.printf("`go test -run '^$' -bench GradientAgainstBare -benchtime 1x ./model`\n")
 	rows := [][]string{{"method", "carillon, ms", "bare, ms", "ratio"}}
 	for _, b := range lines {
@@ -90,7 +90,7 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 
 // adamSection compares the optimizer with a plain loop on one core.
 func adamSection(ctx context.Context, r *report, quick bool) error {
-	r.section("AdamW beside a plain loop on one core")
+	r.section("AdamW vs. a plain loop on one core")
 	benchtime := "40x"
 	if quick {
 		benchtime = "3x"
@@ -99,7 +99,7 @@ func adamSection(ctx context.Context, r *report, quick bool) error {
 	if err != nil {
 		return err
 	}
-	r.printf("Both give the same bits. The goal is at least 1.7 on two cores. `go test -run '^$' -bench AdamWAgainstPlain -benchtime 40x ./train/optim`\n")
+	r.printf("Both give the same bits. `go test -run '^$' -bench AdamWAgainstPlain -benchtime 40x ./train/optim`\n")
 	rows := [][]string{{"parameters", "times as fast"}}
 	for _, b := range lines {
 		_, n, _ := strings.Cut(b.name, "/")

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	commandTitle = "the README's first command, whole, s"
+	commandTitle = "the README's `train` command, end to end, s"
 	chatTitle    = "`chat` with SmolLM2, tokens/s"
 )
 
@@ -69,8 +69,8 @@ func wallTime(cmd *exec.Cmd) (usage, error) {
 func commandLines(all pairs, first usage) [][]string {
 	theirs := all.cell("%.1f", func(p pair) float64 { return p.theirs.wall })
 	return [][]string{
-		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.cell("%.2f", pair.share), "at most 0.6"},
-		{"the same, the first time, s", fmt.Sprintf("%.1f", first.wall), theirs, all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall }), "-"},
+		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.cell("%.2f", pair.share)},
+		{"the same, cold, s", fmt.Sprintf("%.1f", first.wall), theirs, all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall })},
 	}
 }
 
@@ -137,6 +137,6 @@ func chatLine(all pairs, tokens float64) []string {
 		chatTitle,
 		all.cell("%.1f", func(p pair) float64 { return tokens / p.ours.wall }),
 		all.cell("%.1f", func(p pair) float64 { return tokens / p.theirs.wall }),
-		all.cell("%.2f", func(p pair) float64 { return 1 / p.share() }), "at least 1.3",
+		all.cell("%.2f", func(p pair) float64 { return 1 / p.share() }),
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // jobsTitle is the title of the page's first section.
-const jobsTitle = "Default jobs beside Trainer and PEFT"
+const jobsTitle = "Default jobs vs. Trainer and PEFT"
 
 // jobsScript is the other side of all rows of that section.
 const jobsScript = "test/bench/jobs.py"
@@ -48,12 +48,12 @@ var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 func (j *jobs) stepRows() (rows []jobRow) {
 	full := func(args ...string) []string { return append([]string{"--set", "method=full"}, args...) }
 	for _, t := range []training{
-		{name: "mails", title: "mails, MiniLM, LoRA", goal: "0.9", window: 5, args: mails},
-		{name: "sms", title: "SMS, DistilBERT, LoRA", goal: "0.7", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
-		{name: "chats", title: "chats, SmolLM2, LoRA", goal: "0.9", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
-		{name: "mails-full", title: "mails, MiniLM, `full`", goal: "1.3", window: 5, args: full(mails...)},
-		{name: "contracts-full", title: "contracts, T5 small, `full`", goal: "1.3", window: 1, args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small")},
-		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 alone on both sides", goal: "0.9", window: 5, args: mails, avx2: true},
+		{name: "mails", title: "mails, MiniLM, LoRA", window: 5, args: mails},
+		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
+		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
+		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
+		{name: "contracts-full", title: "contracts, T5 small, `full`", window: 1, args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small")},
+		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	} {
 		rows = append(rows, jobRow{t.name, t.title, func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
 	}
@@ -82,11 +82,11 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 		}
 	}
 	r.describeJobs(j.pairs, versions)
-	if err := j.table(ctx, r, j.stepRows(), "a step", "carillon, s", "Trainer, s", "share of Trainer's time", "goal, at most", "carillon, cores", "Trainer, cores"); err != nil {
+	if err := j.table(ctx, r, j.stepRows(), "training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores"); err != nil {
 		return err
 	}
 	r.describeCommands()
-	return j.table(ctx, r, j.commandRows(), "a command", "carillon", "Python", "ratio", "goal")
+	return j.table(ctx, r, j.commandRows(), "command", "carillon", "Python", "ratio")
 }
 
 // check refuses settings with which nothing can be measured. It returns the versions of Python's libraries.
@@ -106,19 +106,19 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 }
 
 func (r *report) describeJobs(pairs int, versions string) {
-	r.printf("Made by `make bench-jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
+	r.printf("Measured with `make bench-jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
 	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): the file `SMSSpamCollection`, or a CSV file of it.")
-	r.printf("All figures are wall times, and medians over %d pairs that took turns.\n", pairs)
-	r.printf("`carillon train DATA --base MODEL` has its default settings. Trainer gets the same examples in each step and trains the same")
-	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other makes a few steps; a pair has the")
-	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are left out on both.", warmUpSteps)
-	r.printf("The cores in use are the processor time of all processes, divided by the wall time; the goal is 1.8 of two.\n")
+	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)
+	r.printf("`carillon train DATA --base MODEL` uses its default settings. Trainer gets the same examples in each step and trains the same")
+	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other runs a few steps; a pair covers the")
+	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are excluded on both sides.", warmUpSteps)
+	r.printf("Core usage is the CPU time of all processes divided by the wall time.\n")
 }
 
 func (r *report) describeCommands() {
-	r.printf("Trainer's script makes the same steps, evaluations and checkpoints, and saves the adapter. It gets the examples as tokens, and")
-	r.printf("writes no report. \"The first time\" is one run without compiled programs; nothing is downloaded. `chat` is timed from the first")
-	r.printf("to the last token of an answer, beside transformers' `generate` (float32, greedy), which must give the same text.\n")
+	r.printf("The Trainer script runs the same steps, evaluations and checkpoints, and saves the adapter. It gets pre-tokenized examples, and")
+	r.printf("writes no report. \"Cold\" is one run with an empty compilation cache; nothing is downloaded. `chat` is timed from the first")
+	r.printf("to the last token of an answer, and compared with transformers' `generate` (float32, greedy), which must give the same text.\n")
 }
 
 // table measures rows. It shows each at once, because all of them take minutes.

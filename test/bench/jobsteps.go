@@ -16,10 +16,10 @@ import (
 
 // training is a job whose steps are measured.
 type training struct {
-	name, title, goal string
-	args              []string // of carillon train
-	window            uint64   // the steps of one turn
-	avx2              bool     // both sides use no newer instructions than AVX2
+	name, title string
+	args        []string // of carillon train
+	window      uint64   // the steps of one turn
+	avx2        bool     // both sides use no newer instructions than AVX2
 }
 
 // warmUpSteps are left out at the start: they allocate memory, and fill caches.
@@ -124,7 +124,7 @@ func (t training) line(all pairs) []string {
 		t.title,
 		all.cell("%.3f", func(p pair) float64 { return p.ours.wall }),
 		all.cell("%.3f", func(p pair) float64 { return p.theirs.wall }),
-		all.cell("%.2f", pair.share), t.goal,
+		all.cell("%.2f", pair.share),
 		all.cell("%.2f", func(p pair) float64 { return p.ours.cpu / p.ours.wall }),
 		all.cell("%.2f", func(p pair) float64 { return p.theirs.cpu / p.theirs.wall }),
 	}

@@ -4,7 +4,7 @@
 //
 // Two programs are compared in turns, in at least 20 pairs of runs, and the result is the
 // median of the ratios. So it does not matter if the machine is busy for a while.
-// Absolute times depend on the processor, which is named beside them, and are no goals.
+// Absolute times depend on the processor, which is named next to them.
 //
 //   - default jobs beside Trainer (make bench-jobs): a built carillon, in 5 pairs, because a pair takes up to
 //     a minute (jobs.go, test/bench/jobs.py)
@@ -171,12 +171,12 @@ func title(section string) string {
 type report struct{ strings.Builder }
 
 func (r *report) head(quick bool) {
-	r.printf("# Measurements\n")
+	r.printf("# Benchmarks\n")
 	if quick {
 		r.printf("(A quick run: too few pairs to mean anything.)\n")
 	}
-	r.printf("Made by `make bench` on %s, on %s. Compare the ratios: they are medians over", today(), machine())
-	r.printf("pairs of runs that took turns. The times depend on the machine.\n")
+	r.printf("Measured with `make bench` on %s, on %s. Compare the ratios: they are medians over", today(), machine())
+	r.printf("pairs of alternating runs. Absolute times depend on the machine.\n")
 }
 
 func (r *report) printf(format string, args ...any) { fmt.Fprintf(r, format+"\n", args...) }

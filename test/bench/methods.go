@@ -42,12 +42,12 @@ func methodPairs(quick bool) int {
 
 // methodsSection measures the methods whose "shape/method" matches only, in so many pairs of steps.
 func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Regexp) error {
-	r.section("Each method beside PyTorch")
+	r.section("Each method vs. PyTorch")
 	if os.Getenv(python) == "" {
 		r.printf("Not measured: %s does not name a Python with torch, peft and adapters.\n", python)
 		return nil
 	}
-	rows := [][]string{{"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by processor time", "carillon, MiB", "PyTorch, MiB"}}
+	rows := [][]string{{"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by CPU time", "carillon, MiB", "PyTorch, MiB"}}
 	var versions string
 	for _, s := range shapes {
 		m, err := measureShape(ctx, s, turns, only)
@@ -74,8 +74,8 @@ func (r *report) describeMethods(turns int, versions string) {
 		sizes = append(sizes, fmt.Sprintf("%s %d x %d%s", s.title, s.rows, s.length, s.targets()))
 	}
 	r.printf("%s tokens; LoRA of rank 8 on %s, bottlenecks of a sixteenth of the width, 20 virtual tokens.", strings.Join(sizes, ", "), "queries and values (GPT-2: c_attn)")
-	r.printf("Each runs in its own process, and they take turns step by step. Medians over %d pairs; memory is the process's peak, with loading.", turns)
-	r.printf("The goal is above 1. %s, PEFT and adapters. `%s=PYTHON go run ./test/bench -methods .`\n", versions, python)
+	r.printf("Each runs in its own process, and they alternate step by step. Medians over %d pairs; memory is the process's peak, including loading.", turns)
+	r.printf("%s, PEFT and adapters. `%s=PYTHON go run ./test/bench -methods .`\n", versions, python)
 }
 
 func (s shape) targets() string {

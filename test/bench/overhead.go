@@ -45,15 +45,14 @@ const (
 
 // overheadSection measures everything in a step except the gradient.
 func overheadSection(ctx context.Context, r *report, quick bool, gradient float64) error {
-	r.section("Everything around the gradient")
+	r.section("Per-step overhead")
 	windows := 40
 	if quick {
 		windows = 3
 	}
 	r.printf("A step without its gradient: batch, scales, quantization, sum over NATS, AdamW, digest and metrics. LoRA with %d", overheadSize)
-	r.printf("parameters, q8, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.", overheadLanes, windows, overheadWindow)
-	r.printf("The goal is at most 2 ms of CPU per step and node with three nodes, and at most 5 %% of a step with one.\n")
-	rows := [][]string{{"nodes", "CPU ms a step and node", "ms a step", "of the gradient above"}}
+	r.printf("parameters, q8, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.\n", overheadLanes, windows, overheadWindow)
+	rows := [][]string{{"nodes", "CPU ms per step and node", "ms per step", "relative to the gradient above"}}
 	for _, n := range []int{1, 2, 3} {
 		cpu, wall, err := measureOverhead(ctx, n, windows)
 		if err != nil {

@@ -25,7 +25,7 @@ func (w waits) row(what string) []string {
 // modelSection measures steps of LoRA on the model in a directory, and how long a person waits for
 // the first step and for an answer.
 func modelSection(ctx context.Context, r *report, quick bool, base string) error {
-	r.section("A real model beside transformers and PEFT")
+	r.section("A real model vs. transformers and PEFT")
 	if os.Getenv(python) == "" {
 		return fmt.Errorf("%s does not name a Python with torch and peft", python)
 	}
@@ -39,8 +39,8 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 		turns, runs = 1, 1
 	}
 	r.printf("%s with LoRA of rank 8 on queries and values. A step is a forward and a backward pass for each lane.", filepath.Base(base))
-	r.printf("Medians over %d pairs of steps that took turns, and over %d runs of each command, on %s, %s. `%s=PYTHON go run ./test/bench -model DIR`\n", turns, runs, today(), machine(), python)
-	rows := [][]string{{"a step", "carillon, s", "PEFT, s", "times as fast", "by processor time"}}
+	r.printf("Medians over %d pairs of alternating steps, and over %d runs of each command, on %s, %s. `%s=PYTHON go run ./test/bench -model DIR`\n", turns, runs, today(), machine(), python)
+	rows := [][]string{{"training step", "carillon, s", "PEFT, s", "times as fast", "by CPU time"}}
 	for _, lanes := range []int{1, 8} {
 		s := llama
 		s.lanes = lanes
@@ -67,7 +67,7 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 	if err != nil {
 		return err
 	}
-	r.table([]string{"from the command to", "the first time, s", "later, s", "Python, s", "share of Python's time, the first time", "later"},
+	r.table([]string{"time until", "cold, s", "warm, s", "Python, s", "fraction of Python's time, cold", "warm"},
 		answer.row("the end of an answer of 24 tokens (`carillon generate`)"), step.row("the end of the first step (`carillon train`)"))
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 // startupSection measures the time from the start of carillon train to the end of the
 // first step.
 func startupSection(ctx context.Context, r *report, quick bool) error {
-	r.section("From the command to the first step")
+	r.section("Startup time")
 	if _, err := os.Stat(filepath.Join("demo", "base", "model.safetensors")); errors.Is(err, fs.ErrNotExist) {
 		r.printf("Not measured: demo/base has no model.safetensors.\n")
 		return nil
@@ -46,8 +46,8 @@ func startupSection(ctx context.Context, r *report, quick bool) error {
 		compile = append(compile, c)
 		rest = append(rest, f-c)
 	}
-	r.printf("`carillon train recipes/demo.yaml --nodes 2`, medians of %d runs. The goal is at most 2 s without the compilation.\n", runs)
-	r.table([]string{"seconds to the end of the first step", "of that, compilation", "beside it"},
+	r.printf("`carillon train recipes/demo.yaml --nodes 2`, medians of %d runs.\n", runs)
+	r.table([]string{"seconds to the end of the first step", "compilation", "everything else"},
 		[]string{fmt.Sprintf("%.1f", median(first)), fmt.Sprintf("%.1f", median(compile)), fmt.Sprintf("%.1f", median(rest))})
 	return nil
 }

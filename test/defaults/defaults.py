@@ -109,7 +109,7 @@ def table(rows):
     """Prints the mean of the seeds for each task and method. An interval is 95 % of what chance does. Returns an
     error if carillon is behind by more than that."""
     behind = []
-    print("| task | measure | method | carillon | Trainer, PEFT | difference | seeds |\n|---|---|---|---|---|---|---|")
+    print("| task | metric | method | Carillon | Trainer, PEFT | difference | seeds |\n|---|---|---|---|---|---|---|")
     for task in tasks.TASKS:
         for method in ("full", "lora", "feature"):
             of = {side: [r for r in rows if (r["task"], r["method"], r["side"]) == (task, method, side)] for side in ("carillon", "trainer")}
