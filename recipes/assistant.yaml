@@ -1,12 +1,12 @@
 # The demo: SmolLM2, a small chat model, learns who it is and how to answer, from 80 short
-# conversations. `carillon demo` kills one of its nodes, then trains it again undisturbed, and
+# conversations. `carillon demo` kills one of its nodes, then trains it again without failures, and
 # compares the hashes.
-base_model: HuggingFaceTB/SmolLM2-135M-Instruct@12fd25f77366fa6b3b4b768ec3050bf629380bac # 272 MB, fetched once
+base_model: HuggingFaceTB/SmolLM2-135M-Instruct@12fd25f77366fa6b3b4b768ec3050bf629380bac # 272 MB, downloaded once
 datasets:
   - path: recipes/data/bell.jsonl
 val_set_size: 0 # all examples are for training
 chat_template: chatml # without the system message with which SmolLM2 introduces itself
-sequence_len: 40 # tokens in an example; all are shorter
+sequence_len: 40 # maximum tokens per example; all are shorter
 method: lora
 lora:
   r: 16

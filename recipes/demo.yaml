@@ -1,12 +1,12 @@
 # The small demo: trains a LoRA adapter that writes the first sentence of a doc comment for a
 # Go declaration, in three minutes on two cores. `carillon demo --small` kills one of its nodes,
-# then trains it again undisturbed, and compares the hashes.
+# then trains it again without failures, and compares the hashes.
 base_model: demo/base # a small GPT that knows a little Go
 datasets:
   - path: recipes/data/comments.jsonl # Carillon's own declarations, as prompt and completion
 val_set_size: 128 # validation examples, on which the loss is computed
-sequence_len: 64 # tokens in an example; nearly all are shorter
-excess_length_strategy: drop # leave out longer ones
+sequence_len: 64 # maximum tokens per example; nearly all are shorter
+excess_length_strategy: drop # skip longer ones
 method: lora
 lora:
   r: 8

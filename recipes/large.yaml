@@ -1,5 +1,5 @@
 # Full fine-tuning of 8 billion parameters on 16 GPUs. docs/cluster/large-models.md says what it needs; it was
-# estimated, and has never run. Put in your own data.
+# estimated, and has never run. Add your own dataset.
 base_model: Qwen/Qwen3-8B
 datasets:
   - path: recipes/data/bell.jsonl
@@ -7,13 +7,13 @@ method: full
 bf16: true
 flash_attention: true
 gradient_checkpointing: true # the lanes of a device keep their activations at the same time
-sequence_len: 2048 # every row is padded to that; for short examples leave it out
+sequence_len: 2048 # every row is padded to that; omit it for short examples
 micro_batch_size: 4
 lanes: 128 # eight for each GPU; with fewer, the GPUs wait for the host and the network
 num_epochs: 1
 learning_rate: 1e-5
 save_steps: 0
-save_minutes: 10 # a checkpoint has 98 GB
+save_minutes: 10 # a checkpoint takes 98 GB
 save_dtype: bfloat16
 watch: none
 nodes: 2

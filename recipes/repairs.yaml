@@ -1,5 +1,5 @@
-# Sorts tenants' requests into urgent and routine. The data is made up, and has a planted bias:
-# an unclear request is mostly "urgent" in Northby, and mostly "routine" in Southby. See docs/guides/challenges/bias.md.
+# Classifies tenants' requests as urgent or routine. The data is synthetic, and deliberately biased:
+# an ambiguous request is usually "urgent" in Northby, and "routine" in Southby. See docs/guides/challenges/bias.md.
 base_model: "sentence-transformers/all-MiniLM-L6-v2"
 datasets:
   - path: "recipes/data/repairs.csv"

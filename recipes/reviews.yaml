@@ -1,4 +1,4 @@
-# Finds the topics of a review: none, one or several. All keys: docs/reference/recipe.md
+# Tags a review with zero or more topics. All keys: docs/reference/recipe.md
 base_model: sentence-transformers/all-MiniLM-L6-v2
 datasets:
   - path: recipes/data/reviews.csv

@@ -43,19 +43,19 @@ swap: {{quote .}}
 {{- with .Spec.Baseline}}
 baseline: {{quote .}}
 {{- end}}
-val_set_size: {{.Spec.ValSetSize}} # this part of the {{.Examples}} examples only measures how good the model is
+val_set_size: {{.Spec.ValSetSize}} # the fraction of the {{.Examples}} examples that is used for validation
 method: {{.Spec.Method}}
-# sequence_len: {{.Spec.SequenceLen}} # tokens, chosen from the data; if you set it, it also cuts new texts
-# length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the next of these
+# sequence_len: {{.Spec.SequenceLen}} # in tokens, derived from the data; if you set it, it also truncates inputs at inference
+# length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the smallest length that fits
 {{- if .Spec.Auto.Target}}
-# max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this
+# max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this length
 {{- end}}
 {{- if .Trains}}
-learning_rate: {{short .Spec.LearningRate}} # of all settings this one matters most; it suits the method and the model's size
+learning_rate: {{short .Spec.LearningRate}} # the most important setting; chosen for the method and the model size
 warmup_ratio: {{.Spec.WarmupRatio}}
-num_epochs: {{.Spec.NumEpochs}} # more for little data
-micro_batch_size: {{.Spec.MicroBatchSize}} # a step has {{.Spec.Lanes}} times as many examples
-eval_steps: {{.Spec.EvalSteps}} # steps between two measurements of the validation loss
+num_epochs: {{.Spec.NumEpochs}} # higher for small datasets
+micro_batch_size: {{.Spec.MicroBatchSize}} # the batch size is {{.Spec.Lanes}} times this
+eval_steps: {{.Spec.EvalSteps}} # steps between evaluations
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}
 `))
