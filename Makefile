@@ -11,7 +11,7 @@
 # make cluster-test      three coordinators, five nodes and an S3 server on nine addresses; launch over ssh and in Slurm (eight minutes)
 # make demo              runs the demo
 # make fuzz              runs every fuzz target for FUZZTIME (20000x means 20,000 inputs)
-# make interop           goes round in circles with CARILLON_PYTHON's libraries and llama.cpp (docs/internals/testing.md has the details)
+# make interop           round-trip tests against CARILLON_PYTHON's libraries and llama.cpp (docs/internals/testing.md has the details)
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft

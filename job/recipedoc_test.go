@@ -130,7 +130,7 @@ func keyTable(t *testing.T, s *ast.StructType, keys map[string]string) string {
 	table := "| key | description | default |\n|---|---|---|\n"
 	for _, f := range s.Fields.List {
 		key := keys[f.Names[0].Name]
-		if key == "-" {
+		if key == "-" || strings.Contains(f.Tag.Value, `yaml:"-"`) { // keys has one entry for Spec.Input and Dataset.Input
 			continue
 		}
 		doc := strings.Join(strings.Fields(f.Doc.Text()), " ")

@@ -41,7 +41,7 @@ func oneOf(key, value string, supported ...string) *keyError {
 	return nil
 }
 
-// LoRA configures method lora, in the words of PEFT.
+// LoRA configures method lora, with the keys of PEFT.
 type LoRA struct {
 	// R is the rank of the LoRA matrices. Default: 8.
 	R int `json:"r" yaml:"r"`
@@ -54,16 +54,16 @@ type LoRA struct {
 	// parts, a regular expression that matches whole paths, or all-linear alone. Default:
 	// all-linear.
 	TargetModules []string `json:"target_modules" yaml:"target_modules"`
-	// ExcludeModules are modules to leave out although TargetModules matches them. Default:
+	// ExcludeModules are modules to exclude even if TargetModules matches them. Default:
 	// none.
 	ExcludeModules []string `json:"exclude_modules,omitempty" yaml:"exclude_modules"`
 	// LayersToTransform are the indices of the layers to apply LoRA to, from 0. Default:
 	// all.
 	LayersToTransform []int `json:"layers_to_transform,omitempty" yaml:"layers_to_transform"`
-	// RankPattern gives single modules another rank, by the last parts of their paths, such
+	// RankPattern overrides the rank of individual modules, by path suffix, such
 	// as {q_proj: 16}. Default: none.
 	RankPattern map[string]int `json:"rank_pattern,omitempty" yaml:"rank_pattern"`
-	// AlphaPattern gives single modules another alpha, by the last parts of their paths.
+	// AlphaPattern overrides the alpha of individual modules, by path suffix.
 	// Default: none.
 	AlphaPattern map[string]float64 `json:"alpha_pattern,omitempty" yaml:"alpha_pattern"`
 	// ModulesToSave are modules to train fully and to save with the adapter. Default: none;
@@ -75,7 +75,7 @@ type LoRA struct {
 	// UseRSLoRA turns on rank-stabilized LoRA: the update is multiplied by LoraAlpha /
 	// sqrt(R). Default: false.
 	UseRSLoRA bool `json:"use_rslora,omitempty" yaml:"use_rslora"`
-	// UseDoRA turns on DoRA: the magnitude of each row of the weights is trained apart from
+	// UseDoRA turns on DoRA: the magnitude of each row of the weights is trained separately from
 	// its direction. Default: false.
 	UseDoRA bool `json:"use_dora,omitempty" yaml:"use_dora"`
 	// LoraplusLRRatio is the ratio of the learning rates of the B and A matrices (LoRA+);
@@ -111,7 +111,7 @@ func (l *LoRA) check(Spec) *keyError {
 			bound{"lora.loraplus_lr_ratio", l.LoraplusLRRatio, 0, 1e6, false, false}))
 }
 
-// Bottleneck configures method adapter, in the words of AdapterHub.
+// Bottleneck configures method adapter, with the keys of AdapterHub.
 type Bottleneck struct {
 	// Architecture says where the bottlenecks are: seq_bn (Pfeiffer: after each
 	// feed-forward layer), double_seq_bn (Houlsby: after attention too) or par_bn (parallel
@@ -123,7 +123,7 @@ type Bottleneck struct {
 	// BottleneckSize is the bottleneck's hidden size, in place of ReductionFactor. Default:
 	// 0, ReductionFactor decides.
 	BottleneckSize int `json:"bottleneck_size,omitempty" yaml:"bottleneck_size"`
-	// ReductionFactors gives single layers another ReductionFactor, by their indices from 0.
+	// ReductionFactors overrides ReductionFactor for individual layers, by index from 0.
 	// In an encoder-decoder, the decoder's numbers follow the encoder's. Default: none.
 	ReductionFactors map[string]float64 `json:"reduction_factors,omitempty" yaml:"reduction_factors"`
 	// LeaveOut are the indices of layers without a bottleneck, from 0. Default: none.
@@ -188,7 +188,7 @@ func (b *Bottleneck) check(Spec) *keyError {
 // hubActivations are further values of non_linearity, which AdapterHub's adapters may have.
 var hubActivations = []string{"silu", "gelu_new", "gelu_pytorch_tanh", "gelu_fast"}
 
-// Prompt configures method prompt, in the words of PEFT.
+// Prompt configures method prompt, with the keys of PEFT.
 type Prompt struct {
 	// NumVirtualTokens is the number of virtual tokens. Default: 20.
 	NumVirtualTokens int `json:"num_virtual_tokens" yaml:"num_virtual_tokens"`
@@ -213,7 +213,7 @@ func (p *Prompt) check(s Spec) *keyError {
 		inBounds(bound{"prompt.num_virtual_tokens", float64(p.NumVirtualTokens), 1, 1 << 16, false, false}))
 }
 
-// Prefix configures method prefix, in the words of PEFT.
+// Prefix configures method prefix, with the keys of PEFT.
 type Prefix struct {
 	// NumVirtualTokens is the number of virtual tokens. Default: 20.
 	NumVirtualTokens int `json:"num_virtual_tokens" yaml:"num_virtual_tokens"`
@@ -225,7 +225,7 @@ type Prefix struct {
 	EncoderHiddenSize int `json:"encoder_hidden_size,omitempty" yaml:"encoder_hidden_size"`
 	// PrefixInit says how to initialize the prefix, without PrefixProjection: text (keys
 	// and values of PrefixInitText), sample_vocab (keys and values of random tokens of the
-	// vocabulary), zero or random (normal, as in PEFT, which hardly learns). Default: text
+	// vocabulary), zero or random (normal, as in PEFT, which barely learns). Default: text
 	// if PrefixInitText is set, else sample_vocab; zero for T5.
 	PrefixInit string `json:"prefix_init,omitempty" yaml:"prefix_init"`
 	// PrefixInitText is the text to initialize the prefix with. Default: none.
@@ -248,7 +248,7 @@ func (p *Prefix) check(Spec) *keyError {
 			bound{"prefix.encoder_hidden_size", float64(p.EncoderHiddenSize), 0, 1 << 16, false, false}))
 }
 
-// IA3 configures method ia3, in the words of PEFT.
+// IA3 configures method ia3, with the keys of PEFT.
 type IA3 struct {
 	// TargetModules are the modules whose outputs are scaled, written as in `lora`.
 	// Default: the keys, the values and the second linear layer of the feed-forward block.

@@ -35,7 +35,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 }
 
 // SpeedAdvice says which key would make a job faster on a kind of device that has bfloat16, or returns "". The factors are those of
-// docs/reference/backends.md#figures.
+// docs/reference/backends.md#performance-estimates.
 func SpeedAdvice(kind string, spec job.Spec, base model.Facts) string {
 	switch {
 	case !spec.BF16:

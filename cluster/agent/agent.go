@@ -1,5 +1,5 @@
-// Package agent offers a machine to a cluster: it runs one node process for each of its
-// devices, for one job after another.
+// Package agent offers a machine to a cluster: it runs one node process with all of its GPUs or
+// TPU chips, or any number on its cores, for one job after another.
 //
 // # How
 //
