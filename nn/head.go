@@ -51,11 +51,10 @@ func (h Head) classifies() bool { return h.HeadTask() != "" }
 
 // problemFits reports whether problem_type is one that a task computes, with this number of labels.
 func (h Head) problemFits() bool {
-	n := h.count()
 	if h.is(ForTokens) { // it has no problem_type
-		return n > 1
+		return h.count() > 1
 	}
-	return h.ProblemType == "" || h.ProblemType == "regression" && n == 1 || (h.ProblemType == "single_label_classification" || h.ProblemType == MultiLabelProblem) && n > 1
+	return h.ProblemType == "" || h.ProblemType == h.HeadTask().HF().ProblemType
 }
 
 // computedHeads are the heads that a task computes, by what follows "For" in the name of their class.
@@ -115,7 +114,11 @@ func (h Head) Bare() bool {
 }
 
 // problemTypes are the values of problem_type in transformers.
-var problemTypes = []string{"regression", "single_label_classification", MultiLabelProblem}
+var problemTypes = []string{
+	job.Number.DefaultTask().HF().ProblemType,
+	job.OneClass.DefaultTask().HF().ProblemType,
+	MultiLabelProblem,
+}
 
 // Check refuses a classifier's head that transformers could not have made.
 func (h Head) Check(wrong *ConfigCheck) {
