@@ -6,7 +6,6 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/nn"
-	"carillon/objectives"
 )
 
 // runNodes are the inputs that all programs of a run get.
@@ -15,7 +14,7 @@ type runNodes struct {
 	dropout *Node // uint32 [3]: see nn.NewParams; nil without gradients
 	at      *Node // uint32 [B]: position of the logits that are wanted
 	step    *Node // a generation step's inputs, int32 [stepInputs, B]
-	states  *Node // the hidden states for headGradients [n, d]
+	states  *Node // the hidden states for headLogits and headDrift [n, d]
 
 	baseLogits *Node // the logits to compare with: [B, T, V] for a loss term, [n, V] for headDrift
 	factor     *Node // [1]: of a loss term
@@ -33,7 +32,7 @@ func (b *unitGraph) runNodes() (in runNodes) {
 			in.mask = Parameter(g, "mask", shapes.Make(dtypes.Int32, key.rows, key.len))
 		}
 		return in
-	case headGradients, headLogits, headDrift:
+	case headLogits, headDrift:
 		in.states = Parameter(g, "states", shapes.Make(dtypes.Float32, key.rows, s.model.config.Width))
 		in.labels = Parameter(g, "labels", shapes.Make(dtypes.Int32, key.rows))
 		if key.kind == headDrift {
@@ -68,8 +67,6 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 		return []*Node{loss, outputs}
 	case tokenEmbeddings:
 		return []*Node{arch.Embed(p, in.tokens)}
-	case headGradients:
-		return []*Node{objectives.CrossEntropy(arch.Logits(p, in.states), in.labels, nil)}
 	case headLogits:
 		return []*Node{arch.Logits(p, in.states)}
 	case headDrift:

@@ -23,7 +23,6 @@ const (
 	pooled                             // [B, d], or without pooling [B, T, d]: see programKey.pooling
 	tokenEmbeddings                    // [B, T, d]
 	keysValues                         // no logits, but the keys and values of each block
-	headGradients                      // for hidden states [n, d] and labels: the loss, and the gradient of each pack
 	headLogits                         // for hidden states [n, d]: the logits [n, V]
 	headDrift                          // for hidden states, labels and another model's logits: a Drift
 	firstLogits                        // prefill: [B, V] at one position of each row, and the KV cache

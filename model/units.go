@@ -21,7 +21,7 @@ func newUnits(stacks []nn.Layers, hasDecoder bool, parts []part) units {
 // encoder and a decoder, some runs need only one.
 func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 	switch {
-	case kind == headGradients || kind == headLogits || kind == headDrift:
+	case kind == headLogits || kind == headDrift:
 		return len(us.stacks), nil
 	case kind == tokenEmbeddings:
 		return 0, nil
