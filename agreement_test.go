@@ -36,7 +36,8 @@ func TestMain(m *testing.M) {
 var env = carillon.Env{Backend: backend.Go, Offline: true}
 
 const (
-	gpt2 = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 64, "initializer_range": 0.3, "eos_token_id": 259}`
+	gpt2 = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 64, "initializer_range": ` +
+		`0.3, "eos_token_id": 259}`
 	bert = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": 16, "num_hidden_layers": 1,
 "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
 )
@@ -61,13 +62,18 @@ var (
 	}, nil}
 	entities = task{job.TokenCls, bert, func(i int, text string) map[string]any {
 		words := strings.Fields(text)
-		return map[string]any{"tokens": words, "ner_tags": append(slices.Repeat([]string{"O"}, len(words)-1), []string{"B-UP", "B-DOWN"}[i%2])}
+		return map[string]any{
+			"tokens": words, "ner_tags": append(slices.Repeat([]string{"O"}, len(words)-1), []string{"B-UP", "B-DOWN"}[i%2]),
+		}
 	}, nil}
 	answers = task{job.CausalLM, gpt2, func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "completion": fmt.Sprint(" no ", i%3)}
 	}, nil}
 	targets = task{job.Seq2SeqLM, infertest.T5, answers.record, nil}
-	masked  = task{job.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} }, []string{"task_type=masked_lm", "mlm_probability=0.5"}}
+	masked  = task{
+		job.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} },
+		[]string{"task_type=masked_lm", "mlm_probability=0.5"},
+	}
 )
 
 func must[T any](x T, err error) T {
@@ -98,7 +104,8 @@ func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
 		must(0, tokenizertest.Write(base, "the bell", 260, "[MASK]", "[PAD]"))
 		must(0, os.WriteFile(filepath.Join(base, "tokenizer_config.json"), []byte(`{"mask_token": "[MASK]", "pad_token": "[PAD]"}`), 0o644))
 	}
-	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\nwatch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
+	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\n"+
+		"watch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
 		base, k.file(t, 0, 40, ""), map[bool]job.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
 	return must(must(job.ParseRecipe("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
@@ -108,7 +115,8 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		task
 		set string
 	}{
-		{classes, "method=lora"}, {classes, "method=lora sequence_len=6"}, {classes, "method=full"}, {classes, "method=feature"}, {classes, "method=feature sequence_len=6"},
+		{classes, "method=lora"}, {classes, "method=lora sequence_len=6"}, {classes, "method=full"}, {classes, "method=feature"},
+		{classes, "method=feature sequence_len=6"},
 		{numbers, "method=lora"}, {numbers, "method=feature"},
 		{labelSets, "method=lora"}, {labelSets, "method=feature"},
 		{entities, "method=lora"}, {entities, "method=prompt sequence_len=6"}, {entities, "method=feature"},
@@ -118,7 +126,9 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 		t.Run(string(tt.name)+" "+tt.set, func(t *testing.T) {
 			t.Parallel()
 			test := tt.file(t, 100, 12, "")
-			r := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))), carillon.TrainOptions{Answers: -1}))
+			r := must(carillon.Train(testtool.Context(t), env,
+				must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))),
+				carillon.TrainOptions{Answers: -1}))
 			if r.Scores == nil || r.Task != tt.name || !reflect.DeepEqual(must(carillon.OpenRun(r.Dir)).Scores.Values, r.Scores.Values) {
 				t.Fatalf("the run is %+v", r)
 			}
@@ -164,7 +174,8 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 		return
 	}
 	limit := m.Input.MaxLength
-	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) || limit > 0 && s.Cut != 6 {
+	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) ||
+		limit > 0 && s.Cut != 6 {
 		t.Errorf("%s, longer texts with a limit of %d: %+v", name, limit, s)
 	}
 	if k.name.HasHead() && len(m.BaseName) > 0 {
@@ -230,7 +241,8 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 func TestBagOfWordsAgrees(t *testing.T) {
 	t.Parallel()
 	test := classes.file(t, 100, 12, "")
-	table := must(compare.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))), compare.Config{Methods: []string{"feature"}}))
+	table := must(compare.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))),
+		compare.Config{Methods: []string{"feature"}}))
 	for _, row := range table.Rows[1:] {
 		m := must(carillon.Open(t.Context(), env, row.Saved))
 		defer m.Close()
@@ -256,7 +268,8 @@ func TestRecordsThatCannotBeMeasuredAreCounted(t *testing.T) {
 		t.Errorf("a bad record: %v", err)
 	}
 	data := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}, "on_bad_row=skip"))
-	if s := must(m.EvaluateData(t.Context(), data, carillon.EvalOptions{})).Scores(); s.Records != 6 || s.Examples != 3 || len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
+	if s := must(m.EvaluateData(t.Context(), data, carillon.EvalOptions{})).Scores(); s.Records != 6 || s.Examples != 3 ||
+		len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
 		t.Errorf("%+v; want 3 measured, 2 too long and 1 bad", s)
 	}
 }
@@ -276,7 +289,8 @@ func TestBadInputHasItsType(t *testing.T) {
 	_, model := carillon.Open(t.Context(), env, t.TempDir())
 	_, noRun := carillon.Resume(t.Context(), env, recipe, nil)
 	_, noPlan := carillon.Train(testtool.Context(t), env, &carillon.Plan{}, carillon.TrainOptions{})
-	_, noClient := carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{Runner: carillon.Cluster{}})
+	_, noClient := carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)),
+		carillon.TrainOptions{Runner: carillon.Cluster{}})
 	_, noModel := carillon.Generate(t.Context(), []carillon.Request{{}}, carillon.GenerationConfig{})
 	m := must(carillon.Open(t.Context(), env, recipe.Spec().BaseModel))
 	must(0, m.Close())

@@ -28,7 +28,8 @@ func TestProgramInAnotherModule(t *testing.T) {
 	cmd := testtool.Command(t, filepath.Join(dir, "mails"), "base_model="+base, "max_steps=2", "output_dir="+filepath.Join(dir, "run"))
 	cmd.Env = append(os.Environ(), "HF_HUB_OFFLINE=1")
 	out, err := cmd.CombinedOutput()
-	if want := `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\n\d+ of 300 mails right\nclass: \w+\n$`; !regexp.MustCompile(want).Match(out) {
+	if want := `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\n\d+ of 300 mails right\nclass: \w+\n$`; !regexp.MustCompile(want).Match(
+		out) {
 		t.Errorf("%v, it printed:\n%s\nwant only %s", err, out, want)
 	}
 }

@@ -61,7 +61,8 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 			must(export.MergeScaled(merged, p.Spec.BaseModel, r.Export, 1, false))
 			m := must(carillon.Open(t.Context(), env, merged))
 			defer m.Close()
-			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name || !(max(got-*r.ValidationLoss, *r.ValidationLoss-got) < 1e-4) {
+			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name ||
+				!(max(got-*r.ValidationLoss, *r.ValidationLoss-got) < 1e-4) {
 				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.ValidationLoss)
 			}
 		})
@@ -83,7 +84,8 @@ func TestAnUnsupportedModelIsNotFetched(t *testing.T) {
 	s.Add("me/bart", map[string][]byte{"config.json": []byte(`{"model_type": "bart"}`), "model.safetensors": []byte("weights")})
 	recipe := must(classes.recipe(t, "unread.jsonl").With("base_model=me/bart"))
 	_, err := carillon.NewPlan(t.Context(), carillon.Env{}, recipe)
-	if asked := strings.Join(s.Requests(), " "); !isInputError(err) || !strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
+	if asked := strings.Join(s.Requests(), " "); !isInputError(err) ||
+		!strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
 		t.Errorf("%v, after %s", err, asked)
 	}
 }
@@ -96,7 +98,9 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 		files[name] = must(os.ReadFile(filepath.Join(recipe.Spec().BaseModel, name)))
 	}
 	s.Add("me/embedder", files)
-	for set, want := range map[string]string{"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder feature.pooling=mean": "mean"} {
+	for set, want := range map[string]string{
+		"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder feature.pooling=mean": "mean",
+	} {
 		p := must(carillon.NewPlan(t.Context(), carillon.Env{}, must(recipe.With(strings.Fields(set)...))))
 		if got := p.Spec.Feature.Pooling; got != want {
 			t.Errorf("%s: %s; want %s", set, got, want)
@@ -111,7 +115,8 @@ func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	}, []string{"chat_template=chatml"}}
 	recipe := k.recipe(t, k.file(t, 100, 4, ""))
 	p, said := planAndNotes(t, recipe)
-	if !strings.Contains(said, "its end of text, <|endoftext|>, is used instead") || !strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
+	if !strings.Contains(said, "its end of text, <|endoftext|>, is used instead") ||
+		!strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
 		t.Errorf("the template is %q, and the plan says:\n%s", p.Spec.ChatTemplate, said)
 	}
 	if diff := must(plan.Continue(t.Context(), env, recipe, p.Spec)).Spec.IdentityDiff(p.Spec); diff != nil {

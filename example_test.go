@@ -16,7 +16,8 @@ func Example() {
 	out, _ := os.MkdirTemp("", "mails")
 	defer os.RemoveAll(out)
 
-	recipe, err := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"}).With("max_steps=2", "lanes=1", "val_set_size=5", "output_dir="+out)
+	recipe, err := carillon.NewRecipe("demo/base", carillon.Dataset{Path: "recipes/data/mails.csv"}).With("max_steps=2", "lanes=1",
+		"val_set_size=5", "output_dir="+out)
 	check(err)
 	plan, err := carillon.NewPlan(ctx, env, recipe)
 	check(err)

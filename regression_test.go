@@ -69,13 +69,15 @@ func TestARegressionContinuesInItsUnit(t *testing.T) {
 	}
 	stars := inUnit(encoder, 1, 0)
 	for _, from := range [][]string{{"init_from=" + first.Export, "base_model=" + recipe.Spec().BaseModel}, {"base_model=" + merged}} {
-		if p := must(carillon.NewPlan(t.Context(), env, stars.recipe(t, stars.file(t, 20, 12, ""), from...))); !strings.Contains(p.Init.Note+p.Base.HeadNote, "unit") {
+		if p := must(carillon.NewPlan(t.Context(), env,
+			stars.recipe(t, stars.file(t, 20, 12, ""), from...))); !strings.Contains(p.Init.Note+p.Base.HeadNote, "unit") {
 			t.Errorf("%s: the head is kept for another unit: %q, %q", from[0], p.Init.Note, p.Base.HeadNote)
 		}
 	}
 	short := must(recipe.With("max_steps=2", "output_dir="+filepath.Join(t.TempDir(), "run")))
 	trained(t, short)
-	resumed := must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, must(short.With("max_steps=4")), nil)), carillon.TrainOptions{}))
+	resumed := must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, must(short.With("max_steps=4")), nil)),
+		carillon.TrainOptions{}))
 	if resumed.AdapterSHA256 != first.AdapterSHA256 {
 		t.Errorf("resumed, the adapter is %s; want %s", resumed.AdapterSHA256, first.AdapterSHA256)
 	}

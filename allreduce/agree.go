@@ -78,7 +78,8 @@ func maxMessage(n int) int { return countersSize + n + MaxDirective }
 func (a *agreement) addMessage(rank int, msg []byte, from, to int) error {
 	rest := len(msg) - countersSize - (to - from)
 	if rest < 0 || rest > MaxDirective || rest > 0 && rank != 0 {
-		return fmt.Errorf("%d bytes, expected %d for the counters and %d exponents; only rank 0 may add a directive", len(msg), countersSize+to-from, to-from)
+		return fmt.Errorf("%d bytes, expected %d for the counters and %d exponents; only rank 0 may add a directive",
+			len(msg), countersSize+to-from, to-from)
 	}
 	a.counters.Add(parseCounters(msg))
 	msg = msg[countersSize:]

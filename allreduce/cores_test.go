@@ -102,7 +102,8 @@ func onCores(t *testing.T, cores int, codec allreduce.Codec, lanes [][]float32) 
 		t.Fatalf("%s on %d cores: then did not get all floats (%v)", codec, cores, err)
 	}
 	for _, x := range floats {
-		all = append(all, byte(math.Float32bits(x)), byte(math.Float32bits(x)>>8), byte(math.Float32bits(x)>>16), byte(math.Float32bits(x)>>24))
+		all = append(all, byte(math.Float32bits(x)), byte(math.Float32bits(x)>>8), byte(math.Float32bits(x)>>16),
+			byte(math.Float32bits(x)>>24))
 	}
 	return all
 }

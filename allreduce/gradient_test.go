@@ -28,13 +28,15 @@ func TestPiecesAreRoundedAsTheirSum(t *testing.T) {
 		}
 		exps, wantExps := make([]byte, allreduce.Blocks(len(whole))), make([]byte, allreduce.Blocks(len(whole)))
 		g.MaxExponents(exps)
-		if allreduce.MaxExponents(wantExps, whole); !slices.Equal(exps, wantExps) {
+		allreduce.MaxExponents(wantExps, whole)
+		if !slices.Equal(exps, wantExps) {
 			t.Fatalf("exponents %v, want %v", exps, wantExps)
 		}
 		agreed := slices.Repeat([]byte{130}, len(exps)) // another lane has values in all blocks
 		sum, want := make([]int32, len(whole)), make([]int32, len(whole))
 		q.SumLanes(sum, agreed, g.Lane(noise))
-		if q.SumLanes(want, agreed, allreduce.Lane{Gradient: whole, Noise: noise}); !slices.Equal(sum, want) {
+		q.SumLanes(want, agreed, allreduce.Lane{Gradient: whole, Noise: noise})
+		if !slices.Equal(sum, want) {
 			t.Fatal("other integers than of the whole vector")
 		}
 	})

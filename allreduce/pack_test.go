@@ -41,10 +41,12 @@ func TestUnpackingGivesWhatWasPacked(t *testing.T) {
 		if err != nil || size != len(msg)-2 {
 			t.Fatalf("%v: size %d of %d, err %v", s, size, len(msg), err)
 		}
-		if unpackBlock(got, msg[:size], set); !slices.Equal(got, s) {
+		unpackBlock(got, msg[:size], set)
+		if !slices.Equal(got, s) {
 			t.Fatalf("%v became %v", s, got)
 		}
-		if unpackBlock(got, msg[:size], add); got[0] != 2*s[0] || got[len(got)-1] != 2*s[len(s)-1] {
+		unpackBlock(got, msg[:size], add)
+		if got[0] != 2*s[0] || got[len(got)-1] != 2*s[len(s)-1] {
 			t.Fatalf("%v was added up to %v", s, got)
 		}
 	})
@@ -97,7 +99,10 @@ func TestInvalidMessagesAreErrors(t *testing.T) {
 		{"long partial", func(b []byte) error { return p.addPartial(sum, 0, b) }, append(slices.Clone(partial), 1), "1 bytes are left"},
 		{"width", func(b []byte) error { return p.addPartial(sum, 0, b) }, append([]byte{33}, partial[1:]...), "block 0: width 33"},
 		{"no exponents", func(b []byte) error { return p.setFinal(sum, exps, 0, b) }, final[:1], "1 bytes are too short"},
-		{"low exponent", func(b []byte) error { return p.setFinal(sum, exps, 0, b) }, append([]byte{126}, final[1:]...), "block 0 has exponent 126, less than the agreed 127"},
+		{
+			"low exponent", func(b []byte) error { return p.setFinal(sum, exps, 0, b) }, append([]byte{126}, final[1:]...),
+			"block 0 has exponent 126, less than the agreed 127",
+		},
 		{"short final", func(b []byte) error { return p.setFinal(sum, exps, 0, b) }, final[:len(final)-1], "block 2: ends in the middle"},
 	} {
 		if err := tt.parse(tt.msg); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -18,7 +18,9 @@ type Pieces struct {
 // Partition divides a vector with the agreed exponents exps among the ranks. It copies
 // exps.
 func Partition(exps []byte, ranks int) Pieces {
-	p := Pieces{agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks), messages: make([][]byte, ranks)}
+	p := Pieces{
+		agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks), messages: make([][]byte, ranks),
+	}
 	present, b := presentBlocks(exps), 0
 	for r := range ranks {
 		p.presentBlocks[r] = (r+1)*present/ranks - r*present/ranks

@@ -59,7 +59,8 @@ func (q Quantizer) Bits() int { return q.bits }
 // SumBits returns how many bits a packed value takes at most: in an unfinished sum of all lanes, and in a finished one.
 // The largest integer, 2^(b-1), needs one more than b.
 func (q Quantizer) SumBits() (partial, finished int) {
-	if partial = q.bits + 1 + q.carry; q.codec == Q8 {
+	partial = q.bits + 1 + q.carry
+	if q.codec == Q8 {
 		return partial, q.bits + 1 // it is rounded again
 	}
 	return partial, partial

@@ -147,7 +147,8 @@ func TestExponents(t *testing.T) {
 			t.Errorf("%s: got %d, want %d", tt.name, exps[0], tt.want)
 		}
 		exps[0] = 253
-		if allreduce.MaxExponents(exps, tt.x); exps[0] != max(253, tt.want) {
+		allreduce.MaxExponents(exps, tt.x)
+		if exps[0] != max(253, tt.want) {
 			t.Errorf("%s: an exponent of 253 became %d", tt.name, exps[0])
 		}
 	}
@@ -347,7 +348,8 @@ func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 				want[i] += s
 			}
 		}
-		if q.SumLanes(got, exps, lanes...); !slices.Equal(got, want) {
+		q.SumLanes(got, exps, lanes...)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s: other integers", codec)
 		}
 		if !slices.Equal(got[allreduce.Block:], make([]int32, n-allreduce.Block)) {
@@ -368,7 +370,8 @@ func TestFixedPointLoss(t *testing.T) {
 		t.Run(fmt.Sprint(tt.loss), func(t *testing.T) {
 			var counters allreduce.Counters
 			counters.AddLoss(tt.loss)
-			if got := allreduce.FixedPointLoss(tt.loss); got != tt.want || counters[allreduce.Loss] != tt.want || counters[allreduce.BadLoss] != tt.bad {
+			if got := allreduce.FixedPointLoss(tt.loss); got != tt.want || counters[allreduce.Loss] != tt.want ||
+				counters[allreduce.BadLoss] != tt.bad {
 				t.Errorf("FixedPointLoss = %d, counters %v; want %d, %d bad", got, counters, tt.want, tt.bad)
 			}
 		})

@@ -7,7 +7,8 @@ import (
 )
 
 // Channels is how many segments of a vector are added up at the same time. Each has connections of its own, so that one is
-// packed while another is sent, and no core or TCP connection carries everything (docs/internals/protocol.md#a-large-sum-takes-several-channels).
+// packed while another is sent, and no core or TCP connection carries everything
+// (docs/internals/protocol.md#a-large-sum-takes-several-channels).
 const Channels = 8
 
 // PieceBlocks is about how many present blocks a rank owns of a segment: 256 Ki values, which stay in a core's cache

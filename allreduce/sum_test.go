@@ -187,10 +187,13 @@ func TestAgree(t *testing.T) {
 			}
 			errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
 				exps, r := own(m.Rank()), int64(m.Rank())
-				counters, directive, err := allreduce.Agree(t.Context(), m, exps, allreduce.Counters{1, r, -r}, fmt.Appendf(nil, "rank %d", r))
+				counters, directive, err := allreduce.Agree(t.Context(), m, exps, allreduce.Counters{1, r, -r},
+					fmt.Appendf(nil, "rank %d", r))
 				n := int64(ranks)
-				if wantCounters := (allreduce.Counters{n, n * (n - 1) / 2, -n * (n - 1) / 2}); err == nil && (counters != wantCounters || !bytes.Equal(exps, want) || string(directive) != "rank 0") {
-					err = fmt.Errorf("exponents %v, counters %v, directive %q; expected %v, %v, rank 0", exps, counters, directive, want, wantCounters)
+				if wantCounters := (allreduce.Counters{n, n * (n - 1) / 2, -n * (n - 1) / 2}); err == nil &&
+					(counters != wantCounters || !bytes.Equal(exps, want) || string(directive) != "rank 0") {
+					err = fmt.Errorf("exponents %v, counters %v, directive %q; expected %v, %v, rank 0",
+						exps, counters, directive, want, wantCounters)
 				}
 				return err
 			})
@@ -201,7 +204,8 @@ func TestAgree(t *testing.T) {
 			}
 		}
 	}
-	if _, _, err := allreduce.Agree(t.Context(), ringtest.New(2).Mesh(0), nil, allreduce.Counters{}, make([]byte, allreduce.MaxDirective+1)); err == nil {
+	if _, _, err := allreduce.Agree(t.Context(), ringtest.New(2).Mesh(0), nil, allreduce.Counters{},
+		make([]byte, allreduce.MaxDirective+1)); err == nil {
 		t.Error("a directive that is too long was sent")
 	}
 }
@@ -363,7 +367,8 @@ func TestSumWithACorruptMessage(t *testing.T) {
 					continue // it waited for a rank that had stopped
 				}
 				suspected++
-				if !slices.Equal(suspects, []job.NodeID{"n2"}) || !strings.Contains(err.Error(), tt.at.String()+": rank 1 (n2): invalid message") {
+				if !slices.Equal(suspects, []job.NodeID{"n2"}) ||
+					!strings.Contains(err.Error(), tt.at.String()+": rank 1 (n2): invalid message") {
 					t.Errorf("%v at %v: %v", tt.alg, tt.at, err)
 				}
 			}
@@ -375,7 +380,8 @@ func TestSumWithACorruptMessage(t *testing.T) {
 }
 
 func TestAVectorThatDoesNotFitIsAnError(t *testing.T) {
-	if allreduce.Sum(t.Context(), ringtest.New(2).Mesh(0), allreduce.Ring, quantizer(t, allreduce.Q8, 8), make([]int32, 300), []byte{1}, requantizing) == nil {
+	if allreduce.Sum(t.Context(), ringtest.New(2).Mesh(0), allreduce.Ring, quantizer(t, allreduce.Q8, 8), make([]int32, 300), []byte{1},
+		requantizing) == nil {
 		t.Error("300 values with one exponent are no error")
 	}
 }
@@ -434,7 +440,9 @@ func TestNames(t *testing.T) {
 func TestAFailedSegmentEndsTheOthers(t *testing.T) {
 	g := ringtest.Gradients(2, ringtest.Segments(2, 3))
 	testtool.Bubble(t, func(t *testing.T) {
-		group := ringtest.New(2).LoseAt(0, allreduce.Hop{Phase: allreduce.PhaseReduce}).BreakAt(0, allreduce.Hop{Phase: allreduce.PhaseGather, Segment: 2})
+		group := ringtest.New(2).LoseAt(0, allreduce.Hop{Phase: allreduce.PhaseReduce}).BreakAt(0, allreduce.Hop{
+			Phase: allreduce.PhaseGather, Segment: 2,
+		})
 		for r, err := range ringtest.Each(group.Meshes(), func(m allreduce.Mesh) error {
 			_, _, err := ringtest.Step(t.Context(), m, allreduce.TwoShot, quantizer(t, allreduce.Q8, 2), g, 3)
 			return err

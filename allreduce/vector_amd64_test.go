@@ -94,7 +94,8 @@ func TestPackingVectorsGivesThePlainBytes(t *testing.T) {
 			t.Fatalf("%v is packed to\n%x with vectors\n%x without", s, packed[0], packed[1])
 		}
 		if !slices.Equal(unpacked[0], s) || !slices.Equal(unpacked[1], s) || !slices.Equal(added[0], added[1]) {
-			t.Fatalf("%v is unpacked to\n%v with vectors\n%v without, and added to\n%v\n%v", s, unpacked[0], unpacked[1], added[0], added[1])
+			t.Fatalf("%v is unpacked to\n%v with vectors\n%v without, and added to\n%v\n%v",
+				s, unpacked[0], unpacked[1], added[0], added[1])
 		}
 	})
 }

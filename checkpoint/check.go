@@ -63,7 +63,8 @@ func Check(ctx context.Context, store objstore.Store, id job.ID) (Report, error)
 func checkOneJob(id job.ID, all []Info) error {
 	for _, c := range all {
 		if c.Identity != all[0].Identity {
-			return fmt.Errorf("%s has checkpoints of two jobs: %s with identity %.16s, and %s with %.16s; the later one may have continued from the other's state",
+			return fmt.Errorf("%s has checkpoints of two jobs: %s with identity %.16s, and %s with %.16s; "+
+				"the later one may have continued from the other's state",
 				id, Name(all[0].Generation, all[0].Step), all[0].Identity, Name(c.Generation, c.Step), c.Identity)
 		}
 	}
@@ -150,7 +151,8 @@ func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, ke
 		return fmt.Errorf("chunk %d (%s): %w", i, key, err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); n != m.Chunks[i].Size || got != m.Chunks[i].SHA256 {
-		return damagef("checkpoint %s: chunk %d (%s) is damaged: it has %d bytes (expected %d) and SHA-256 %s", m.Name(), i, key, n, m.Chunks[i].Size, got)
+		return damagef("checkpoint %s: chunk %d (%s) is damaged: it has %d bytes (expected %d) and SHA-256 %s",
+			m.Name(), i, key, n, m.Chunks[i].Size, got)
 	}
 	return nil
 }

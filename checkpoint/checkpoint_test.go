@@ -33,7 +33,10 @@ func newCheckpoint(generation, step uint64) testCheckpoint {
 // largeCheckpoint makes a checkpoint that starts with chunks of zeros.
 func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
 	state := fmt.Appendf(make([]byte, int64(chunks)*ChunkSize), "state %d %d;", generation, step)
-	m := Manifest{Job: id, Identity: objstore.SHA256([]byte("identity")), Generation: generation, Step: step, Digest: objstore.SHA256(state), Size: int64(len(state)), Spec: json.RawMessage(`{"seed":1}`)}
+	m := Manifest{
+		Job: id, Identity: objstore.SHA256([]byte("identity")), Generation: generation, Step: step, Digest: objstore.SHA256(state),
+		Size: int64(len(state)), Spec: json.RawMessage(`{"seed":1}`),
+	}
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})
 	}
@@ -103,13 +106,15 @@ func TestNothingSavedIsNotDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	var missing *MissingError
-	if _, _, err := loadState(t.Context(), store, id); !errors.As(err, &missing) || !slices.Equal(missing.Chunks, []int{0, 1}) || errors.Is(err, objstore.ErrNotExist) {
+	if _, _, err := loadState(t.Context(), store, id); !errors.As(err, &missing) || !slices.Equal(missing.Chunks, []int{0, 1}) ||
+		errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("without its first two chunks, which are equal: %v, want a MissingError that is not ErrNotExist", err)
 	}
 	if err := store.Remove(t.Context(), h.Manifest); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Latest(t.Context(), store, id); err == nil || errors.Is(err, objstore.ErrNotExist) || !strings.Contains(err.Error(), h.Manifest) {
+	if _, err := Latest(t.Context(), store, id); err == nil || errors.Is(err, objstore.ErrNotExist) ||
+		!strings.Contains(err.Error(), h.Manifest) {
 		t.Errorf("without the manifest: %v, want an error that names it and is not ErrNotExist", err)
 	}
 }
@@ -193,7 +198,10 @@ func TestWhatPruneKeeps(t *testing.T) {
 	complete := func(generation, step uint64) *storedCheckpoint {
 		return &storedCheckpoint{generation, step, []string{manifestKey(id, generation, step, objstore.SHA256(nil))}, nil}
 	}
-	stored := []*storedCheckpoint{complete(0, 10), complete(0, 20), {generation: 0, step: 25}, complete(0, 30), complete(0, 40), complete(0, 50), {generation: 0, step: 60}}
+	stored := []*storedCheckpoint{
+		complete(0, 10), complete(0, 20), {generation: 0, step: 25}, complete(0, 30), complete(0, 40), complete(0, 50),
+		{generation: 0, step: 60},
+	}
 	at := func(generation, step uint64, c *storedCheckpoint) Head {
 		return Head{Generation: generation, Step: step, Manifest: c.manifests[0]}
 	}
@@ -209,7 +217,10 @@ func TestWhatPruneKeeps(t *testing.T) {
 		{"every 20th", KeepPolicy{Last: 1, Every: 20}, at(0, 50, stored[5]), []string{"0-10", "0-25", "0-30"}},
 		{"pinned", KeepPolicy{Last: 1, Pinned: []string{Name(0, 10)}}, at(0, 50, stored[5]), []string{"0-20", "0-25", "0-30", "0-40"}},
 		{"nothing above HEAD", KeepPolicy{Last: 1}, at(0, 30, stored[3]), []string{"0-10", "0-20", "0-25"}},
-		{"not the one that HEAD was restored to", KeepPolicy{Last: 1}, at(1, 20, stored[1]), []string{"0-10", "0-25", "0-30", "0-40", "0-60"}},
+		{
+			"not the one that HEAD was restored to", KeepPolicy{Last: 1}, at(1, 20, stored[1]),
+			[]string{"0-10", "0-25", "0-30", "0-40", "0-60"},
+		},
 	} {
 		var got []string
 		for _, c := range tt.keep.removable(stored, tt.head) {
@@ -282,7 +293,8 @@ func TestTheSameCheckpointCanBeSavedTwice(t *testing.T) {
 		other.Incarnation = 7 // a new ledger: another manifest of the same state
 		mustSave(t, store, Head{Incarnation: 7, Term: 1}, other)
 		other.Digest = objstore.SHA256([]byte("other bits"))
-		if _, err := save(t.Context(), store, Head{Incarnation: 7, Term: 1}, other); err == nil || !strings.Contains(err.Error(), "two digests") {
+		if _, err := save(t.Context(), store, Head{Incarnation: 7, Term: 1}, other); err == nil ||
+			!strings.Contains(err.Error(), "two digests") {
 			t.Errorf("another state of the same step: %v, want an error", err)
 		}
 	})
@@ -450,7 +462,9 @@ func TestInvalidManifests(t *testing.T) {
 }
 
 func TestInvalidHeads(t *testing.T) {
-	for _, text := range []string{"", "x", "{}", `{"version":2}`, `{"version":1,"manifest":"j1/0-1/x"}`, `{"version":1,"manifest":"../manifest-00.json"}`} {
+	for _, text := range []string{
+		"", "x", "{}", `{"version":2}`, `{"version":1,"manifest":"j1/0-1/x"}`, `{"version":1,"manifest":"../manifest-00.json"}`,
+	} {
 		store := &objstore.Mem{}
 		if _, err := store.CompareAndSwap(t.Context(), HeadKey(id), "", []byte(text)); err != nil {
 			t.Fatal(err)

@@ -109,7 +109,8 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 		case tag != lastTag:
 			lastTag, refused = tag, 1
 		case refused == maxRefusedSwaps: // HEAD has not changed, so no other writer is the reason
-			return Head{}, fmt.Errorf("%s: the store returns the tag %q but refuses to swap with it; check if a proxy changes ETags", HeadKey(id), tag)
+			return Head{}, fmt.Errorf("%s: the store returns the tag %q but refuses to swap with it; check if a proxy changes ETags",
+				HeadKey(id), tag)
 		default:
 			refused++
 		}

@@ -18,26 +18,27 @@ const Version = 1
 // leader, the nodes or the time, so any leader makes the same manifest from the same ledger
 // entry.
 type Manifest struct {
-	Version      int             `json:"version"`       // Version; Commit fills it in
-	StateVersion int             `json:"state_version"` // version of the state's encoding; Commit fills it in
-	Job          job.ID          `json:"job"`
-	Identity     string          `json:"identity"`              // the job's identity, SHA-256 in hex
-	BaseHash     string          `json:"base_hash"`             // hash of the frozen base model, which is not in the checkpoint
-	DataHash     string          `json:"data_hash"`             // hash of the tokenized data
-	Fingerprint  string          `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
-	Mixed        bool            `json:"mixed,omitempty"`       // a backend with another fingerprint has taken part: the state is not reproducible
-	Incarnation  uint64          `json:"incarnation"`
-	Generation   uint64          `json:"generation"` // number of restores before it was saved
-	Step         uint64          `json:"step"`       // steps done
-	Digest       string          `json:"digest"`     // the training state's SHA-256, in hex
-	Updates      uint64          `json:"updates,omitempty"`
-	Spec         json.RawMessage `json:"spec,omitempty"`           // job.Spec
-	Params       []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
-	Eval         *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
-	EvalDue      bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar    *BestSoFar      `json:"best_so_far,omitempty"`    // with load_best_model_at_end
-	Size         int64           `json:"size"`                     // bytes of the encoded state
-	Chunks       []Chunk         `json:"chunks"`                   // in order
+	Version      int    `json:"version"`       // Version; Commit fills it in
+	StateVersion int    `json:"state_version"` // version of the state's encoding; Commit fills it in
+	Job          job.ID `json:"job"`
+	Identity     string `json:"identity"`              // the job's identity, SHA-256 in hex
+	BaseHash     string `json:"base_hash"`             // hash of the frozen base model, which is not in the checkpoint
+	DataHash     string `json:"data_hash"`             // hash of the tokenized data
+	Fingerprint  string `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
+	// a backend with another fingerprint has taken part: the state is not reproducible
+	Mixed       bool            `json:"mixed,omitempty"`
+	Incarnation uint64          `json:"incarnation"`
+	Generation  uint64          `json:"generation"` // number of restores before it was saved
+	Step        uint64          `json:"step"`       // steps done
+	Digest      string          `json:"digest"`     // the training state's SHA-256, in hex
+	Updates     uint64          `json:"updates,omitempty"`
+	Spec        json.RawMessage `json:"spec,omitempty"`           // job.Spec
+	Params      []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
+	Eval        *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
+	EvalDue     bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
+	BestSoFar   *BestSoFar      `json:"best_so_far,omitempty"`    // with load_best_model_at_end
+	Size        int64           `json:"size"`                     // bytes of the encoded state
+	Chunks      []Chunk         `json:"chunks"`                   // in order
 
 	key string // set when the manifest was read
 }
@@ -75,14 +76,16 @@ func (m Manifest) CheckIdentity(identity string) error {
 	if m.Identity == identity {
 		return nil
 	}
-	return fmt.Errorf("%w: checkpoint %s of %s has another recipe, base model or data (identity %.16s, expected %.16s); give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
+	return fmt.Errorf("%w: checkpoint %s of %s has another recipe, base model or data (identity %.16s, expected %.16s); "+
+		"give one of the jobs another name or store", ErrOtherJob, m.Name(), m.Job, m.Identity, identity)
 }
 
 // Validate returns an error if the manifest is invalid.
 func (m Manifest) Validate() error {
 	switch {
 	case m.Version != Version || m.StateVersion != stateVersion:
-		return fmt.Errorf("manifest: unknown format versions %d and %d; this program knows %d and %d", m.Version, m.StateVersion, Version, stateVersion)
+		return fmt.Errorf("manifest: unknown format versions %d and %d; this program knows %d and %d",
+			m.Version, m.StateVersion, Version, stateVersion)
 	case m.Job == "":
 		return errors.New("manifest: it has no job")
 	case !job.IsSHA256(m.Digest):
@@ -98,7 +101,8 @@ func (m Manifest) checkChunks() error {
 	}
 	for i, r := range Ranges(m.Size) {
 		if c := m.Chunks[i]; c.Index != i || c.Size != r.To-r.From || !job.IsSHA256(c.SHA256) {
-			return fmt.Errorf("manifest: chunk %d is {index %d, size %d, sha256 %q}; expected index %d, size %d and a SHA-256 in hex", i, c.Index, c.Size, c.SHA256, i, r.To-r.From)
+			return fmt.Errorf("manifest: chunk %d is {index %d, size %d, sha256 %q}; expected index %d, size %d and a SHA-256 in hex",
+				i, c.Index, c.Size, c.SHA256, i, r.To-r.From)
 		}
 	}
 	return nil
@@ -120,7 +124,8 @@ func (m Manifest) checkParams() error {
 		total += n
 	}
 	if StateSize(total) != m.Size {
-		return fmt.Errorf("manifest: its parameters have %d elements, which need a state of %d bytes, not %d", total, StateSize(total), m.Size)
+		return fmt.Errorf("manifest: its parameters have %d elements, which need a state of %d bytes, not %d",
+			total, StateSize(total), m.Size)
 	}
 	return nil
 }

@@ -66,7 +66,8 @@ type stopping struct {
 func (s *stopping) call() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left--; s.left == 0 {
+	s.left--
+	if s.left == 0 {
 		s.meanwhile()
 	}
 }
@@ -179,7 +180,8 @@ func (m mistagged) Get(ctx context.Context, key string, off, n int64) (io.ReadCl
 func TestWrongTagsAreAnError(t *testing.T) {
 	store := &objstore.Mem{}
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
-	if _, err := save(t.Context(), mistagged{store}, term(1), newCheckpoint(0, 20)); err == nil || !strings.Contains(err.Error(), "changes ETags") {
+	if _, err := save(t.Context(), mistagged{store}, term(1), newCheckpoint(0, 20)); err == nil ||
+		!strings.Contains(err.Error(), "changes ETags") {
 		t.Errorf("%v, want an error about tags", err)
 	}
 	wantLatest(t, store, 10)

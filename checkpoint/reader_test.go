@@ -43,7 +43,8 @@ func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	mustSave(t, store, term(1), p)
 
 	read := func() (string, error) {
-		out, err := testtool.Command(t, python, filepath.Join("..", "docs", "reference", "read_checkpoint.py"), folder, string(id)).CombinedOutput()
+		out, err := testtool.Command(t, python, filepath.Join("..", "docs", "reference", "read_checkpoint.py"), folder,
+			string(id)).CombinedOutput()
 		return string(out), err
 	}
 	got, err := read()
@@ -69,7 +70,9 @@ func TestPartsOfAState(t *testing.T) {
 		}
 	}
 	whole := EncodeState(nil, vectors[0], vectors[1], vectors[2], 9)
-	p := testCheckpoint{Manifest{Job: id, Identity: objstore.SHA256([]byte("i")), Step: 7, Digest: objstore.SHA256(whole), Size: int64(len(whole))}, nil}
+	p := testCheckpoint{
+		Manifest{Job: id, Identity: objstore.SHA256([]byte("i")), Step: 7, Digest: objstore.SHA256(whole), Size: int64(len(whole))}, nil,
+	}
 	for i, r := range Ranges(p.Size) {
 		part := EncodeRange(nil, r, vectors[0], vectors[1], vectors[2], 9)
 		if !slices.Equal(part, whole[r.From:r.To]) {
@@ -85,7 +88,8 @@ func TestPartsOfAState(t *testing.T) {
 		t.Fatal(err)
 	}
 	updates, err := ReadVectors(t.Context(), store, m, read[0], read[1], read[2])
-	if err != nil || updates != 9 || !slices.Equal(read[0], vectors[0]) || !slices.Equal(read[1], vectors[1]) || !slices.Equal(read[2], vectors[2]) {
+	if err != nil || updates != 9 || !slices.Equal(read[0], vectors[0]) || !slices.Equal(read[1], vectors[1]) ||
+		!slices.Equal(read[2], vectors[2]) {
 		t.Errorf("%d updates, %v; or other numbers", updates, err)
 	}
 	if _, err := ReadVectors(t.Context(), store, m, read[0][1:], nil, nil); err == nil || !strings.Contains(err.Error(), "another model") {

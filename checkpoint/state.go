@@ -63,7 +63,8 @@ func eachVector(r Range, vectors [][]float32, do func(vector []byte, at int64)) 
 // checkState checks the size of an encoded state with n trainable parameters, and its header.
 func checkState(size int64, header []byte, n int) error {
 	if want := StateSize(n); size != want {
-		return fmt.Errorf("the state has %d bytes, but %d trainable parameters need %d: it belongs to another model or method", size, n, want)
+		return fmt.Errorf("the state has %d bytes, but %d trainable parameters need %d: it belongs to another model or method",
+			size, n, want)
 	}
 	if version := binary.LittleEndian.Uint64(header); version != stateVersion {
 		return fmt.Errorf("the state has version %d; this program knows %d", version, stateVersion)

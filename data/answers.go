@@ -23,7 +23,8 @@ func countAnswer(r *Report, x schema.Example, tokenized tokenizedExample) {
 func longestAnswer(labels []int32) (longest int) {
 	n := 0
 	for _, l := range labels {
-		if n++; l == shard.Ignore {
+		n++
+		if l == shard.Ignore {
 			n = 0
 		}
 		longest = max(longest, n)

@@ -22,7 +22,8 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	var scored []records.Record
 	classes := map[string]bool{}
 	for _, x := range examples {
-		if classes[fold(x.Label)] = true; all || x.Validation {
+		classes[fold(x.Label)] = true
+		if all || x.Validation {
 			scored = append(scored, x.Record)
 		}
 	}
@@ -41,7 +42,8 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 		return ok && (all || x.Validation) && classes[fold(other.Label)]
 	}) {
 		value, _ := records.LookUp(scored[0].Fields, column)
-		return fmt.Errorf("baseline: column %q has values such as %q; expected predictions that look like the output", column, records.Text(value))
+		return fmt.Errorf("baseline: column %q has values such as %q; expected predictions that look like the output",
+			column, records.Text(value))
 	}
 	return nil
 }

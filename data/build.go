@@ -42,7 +42,9 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if err := t.mix(ctx, c, env); err != nil {
 		return nil, err
 	}
-	if t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), spec.TotalSteps(t.Report.EpochRows()), t.pools...); err != nil {
+	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), spec.TotalSteps(t.Report.EpochRows()),
+		t.pools...)
+	if err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 	return t, nil
@@ -88,5 +90,6 @@ func blankToken(tok *tokenizer.Tokenizer) (int32, error) {
 			return id, nil
 		}
 	}
-	return -1, errors.New("token_dropout: the base model has no mask, unknown, padding or end token to replace others with: add one to its tokenizer_config.json")
+	return -1, errors.New("token_dropout: the base model has no mask, unknown, padding or end token to replace others with: " +
+		"add one to its tokenizer_config.json")
 }

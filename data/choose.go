@@ -19,13 +19,16 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	}
 	validation := countValidation(c.examples)
 	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec)}
-	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking && !slices.ContainsFunc(c.examples, isCut) {
+	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking &&
+		!slices.ContainsFunc(c.examples, isCut) {
 		facts.Validation = validation
 	}
 	if spec.Auto.Lengths && base.ContextLength > 0 {
 		room := base.ContextLength - spec.VirtualTokens()
 		if spec.VirtualTokens() > 0 && room < minSequenceLen(base.Tokenizer) {
-			return spec, fmt.Errorf("num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; expected fewer", spec.VirtualTokens(), base.ContextLength)
+			return spec, fmt.Errorf(
+				"num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; expected fewer",
+				spec.VirtualTokens(), base.ContextLength)
 		}
 		spec.SequenceLen = min(spec.SequenceLen, room)
 		spec.LengthBuckets = []int{spec.SequenceLen}

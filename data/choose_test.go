@@ -63,7 +63,8 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 }
 
 func TestChosenLengthIsValidForSingleWords(t *testing.T) {
-	spec, err := job.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q}]", file(t, "x.csv", "text,label\na,yes\nthe,no\n")))
+	spec, err := job.Parse("r.yaml",
+		fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q}]", file(t, "x.csv", "text,label\na,yes\nthe,no\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,8 @@ func TestTargetsGetALengthOfTheirOwn(t *testing.T) {
 		"sequence_len: 30":      {30, 8, 1},
 		"sequence_len: 30\nexcess_length_strategy: truncate": {30, 30, 1},
 	} {
-		spec, err := job.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q, type: seq2seq}]\n%s", file(t, "x.csv", rows), keys))
+		spec, err := job.Parse("r.yaml",
+			fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q, type: seq2seq}]\n%s", file(t, "x.csv", rows), keys))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +111,8 @@ func TestTargetsGetALengthOfTheirOwn(t *testing.T) {
 		}
 		_, r, err := rowsOf(t, c, spec, model.Tokenizer, 0)
 		if err != nil || spec.SequenceLen != want.source || spec.MaxTargetLength != want.target || r.Dropped+r.Truncated != want.tooLong {
-			t.Errorf("%q: lengths %d and %d, %d too long, error %v; want %+v", keys, spec.SequenceLen, spec.MaxTargetLength, r.Dropped+r.Truncated, err, want)
+			t.Errorf("%q: lengths %d and %d, %d too long, error %v; want %+v",
+				keys, spec.SequenceLen, spec.MaxTargetLength, r.Dropped+r.Truncated, err, want)
 		}
 		if want.tooLong > 0 && r.limits() != fmt.Sprint("max_target_length ", want.target) {
 			t.Errorf("%q: only a target is too long, but the report blames %s", keys, r.limits())

@@ -56,7 +56,9 @@ func readAll(ctx context.Context, spec job.Spec, base guess.Base, env Env) ([]sc
 }
 
 // read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
-func (s recipeDataset) read(ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env) ([]schema.Example, Source, error) {
+func (s recipeDataset) read(
+	ctx context.Context, spec job.Spec, base guess.Base, before []Source, env Env,
+) ([]schema.Example, Source, error) {
 	o := guessOptions(spec.TaskType, spec, base)
 	o.SplitBy, o.Like = spec.SplitBy, spec.Input.Dataset
 	switch {

@@ -79,13 +79,25 @@ func TestReadErrors(t *testing.T) {
 	good := `{"prompt":"a","completion":"b"}` + "\n"
 	for _, tt := range []struct{ name, kind, text, want string }{
 		{"x.jsonl", "", "\n \n", ": no examples"},
-		{"x.jsonl", "", good + good + `{"prompt":"a"}`, `:3: no field "completion", which type prompt_completion needs; the fields are "prompt"`},
-		{"x.jsonl", "", `{"prompt":null,"completion":"b"}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "prompt" is null, expected a string`},
+		{
+			"x.jsonl", "", good + good + `{"prompt":"a"}`,
+			`:3: no field "completion", which type prompt_completion needs; the fields are "prompt"`,
+		},
+		{
+			"x.jsonl", "", `{"prompt":null,"completion":"b"}`,
+			`: no examples: 1 record with a missing value; the first: x.jsonl:1: field "prompt" is null, expected a string`,
+		},
 		{"x.jsonl", "", good + `{"prompt":3,"completion":"b"}`, `:2: field "prompt" is the number 3`},
 		{"x.jsonl", "", good + `{"prompt":"a","completion":["b"]}`, `:2: field "prompt" is a string, but the other one is a list`},
-		{"x.jsonl", "", `{"prompt":"a","completion":""}`, `: no examples: 1 record with a missing value; the first: x.jsonl:1: field "completion" is empty`},
+		{
+			"x.jsonl", "", `{"prompt":"a","completion":""}`,
+			`: no examples: 1 record with a missing value; the first: x.jsonl:1: field "completion" is empty`,
+		},
 		{"x.json", "", "[" + good + `,{"prompt":"a","completion":{}}]`, `, element 2 (line 2): field "completion" is an object`},
-		{"x.csv", "", "prompt,completion\nc,\n", `: no examples: 1 record with a missing value; the first: x.csv:2: field "completion" is empty`},
+		{
+			"x.csv", "", "prompt,completion\nc,\n",
+			`: no examples: 1 record with a missing value; the first: x.csv:2: field "completion" is empty`,
+		},
 		{"x.csv", "", "", ": empty"},
 		{"x.csv", "", "a,b", ": no examples"},
 		{"x.txt", schema.TypePromptCompletion, "a", `: plain text cannot be of type "prompt_completion"`},
@@ -157,7 +169,9 @@ func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 	split := func(from string, step int) map[string]bool {
 		var examples []schema.Example
 		for i := range 100 {
-			examples = append(examples, schema.Example{Type: schema.TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1)})
+			examples = append(examples, schema.Example{
+				Type: schema.TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1),
+			})
 		}
 		if err := Split(examples, 0.2, 42); err != nil {
 			t.Fatal(err)

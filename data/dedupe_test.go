@@ -11,7 +11,9 @@ import (
 
 func TestDropDuplicates(t *testing.T) {
 	chat := func(answer string) schema.Example {
-		return schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: answer}}}
+		return schema.Example{
+			Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: answer}},
+		}
 	}
 	examples := []schema.Example{
 		completion("a", "b"), completion("a", "b"), completion("ab", ""), completion("", "ab"), asValidation(completion("a", "b")),
@@ -43,8 +45,14 @@ func TestDropOverlap(t *testing.T) {
 		{completion("", "x"), completion("", "y"), 0},
 		{schema.Example{Text: "a", Text2: "b"}, schema.Example{Text: "a", Text2: "B"}, 1},
 		{schema.Example{Text: "ab"}, schema.Example{Text: "a", Text2: "b"}, 0},
-		{schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, schema.Example{Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: "y"}}}, 1},
-		{schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}}, schema.Example{Messages: []chat.Message{{Role: "user", Content: "ho"}, {Role: "assistant", Content: "x"}}}, 0},
+		{
+			schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}},
+			schema.Example{Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: "y"}}}, 1,
+		},
+		{
+			schema.Example{Messages: []chat.Message{{Role: "user", Content: "Hi"}, {Role: "assistant", Content: "x"}}},
+			schema.Example{Messages: []chat.Message{{Role: "user", Content: "ho"}, {Role: "assistant", Content: "x"}}}, 0,
+		},
 	} {
 		for _, drop := range []bool{false, true} {
 			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asValidation(tt.validation)}}
@@ -77,7 +85,10 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 	if len(out) != 2 || report.Duplicates != 1 || report.Overlap != 1 {
 		t.Errorf("%d rows, %d duplicates, overlap %d; want 2, 1 and 1", len(out), report.Duplicates, report.Overlap)
 	}
-	for _, want := range []string{"duplicates  1 example equal to an earlier one, dropped\n", "overlap     1 training example with an input that is held out too, dropped\n"} {
+	for _, want := range []string{
+		"duplicates  1 example equal to an earlier one, dropped\n",
+		"overlap     1 training example with an input that is held out too, dropped\n",
+	} {
 		if !strings.Contains(report.String()+"\n", want) {
 			t.Errorf("the report lacks %q:\n%s", want, report)
 		}

@@ -55,7 +55,8 @@ func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
 		case !known:
 			byDate[x.Group] = x
 		case outputOf(first) != outputOf(x):
-			return nil, fmt.Errorf("%s and %s have one date, but the outputs %v and %v; for several series expected a column with the earlier output of each",
+			return nil, fmt.Errorf(
+				"%s and %s have one date, but the outputs %v and %v; for several series expected a column with the earlier output of each",
 				first.From, x.From, outputOf(first), outputOf(x))
 		}
 	}

@@ -21,7 +21,8 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, spec job.Spec) error
 		divide, parts = foldsInTime, parts+1
 	}
 	if len(groups.members) < parts {
-		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: expected fewer folds", spec.NumFolds, plural(len(groups.members), "group"), parts)
+		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: expected fewer folds",
+			spec.NumFolds, plural(len(groups.members), "group"), parts)
 	}
 	foldOf := divide(groups, spec)
 	for i, x := range *examples {

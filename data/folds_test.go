@@ -13,7 +13,9 @@ import (
 // withRareClass returns n different examples, of which each tenth has the class rare.
 func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 	for i := range n {
-		all = append(all, schema.Example{Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i)})
+		all = append(all, schema.Example{
+			Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i),
+		})
 	}
 	return all
 }
@@ -42,7 +44,9 @@ func countRare(all []schema.Example) int {
 }
 
 func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
-	for name, group := range map[string]func(int) string{"alone": noGroup, "in groups": func(i int) string { return fmt.Sprint("g", i/4) }} {
+	for name, group := range map[string]func(int) string{
+		"alone": noGroup, "in groups": func(i int) string { return fmt.Sprint("g", i/4) },
+	} {
 		seen := map[string]int{}
 		for fold := 1; fold <= 5; fold++ {
 			train, validation, _ := foldOf(t, withRareClass(200, group), fold, 5, false)
@@ -50,7 +54,8 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(validation), countRare(validation))
 			}
 			for _, x := range validation {
-				if seen[x.Text]++; slices.ContainsFunc(train, func(y schema.Example) bool { return groupName(x) == groupName(y) }) {
+				seen[x.Text]++
+				if slices.ContainsFunc(train, func(y schema.Example) bool { return groupName(x) == groupName(y) }) {
 					t.Errorf("%s: fold %d divides the group of example %s", name, fold, x.Text)
 				}
 			}
@@ -74,7 +79,8 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 			case len(train) == 0 || len(validation) == 0 || train[len(train)-1].Group >= validation[0].Group:
 				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, validation)
 			case len(train)+len(validation)+later != 120 || fold > 1 && len(train) != before || fold == 3 && later > 0:
-				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d", name, fold, len(train), len(validation), later, before)
+				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d",
+					name, fold, len(train), len(validation), later, before)
 			case name == "even" && len(validation) != 30:
 				t.Errorf("fold %d has %d examples, want 30", fold, len(validation))
 			}
@@ -86,7 +92,8 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 func TestFoldsNeedGroups(t *testing.T) {
 	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
 	v := ValidationSplit{byDate: true}
-	if err := v.holdOutFold(&c.examples, job.Spec{NumFolds: 3, Fold: 1}); err == nil || !strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
+	if err := v.holdOutFold(&c.examples, job.Spec{NumFolds: 3, Fold: 1}); err == nil ||
+		!strings.Contains(err.Error(), "in 3 groups, and it needs 4") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -99,7 +106,8 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
 		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
 		removed := c.examples.keepShare(job.Spec{TrainShare: tt.share, Seed: 1})
-		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || removed != 200-got {
+		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 ||
+			removed != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
 		}
 		for _, x := range smaller {
@@ -116,7 +124,10 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 	for _, tt := range []struct {
 		text, group  string
 		byDate, want bool
-	}{{"B ", "", false, true}, {"c", "", true, false}, {"c", "2020-01-01", true, false}, {"c", "2020-02-01", false, true}, {"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true}} {
+	}{
+		{"B ", "", false, true}, {"c", "", true, false}, {"c", "2020-01-01", true, false}, {"c", "2020-02-01", false, true},
+		{"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true},
+	} {
 		c.report.Split.byDate = tt.byDate
 		if c.givesAway()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
 			t.Errorf("%+v", tt)
@@ -141,7 +152,8 @@ func TestRareClassesAreWeightedUnlessTheRecipeDecides(t *testing.T) {
 		examples  int
 		set, want string
 	}{
-		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"}, {100, "labels=common,rare,absent", "[]"},
+		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"},
+		{100, "labels=common,rare,absent", "[]"},
 	} {
 		recipe, _ := job.Recipe{}.With("task_type=seq_cls", "labels=common,rare", tt.set)
 		spec, err := (&Corpus{examples: withRareClass(tt.examples, noGroup)}).WeighRare(recipe.Spec())

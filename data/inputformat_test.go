@@ -13,7 +13,8 @@ import (
 
 // A record without its answer must reach a model as it did with the answer, in training.
 func TestPromptIsThatOfTheTraining(t *testing.T) {
-	const pip, talk = `{"role":"system","content":"You are Pip."},`, `{"role":"user","content":"a"},{"role":"assistant","content":"b"}]}` + "\n"
+	const pip, talk = `{"role":"system","content":"You are Pip."},`, `{"role":"user","content":"a"},{"role":"assistant",` +
+		`"content":"b"}]}` + "\n"
 	for _, tt := range []struct {
 		name, trained, asked string
 		dataset              job.Dataset
@@ -24,11 +25,24 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 		{name: "Alpaca", trained: `{"instruction":"a","output":"b"}`},
 		{name: "Alpaca with an input", trained: `{"instruction":"a","input":"c","output":"b"}`},
 		{name: "Alpaca with a system message", trained: `{"instruction":"a","context":"c","system":"d","output":"b"}`},
-		{name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
+		{
+			name: "Alpaca with other names", trained: `{"q":"a","more":"c","output":"b"}`,
+			dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"},
+		},
 		{name: "instructions", trained: `{"instruction":"a","input":"c","output":"b"}`, dataset: job.Dataset{Type: schema.TypeInstruction}},
-		{name: "instructions with system messages", trained: `{"instruction":"a","system":"c","output":"b"}` + "\n" + `{"instruction":"a","output":"b"}`, dataset: job.Dataset{Type: schema.TypeInstruction}},
-		{name: "Alpaca with an empty input", trained: `{"q":"a","more":"","output":"b"}`, dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"}},
-		{name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`, dataset: job.Dataset{Type: schema.TypeAlpaca}},
+		{
+			name:    "instructions with system messages",
+			trained: `{"instruction":"a","system":"c","output":"b"}` + "\n" + `{"instruction":"a","output":"b"}`,
+			dataset: job.Dataset{Type: schema.TypeInstruction},
+		},
+		{
+			name: "Alpaca with an empty input", trained: `{"q":"a","more":"","output":"b"}`,
+			dataset: job.Dataset{FieldInstruction: "q", FieldInput: "more"},
+		},
+		{
+			name: "Alpaca with the whole text", trained: `{"instruction":"a","output":"b","text":"a b"}`,
+			dataset: job.Dataset{Type: schema.TypeAlpaca},
+		},
 		{name: "prompts", trained: `{"q":"a","completion":"b"}`, dataset: job.Dataset{FieldPrompt: "q"}},
 		{name: "a prefix", trained: `{"contract":"a","target":"b"}`, dataset: job.Dataset{FieldSource: "contract"}, prefix: "sum: "},
 		{name: "a prefix that is typed", trained: `{"source":"a","target":"b"}`, asked: `{"source":"sum: a"}`, prefix: "sum: "},
@@ -52,7 +66,8 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			if got, want := schema.WithSourcePrefix(format.SourcePrefix, text), tt.prefix+x.Prompt; got != want {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
-			if got, want := said(chat.WithSystem(format.System, conversation)), said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
+			if got, want := said(chat.WithSystem(format.System, conversation)),
+				said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
 				t.Errorf("conversation %q, want %q", got, want)
 			}
 		})

@@ -13,18 +13,22 @@ import (
 // listSpec returns a recipe for files of training and validation records of a type.
 func listSpec(t *testing.T, typ, train, validation string, labels ...string) job.Spec {
 	return job.Spec{
-		Datasets: []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}}, TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", validation), Type: typ}},
-		SequenceLen: 6, Labels: labels,
+		Datasets:     []job.Dataset{{Path: file(t, "a.jsonl", train), Type: typ}},
+		TestDatasets: []job.Dataset{{Path: file(t, "b.jsonl", validation), Type: typ}},
+		SequenceLen:  6, Labels: labels,
 	}
 }
 
 func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
-	spec := listSpec(t, schema.TypeMultiLabel, `{"text":"x","labels":"c|a|A"}`+"\n"+`{"text":"y","labels":""}`, `{"text":"z","labels":"b,a"}`)
+	spec := listSpec(t, schema.TypeMultiLabel, `{"text":"x","labels":"c|a|A"}`+"\n"+`{"text":"y","labels":""}`,
+		`{"text":"z","labels":"b,a"}`)
 	rows, report, err := prepare(t, byteTokenizer(t, end), spec)
 	if err != nil || fmt.Sprint(rows[0].Labels, rows[1].Labels, rows[2].Labels) != "[0 2] [] [0 1]" {
 		t.Fatalf("%v: %v", rows, err)
 	}
-	for _, want := range []string{"a 1 (50.0 %), b 0 (0.0 %), c 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`} {
+	for _, want := range []string{
+		"a 1 (50.0 %), b 0 (0.0 %), c 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`,
+	} {
 		if got := withWarnings(report); !strings.Contains(got, want) {
 			t.Errorf("the report lacks %q:\n%s", want, got)
 		}
@@ -47,16 +51,20 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 	for _, row := range rows[:report.Train] {
 		got = append(got, textOf(labelledWords(tok, row, []string{"O", "B", "I"})))
 	}
-	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 || report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
+	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 ||
+		report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
 		t.Errorf("%q, want %q; the report is %+v", got, want, report)
 	}
-	if _, report, _ = prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record)); !strings.Contains(withWarnings(report), "the labels are numbers") {
+	_, report, _ = prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record))
+	if !strings.Contains(withWarnings(report), "the labels are numbers") {
 		t.Errorf("no warning of numbers:\n%s", withWarnings(report))
 	}
 }
 
 func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
-	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, FieldLabel: "z,a"}}}
+	spec := job.Spec{
+		Datasets: []job.Dataset{{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, FieldLabel: "z,a"}},
+	}
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -33,6 +33,9 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 	if lost == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d of %d targets have %s, which the tokenizer loses, so the model cannot learn to write them; replace them by a mark, or take another base model",
-		len(affected), len(examples), strings.Join(lost, " or "))}
+	return []string{
+		fmt.Sprintf("%d of %d targets have %s, which the tokenizer loses, so the model cannot learn to write them; "+
+			"replace them by a mark, or take another base model",
+			len(affected), len(examples), strings.Join(lost, " or ")),
+	}
 }

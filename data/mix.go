@@ -98,7 +98,8 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 func newParts(spec job.Spec) []Part {
 	parts, open := make([]Part, 1), []string(nil)
 	for _, d := range spec.Datasets {
-		if parts = append(parts, Part{Name: d.Path, Replayed: d.Replay}); d.Share() == 0 {
+		parts = append(parts, Part{Name: d.Path, Replayed: d.Replay})
+		if d.Share() == 0 {
 			open = append(open, d.Path)
 		}
 	}
@@ -182,12 +183,15 @@ func (r Report) mixLines() (lines [][2]string) {
 		trained += p.Trained
 	}
 	for _, p := range r.Parts {
-		text := fmt.Sprintf("%s: %s drawn from %s, %s of all", p.Name, plural(p.Draws, "row"), plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
+		text := fmt.Sprintf("%s: %s drawn from %s, %s of all",
+			p.Name, plural(p.Draws, "row"), plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
 		if !r.Task.HasHead() {
 			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
 		}
-		facts := []string{text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
-			countedIfAny(p.Overlap, "example", "with an input, group or date that is held out, dropped")}
+		facts := []string{
+			text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
+			countedIfAny(p.Overlap, "example", "with an input, group or date that is held out, dropped"),
+		}
 		lines = append(lines, [2]string{"each epoch", strings.Join(slices.DeleteFunc(facts, func(s string) bool { return s == "" }), "; ")})
 	}
 	return lines
@@ -200,7 +204,9 @@ const maxRepeats = 10
 func (r Report) mixWarnings() (out []string) {
 	for _, p := range r.Parts {
 		if p.Draws > maxRepeats*p.Rows {
-			out = append(out, fmt.Sprintf("each epoch repeats the %s of %s %d times, so the model may learn them by heart: lower the weight, or add examples", plural(p.Rows, "row"), p.Name, p.Draws/p.Rows))
+			out = append(out,
+				fmt.Sprintf("each epoch repeats the %s of %s %d times, so the model may learn them by heart: "+
+					"lower the weight, or add examples", plural(p.Rows, "row"), p.Name, p.Draws/p.Rows))
 		}
 	}
 	return out

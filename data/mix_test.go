@@ -65,9 +65,11 @@ func TestReplayLeavesTheTaskAsItIs(t *testing.T) {
 	pairs := lines("", `{"prompt":"q%d","completion":"a"}`, 100)
 	task := recipeFor(t, "task.jsonl", pairs)
 	alone := mustMix(t, task)
-	with := mustMix(t, task.WithReplay(file(t, "general.txt", strings.Repeat("word ", 199)+"last"), 0.1).WithReplay(file(t, "old.jsonl", pairs), 0.1))
+	with := mustMix(t,
+		task.WithReplay(file(t, "general.txt", strings.Repeat("word ", 199)+"last"), 0.1).WithReplay(file(t, "old.jsonl", pairs), 0.1))
 	if !reflect.DeepEqual(validationRows(alone), validationRows(with)) || !reflect.DeepEqual(alone.spec.Input, with.spec.Input) ||
-		alone.Report.LongestAnswer != with.Report.LongestAnswer || alone.spec.NumEpochs != with.spec.NumEpochs || alone.spec.SequenceLen != with.spec.SequenceLen {
+		alone.Report.LongestAnswer != with.Report.LongestAnswer || alone.spec.NumEpochs != with.spec.NumEpochs ||
+		alone.spec.SequenceLen != with.spec.SequenceLen {
 		t.Errorf("replay has changed the task:\n%+v\n%+v", alone.spec, with.spec)
 	}
 	want := []shard.Pool{{Examples: 80, Draws: 80}, {Examples: 1000 / with.spec.SequenceLen, Draws: 10}, {Examples: 80, Draws: 10}}
@@ -85,9 +87,11 @@ func TestLongReplayedPairsGetRoom(t *testing.T) {
 }
 
 func TestARowBelongsToOneWeight(t *testing.T) {
-	sets := fmt.Sprintf("datasets=[{path: %s, weight: 0.3}, {path: %s, weight: 0.1}]", file(t, "a.jsonl", lines("", `{"text":"aa%d"}`, 10)), file(t, "b.jsonl", lines("", `{"text":"bb%d"}`, 10)))
+	sets := fmt.Sprintf("datasets=[{path: %s, weight: 0.3}, {path: %s, weight: 0.1}]",
+		file(t, "a.jsonl", lines("", `{"text":"aa%d"}`, 10)), file(t, "b.jsonl", lines("", `{"text":"bb%d"}`, 10)))
 	for _, strategy := range []string{"bfd", job.Wrapped} {
-		got := mustMix(t, recipeFor(t, "x", ""), sets, "sample_packing=true", "sequence_len=12", "val_set_size=0", "packing_strategy="+strategy)
+		got := mustMix(t, recipeFor(t, "x", ""), sets, "sample_packing=true", "sequence_len=12", "val_set_size=0",
+			"packing_strategy="+strategy)
 		if want := []shard.Pool{{Examples: 4, Draws: 6}, {Examples: 4, Draws: 2}}; !slices.Equal(got.pools, want) {
 			t.Errorf("%s: pools %v, want %v", strategy, got.pools, want)
 		}
@@ -119,7 +123,8 @@ func TestBalanceByMakesClassAndGroupIndependent(t *testing.T) {
 		for _, p := range got.pools {
 			draws = append(draws, p.Draws)
 		}
-		if text := withWarnings(got.Report); !slices.Equal(draws, tt.draws) || !strings.Contains(text, tt.says) || !slices.Equal(got.spec.Input.Columns(), []string{"text"}) {
+		if text := withWarnings(got.Report); !slices.Equal(draws, tt.draws) || !strings.Contains(text, tt.says) ||
+			!slices.Equal(got.spec.Input.Columns(), []string{"text"}) {
 			t.Errorf("%v: draws %v, want %v and %q in\n%s", tt.counts, draws, tt.draws, tt.says, text)
 		}
 	}

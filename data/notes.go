@@ -56,7 +56,8 @@ func (t *tally) seeNumber(x schema.Example, field string) {
 	if plain, err := strconv.ParseFloat(text, 64); x.Type != schema.TypeRegression || err == nil && plain == x.Value {
 		return
 	}
-	if t.otherForms++; t.otherForms == 1 {
+	t.otherForms++
+	if t.otherForms == 1 {
 		t.unit = x.Record.Unit(field)
 		t.firstForm = fmt.Sprintf("%s: %q is %s", x.From, text, strconv.FormatFloat(x.Value, 'f', -1, 64))
 	}

@@ -45,13 +45,17 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 			`1 number with a decimal comma or separators of thousands; the first: x.csv:2: "1.234,5" is 1234.5`,
 		}},
 		{"x.jsonl", `{"text":"a","label":null}` + "\n" + `{"text":"b","label":"None"}`, nil, "None", []string{
-			`1 record with a missing value left out; the first: x.jsonl:1: field "label" is null, expected the name or the number of a class`,
+			`1 record with a missing value left out; the first: x.jsonl:1: ` +
+				`field "label" is null, expected the name or the number of a class`,
 		}},
 		{"x.csv", "text,label\na,EU\nb,NA\n", []string{"EU", "NA"}, "EU|NA", nil},
 		{"x.csv", "text,label\na,Good\nb,good \nc,Good\nd, very  bad\n", nil, "Good|Good|Good|very bad", []string{
 			`2 labels read in another spelling: " very  bad" as "very bad" (1), "good " as "Good" (1)`,
 		}},
-		{"x.csv", "text,label\na,a\nb,A\nc,b\n", []string{"a", "A", "B"}, "a|A|B", []string{`1 label read in another spelling: "b" as "B" (1)`}},
+		{
+			"x.csv", "text,label\na,a\nb,A\nc,b\n", []string{"a", "A", "B"}, "a|A|B",
+			[]string{`1 label read in another spelling: "b" as "B" (1)`},
+		},
 	} {
 		got, c := loaded(t, tt.name, tt.text, job.Spec{Labels: tt.labels})
 		if got != tt.want || !slices.Equal(c.Notes(), tt.notes) || !strings.Contains(c.report.String(), strings.Join(tt.notes, "\n")) {
@@ -75,7 +79,8 @@ func TestEveryRecordOfATableIsAnExampleOrCounted(t *testing.T) {
 
 func TestAFileWithoutAnyLabelIsRefused(t *testing.T) {
 	_, _, err := read(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\na,\nb,NA\n")})
-	if want := `no examples: 2 records with a missing value; the first: x.csv:2: field "label" is empty`; err == nil || !strings.Contains(err.Error(), want) {
+	if want := `no examples: 2 records with a missing value; the first: x.csv:2: field "label" is empty`; err == nil ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -90,7 +95,9 @@ func TestClassesKeepTheNumbersOfTheirFile(t *testing.T) {
 	if err := parquet.Write(&b, []record{{"a", 1}, {"b", 0}, {"c", -1}}, names); err != nil {
 		t.Fatal(err)
 	}
-	for labels, want := range map[string]string{"": "N/A|yes [yes N/A]", "N/A YES": "N/A|YES [N/A YES]", "ja nein": "nein|ja [ja nein]", "0 1": "1|0 [0 1]"} {
+	for labels, want := range map[string]string{
+		"": "N/A|yes [yes N/A]", "N/A YES": "N/A|YES [N/A YES]", "ja nein": "nein|ja [ja nein]", "0 1": "1|0 [0 1]",
+	} {
 		spec := job.Spec{Labels: strings.Fields(labels)}
 		_, c := loaded(t, "x.parquet", b.String(), spec)
 		spec, err := c.Resolve(spec, false)

@@ -13,7 +13,8 @@ import (
 // Files as other programs write them. What is learned is in ⟦⟧.
 func TestFilesOfOtherPrograms(t *testing.T) {
 	const bos, header = "<|begin_of_text|>", "<|start_header_id|>assistant<|end_header_id|>\n\n"
-	const ask, answer, five = `{"role":"user","content":"2+2?"}`, `{"role":"assistant","content":"Four."}`, `{"role":"assistant","content":"Five."`
+	const ask, answer, five = `{"role":"user","content":"2+2?"}`, `{"role":"assistant","content":"Four."}`, `{"role":"assistant",` +
+		`"content":"Five."`
 	const asked = "<|im_start|>user\n2+2?<|im_end|>\n<|im_start|>assistant\n"
 	talk := func(turns ...string) string { return `{"messages":[` + strings.Join(turns, ",") + `]}` }
 	right := asked + "Five.<|im_end|>\n" + asked + "⟦Four.<|im_end|>⟧\n"
@@ -22,34 +23,90 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 		d                           job.Dataset
 		want                        string // of the first rows, with " | " between them, or of the error
 	}{
-		{"a text that a chat template has written", "llama3", "x.jsonl", `{"text":"` + bos + `Red?"}`, job.Dataset{}, "⟦" + bos + "Red?<|eot_id|>⟧"},
-		{"a prompt that a chat template has written", "llama3", "x.jsonl", `{"prompt":"` + bos + `Red?","completion":"Yes."}`, job.Dataset{}, bos + "Red?⟦Yes.<|eot_id|>⟧"},
-		{"a completion alone with a beginning", "llama3", "x.jsonl", `{"prompt":"","completion":"` + bos + `Yes."}`, job.Dataset{}, bos + "⟦Yes.<|eot_id|>⟧"},
+		{
+			"a text that a chat template has written", "llama3", "x.jsonl", `{"text":"` + bos + `Red?"}`, job.Dataset{},
+			"⟦" + bos + "Red?<|eot_id|>⟧",
+		},
+		{
+			"a prompt that a chat template has written", "llama3", "x.jsonl", `{"prompt":"` + bos + `Red?","completion":"Yes."}`,
+			job.Dataset{}, bos + "Red?⟦Yes.<|eot_id|>⟧",
+		},
+		{
+			"a completion alone with a beginning", "llama3", "x.jsonl", `{"prompt":"","completion":"` + bos + `Yes."}`, job.Dataset{},
+			bos + "⟦Yes.<|eot_id|>⟧",
+		},
 
 		{"weight: 0", "qwen2", "x.jsonl", talk(ask, five+`,"weight":0}`, ask, answer), job.Dataset{}, right},
 		{"weight: 0.0", "qwen2", "x.jsonl", talk(ask, five+`,"weight":0.0}`, ask, answer), job.Dataset{}, right},
 		{"loss: false", "qwen2", "x.jsonl", talk(ask, five+`,"loss":false}`, ask, answer), job.Dataset{}, right},
 		{"train: false", "qwen2", "x.jsonl", talk(ask, five+`,"train":false}`, ask, answer), job.Dataset{}, right},
-		{"marks in a table", "qwen2", "x.csv", "messages\n" + `"[` + strings.ReplaceAll(ask+","+five+`,"weight":"0.0"},`+ask+","+answer, `"`, `""`) + `]"`, job.Dataset{}, right},
-		{"another name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":"no"}`), job.Dataset{FieldTraining: "keep"}, `field "keep": "no"; expected true or false, or 1 or 0`},
+		{
+			"marks in a table", "qwen2", "x.csv",
+			"messages\n" + `"[` + strings.ReplaceAll(ask+","+five+`,"weight":"0.0"},`+ask+","+answer, `"`, `""`) + `]"`, job.Dataset{},
+			right,
+		},
+		{
+			"another name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":"no"}`), job.Dataset{FieldTraining: "keep"},
+			`field "keep": "no"; expected true or false, or 1 or 0`,
+		},
 		{"the recipe's name", "qwen2", "x.jsonl", talk(ask, five+`,"keep":0}`, ask, answer), job.Dataset{FieldTraining: "keep"}, right},
-		{"roles_to_train", "qwen2", "x.jsonl", talk(ask, answer), job.Dataset{RolesToTrain: []string{"human"}}, "<|im_start|>user\n⟦2+2?<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n"},
-		{"an unknown mark", "qwen2", "x.jsonl", talk(ask, five+`,"is_label":0}`), job.Dataset{}, `field "is_label": it may say what to train on`},
-		{"train_detail", "qwen2", "x.jsonl", talk(ask, `{"role":"assistant","content":"Five. No, four.","train_detail":[{"begin_offset":0,"end_offset":4,"train":false},{"begin_offset":5,"end_offset":14,"train":true}]}`),
-			job.Dataset{}, asked + "Five.⟦ No, four.<|im_end|>⟧\n"},
-		{"training_detail of a part in the middle", "qwen2", "x.jsonl", talk(ask, `{"role":"assistant","content":"é Five four","training_detail":[{"begin_offset":0,"end_offset":0,"train":true},{"begin_offset":6,"end_offset":20,"train":true}]}`),
-			job.Dataset{}, asked + "⟦é⟧ Five⟦ four<|im_end|>⟧\n"},
+		{
+			"roles_to_train", "qwen2", "x.jsonl", talk(ask, answer), job.Dataset{RolesToTrain: []string{"human"}},
+			"<|im_start|>user\n⟦2+2?<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n",
+		},
+		{
+			"an unknown mark", "qwen2", "x.jsonl", talk(ask, five+`,"is_label":0}`), job.Dataset{},
+			`field "is_label": it may say what to train on`,
+		},
+		{
+			"train_detail", "qwen2", "x.jsonl",
+			talk(ask, `{"role":"assistant","content":"Five. No, four.","train_detail":[{"begin_offset":0,"end_offset":4,"train":false},`+
+				`{"begin_offset":5,"end_offset":14,"train":true}]}`),
+			job.Dataset{}, asked + "Five.⟦ No, four.<|im_end|>⟧\n",
+		},
+		{
+			"training_detail of a part in the middle", "qwen2", "x.jsonl",
+			talk(ask, `{"role":"assistant","content":"é Five four","training_detail":[{"begin_offset":0,"end_offset":0,"train":true},`+
+				`{"begin_offset":6,"end_offset":20,"train":true}]}`),
+			job.Dataset{}, asked + "⟦é⟧ Five⟦ four<|im_end|>⟧\n",
+		},
 
-		{"loss_scale", "qwen2", "x.jsonl", talk(ask, five+`,"loss_scale":0.0}`), job.Dataset{}, `field "loss_scale": it may say what to train on`},
-		{"the text of a user", "qwen2", "x.jsonl", talk(`{"role":"user","content":"u"}`, answer), job.Dataset{RolesToTrain: []string{"user"}}, "<|im_start|>user\n⟦u<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n"},
-		{"an instruction as a conversation", "qwen2", "x.jsonl", `{"instruction":"Add.","input":"2+2","output":"Four.","history":[["2+3?","Five."]]}`, job.Dataset{Type: schema.TypeInstruction},
-			"<|im_start|>user\n2+3?<|im_end|>\n<|im_start|>assistant\n⟦Five.<|im_end|>⟧\n<|im_start|>user\nAdd.\n2+2<|im_end|>\n<|im_start|>assistant\n⟦Four.<|im_end|>⟧\n"},
+		{
+			"loss_scale", "qwen2", "x.jsonl", talk(ask, five+`,"loss_scale":0.0}`), job.Dataset{},
+			`field "loss_scale": it may say what to train on`,
+		},
+		{
+			"the text of a user", "qwen2", "x.jsonl", talk(`{"role":"user","content":"u"}`, answer),
+			job.Dataset{RolesToTrain: []string{"user"}}, "<|im_start|>user\n⟦u<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n",
+		},
+		{
+			"an instruction as a conversation", "qwen2", "x.jsonl",
+			`{"instruction":"Add.","input":"2+2","output":"Four.","history":[["2+3?","Five."]]}`, job.Dataset{Type: schema.TypeInstruction},
+			"<|im_start|>user\n2+3?<|im_end|>\n<|im_start|>assistant\n⟦Five.<|im_end|>⟧\n<|im_start|>user\nAdd.\n2+2<|im_end|>\n" +
+				"<|im_start|>assistant\n⟦Four.<|im_end|>⟧\n",
+		},
 
-		{"NaN in another field", "qwen2", "x.jsonl", `{"prompt":"a","completion":" NaN b","score":NaN}`, job.Dataset{}, "a⟦ NaN b<|im_end|>⟧"},
-		{"-Infinity in a list", "qwen2", "x.json", `[{"prompt":"a","completion":"b","score":[-Infinity, Infinity]}]`, job.Dataset{}, "a⟦b<|im_end|>⟧"},
-		{"TRL's prompt and completion of messages", "qwen2", "x.jsonl", `{"prompt":[` + ask + `],"completion":[` + answer + `]}`, job.Dataset{}, asked + "⟦Four.<|im_end|>⟧\n"},
-		{"an answer in the prompt", "qwen2", "x.jsonl", `{"prompt":[` + ask + "," + five + "}," + ask + `],"completion":[` + answer + `]}`, job.Dataset{}, right},
-		{"messages as JSON text", "qwen2", "x.jsonl", `{"conversations":"[{\"from\":\"human\",\"value\":\"2+2?\"},{\"from\":\"gpt\",\"value\":\"Four.\"}]"}`, job.Dataset{}, asked + "⟦Four.<|im_end|>⟧\n"},
+		{
+			"NaN in another field", "qwen2", "x.jsonl", `{"prompt":"a","completion":" NaN b","score":NaN}`, job.Dataset{},
+			"a⟦ NaN b<|im_end|>⟧",
+		},
+		{
+			"-Infinity in a list", "qwen2", "x.json", `[{"prompt":"a","completion":"b","score":[-Infinity, Infinity]}]`, job.Dataset{},
+			"a⟦b<|im_end|>⟧",
+		},
+		{
+			"TRL's prompt and completion of messages", "qwen2", "x.jsonl", `{"prompt":[` + ask + `],"completion":[` + answer + `]}`,
+			job.Dataset{}, asked + "⟦Four.<|im_end|>⟧\n",
+		},
+		{
+			"an answer in the prompt", "qwen2", "x.jsonl",
+			`{"prompt":[` + ask + "," + five + "}," + ask + `],"completion":[` + answer + `]}`, job.Dataset{}, right,
+		},
+		{
+			"messages as JSON text", "qwen2", "x.jsonl",
+			`{"conversations":"[{\"from\":\"human\",\"value\":\"2+2?\"},{\"from\":\"gpt\",\"value\":\"Four.\"}]"}`, job.Dataset{},
+			asked + "⟦Four.<|im_end|>⟧\n",
+		},
 		{"texts", "qwen2", "x.jsonl", `{"text":"red"}` + "\n" + `{"text":"blue"}`, job.Dataset{}, "⟦red<|im_end|>⟧ | ⟦blue<|im_end|>⟧"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -58,7 +115,8 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 			if strings.Contains(tt.text, "role") || strings.Contains(tt.text, "from") || tt.d.Type == schema.TypeInstruction {
 				spec.ChatTemplate = "chatml"
 			}
-			if got := previewed(t, spec, tt.tokenizer); got != tt.want && (!strings.HasPrefix(got, "error: ") || !strings.Contains(got, tt.want)) {
+			if got := previewed(t, spec, tt.tokenizer); got != tt.want &&
+				(!strings.HasPrefix(got, "error: ") || !strings.Contains(got, tt.want)) {
 				t.Errorf("got  %q\nwant %q", got, tt.want)
 			}
 		})
@@ -133,24 +191,58 @@ const toolTemplate = `{% if tools %}<|im_start|>system{% for tool in tools %}
 
 // The text is that of transformers' apply_chat_template(messages, tools=tools), for arguments that are an object.
 func TestToolCalls(t *testing.T) {
-	const text = "<|im_start|>system{\"type\": \"function\", \"function\": {\"name\": \"now\", \"parameters\": {\"zone\": \"string\", \"a\": [1.0, 2]}, \"description\": \"Tells the time\"}}<|im_end|>\n<|im_start|>user\nTime?<|im_end|>\n" +
-		"<|im_start|>assistant\n⟦<tool_call>{\"name\": \"now\", \"arguments\": {\"zone\": \"UTC\", \"at\": 1}}</tool_call><|im_end|>⟧\n<|im_start|>tool\n12:00<|im_end|>\n<|im_start|>assistant\n⟦Noon.<|im_end|>⟧\n"
+	const text = "<|im_start|>system{\"type\": \"function\", \"function\": {\"name\": \"now\", \"parameters\": {\"zone\": " +
+		"\"string\", \"a\": [1.0, 2]}, \"description\": \"Tells the time\"}}<|im_end|>\n<|im_start|>user\nTime?<|im_end|>\n" +
+		"<|im_start|>assistant\n⟦<tool_call>{\"name\": \"now\", \"arguments\": {\"zone\": \"UTC\", \"at\": " +
+		"1}}</tool_call><|im_end|>⟧\n<|im_start|>tool\n12:00<|im_end|>\n<|im_start|>assistant\n⟦Noon.<|im_end|>⟧\n"
 	const tool = `{"name":"now","parameters":{"zone":"string","a":[1.0,2]},"description":"Tells the time"}`
 	row := func(tools, call string) string {
-		return `{` + tools + `,"messages":[{"role":"user","content":"Time?"},{"role":"assistant",` + call + `},{"role":"tool","name":"now","content":"12:00"},{"role":"assistant","content":"Noon."}]}`
+		return `{` + tools + `,"messages":[{"role":"user","content":"Time?"},{"role":"assistant",` + call +
+			`},{"role":"tool","name":"now","content":"12:00"},{"role":"assistant","content":"Noon."}]}`
 	}
 	template := file(t, "tools.jinja", toolTemplate)
 	for _, tt := range []struct{ name, template, row, want string }{
-		{"objects", template, row(`"tools":[{"type":"function","function":`+tool+`}]`, `"tool_calls":[{"id":"1","type":"function","function":{"name":"now","arguments":{"zone":"UTC","at":1}}}]`), text},
-		{"arguments as text, as OpenAI has them", template, row(`"tools":[{"type":"function","function":`+tool+`}]`, `"content":null,"tool_calls":[{"type":"function","function":{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}}]`), text},
-		{"the older names", template, row(`"functions":[`+tool+`]`, `"content":"","function_call":{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}`), text},
-		{"tools as text", template, row(`"tools":"[{\"type\":\"function\",\"function\":`+strings.ReplaceAll(tool, `"`, `\"`)+`}]"`, `"tool_calls":[{"function":{"name":"now","arguments":{"zone":"UTC","at":1}}}]`), text},
-		{"calls without a function", template, row(`"tools":["`+strings.ReplaceAll(`{"type":"function","function":`+tool+`}`, `"`, `\"`)+`"]`, `"tool_calls":[{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}]`), text},
-		{"a tool whose name is in the text anyway", "zephyr", row(`"tools":[{"name":"Time"}]`, `"content":"x"`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`},
-		{"such a call", "zephyr", row(`"tools":[]`, `"content":"x","tool_calls":[{"name":"Time"}]`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`},
-		{"a template without tools", "zephyr", row(`"tools":[`+tool+`]`, `"content":"x"`), `error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "now"`},
+		{
+			"objects", template,
+			row(`"tools":[{"type":"function","function":`+tool+`}]`,
+				`"tool_calls":[{"id":"1","type":"function","function":{"name":"now","arguments":{"zone":"UTC","at":1}}}]`), text,
+		},
+		{
+			"arguments as text, as OpenAI has them", template,
+			row(`"tools":[{"type":"function","function":`+tool+`}]`,
+				`"content":null,"tool_calls":[{"type":"function","function":{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}}]`),
+			text,
+		},
+		{
+			"the older names", template,
+			row(`"functions":[`+tool+`]`, `"content":"","function_call":{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}`), text,
+		},
+		{
+			"tools as text", template,
+			row(`"tools":"[{\"type\":\"function\",\"function\":`+strings.ReplaceAll(tool, `"`, `\"`)+`}]"`,
+				`"tool_calls":[{"function":{"name":"now","arguments":{"zone":"UTC","at":1}}}]`), text,
+		},
+		{
+			"calls without a function", template,
+			row(`"tools":["`+strings.ReplaceAll(`{"type":"function","function":`+tool+`}`, `"`, `\"`)+`"]`,
+				`"tool_calls":[{"name":"now","arguments":"{\"zone\":\"UTC\",\"at\":1}"}]`), text,
+		},
+		{
+			"a tool whose name is in the text anyway", "zephyr", row(`"tools":[{"name":"Time"}]`, `"content":"x"`),
+			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`,
+		},
+		{
+			"such a call", "zephyr", row(`"tools":[]`, `"content":"x","tool_calls":[{"name":"Time"}]`),
+			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`,
+		},
+		{
+			"a template without tools", "zephyr", row(`"tools":[`+tool+`]`, `"content":"x"`),
+			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "now"`,
+		},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}, SequenceLen: 400, Method: "lora", ChatTemplate: tt.template}
+		spec := job.Spec{
+			Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}, SequenceLen: 400, Method: "lora", ChatTemplate: tt.template,
+		}
 		if got := previewed(t, spec, "qwen2"); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", tt.name, got, tt.want)
 		}
@@ -159,9 +251,18 @@ func TestToolCalls(t *testing.T) {
 
 // With train_on_inputs everything has a loss but what the data excludes.
 func TestTrainOnInputsKeepsMarks(t *testing.T) {
-	spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"b","weight":0},{"role":"user","content":"c"},{"role":"assistant","content":"d"}]}`)}},
-		SequenceLen: 96, Method: "lora", ChatTemplate: "chatml", TrainOnInputs: true}
-	const want = "⟦<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n⟧b<|im_end|>⟦\n<|im_start|>user\nc<|im_end|>\n<|im_start|>assistant\nd<|im_end|>\n⟧"
+	spec := job.Spec{
+		Datasets: []job.Dataset{
+			{
+				Path: file(t, "x.jsonl",
+					`{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"b","weight":0},{"role":"user",`+
+						`"content":"c"},{"role":"assistant","content":"d"}]}`),
+			},
+		},
+		SequenceLen: 96, Method: "lora", ChatTemplate: "chatml", TrainOnInputs: true,
+	}
+	const want = "⟦<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n⟧b<|im_end|>⟦\n<|im_start|>user\nc<|im_end|>\n" +
+		"<|im_start|>assistant\nd<|im_end|>\n⟧"
 	if got := previewed(t, spec, "qwen2"); got != want {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
@@ -169,14 +270,19 @@ func TestTrainOnInputsKeepsMarks(t *testing.T) {
 
 // Some templates remove an answer's reasoning, or pass over the field that has it.
 func TestReasoningIsNotLost(t *testing.T) {
-	const removes = "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content.split('</think>')[-1] }}<|im_end|>{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}"
+	const removes = "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content.split('</think>')[-1] }}<|im_end|>{% endfor %}{% if " +
+		"add_generation_prompt %}<|im_start|>assistant\n{% endif %}"
 	for _, tt := range []struct{ template, answer, want string }{
 		{removes, `"content":"<think>Hm.</think>Four."`, "it leaves out a part of the field content of message 2"},
 		{removes, `"content":"Four."`, ""},
 		{"chatml", `"content":"Four.","reasoning_content":"Hm."`, "it leaves out a part of the field reasoning_content of message 2"},
 		{"chatml", `"content":"<think>Hm.</think>Four."`, ""},
 	} {
-		spec := job.Spec{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"2+2?"},{"role":"assistant",`+tt.answer+`}]}`)}}, SequenceLen: 96, Method: "lora", ChatTemplate: tt.template}
+		spec := job.Spec{
+			Datasets: []job.Dataset{
+				{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"2+2?"},{"role":"assistant",`+tt.answer+`}]}`)},
+			}, SequenceLen: 96, Method: "lora", ChatTemplate: tt.template,
+		}
 		if got := previewed(t, spec, "qwen2"); strings.HasPrefix(got, "error: ") != (tt.want != "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q; want %q", tt.answer, got, tt.want)
 		}

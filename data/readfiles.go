@@ -70,7 +70,8 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 			return nil, err
 		}
 		c.seeFile(r)
-		if spillValue(&c.texts, r.Fields); c.texts.Err() != nil {
+		spillValue(&c.texts, r.Fields)
+		if c.texts.Err() != nil {
 			return nil, c.texts.Err()
 		}
 		if all = append(all, recordOrError{r, err}); len(all)%4096 == 0 {
@@ -150,7 +151,8 @@ func groupOf(r records.Record, by *guess.Column) (string, error) {
 	case value == "":
 		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: expected a string or a number", by.Name)
 	case group == "":
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: expected a string or a number", by.Name, records.Describe(value))
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: expected a string or a number",
+			by.Name, records.Describe(value))
 	case by.Kind != guess.Date:
 		return fold(group), nil
 	case !isDate:

@@ -39,7 +39,8 @@ func TestOnBadRow(t *testing.T) {
 	}
 	for _, strategy := range []string{"", "error"} {
 		spec.OnBadRow = strategy
-		if _, _, err := readAll(t.Context(), spec, guess.Decoder, nil); err == nil || !strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
+		if _, _, err := readAll(t.Context(), spec, guess.Decoder, nil); err == nil ||
+			!strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
 			t.Errorf("on_bad_row %q: err = %v; want that of line 2", strategy, err)
 		}
 	}

@@ -21,7 +21,9 @@ var errReplaySelf = errors.New("no such file, and the base model no longer gener
 	"set kl_weight to keep the model close to its base, or replay a file")
 
 // readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
-func readReplayed(ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env) ([]schema.Example, Source, error) {
+func readReplayed(
+	ctx context.Context, d recipeDataset, spec job.Spec, base guess.Base, first Source, env Env,
+) ([]schema.Example, Source, error) {
 	task := cmp.Or(spec.TaskType, DefaultTask(first.Type, base == guess.EncoderDecoder))
 	o := guessOptions(task, spec, base)
 	o.Like = &first.Dataset

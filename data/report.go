@@ -150,7 +150,10 @@ func (r Report) lines() [][2]string {
 		{"balance_by", r.Reweighed},
 		{"too long", r.tooLongLine()},
 		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
-		{"split", countedIfAny(r.SplitChats, "conversation", "became several examples, because the chat template changes an answer once others follow")},
+		{
+			"split", countedIfAny(r.SplitChats, "conversation",
+				"became several examples, because the chat template changes an answer once others follow"),
+		},
 		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
@@ -174,7 +177,8 @@ func (r Report) validationLine() string {
 	case r.Validation == 0:
 		return "none"
 	case r.Validation != r.ValidationExamples:
-		return fmt.Sprintf("%s of %s%s", plural(r.Validation, "pack"), plural(r.ValidationExamples, "example"), andTokens(r.ValidationTokens))
+		return fmt.Sprintf("%s of %s%s",
+			plural(r.Validation, "pack"), plural(r.ValidationExamples, "example"), andTokens(r.ValidationTokens))
 	}
 	return plural(r.ValidationExamples, "example") + andTokens(r.ValidationTokens)
 }
@@ -211,7 +215,8 @@ func (r Report) tooLongLine() string {
 	if r.Dropped+r.Truncated == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s dropped, %d truncated to %s; the longest had %d tokens", plural(r.Dropped, "example"), r.Truncated, r.limits(), r.LongestLeftOut)
+	return fmt.Sprintf("%s dropped, %d truncated to %s; the longest had %d tokens",
+		plural(r.Dropped, "example"), r.Truncated, r.limits(), r.LongestLeftOut)
 }
 
 func (r Report) rowsLine() string {
@@ -243,7 +248,8 @@ func (s Source) String() string {
 	if s.NotSelected > 0 {
 		text += fmt.Sprintf("; split or limit leave out %s", plural(s.NotSelected, "record"))
 	}
-	if columns := s.Reading.Columns; s.Reading.Guessed && s.Reading.Dataset.Output != "" || slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed }) {
+	if columns := s.Reading.Columns; s.Reading.Guessed && s.Reading.Dataset.Output != "" ||
+		slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed }) {
 		text += "\n" + guess.Table(columns)
 	}
 	if s.Reading.Guessed && s.Template != "" {

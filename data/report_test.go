@@ -17,7 +17,10 @@ func withWarnings(r Report) string {
 func TestReport(t *testing.T) {
 	r := Report{
 		Sources: []Source{
-			{Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true}, Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""}},
+			{
+				Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true},
+				Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""},
+			},
 			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, Validation: 1},
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
@@ -46,7 +49,8 @@ warning: more than half of the computed tokens are padding: consider length_buck
 
 func TestWhoTruncatesIsNotToldToTruncate(t *testing.T) {
 	r := Report{Examples: 50, Dropped: 50, SequenceLen: 64, Truncates: true}
-	if got := strings.Join(r.Warnings(), "\n"); strings.Contains(got, "excess_length_strategy") || !strings.Contains(got, "no room for the answer") {
+	if got := strings.Join(r.Warnings(), "\n"); strings.Contains(got, "excess_length_strategy") ||
+		!strings.Contains(got, "no room for the answer") {
 		t.Error(got)
 	}
 }
@@ -60,7 +64,10 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 		{4, 0, 1024, "4.0 % of the examples are longer than sequence_len 512, and are dropped: raise it"},
 		{1, 9, 512, "dropped or cut: the base model takes no more"},
 	} {
-		r := Report{Examples: 90 - tt.dropped, Validation: 10, ValidationExamples: 10, SequenceLen: 512, ContextLength: tt.context, Dropped: tt.dropped, Truncated: tt.truncated}
+		r := Report{
+			Examples: 90 - tt.dropped, Validation: 10, ValidationExamples: 10, SequenceLen: 512, ContextLength: tt.context,
+			Dropped: tt.dropped, Truncated: tt.truncated,
+		}
 		if got := strings.Join(r.Warnings(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %q", tt, got)
 		}
@@ -68,7 +75,10 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 }
 
 func TestReportOfTexts(t *testing.T) {
-	r := Report{Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4, Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why"}
+	r := Report{
+		Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
+		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why",
+	}
 	want := `training  5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
 held out  none
 unusable  2 examples dropped; the first: x:1: why
@@ -81,7 +91,8 @@ warning: 28.6 % of the records are left out for other reasons than their length:
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = job.Seq2SeqLM, 7, 3, 3, 5, 2
-	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") || !strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
+	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") ||
+		!strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are cut: raise it") {
 		t.Errorf("got\n%s", got)
 	}

@@ -91,8 +91,10 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), encoderDecoder || has(schema.TypeSeq2Seq)
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:
-		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none", spec.ChatTemplate)
-	case spec.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
+		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",
+			spec.ChatTemplate)
+	case spec.PackingStrategy == job.Wrapped &&
+		slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be joined and cut anywhere", job.Wrapped)
 	case spec.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")

@@ -39,13 +39,20 @@ func TestResolve(t *testing.T) {
 		{"sources and targets for a decoder", append(seq2seq, text("c")), job.Spec{ExcessLengthStrategy: "error"}, false,
 			job.Spec{TaskType: job.CausalLM, ExcessLengthStrategy: "error"}},
 		{"sources and targets", seq2seq, job.Spec{MaxTargetLength: 3}, true,
-			job.Spec{TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3}}},
+			job.Spec{
+				TaskType: job.Seq2SeqLM, MaxTargetLength: 3, ExcessLengthStrategy: "drop", Input: job.InputFormat{MaxTargetLength: 3},
+			}},
 		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, true,
-			job.Spec{TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "}}},
+			job.Spec{
+				TaskType: job.Seq2SeqLM, SourcePrefix: "sum: ", ExcessLengthStrategy: "drop", Input: job.InputFormat{SourcePrefix: "sum: "},
+			}},
 		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{TaskType: job.MaskedLM}, false,
 			job.Spec{TaskType: job.MaskedLM, MLMProbability: 0.15, Input: job.InputFormat{MLMProbability: 0.15}}},
-		{"overlap with a test set", []schema.Example{text("a")}, job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
-			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: job.CausalLM, ExcessLengthStrategy: "drop"}},
+		{
+			"overlap with a test set", []schema.Example{text("a")},
+			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
+			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}, TaskType: job.CausalLM, ExcessLengthStrategy: "drop"},
+		},
 		{"numbers", []schema.Example{{Type: schema.TypeRegression, Value: 2}}, job.Spec{}, false,
 			job.Spec{TaskType: job.Regression, ExcessLengthStrategy: "truncate"}},
 		{"names are sorted", labelled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
@@ -55,7 +62,10 @@ func TestResolve(t *testing.T) {
 		{"labels of the recipe keep their order, and may be more", labelled("a", "b"), job.Spec{Labels: []string{"c", "b", "a"}}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"c", "b", "a"}, ExcessLengthStrategy: "truncate"}},
 		{"weights", labelled("a", "a", "a", "b", "|", "b"), job.Spec{Balance: "weights"}, false,
-			job.Spec{TaskType: job.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2}, ExcessLengthStrategy: "truncate"}},
+			job.Spec{
+				TaskType: job.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2},
+				ExcessLengthStrategy: "truncate",
+			}},
 		{"weights of the recipe", labelled("a", "b"), job.Spec{ClassWeights: []float64{1, 3}}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}, ExcessLengthStrategy: "truncate"}},
 	} {
@@ -86,22 +96,49 @@ func TestResolveRefuses(t *testing.T) {
 		{append(labelled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
 		{labelled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
 		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: job.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false, "balance: weights is not supported with task_type causal_lm"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false, "labels: [a] is not supported with task_type causal_lm"},
+		{
+			[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false,
+			"balance: weights is not supported with task_type causal_lm",
+		},
+		{
+			[]schema.Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false,
+			"labels: [a] is not supported with task_type causal_lm",
+		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{MaxTargetLength: 4}, false, "max_target_length: 4"},
 		{labelled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false, "chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none"},
+		{
+			[]schema.Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false,
+			"chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none",
+		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{MaskHistory: true}, false, "mask_history: true; only conversations"},
-		{[]schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false, `source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`},
+		{
+			[]schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false,
+			`source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`,
+		},
 		{labelled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
-		{[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false, "task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion"},
-		{[]schema.Example{text("a")}, job.Spec{MLMProbability: 0.2}, false, "mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm"},
-		{[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false, "sample_packing: true is not supported with task_type masked_lm"},
+		{
+			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false,
+			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
+		},
+		{
+			[]schema.Example{text("a")}, job.Spec{MLMProbability: 0.2}, false,
+			"mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm",
+		},
+		{
+			[]schema.Example{text("a")}, job.Spec{TaskType: job.MaskedLM, SamplePacking: true}, false,
+			"sample_packing: true is not supported with task_type masked_lm",
+		},
 		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
 		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
 		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
-		{labelled("a", "b", "|", "c"), job.Spec{}, false, `x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`},
-		{labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false, `labels: ["a" "c"]; expected "b" too, the label of 2 training examples`},
+		{
+			labelled("a", "b", "|", "c"), job.Spec{}, false,
+			`x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`,
+		},
+		{
+			labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false,
+			`labels: ["a" "c"]; expected "b" too, the label of 2 training examples`,
+		},
 		{labelled("a", "b"), job.Spec{Labels: []string{"a", "b", "c"}, Balance: "weights"}, false, `no training example has the label "c"`},
 		{labelled("a", "b"), job.Spec{ClassWeights: []float64{1}}, false, `1 weights for the 2 labels ["a" "b"]`},
 	} {
@@ -117,7 +154,8 @@ func TestResolveOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := r.Resolve(job.Spec{}, false); err != nil || got.TaskType != job.SeqCls || !slices.Equal(got.Labels, []string{"no", "yes"}) {
+	if got, err := r.Resolve(job.Spec{}, false); err != nil || got.TaskType != job.SeqCls ||
+		!slices.Equal(got.Labels, []string{"no", "yes"}) {
 		t.Errorf("task %s, labels %q, err %v", got.TaskType, got.Labels, err)
 	}
 }
@@ -128,7 +166,8 @@ func TestClassesAndNumbers(t *testing.T) {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
 	out, report, err := tokenize(t, tok, job.Spec{SequenceLen: 6},
-		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"), asValidation(pair("x", "", "a")))
+		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"),
+		asValidation(pair("x", "", "a")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,10 +190,12 @@ func TestClassesAndNumbers(t *testing.T) {
 	if got := math.Float32frombits(uint32(out[0].Labels[0])); got != float32(-0.1) || report.Values != (ValueRange{-0.1, 3, 2.9}) {
 		t.Errorf("value %v, all values %+v", got, report.Values)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}, number); err == nil || !strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
+	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}, number); err == nil ||
+		!strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil || !strings.Contains(err.Error(), "x.csv:8: no token to train on") {
+	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
+		!strings.Contains(err.Error(), "x.csv:8: no token to train on") {
 		t.Errorf("err = %v; want one about no token to train on", err)
 	}
 }
@@ -176,15 +217,18 @@ func TestSourcesAndTargets(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want[i])
 		}
 	}
-	if report.Truncated != 1 || report.Tokens != 8 || report.TrainedTokens != 5 || report.LongestTarget != 3 || report.ValidationTokens != 3 {
+	if report.Truncated != 1 || report.Tokens != 8 || report.TrainedTokens != 5 || report.LongestTarget != 3 ||
+		report.ValidationTokens != 3 {
 		t.Errorf("report %+v", report)
 	}
 	spec.ExcessLengthStrategy = "error"
-	if _, _, err := tokenize(t, tok, spec, pair("a", "bcd")); err == nil || !strings.Contains(err.Error(), "x.jsonl:7: 4 tokens, more than max_target_length 3") {
+	if _, _, err := tokenize(t, tok, spec, pair("a", "bcd")); err == nil ||
+		!strings.Contains(err.Error(), "x.jsonl:7: 4 tokens, more than max_target_length 3") {
 		t.Errorf("err = %v; want one that names max_target_length", err)
 	}
 	spec.ExcessLengthStrategy = "drop"
-	if out, report, err := tokenize(t, tok, spec, pair("a", "bcd"), pair("abcd", "b"), pair("a", "b")); err != nil || len(out) != 1 || report.Dropped != 2 {
+	if out, report, err := tokenize(t, tok, spec, pair("a", "bcd"), pair("abcd", "b"), pair("a", "b")); err != nil || len(out) != 1 ||
+		report.Dropped != 2 {
 		t.Errorf("%d kept, %d dropped, err %v; want 1 and 2", len(out), report.Dropped, err)
 	}
 }

@@ -60,7 +60,8 @@ func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error
 		return shares, nil
 	}
 	if n := len(done.groups); n < 2 || 2*n > done.grouped {
-		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each", t.spec.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
+		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
+			t.spec.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
 	}
 	t.Report.Reweighed = done.line(t.spec.BalanceBy)
 	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)
@@ -83,7 +84,8 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 		if c.set != set {
 			continue
 		}
-		if t.cells[c] = n; c.group != "" {
+		t.cells[c] = n
+		if c.group != "" {
 			t.groups[c.group], t.classes[c.class], t.grouped = t.groups[c.group]+n, t.classes[c.class]+n, t.grouped+n
 		}
 	}
@@ -142,7 +144,8 @@ func (r *reweighed) noteEmpty(t crossTable, labels []string) {
 }
 
 func (r reweighed) line(column string) string {
-	text := fmt.Sprintf("%s of %q; examples have weights from %.3g to %.3g", plural(len(r.groups), "group"), column, slices.Min(r.weights), slices.Max(r.weights))
+	text := fmt.Sprintf("%s of %q; examples have weights from %.3g to %.3g",
+		plural(len(r.groups), "group"), column, slices.Min(r.weights), slices.Max(r.weights))
 	if r.missing > 0 {
 		text += "; " + plural(r.missing, "example") + " without a group, with weight 1"
 	}
@@ -151,10 +154,14 @@ func (r reweighed) line(column string) string {
 
 func (r reweighed) warnings() (out []string) {
 	if r.empty != nil {
-		out = append(out, fmt.Sprintf("balance_by: there is no training example of %s (group/class), so the group still tells something about the class: add such examples", quoteNames(r.empty)))
+		out = append(out,
+			fmt.Sprintf("balance_by: there is no training example of %s (group/class), "+
+				"so the group still tells something about the class: add such examples", quoteNames(r.empty)))
 	}
 	if r.tiny != nil {
-		out = append(out, fmt.Sprintf("balance_by: the examples of %s (group/class) are too few, and get the largest weight, %d, so the group still tells something about the class: add such examples", quoteNames(r.tiny), maxRepeats))
+		out = append(out,
+			fmt.Sprintf("balance_by: the examples of %s (group/class) are too few, and get the largest weight, %d, "+
+				"so the group still tells something about the class: add such examples", quoteNames(r.tiny), maxRepeats))
 	}
 	return out
 }

@@ -72,7 +72,8 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 		r.Dropped++
 		return
 	case tokenized.outcome == unusable:
-		if r.Unusable++; r.Unusable == 1 {
+		r.Unusable++
+		if r.Unusable == 1 {
 			r.FirstUnusable = tokenized.err.Error()
 		}
 		return

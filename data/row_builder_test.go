@@ -14,7 +14,9 @@ import (
 // The pieces of a long text may belong to both splits. What does not follow in the text is never joined.
 func TestTextsThatAreHeldOutInPart(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
-	for i, x := range []schema.Example{{Continued: true}, {Continued: true}, {Continued: true, Validation: true}, {}, {Continued: true}, {Validation: true}, {}} {
+	for i, x := range []schema.Example{
+		{Continued: true}, {Continued: true}, {Continued: true, Validation: true}, {}, {Continued: true}, {Validation: true}, {},
+	} {
 		b.addText(x, []int32{int32(i), int32(i)})
 	}
 	rows, _ := b.finish()
@@ -31,7 +33,9 @@ func TestTextsThatAreHeldOutInPart(t *testing.T) {
 func TestLostRowsOfAConversation(t *testing.T) {
 	b := newRowBuilder(job.Spec{SequenceLen: 8}, Report{})
 	x := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "assistant", Content: "a"}}}
-	b.add(x, tokenizedExample{splitChat: true, rows: []shard.Example{{Tokens: []int32{1, 2}}}, rowsDropped: 2, rowsTruncated: 1, fullLen: 20})
+	b.add(x, tokenizedExample{
+		splitChat: true, rows: []shard.Example{{Tokens: []int32{1, 2}}}, rowsDropped: 2, rowsTruncated: 1, fullLen: 20,
+	})
 	if _, r := b.finish(); r.Dropped != 2 || r.Truncated != 1 || r.LongestLeftOut != 20 || r.Examples != 1 {
 		t.Errorf("%+v", r)
 	}

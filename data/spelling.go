@@ -77,7 +77,8 @@ func (r Report) spellingsNote() string {
 	var parts []string
 	n := 0
 	for i, s := range r.Spellings {
-		if n += s.Examples; i < maxShown {
+		n += s.Examples
+		if i < maxShown {
 			parts = append(parts, fmt.Sprintf("%q as %q (%d)", s.Label, s.Class, s.Examples))
 		}
 	}

@@ -31,7 +31,10 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 		{"x.txt", "%s\n\n", job.Spec{}},
 		{"x.jsonl", `{"text": "%s"}` + "\n", job.Spec{SamplePacking: true}},
 		{"x.jsonl", `{"instruction": "%s", "output": "yes"}` + "\n", job.Spec{}},
-		{"x.jsonl", `{"messages": [{"role": "user", "content": "%s"}, {"role": "assistant", "content": "yes"}]}` + "\n", job.Spec{ChatTemplate: "chatml"}},
+		{
+			"x.jsonl", `{"messages": [{"role": "user", "content": "%s"}, {"role": "assistant", "content": "yes"}]}` + "\n",
+			job.Spec{ChatTemplate: "chatml"},
+		},
 	} {
 		var text strings.Builder
 		for i := range 40 {
@@ -53,10 +56,13 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 				t.Fatal(err)
 			}
 			rows, _, err := rowsOf(t, c, resolved, tok, 0)
-			if held[i] = heapSize() - before; err == nil {
-				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1}, rows)
+			held[i] = heapSize() - before
+			if err == nil {
+				hashes[i], err = shard.Build(filepath.Join(t.TempDir(), "x.shard"), shard.Info{Task: job.CausalLM, Vocab: 1000, Blank: -1},
+					rows)
 			}
-			if runtime.KeepAlive(c); err != nil {
+			runtime.KeepAlive(c)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -27,13 +27,15 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 	for _, stratified := range []bool{true, false} {
 		for _, g := range groups {
 			members := s.members[g]
-			if first := examples[members[0]]; s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0) && !takesLastOfClass(examples, members, s.remaining) {
+			if first := examples[members[0]]; s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0) &&
+				!takesLastOfClass(examples, members, s.remaining) {
 				s.holdOut(members, quotas)
 			}
 		}
 	}
 	if s.held == 0 {
-		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; expected more examples", size, len(groups))
+		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; expected more examples",
+			size, len(groups))
 	}
 	return nil
 }
@@ -66,14 +68,16 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		return nil, nil
 	}
 	if n := countValidation(examples); n > 0 {
-		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; expected only one of these keys", size, plural(n, "example"))
+		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; expected only one of these keys",
+			size, plural(n, "example"))
 	}
 	s := &splitter{examples: examples, members: map[string][]int{}, remaining: map[string]int{}, target: int(size)}
 	if size < 1 {
 		s.target = int(math.Ceil(size * float64(len(examples))))
 	}
 	if size < 0 || math.IsNaN(size) || s.target >= len(examples) {
-		return nil, fmt.Errorf("val_set_size %v of %s: expected a share below 1 or a number of examples, with some left to train on", size, plural(len(examples), "example"))
+		return nil, fmt.Errorf("val_set_size %v of %s: expected a share below 1 or a number of examples, with some left to train on",
+			size, plural(len(examples), "example"))
 	}
 	for i, x := range examples {
 		group := groupName(x)
@@ -81,7 +85,8 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		s.remaining[x.Label]++
 	}
 	if len(s.members) == 1 {
-		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split", size, len(examples), groupName(examples[0]))
+		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split",
+			size, len(examples), groupName(examples[0]))
 	}
 	return s, nil
 }
@@ -118,7 +123,8 @@ func takesLastOfClass(examples []schema.Example, members []int, remaining map[st
 	taken := map[string]int{}
 	for _, i := range members {
 		label := examples[i].Label
-		if taken[label]++; taken[label] == remaining[label] {
+		taken[label]++
+		if taken[label] == remaining[label] {
 			return true
 		}
 	}

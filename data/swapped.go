@@ -90,7 +90,8 @@ func (s Swapped) line() string {
 	if s.Originals == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("%s of %s added; %d without a listed word", plural(s.Copies, "swapped example"), plural(s.Originals, "training example"), s.Without)
+	text := fmt.Sprintf("%s of %s added; %d without a listed word",
+		plural(s.Copies, "swapped example"), plural(s.Originals, "training example"), s.Without)
 	if s.Validation > 0 {
 		text += fmt.Sprintf("; %d dropped, because their input is held out", s.Validation)
 	}

@@ -14,7 +14,8 @@ func TestOnlyTrainingExamplesAreSwappedAndNoneIsGivenAway(t *testing.T) {
 		true:  {Copies: 1, Originals: 4, Without: 1, Validation: 1, Duplicates: 2},
 	} {
 		c := &Corpus{examples: []schema.Example{
-			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"), asValidation(text("She sings")), asValidation(text("he reads")),
+			completion("who is he", "he is"), text("he runs"), text("she runs"), text("it runs"), text("he sings"),
+			asValidation(text("She sings")), asValidation(text("he reads")),
 		}}
 		err := c.report.Swapped.add(&c.examples, job.Spec{Swap: "he, she\n", DatasetExactDeduplication: once})
 		if err != nil || c.report.Swapped != want || c.Len() != 7+want.Copies || c.examples[7].Completion != "she is" {
@@ -24,7 +25,9 @@ func TestOnlyTrainingExamplesAreSwappedAndNoneIsGivenAway(t *testing.T) {
 }
 
 func TestSwapWithoutEffectIsRefused(t *testing.T) {
-	for want, x := range map[string]schema.Example{"no training example has": text("it"), "token_cls": {Type: schema.TypeTokenCls, Text: "he"}} {
+	for want, x := range map[string]schema.Example{
+		"no training example has": text("it"), "token_cls": {Type: schema.TypeTokenCls, Text: "he"},
+	} {
 		if err := new(Swapped).add(&exampleSet{x}, job.Spec{Swap: "he, she\n"}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v; want %s", err, want)
 		}

@@ -51,7 +51,9 @@ func (t *exampleTokenizer) targetTokens() specialTokens {
 
 // truncateText adds special tokens to ids, and truncates or drops them if there are more
 // than maxLen.
-func (t *exampleTokenizer) truncateText(x schema.Example, ids []int32, special specialTokens, maxLen int, key string) ([]int32, outcome, error) {
+func (t *exampleTokenizer) truncateText(
+	x schema.Example, ids []int32, special specialTokens, maxLen int, key string,
+) ([]int32, outcome, error) {
 	result, err := t.checkLength(x, len(ids)+special.len(), maxLen, key)
 	switch result {
 	case dropped:

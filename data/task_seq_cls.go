@@ -39,7 +39,8 @@ func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
 		if counts[label] == 0 && spec.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
 			counts[label] = 0
 		} else if counts[label] == 0 {
-			return spec, fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s", validation[label], label, quoteNames(sortedLabels(counts)))
+			return spec, fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
+				validation[label], label, quoteNames(sortedLabels(counts)))
 		}
 	}
 	if len(spec.Labels) == 0 {
@@ -47,11 +48,13 @@ func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
 	}
 	for _, label := range sortedLabels(counts) {
 		if !slices.Contains(spec.Labels, label) {
-			return spec, fmt.Errorf("labels: %s; expected %q too, the label of %s", quoteNames(spec.Labels), label, plural(counts[label], "training example"))
+			return spec, fmt.Errorf("labels: %s; expected %q too, the label of %s",
+				quoteNames(spec.Labels), label, plural(counts[label], "training example"))
 		}
 	}
 	if len(spec.Labels) < 2 {
-		return spec, fmt.Errorf("every training example has the label %s: expected two classes or more%s", quoteNames(sortedLabels(counts)), c.selectionHint())
+		return spec, fmt.Errorf("every training example has the label %s: expected two classes or more%s",
+			quoteNames(sortedLabels(counts)), c.selectionHint())
 	}
 	return resolveClassWeights(spec, counts)
 }
@@ -79,7 +82,8 @@ func (c *Corpus) WeighRare(spec job.Spec) (job.Spec, error) {
 func resolveClassWeights(spec job.Spec, counts map[string]int) (job.Spec, error) {
 	if n := len(spec.ClassWeights); n > 0 {
 		if n != len(spec.Labels) {
-			return spec, fmt.Errorf("class_weights: %d weights for the %d labels %s; expected one for each", n, len(spec.Labels), quoteNames(spec.Labels))
+			return spec, fmt.Errorf("class_weights: %d weights for the %d labels %s; expected one for each",
+				n, len(spec.Labels), quoteNames(spec.Labels))
 		}
 		return spec, nil
 	}

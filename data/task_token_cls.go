@@ -104,7 +104,8 @@ func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (w
 			to = starts[i+1]
 		}
 		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
-		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"}, Span{Text: names[x.Labels[from]], Trained: true})
+		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"},
+			Span{Text: names[x.Labels[from]], Trained: true})
 	}
 	return words
 }

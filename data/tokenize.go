@@ -21,7 +21,9 @@ var ErrEmpty = errors.New("no training example is left")
 
 // tokenizeRows returns the rows of the shard and the completed report. limit is the base model's maximum number of
 // tokens, or 0 if unknown.
-func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, env Env) ([]shardRow, Report, error) {
+func (c *Corpus) tokenizeRows(
+	ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, limit int, env Env,
+) ([]shardRow, Report, error) {
 	m, err := newExampleTokenizer(spec, tok, limit, c.examples)
 	if err != nil {
 		return nil, c.report, err
@@ -36,7 +38,8 @@ func (c *Corpus) tokenizeRows(ctx context.Context, spec job.Spec, tok *tokenizer
 		return nil, c.report, err
 	}
 	rows, report := b.finish()
-	report.ContextLength, report.ModelWarnings = limit, slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
+	report.ContextLength, report.ModelWarnings = limit,
+		slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}
@@ -134,7 +137,9 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 
 // tokenizeAll tokenizes the examples in parallel, some at a time, and passes them to use in order. If several fail, it returns
 // the error of the first in the order of the data.
-func (t *exampleTokenizer) tokenizeAll(ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error) error {
+func (t *exampleTokenizer) tokenizeAll(
+	ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error,
+) error {
 	for from := 0; from < len(examples); {
 		orQuiet(env).Progress("tokenizing", from, len(examples))
 		out := make([]tokenizedExample, batchSize(examples[from:]))

@@ -24,7 +24,9 @@ func trainedText(tok *tokenizer.Tokenizer, x shard.Example) string {
 
 func TestConversations(t *testing.T) {
 	tok := byteTokenizer(t, end, "<|im_start|>", "<|im_end|>")
-	strict := file(t, "strict.jinja", `{% for m in messages %}{% if m.role == "user" and not loop.first and loop.previtem.role == "user" %}{{ raise_exception("two users") }}{% endif %}{{ m.role }}:{{ m.content }}<|im_end|>{% endfor %}{% if add_generation_prompt %}assistant:{% endif %}`)
+	strict := file(t, "strict.jinja",
+		`{% for m in messages %}{% if m.role == "user" and not loop.first and loop.previtem.role == "user" %}{{ raise_exception("two `+
+			`users") }}{% endif %}{{ m.role }}:{{ m.content }}<|im_end|>{% endfor %}{% if add_generation_prompt %}assistant:{% endif %}`)
 	talk := func(turns ...string) schema.Example {
 		x := schema.Example{Type: schema.TypeMessages, From: "x.jsonl:7"}
 		for i, text := range turns {
@@ -50,11 +52,20 @@ func TestConversations(t *testing.T) {
 		{"all turns", job.Spec{SequenceLen: 200}, long, "one<|im_end|>two<|im_end|>", Report{}},
 		{"the last turn", job.Spec{SequenceLen: 200, MaskHistory: true}, long, "two<|im_end|>", Report{}},
 		{"cut", job.Spec{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate"}, long, "one<|im_end|>", Report{Truncated: 1}},
-		{"cut to nothing", job.Spec{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate", MaskHistory: true}, long, "", Report{Dropped: 1}},
+		{
+			"cut to nothing", job.Spec{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate", MaskHistory: true}, long, "",
+			Report{Dropped: 1},
+		},
 		{"too long", job.Spec{SequenceLen: whole(long) - 1}, long, "", Report{Dropped: 1}},
-		{"nobody answers", job.Spec{SequenceLen: 200, OnBadRow: "skip"}, talk("a"), "", Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml writes no answer of the assistant"}},
+		{
+			"nobody answers", job.Spec{SequenceLen: 200, OnBadRow: "skip"}, talk("a"), "",
+			Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml writes no answer of the assistant"},
+		},
 		{"refused", job.Spec{SequenceLen: 200, OnBadRow: "skip", ChatTemplate: strict},
-			schema.Example{Type: schema.TypeMessages, From: "x.jsonl:7", Messages: []chat.Message{{Role: "user", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}}, "", Report{Unusable: 1, FirstUnusable: "two users"}},
+			schema.Example{
+				Type: schema.TypeMessages, From: "x.jsonl:7",
+				Messages: []chat.Message{{Role: "user", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}},
+			}, "", Report{Unusable: 1, FirstUnusable: "two users"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.spec.ChatTemplate == "" {
@@ -70,7 +81,8 @@ func TestConversations(t *testing.T) {
 					got = trainedText(tok, x)
 				}
 			}
-			if got != tt.want || report.Truncated != tt.report.Truncated || report.Dropped != tt.report.Dropped || report.Unusable != tt.report.Unusable {
+			if got != tt.want || report.Truncated != tt.report.Truncated || report.Dropped != tt.report.Dropped ||
+				report.Unusable != tt.report.Unusable {
 				t.Errorf("trained on %q, want %q; report %+v", got, tt.want, report)
 			}
 			if want := tt.report.FirstUnusable; !strings.Contains(report.FirstUnusable, want) {
@@ -78,7 +90,8 @@ func TestConversations(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 200, ChatTemplate: "chatml"}, talk("a")); err == nil || !strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
+	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 200, ChatTemplate: "chatml"}, talk("a")); err == nil ||
+		!strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
 }

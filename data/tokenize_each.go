@@ -27,7 +27,8 @@ const textRowLength = 512
 // divided into rows instead.
 func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]Tokens, error) {
 	f := spec.Input
-	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs, min(f.MaxTargetLength, limit)
+	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs,
+		min(f.MaxTargetLength, limit)
 	spec.SequenceLen, spec.ExcessLengthStrategy, spec.OnBadRow = f.Limit(limit), "truncate", "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
 	if spec.TaskType.SplitsLongTexts() {

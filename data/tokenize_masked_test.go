@@ -41,14 +41,20 @@ func TestMaskedLM(t *testing.T) {
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP]) held out"}, 0, 0},
 		{"special tokens have no label", job.Spec{SequenceLen: 8}, []schema.Example{text("the [MASK] of \u4e2d")},
 			[]string{"([CLS]) the ([MASK]) of ([UNK]) ([SEP])"}, 0, 0},
-		{"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5}, []schema.Example{text("the of a the of a the of"), text("of a the the")},
-			[]string{"([CLS]) the of a ([SEP])", "([CLS]) the of a ([SEP])", "([CLS]) the of ([SEP])", "([CLS]) of a the ([SEP])"}, 0, 0},
+		{
+			"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5},
+			[]schema.Example{text("the of a the of a the of"), text("of a the the")},
+			[]string{"([CLS]) the of a ([SEP])", "([CLS]) the of a ([SEP])", "([CLS]) the of ([SEP])", "([CLS]) of a the ([SEP])"}, 0, 0,
+		},
 		{"truncate", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "truncate"}, []schema.Example{text("the of a the of")},
 			[]string{"([CLS]) the of a ([SEP])"}, 0, 1},
 		{"drop", job.Spec{SequenceLen: 5, ExcessLengthStrategy: "drop"}, []schema.Example{text("the of a the of"), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 1, 0},
-		{"chunks of a text, one of them empty", job.Spec{SequenceLen: 8}, []schema.Example{continued(text("the of")), continued(text(" \n")), text("a")},
-			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP])"}, 0, 0},
+		{
+			"chunks of a text, one of them empty", job.Spec{SequenceLen: 8},
+			[]schema.Example{continued(text("the of")), continued(text(" \n")), text("a")},
+			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP])"}, 0, 0,
+		},
 		{"a bad row", job.Spec{SequenceLen: 8, OnBadRow: "skip"}, []schema.Example{text(""), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 0, 0},
 	} {
@@ -58,7 +64,8 @@ func TestMaskedLM(t *testing.T) {
 				t.Errorf("got %q, want %q, %v", got, tt.want, err)
 			}
 			if report.Dropped != tt.dropped || report.Truncated != tt.cut || report.EmptyCompletions > 0 {
-				t.Errorf("%d dropped, %d cut, %d empty; want %d, %d and 0", report.Dropped, report.Truncated, report.EmptyCompletions, tt.dropped, tt.cut)
+				t.Errorf("%d dropped, %d cut, %d empty; want %d, %d and 0",
+					report.Dropped, report.Truncated, report.EmptyCompletions, tt.dropped, tt.cut)
 			}
 		})
 	}
@@ -66,7 +73,8 @@ func TestMaskedLM(t *testing.T) {
 
 func TestReportOfMaskedLM(t *testing.T) {
 	_, report, err := maskedRows(t, job.Spec{SequenceLen: 8, MLMProbability: 0.2}, text("the of a"), text("the"))
-	if want := "training  2 examples, 8 tokens, 20 % of 4 masked, others each time;"; err != nil || !strings.HasPrefix(report.String(), want) {
+	if want := "training  2 examples, 8 tokens, 20 % of 4 masked, others each time;"; err != nil ||
+		!strings.HasPrefix(report.String(), want) {
 		t.Errorf("got %s, want %s, %v", report, want, err)
 	}
 	const short = "texts are very short: at least one token of each is masked, which is more than mlm_probability 0.2"
@@ -85,10 +93,16 @@ func TestMaskedLMErrors(t *testing.T) {
 		spec job.Spec
 		want string
 	}{
-		{schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on: none can be masked"},
+		{
+			schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8},
+			"x.txt:3: no token to train on: none can be masked",
+		},
 		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{SequenceLen: 8}, "x.txt:3: no token to train on"},
 		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: expected at least 5"},
-		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"}, job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5"},
+		{
+			schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"},
+			job.Spec{SequenceLen: 5, ExcessLengthStrategy: "error"}, "x.txt:3: 6 tokens, more than sequence_len 5",
+		},
 	} {
 		if _, _, err := maskedRows(t, tt.spec, tt.x); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)

@@ -58,7 +58,10 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 		{"small-llama2", []schema.Example{completion("", "It is")}, "(<s>) ▁It ▁is </s>"},
 		{"small-llama2", []schema.Example{continued(text("The node")), text(" is")}, "<s> ▁The ▁node ▁is </s>"},
 		{"small-gpt2", []schema.Example{completion("The node", " is a job")}, "(The) (Ġnode) Ġis Ġa Ġjob <|endoftext|>"},
-		{"bert-uncased", []schema.Example{class("the", "of"), class("the", ""), asValidation(class("a", "b"))}, "[CLS] the [SEP] | of [SEP]"},
+		{
+			"bert-uncased", []schema.Example{class("the", "of"), class("the", ""), asValidation(class("a", "b"))},
+			"[CLS] the [SEP] | of [SEP]",
+		},
 	} {
 		tok := fixture(t, tt.tokenizer)
 		r := &Corpus{examples: append(tt.examples, otherClass(tt.examples)...)}
@@ -105,7 +108,9 @@ func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 			if g.Strategy != "longest_first" || g.A == "" || g.B == "" {
 				continue
 			}
-			out, _, err := tokenize(t, tok, job.Spec{SequenceLen: g.MaxLength}, schema.Example{Type: schema.TypeRegression, Text: g.A, Text2: g.B})
+			out, _, err := tokenize(t, tok, job.Spec{SequenceLen: g.MaxLength}, schema.Example{
+				Type: schema.TypeRegression, Text: g.A, Text2: g.B,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -118,7 +123,9 @@ func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 
 // The lengths are those of Hugging Face's tokenizers, version 0.22.2.
 func TestLongestFirst(t *testing.T) {
-	for _, tt := range [][5]int{{3, 10, 11, 3, 8}, {10, 3, 11, 8, 3}, {9, 7, 11, 6, 5}, {7, 9, 11, 5, 6}, {7, 7, 11, 5, 6}, {6, 5, 11, 6, 5}, {20, 1, 4, 3, 1}} {
+	for _, tt := range [][5]int{
+		{3, 10, 11, 3, 8}, {10, 3, 11, 8, 3}, {9, 7, 11, 6, 5}, {7, 9, 11, 5, 6}, {7, 7, 11, 5, 6}, {6, 5, 11, 6, 5}, {20, 1, 4, 3, 1},
+	} {
 		if a, b := longestFirst(tt[0], tt[1], tt[2]); a != tt[3] || b != tt[4] {
 			t.Errorf("longestFirst(%d, %d, %d) = %d, %d; want %d, %d", tt[0], tt[1], tt[2], a, b, tt[3], tt[4])
 		}

@@ -108,32 +108,63 @@ func TestTokenize(t *testing.T) {
 		want     []string
 		report   Report
 	}{
-		{"a pair learns its completion", []schema.Example{completion("ab", "cd"), asValidation(completion("", "e"))}, job.Spec{SequenceLen: 8},
+		{
+			"a pair learns its completion", []schema.Example{completion("ab", "cd"), asValidation(completion("", "e"))},
+			job.Spec{SequenceLen: 8},
 			[]string{"[a][b]cd<end>", "e<end> held out"},
-			Report{Train: 1, Validation: 1, Examples: 1, ValidationExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3, ValidationTokens: 2, Longest: 5, P50: 5, P95: 5}},
+			Report{
+				Train: 1, Validation: 1, Examples: 1, ValidationExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3,
+				ValidationTokens: 2, Longest: 5, P50: 5, P95: 5,
+			},
+		},
 		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{SequenceLen: 8, TrainOnInputs: true},
-			[]string{"abcd<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5}},
+			[]string{"abcd<end>"},
+			Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5}},
 		{"an end of text is not put twice", []schema.Example{completion("a", "b"+end)}, job.Spec{SequenceLen: 8},
-			[]string{"[a]b<end>"}, Report{Train: 1, Examples: 1, Tokens: 3, LongestAnswer: 2, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3}},
+			[]string{"[a]b<end>"},
+			Report{Train: 1, Examples: 1, Tokens: 3, LongestAnswer: 2, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3}},
 		{"a completion of nothing", []schema.Example{completion("a", "")}, job.Spec{SequenceLen: 8},
-			[]string{"[a]<end>"}, Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, LongestAnswer: 1, EmptyCompletions: 1}},
+			[]string{"[a]<end>"},
+			Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, LongestAnswer: 1, EmptyCompletions: 1}},
 		{"drop", long, job.Spec{SequenceLen: 6}, []string{"[a]b<end>"},
-			Report{Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, LongestAnswer: 2, Dropped: 2, LongestLeftOut: 8}},
+			Report{
+				Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, LongestAnswer: 2, Dropped: 2,
+				LongestLeftOut: 8,
+			}},
 		{"truncate", long, job.Spec{SequenceLen: 6, ExcessLengthStrategy: "truncate"}, []string{"[a][b][c]def", "[a]b<end>"},
-			Report{Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, Dropped: 1, LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8}},
+			Report{
+				Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, Dropped: 1,
+				LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8,
+			}},
 		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{SequenceLen: 5},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5}},
-		{"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")}, job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
+		{
+			"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")},
+			job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
-			Report{Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3, Longest: 5, P50: 5, P95: 5}},
+			Report{
+				Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3,
+				Longest: 5, P50: 5, P95: 5,
+			},
+		},
 		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{SequenceLen: 4},
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4}},
-		{"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}}, job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
-			[]string{"[x][:][a]b<end>"}, Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5}},
-		{"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))}, job.Spec{SequenceLen: 8, SamplePacking: true},
+		{
+			"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}},
+			job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
+			[]string{"[x][:][a]b<end>"},
+			Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5},
+		},
+		{
+			"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))},
+			job.Spec{SequenceLen: 8, SamplePacking: true},
 			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
-			Report{Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10, ValidationTokens: 3, Longest: 5, P50: 4, P95: 5}},
+			Report{
+				Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
+				ValidationTokens: 3, Longest: 5, P50: 4, P95: 5,
+			},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			out, report, err := tokenize(t, tok, tt.spec, tt.examples...)
@@ -167,9 +198,15 @@ func TestTokenizeRefuses(t *testing.T) {
 		{byteTokenizer(t), one, job.Spec{SequenceLen: 64}, 0, "eos_token"},
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 1}, 0, "sequence_len 1"},
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 300}, 256, "sequence_len 300 exceeds the 256"},
-		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "error"}, 0, "x.jsonl:7: 8 tokens, more than sequence_len 4"},
+		{
+			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "error"}, 0,
+			"x.jsonl:7: 8 tokens, more than sequence_len 4",
+		},
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "wrap"}, 0, `excess_length_strategy "wrap"`},
-		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0, "no training example is left: 0 examples held out, 1 longer than sequence_len 4 (the longest has 8 tokens): raise it"},
+		{
+			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0,
+			"no training example is left: 0 examples held out, 1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
+		},
 		{byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0, "no training example is left: 1 example held out"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4}, 0, "x.jsonl:7: no token to train on"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4, OnBadRow: "skip"}, 0, "1 unusable"},
@@ -184,7 +221,8 @@ func TestTokenizeRefuses(t *testing.T) {
 		}
 	}
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := rowsOf(t, r, job.Spec{TaskType: job.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil || !strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
+	if _, _, err := rowsOf(t, r, job.Spec{TaskType: job.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil ||
+		!strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
 	if _, err := new(Corpus).Resolve(job.Spec{}, false); !errors.Is(err, ErrEmpty) {

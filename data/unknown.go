@@ -104,10 +104,14 @@ func (u *unknownTokens) warnings() (all []string) {
 	}
 	name := u.tok.Token(u.id)
 	if u.targets > 0 {
-		all = append(all, fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to write; %s", u.targets, u.examples, name, advice))
+		all = append(all,
+			fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to write; %s",
+				u.targets, u.examples, name, advice))
 	}
 	if float64(u.inInputs) > unknownShare*float64(u.tokens) || float64(u.unreadable) > unknownShare*float64(u.examples) {
-		all = append(all, fmt.Sprintf("%s of the input is the unknown token %s, and in %s half or more; %s", percent(u.inInputs, u.tokens), name, plural(u.unreadable, "example"), advice))
+		all = append(all,
+			fmt.Sprintf("%s of the input is the unknown token %s, and in %s half or more; %s",
+				percent(u.inInputs, u.tokens), name, plural(u.unreadable, "example"), advice))
 	}
 	return all
 }

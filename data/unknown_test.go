@@ -21,14 +21,24 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 		usual, odd schema.Example // 19 and 1
 		want       string
 	}{
-		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"), `1 of 20 targets have the unknown token <unk>, which the model would learn to write; the tokenizer lacks characters such as "☃☂"`},
+		{
+			"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"),
+			`1 of 20 targets have the unknown token <unk>, which the model would learn to write; ` +
+				`the tokenizer lacks characters such as "☃☂"`,
+		},
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a <unk>"), ""},
-		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a\n    a"), "1 of 20 targets have line breaks or indentation, which the tokenizer loses"},
+		{
+			"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a\n    a"),
+			"1 of 20 targets have line breaks or indentation, which the tokenizer loses",
+		},
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion("a\n"+long, "a\n"), ""},
 		{"small-gpt2", job.CausalLM, text(long), text("a\n  a\ta"), ""},
 		{"t5", job.CausalLM, text(long), text(long + " ☃"), "1 of 20 targets"},
-		{"bert-uncased", job.SeqCls, class(long), class("😡"), `is the unknown token [UNK], and in 1 example half or more; the tokenizer lacks characters such as "😡"`},
+		{
+			"bert-uncased", job.SeqCls, class(long), class("😡"),
+			`is the unknown token [UNK], and in 1 example half or more; the tokenizer lacks characters such as "😡"`,
+		},
 		{"bert-uncased", job.SeqCls, class(long + " 😡 😡 😡"), class(long), "in 0 examples half or more"},
 		{"bert-uncased", job.SeqCls, class(long), class(long + " 😡"), ""},
 		{"small-gpt2", job.CausalLM, text(long), text("😡"), ""},

@@ -24,16 +24,21 @@ func (r Report) Warnings() []string {
 		out = append(out, s.Reading.Warnings...)
 	}
 	date := r.dateColumn()
-	warn(r.Split.AtRandom && date != "", "the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
+	warn(r.Split.AtRandom && date != "",
+		"the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()
-	warn(20*incomplete > records, "%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)", percent(incomplete, records))
+	warn(20*incomplete > records,
+		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
+		percent(incomplete, records))
 	warn(r.Validation == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
-	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s", percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
+	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s",
+		percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
 	others := r.Removed() - r.Dropped
-	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which", percent(others, all+others))
+	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which",
+		percent(others, all+others))
 	fill, known := r.Fill()
 	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out

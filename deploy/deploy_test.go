@@ -37,7 +37,9 @@ func TestKubernetesManifests(t *testing.T) {
 	if err != nil {
 		testtool.SkipWithout(t, "Kubernetes' types", out)
 	}
-	for _, want := range []string{"StatefulSet carillon", "Deployment carillon-node", "Service carillon", "NetworkPolicy carillon-node", "7400 7401", "7402"} {
+	for _, want := range []string{
+		"StatefulSet carillon", "Deployment carillon-node", "Service carillon", "NetworkPolicy carillon-node", "7400 7401", "7402",
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the manifests have no %s:\n%s", want, out)
 		}
@@ -70,7 +72,8 @@ func TestSystemdUnits(t *testing.T) {
 		if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
+		if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil ||
+			strings.Contains(string(out), path) {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}
@@ -103,7 +106,8 @@ var portList = regexp.MustCompile(`(?m)(?:EXPOSE|[pP]ort:) ([0-9 ]+)`)
 
 // The image and the manifests open exactly the ports on which the program listens.
 func TestOpenPorts(t *testing.T) {
-	hub, raft, first, last := fmt.Sprint(wire.HubPort), fmt.Sprint(wire.RaftPort), fmt.Sprint(wire.NodePort), fmt.Sprint(wire.NodePort+maxDevices-1)
+	hub, raft, first, last := fmt.Sprint(wire.HubPort), fmt.Sprint(wire.RaftPort), fmt.Sprint(wire.NodePort),
+		fmt.Sprint(wire.NodePort+maxDevices-1)
 	for name, want := range map[string][]string{
 		"Containerfile": {hub, raft, first}, "kubernetes/coordinators.yaml": {hub, raft}, "kubernetes/nodes.yaml": {first, last},
 	} {

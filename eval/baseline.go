@@ -19,7 +19,8 @@ func column(name string) baseline {
 
 // beside returns the measured outcomes for which a baseline has a prediction: with the model's, and with that one.
 func (r *Result) beside(b baseline) (ours, theirs *Result) {
-	ours, theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}, &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
+	ours, theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true},
+		&Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	for _, o := range r.measured() {
 		if p, ok := b(o); ok {
 			other := *o

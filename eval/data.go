@@ -83,7 +83,8 @@ var ErrDataChanged = errors.New("the data has changed since the run")
 // CheckUnchanged returns an error unless a corpus has a run's examples_sha256, or that is "".
 func CheckUnchanged(c *data.Corpus, hash string) error {
 	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
-		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are held out now", ErrDataChanged, now, hash)
+		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are held out now",
+			ErrDataChanged, now, hash)
 	}
 	return nil
 }

@@ -160,7 +160,8 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 // answer adds the answers of m to its result. They may be as long as those of the trained model.
 func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Options) error {
 	m, err := m.forData(w.data)
-	if o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels)); err != nil {
+	o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels))
+	if err != nil {
 		return err
 	}
 	return evaluateAnswers(ctx, m, r, o)

@@ -23,7 +23,8 @@ func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64
 	inputs := schema.Texts(texts...)
 	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, inputs)
 	for i := 0; i < len(texts) && err == nil; i++ {
-		if tokens += len(examples[i].Tokens); cut[i] {
+		tokens += len(examples[i].Tokens)
+		if cut[i] {
 			err = job.BadInput(fmt.Errorf("text %d is too long: expected at most %d tokens", i+1, m.embedder.context))
 		} else if strings.TrimSpace(texts[i]) == "" {
 			err = job.BadInput(fmt.Errorf("text %d is empty", i+1))
@@ -42,7 +43,8 @@ func (m *Model) openEmbedder() error {
 	case m.embedder != nil:
 		return nil
 	case m.weights == nil:
-		return job.BadInput(fmt.Errorf("%s is an adapter or a classifier, and gives no embeddings: expected a full model, such as its base", m.Name))
+		return job.BadInput(fmt.Errorf(
+			"%s is an adapter or a classifier, and gives no embeddings: expected a full model, such as its base", m.Name))
 	}
 	pooling, err := model.PoolingOf(m.Dir)
 	if err != nil {
@@ -51,7 +53,9 @@ func (m *Model) openEmbedder() error {
 	encoder, err := m.weights.Weights().Encoder(cmp.Or(pooling, "mean"))
 	if err == nil {
 		m.loader.closers = append(m.loader.closers, encoder.Close)
-		m.embedder = &tokenHead{m.weights.Tokenizer(), m.weights.Weights().Config().Context, m.loader.maxPromptTokens, encoder.Features, normalized}
+		m.embedder = &tokenHead{
+			m.weights.Tokenizer(), m.weights.Weights().Config().Context, m.loader.maxPromptTokens, encoder.Features, normalized,
+		}
 	}
 	return err
 }

@@ -21,7 +21,9 @@ func predicted(i int, class, second float64) Outcome {
 	p := []float64{1 - second, second}
 	return Outcome{
 		Example: schema.Example{From: fmt.Sprint(i)}, target: class, Tokens: 1, Loss: -math.Log(p[int(class)]),
-		Prediction: Prediction{Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, outputs: []float64{math.Log(p[0]), math.Log(p[1])}},
+		Prediction: Prediction{
+			Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, outputs: []float64{math.Log(p[0]), math.Log(p[1])},
+		},
 	}
 }
 

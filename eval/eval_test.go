@@ -56,7 +56,8 @@ func TestLossOfARandomModelIsGuessing(t *testing.T) {
 }
 
 func TestRightAnswersAreCountedByGroup(t *testing.T) {
-	r := must(open(t, "LABEL_0", "LABEL_1").Evaluate(t.Context(), file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
+	r := must(open(t, "LABEL_0", "LABEL_1").Evaluate(t.Context(),
+		file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
 	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.LeftOut[`the model has no class "c"`] != 1 {
 		t.Errorf("%+v", s)
 	}
@@ -83,9 +84,14 @@ func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	recipe := must(job.NewRecipe(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
 	_, nothing := m.ReadValidation(t.Context(), recipe, "")
 	_, changed := m.ReadValidation(t.Context(), recipe, "0123")
-	_, otherTask := m.EvaluateData(t.Context(), must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})), eval.Options{})
+	_, otherTask := m.EvaluateData(t.Context(),
+		must(m.ReadFile(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})),
+		eval.Options{})
 	_, noBase := m.Base(t.Context())
-	for want, err := range map[string]error{"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask, "which model it was trained from": noBase} {
+	for want, err := range map[string]error{
+		"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask,
+		"which model it was trained from": noBase,
+	} {
 		if _, ok := errors.AsType[*job.InputError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want an InputError with %q", err, want)
 		}

@@ -53,7 +53,10 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	r := &Result{Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline, Metric: d.spec.MetricForBestModel}
+	r := &Result{
+		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,
+		Metric: d.spec.MetricForBestModel,
+	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropCut(r)
 	if err == nil && o.Answers > 0 && m.Generates() {
@@ -71,7 +74,8 @@ func newOutcomes(d *Data) []Outcome {
 	all := make([]Outcome, len(d.Examples))
 	for k := range all {
 		i := shard.EvalOrder(k, len(all))
-		if all[i].Example = d.Examples[i]; d.spec.EvalExamples > 0 && k >= d.spec.EvalExamples {
+		all[i].Example = d.Examples[i]
+		if d.spec.EvalExamples > 0 && k >= d.spec.EvalExamples {
 			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.spec.EvalExamples)
 		}
 	}

@@ -39,12 +39,16 @@ func (r *Result) By(field string) (groups []Group, err error) {
 	}
 	switch {
 	case len(byValue["(none)"]) == len(all):
-		return nil, job.BadInput(fmt.Errorf("no record has a field %q; the fields are %s", field, records.ListNames(records.FieldNames(all), field)))
+		return nil, job.BadInput(fmt.Errorf("no record has a field %q; the fields are %s",
+			field, records.ListNames(records.FieldNames(all), field)))
 	case len(byValue) > maxGroups:
 		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", field, len(byValue), maxGroups))
 	}
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
-		groups = append(groups, Group{spellings(byValue[value], field), &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric}})
+		groups = append(groups, Group{
+			spellings(byValue[value], field),
+			&Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Outcomes: byValue[value], Baseline: r.Baseline, Metric: r.Metric},
+		})
 	}
 	return groups, nil
 }
@@ -80,7 +84,9 @@ func (r *Result) Samples(n int) (all []run.Sample) {
 	for _, group := range groups[:min(n, len(groups))] {
 		o := group[0]
 		_, _, reference, _ := o.Example.Question()
-		all = append(all, run.Sample{From: o.Example.From, Input: shorten(o.Example.Given()), Expected: shorten(reference), Output: o.Prediction.MarkedAnswer()})
+		all = append(all, run.Sample{
+			From: o.Example.From, Input: shorten(o.Example.Given()), Expected: shorten(reference), Output: o.Prediction.MarkedAnswer(),
+		})
 	}
 	return all
 }

@@ -74,7 +74,8 @@ func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []sche
 			if row.Labels == nil {
 				return 0, err // plain texts have no prompts
 			}
-			t.Rows[i].Tokens, t.Rows[i].Labels = slices.Concat(front, row.Tokens), slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
+			t.Rows[i].Tokens, t.Rows[i].Labels = slices.Concat(front, row.Tokens),
+				slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
 		}
 	}
 	return n, err

@@ -41,14 +41,15 @@ type Model struct {
 // use makes a network the model.
 func (m *Model) use(network *infer.Model) {
 	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
-	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, func(in shard.Batch) ([]float32, error) {
-		session, err := network.Session()
-		if err != nil {
-			return nil, err
-		}
-		_, outputs, err := session.Evaluate(in)
-		return outputs, err
-	}, toFloat64})
+	m.head = headFor(m.Task,
+		&tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, func(in shard.Batch) ([]float32, error) {
+			session, err := network.Session()
+			if err != nil {
+				return nil, err
+			}
+			_, outputs, err := session.Evaluate(in)
+			return outputs, err
+		}, toFloat64})
 }
 
 // IsAdapter reports whether the model is an adapter on a base. All that it has of its own is freed by the garbage collector.
@@ -80,7 +81,9 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	case err != nil:
 		return nil, err
 	case m.Task.HasHead():
-		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with", m.Name, m.Task))
+		return nil, job.BadInput(fmt.Errorf(
+			"%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with",
+			m.Name, m.Task))
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
 	}

@@ -132,7 +132,8 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	case inspect.Model:
 		return m, l.openWhole(ctx, m)
 	}
-	return nil, job.BadInput(fmt.Errorf("%s is no run (%s), adapter (adapter_config.json), model (config.json) or classifier", a.Path, run.RecordFile))
+	return nil, job.BadInput(fmt.Errorf("%s is no run (%s), adapter (adapter_config.json), model (config.json) or classifier",
+		a.Path, run.RecordFile))
 }
 
 // locate returns the directory of a model, or of a run's result.
@@ -204,7 +205,8 @@ func (l *loader) openWhole(ctx context.Context, m *Model) error {
 	}
 	m.use(alone)
 	name, bits, err := export.ReadBase(m.Dir)
-	if m.Whole, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits; bits > 0 {
+	m.Whole, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
+	if bits > 0 {
 		l.note(m, fmt.Sprintf("this model has the values that its base had in %d bits, and is compared with that", bits))
 	}
 	return job.BadInput(err)

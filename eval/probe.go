@@ -122,7 +122,8 @@ func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
 	outputs, err := compute(ctx)
 	probes := slices.Clone(p.Probes)
 	for i, row := range outputs {
-		if probes[i].Outputs = row; slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
+		probes[i].Outputs = row
+		if slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
 			return nil, fmt.Errorf("the outputs for probe %d are %v; expected finite numbers", i+1, row)
 		}
 	}

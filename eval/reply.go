@@ -27,7 +27,8 @@ func (m *Model) Complete(ctx context.Context, text string, config infer.Generati
 
 // Chats reports whether the model was tuned on conversations, or was not tuned here and has a chat template.
 func (m *Model) Chats() bool {
-	return m.Input.IsChat() || m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.Tokenizer().ChatTemplate() != ""
+	return m.Input.IsChat() ||
+		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.network.Tokenizer().ChatTemplate() != ""
 }
 
 // Reply answers a conversation. A single message of the user, after a system message or none, is answered as by Predict. Only a

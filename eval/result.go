@@ -53,7 +53,9 @@ func (r *Result) measured() (all []*Outcome) {
 
 // Scores computes the metrics of the task.
 func (r *Result) Scores() metrics.Scores {
-	s := metrics.Scores{Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{}}
+	s := metrics.Scores{
+		Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{},
+	}
 	r.count(&s)
 	if s.Examples == 0 {
 		return s
@@ -78,7 +80,8 @@ func (r *Result) count(s *metrics.Scores) {
 			s.LeftOut[o.LeftOut]++
 			continue
 		}
-		if s.Examples++; o.Prediction.TextCut {
+		s.Examples++
+		if o.Prediction.TextCut {
 			s.Cut++
 		}
 	}

@@ -131,7 +131,8 @@ func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	for _, o := range r.measured() {
 		truth, predicted = append(truth, spansOf(o.labels, r.Labels)), append(predicted, spansOf(o.Prediction.Labels, r.Labels))
 		for i, label := range o.labels {
-			if s.Tokens++; label == o.Prediction.Labels[i] {
+			s.Tokens++
+			if label == o.Prediction.Labels[i] {
 				right++
 			}
 		}

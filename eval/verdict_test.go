@@ -17,7 +17,10 @@ import (
 func forecasts(rows string, perGroup int) *Result {
 	r := &Result{Task: job.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
 	for i, row := range strings.Fields(rows) {
-		x := schema.Example{Type: schema.TypeClassification, Label: row[:1], Group: fmt.Sprint(i / perGroup), Record: records.Record{Fields: map[string]any{}}}
+		x := schema.Example{
+			Type: schema.TypeClassification, Label: row[:1], Group: fmt.Sprint(i / perGroup),
+			Record: records.Record{Fields: map[string]any{}},
+		}
 		if row[2] != '-' {
 			x.Record.Fields["rule"] = row[2:]
 		}
@@ -64,7 +67,10 @@ func TestMarginOfAMatchIsPaired(t *testing.T) {
 func TestVerdictOnAnswers(t *testing.T) {
 	r := &Result{Task: job.Seq2SeqLM}
 	for i := range 12 {
-		x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i), Completion: "4.1. The rent is due"}
+		x := schema.Example{
+			Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i),
+			Completion: "4.1. The rent is due",
+		}
 		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: Prediction{Answer: "the rent is"}})
 	}
 	var got []string

@@ -49,7 +49,10 @@ func generalSample(spec job.Spec) *Data {
 		if spec.TaskType.Output() == job.TargetTokens {
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
 		} else if spec.Input.IsChat() {
-			x = schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}}}
+			x = schema.Example{
+				Type:     schema.TypeMessages,
+				Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}},
+			}
 		}
 		x.From = fmt.Sprint("the general sample, paragraph ", i+1)
 		d.Examples = append(d.Examples, x)

@@ -40,12 +40,14 @@ var ByModelType = map[string]Family{
 	"roberta":     {"Roberta", encoders, "roberta.", "RobertaTokenizer", parser(bert.ParseConfig)},
 	"xlm-roberta": {"XLMRoberta", encoders, "roberta.", "XLMRobertaTokenizer", parser(bert.ParseConfig)},
 	"distilbert":  {"DistilBert", encoders, "distilbert.", "DistilBertTokenizer", parser(bert.ParseConfig)},
-	"gpt2":        {"GPT2", []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig)},
-	"llama":       {"Llama", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
-	"mistral":     {"Mistral", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
-	"qwen2":       {"Qwen2", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
-	"qwen3":       {"Qwen3", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
-	"t5":          {"T5", []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, "", "T5Tokenizer", parser(t5.ParseConfig)},
+	"gpt2": {
+		"GPT2", []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, "transformer.", "GPT2Tokenizer", parser(gpt2.ParseConfig),
+	},
+	"llama":   {"Llama", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
+	"mistral": {"Mistral", decoders, "model.", "LlamaTokenizer", parser(llama.ParseConfig)},
+	"qwen2":   {"Qwen2", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
+	"qwen3":   {"Qwen3", decoders, "model.", "Qwen2Tokenizer", parser(llama.ParseConfig)},
+	"t5":      {"T5", []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, "", "T5Tokenizer", parser(t5.ParseConfig)},
 }
 
 var (

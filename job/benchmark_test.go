@@ -42,7 +42,8 @@ func TestBenchmarkHasTodaysDefaults(t *testing.T) {
 		r.Chosen.SequenceLen = PaddedLength(r.Chosen.SequenceLen) // more padding teaches the same
 		today := benchmarkSettings{s.LearningRate, s.LRScheduler, s.WarmupRatio, s.NumEpochs, s.Lanes, s.MicroBatchSize, s.SequenceLen}
 		if today != r.Chosen {
-			t.Errorf("%s:%d: %s with %s and seed %d was trained with %+v; today it would be %+v", file, i+1, r.Task, r.Method, r.Seed, r.Chosen, today)
+			t.Errorf("%s:%d: %s with %s and seed %d was trained with %+v; today it would be %+v",
+				file, i+1, r.Task, r.Method, r.Seed, r.Chosen, today)
 		}
 	}
 }

@@ -8,7 +8,9 @@ import "cmp"
 func (s Spec) checkBest() *keyError {
 	switch {
 	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
-		return &keyError{"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best"}
+		return &keyError{
+			"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best",
+		}
 	case s.LoadBestModelAtEnd && !s.hasValidation() && !s.Auto.Validation:
 		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
 	case s.LoadBestModelAtEnd && s.EvalSteps == 0 && !s.Auto.EvalSteps:

@@ -152,7 +152,8 @@ func (s Spec) Chosen() string {
 	add(s.Auto.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
 	why := map[float64]string{usualEpochs: "as usual", maxEpochs: "the data is small"}[s.NumEpochs]
 	add(s.Auto.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", MinSteps, " steps or more")))
-	add(s.Auto.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)", s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
+	add(s.Auto.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)",
+		s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
 	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
 	add(s.Auto.Balance && s.Balance != "none", "balance %s (a class is rare; none turns it off)", s.Balance)

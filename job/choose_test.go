@@ -40,7 +40,9 @@ func TestChoose(t *testing.T) {
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := parsed(t, recipe+tt.recipe+machines).Choose(tt.facts)
-			if got := (settings{s.LearningRate, s.WarmupRatio, s.NumEpochs, s.MicroBatchSize, s.EvalSteps, s.LengthBuckets}); !reflect.DeepEqual(got, tt.want) {
+			if got := (settings{
+				s.LearningRate, s.WarmupRatio, s.NumEpochs, s.MicroBatchSize, s.EvalSteps, s.LengthBuckets,
+			}); !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("%q, %d examples, width %d: %+v, want %+v", tt.recipe+machines, tt.facts.Examples, tt.facts.Width, got, tt.want)
 			}
 			if err := s.Validate(); err != nil {
@@ -53,7 +55,8 @@ func TestChoose(t *testing.T) {
 func TestChosen(t *testing.T) {
 	for method, want := range map[string]string{
 		"feature\ntask_type: seq_cls": "",
-		"full": "learning_rate 0.0001 (for method full and this size of model and data), warmup_ratio 0.1, num_epochs 4 (for 100 steps or more), " +
+		"full": "learning_rate 0.0001 (for method full and this size of model and data), warmup_ratio 0.1, " +
+			"num_epochs 4 (for 100 steps or more), " +
 			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
 	} {
 		want += "length_buckets [24] (the lengths of the data, in tokens)"
@@ -76,14 +79,16 @@ func TestBestModelNeedsAChosenSplit(t *testing.T) {
 
 // What the recipe or --set gives is never changed.
 func TestChooseKeepsWhatIsGiven(t *testing.T) {
-	s, err := Parse("r.yaml", []byte("base_model: b\ndatasets: [{path: d.csv}]\nmethod: lora\nlearning_rate: 1e-5\nmax_steps: 7\nlength_buckets: [8, 512]"))
+	s, err := Parse("r.yaml",
+		[]byte("base_model: b\ndatasets: [{path: d.csv}]\nmethod: lora\nlearning_rate: 1e-5\nmax_steps: 7\nlength_buckets: [8, 512]"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Set("warmup_ratio", "0"); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Choose(Facts{384, 240, []int{20}, 60, 0}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 || got.SequenceLen != 512 || got.WarmupRatio != 0 {
+	if got := s.Choose(Facts{384, 240, []int{20}, 60, 0}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 ||
+		got.SequenceLen != 512 || got.WarmupRatio != 0 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -109,7 +114,8 @@ func TestChosenTargetLengthIsKept(t *testing.T) {
 	}
 	for _, s := range []Spec{chosen, recipe.WithResolved(chosen)} {
 		text, err := s.YAML()
-		if err != nil || parsed(t, string(text)).MaxTargetLength != 0 || !strings.HasSuffix(string(text), "# chosen from the data: max_target_length 16\n") {
+		if err != nil || parsed(t, string(text)).MaxTargetLength != 0 ||
+			!strings.HasSuffix(string(text), "# chosen from the data: max_target_length 16\n") {
 			t.Errorf("%v\n%s", err, text)
 		}
 	}

@@ -64,7 +64,10 @@ func (d Dataset) check() *keyError {
 	case d.DsType != "" && len(FileTypes) > 0 && !slices.Contains(FileTypes, d.DsType):
 		return &keyError{".ds_type", fmt.Sprintf("%q is unknown; expected %s", d.DsType, joinOr(FileTypes))}
 	case !splitSyntax.MatchString(d.Split):
-		return &keyError{".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]", d.Split)}
+		return &keyError{
+			".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]",
+				d.Split),
+		}
 	case d.Limit < 0:
 		return &keyError{".limit", fmt.Sprintf("%d; expected a number of records", d.Limit)}
 	case !(d.Weight >= 0 && d.Weight <= 1):
@@ -82,8 +85,11 @@ func (d Dataset) checkTemplate() *keyError {
 	if err := d.Template.check(); err != nil {
 		return &keyError{".template", err.Error()}
 	}
-	if columns := d.Template.Columns(); d.Input != nil && !slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
-		return &keyError{".template", fmt.Sprintf("it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input)}
+	if columns := d.Template.Columns(); d.Input != nil &&
+		!slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
+		return &keyError{
+			".template", fmt.Sprintf("it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input),
+		}
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func TestRange(t *testing.T) {
 func TestSetReachesIntoDatasets(t *testing.T) {
 	before := with(t, NewRecipe("b", Dataset{}), "datasets=[{path: a.csv, limit: 3}, {path: b.csv}]")
 	got := with(t, before, "datasets.input=x,y", "datasets.1.output=z", "datasets[0].limit=").Spec().Datasets
-	if a, b := got[0], got[1]; !slices.Equal(a.Input, []string{"x", "y"}) || len(b.Input) != 2 || a.Output != "" || b.Output != "z" || a.Limit != 0 {
+	if a, b := got[0], got[1]; !slices.Equal(a.Input, []string{"x", "y"}) || len(b.Input) != 2 || a.Output != "" || b.Output != "z" ||
+		a.Limit != 0 {
 		t.Errorf("got %q and %q", a.Lines(), b.Lines())
 	}
 	if old := before.Spec().Datasets[0]; old.Input != nil || old.Limit != 3 {
@@ -65,7 +66,8 @@ func FuzzTemplate(f *testing.F) {
 		}
 		var asked []string
 		d.Template.Fill(func(column string) string { asked = append(asked, column); return "{" })
-		if columns := d.Template.Columns(); d.Template.Renamed(columns) != d.Template || slices.ContainsFunc(asked, func(c string) bool { return !slices.Contains(columns, c) }) {
+		if columns := d.Template.Columns(); d.Template.Renamed(columns) != d.Template ||
+			slices.ContainsFunc(asked, func(c string) bool { return !slices.Contains(columns, c) }) {
 			t.Errorf("%q has the columns %q, and asks for %q", text, columns, asked)
 		}
 	})

@@ -24,8 +24,14 @@ const (
 )
 
 var foreignKeys = []Foreign{
-	{Different, "the batch size is lanes x micro_batch_size on any number of nodes; write lanes: %s times your number of devices", "gradient_accumulation_steps"},
-	{Different, "the global batch is lanes x micro_batch_size; write lanes: %s and micro_batch_size: 1", "global_batch_size effective_batch_size"},
+	{
+		Different, "the batch size is lanes x micro_batch_size on any number of nodes; write lanes: %s times your number of devices",
+		"gradient_accumulation_steps",
+	},
+	{
+		Different, "the global batch is lanes x micro_batch_size; write lanes: %s and micro_batch_size: 1",
+		"global_batch_size effective_batch_size",
+	},
 	{Different, "the batch size changes the result; write micro_batch_size yourself", "auto_find_batch_size"},
 	{Different, "write lora_target_modules: all-linear", "lora_target_linear"},
 	{Different, "write eval_steps, a number of steps", "evals_per_epoch"},
@@ -42,17 +48,30 @@ var foreignKeys = []Foreign{
 	{NoEffect, "eval_steps, a number of steps, decides", "eval_strategy evaluation_strategy do_eval"},
 	{NoEffect, "save_steps, a number of steps, decides", "save_strategy"},
 	{NoEffect, "evaluation takes micro_batch_size examples at a time", "per_device_eval_batch_size eval_batch_size"},
-	{NoEffect, "XLA chooses how to compute", "tf32 torch_compile flash_attn flash_optimum xformers_attention sdp_attention attn_implementation enable_liger_kernel use_unsloth plugins"},
+	{
+		NoEffect, "XLA chooses how to compute",
+		"tf32 torch_compile flash_attn flash_optimum xformers_attention sdp_attention attn_implementation enable_liger_kernel " +
+			"use_unsloth plugins",
+	},
 	{NoEffect, "every node has the full model; the key nodes, or a cluster, adds machines", "deepspeed fsdp fsdp_config"},
 	{NoEffect, "machines may leave and join, and need no numbers", "ddp_timeout local_rank"},
-	{NoEffect, "the base model's files say it", "model_type tokenizer_type tokenizer_config base_model_config is_llama_derived_model is_mistral_derived_model"},
+	{
+		NoEffect, "the base model's files say it",
+		"model_type tokenizer_type tokenizer_config base_model_config is_llama_derived_model is_mistral_derived_model",
+	},
 	{NoEffect, "no code of a model is ever run", "trust_remote_code"},
 	{NoEffect, "unknown keys are always errors", "strict"},
 	{NoEffect, "every job is deterministic", "full_determinism"},
-	{NoEffect, "every run writes metrics.jsonl, a report, and files for TensorBoard, which W&B can import", "report_to plot_loss eval_table_size wandb_project wandb_entity wandb_watch wandb_name wandb_log_model"},
+	{
+		NoEffect, "every run writes metrics.jsonl, a report, and files for TensorBoard, which W&B can import",
+		"report_to plot_loss eval_table_size wandb_project wandb_entity wandb_watch wandb_name wandb_log_model",
+	},
 	{NoEffect, "publishing is a step of its own, after the training", "hub hub_model_id hub_strategy push_to_hub"},
 	{NoEffect, "training, predicting and previewing are commands of their own", "do_train do_predict debug"},
-	{NoEffect, "a job is resumed on request, from the newest checkpoint in its store", "resume_from_checkpoint auto_resume_from_checkpoints ignore_data_skip"},
+	{
+		NoEffect, "a job is resumed on request, from the newest checkpoint in its store",
+		"resume_from_checkpoint auto_resume_from_checkpoints ignore_data_skip",
+	},
 	{NoEffect, "checkpoints are never overwritten, and the result is separate from them", "overwrite_output_dir save_only_model"},
 	{NoEffect, "tokenized data is kept with the checkpoints", "dataset_prepared_path overwrite_cache"},
 	{NoEffect, "all cores are used", "dataset_processes preprocessing_num_workers dataloader_num_workers"},
@@ -67,9 +86,13 @@ var foreignKeys = []Foreign{
 	{NoEffect, "a warning says when the loss rises", "loss_watchdog_threshold loss_watchdog_patience"},
 
 	{Unsupported, "training is in float32; bf16: true is for GPUs", "fp16"},
-	{Unsupported, "Carillon lacks this feature", "s2_attention lora_fan_in_fan_out label_smoothing label_smoothing_factor cosine_min_lr_ratio lr_groups whole_word_mask " +
-		"special_tokens tokens early_stopping_min_delta lora.lora_bias lora.layers_pattern lora.layer_replication lora.target_parameters " +
-		"lora.trainable_token_indices datasets.data_files datasets.revision datasets.message_property_mappings"},
+	{
+		Unsupported, "Carillon lacks this feature",
+		"s2_attention lora_fan_in_fan_out label_smoothing label_smoothing_factor cosine_min_lr_ratio lr_groups whole_word_mask " +
+			"special_tokens tokens early_stopping_min_delta lora.lora_bias lora.layers_pattern lora.layer_replication " +
+			"lora.target_parameters " +
+			"lora.trainable_token_indices datasets.data_files datasets.revision datasets.message_property_mappings",
+	},
 }
 
 // ForeignKey looks up another trainer's key, such as deepspeed or lora.lora_bias. A %s in Why stands for its value.

@@ -58,7 +58,10 @@ func (s Spec) checkWatch() *keyError {
 	case len(files) > 0 && s.ReinitWeights:
 		return &keyError{"watch", s.Watch + " with reinit_weights; random weights have nothing to forget"}
 	case slices.Contains(files, WatchGeneral) && s.TaskType.HasHead():
-		return &keyError{"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, expected a file with labels", WatchGeneral, s.TaskType)}
+		return &keyError{
+			"watch", fmt.Sprintf("%s with task_type %s; the general sample has no labels, expected a file with labels",
+				WatchGeneral, s.TaskType),
+		}
 	}
 	return nil
 }

@@ -27,7 +27,8 @@ func TestWatchedStates(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, tt.want) {
-			t.Errorf("%s, %s, watch %q, %d steps: keeps %v, want %v", tt.spec.TaskType, tt.spec.Method, tt.spec.Watch, tt.steps, got, tt.want)
+			t.Errorf("%s, %s, watch %q, %d steps: keeps %v, want %v",
+				tt.spec.TaskType, tt.spec.Method, tt.spec.Watch, tt.steps, got, tt.want)
 		}
 	}
 }
@@ -48,7 +49,8 @@ func TestForgettingKeysThatCannotApply(t *testing.T) {
 }
 
 func TestWatchingIsOutsideIdentity(t *testing.T) {
-	if diff := (Spec{Watch: "a.txt", WatchPoints: 2, WatchTokens: 9, WatchLimit: 1, KLWeight: 1}).IdentityDiff(Spec{}); len(diff) != 1 || !strings.HasPrefix(diff[0], "kl_weight") {
+	if diff := (Spec{Watch: "a.txt", WatchPoints: 2, WatchTokens: 9, WatchLimit: 1, KLWeight: 1}).IdentityDiff(Spec{}); len(diff) != 1 ||
+		!strings.HasPrefix(diff[0], "kl_weight") {
 		t.Errorf("the jobs differ by %q, want only kl_weight", diff)
 	}
 }

@@ -37,18 +37,24 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 	base := whole(t)
 	free := map[string]string{
 		"nodes": "4", "min_nodes": "1", "max_nodes": "0", "algorithm": "twoshot", "store": "x", "save_steps": "1",
-		"metric_for_best_model": "accuracy", "save_minutes": "0", "cpu_threads": "4", "mixed": "false", "save_total_limit": "9", "save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
-		"datasets":      "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: [words, kind], field_text: words, field_label: kind}]",
+		"metric_for_best_model": "accuracy", "save_minutes": "0", "cpu_threads": "4", "mixed": "false", "save_total_limit": "9",
+		"save_dtype": "float16", "logging_steps": "1", "output_dir": "x", "base_model": "elsewhere",
+		"datasets": "[{path: moved, type: prompt_completion}, {path: less, type: classification, ds_type: tsv, columns: " +
+			"[words, kind], field_text: words, field_label: kind}]",
 		"test_datasets": "[{path: moved}]",
 	}
 	counts := map[string]string{
-		"split_seed": "0", "train_share": "0.5", "num_folds": "2", "fold": "1", "seed": "1", "lanes": "4", "micro_batch_size": "1", "sequence_len": "300", "length_buckets": "256", "max_steps": "201",
+		"split_seed": "0", "train_share": "0.5", "num_folds": "2", "fold": "1", "seed": "1", "lanes": "4", "micro_batch_size": "1",
+		"sequence_len": "300", "length_buckets": "256", "max_steps": "201",
 		"learning_rate": "1e-3", "lr_scheduler": "cosine", "warmup_ratio": "0", "weight_decay": "0", "adam_beta1": "0.9",
 		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "true",
 		"val_set_size": "0", "excess_length_strategy": "drop", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
-		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad", "class_weights": "2,1",
-		"mask_history": "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false", "flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "", "chat_template": "zephyr",
+		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad",
+		"class_weights": "2,1",
+		"mask_history":  "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false",
+		"flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "",
+		"chat_template": "zephyr",
 	}
 	for _, tt := range []struct {
 		changes map[string]string
@@ -89,7 +95,9 @@ func TestOnlyAConstantRunCanContinue(t *testing.T) {
 		{"constant with warmup_ratio", "lr_scheduler: constant\nwarmup_ratio: 0.1", false},
 		{"linear", "lr_scheduler: linear", false},
 	} {
-		short := parsed(t, "base_model: b\ndatasets: [{path: d.csv}]\nmethod: lora\nmax_steps: 40\n"+tt.set).Choose(Facts{Width: 64, Examples: 100})
+		short := parsed(t, "base_model: b\ndatasets: [{path: d.csv}]\nmethod: lora\nmax_steps: 40\n"+tt.set).Choose(Facts{
+			Width: 64, Examples: 100,
+		})
 		long := short
 		long.MaxSteps = 60
 		same := short.Identity([32]byte{}, [32]byte{}) == long.Identity([32]byte{}, [32]byte{})

@@ -92,7 +92,8 @@ func TestParseDrills(t *testing.T) {
 		"kill=n0@7":          `target "n0"`,
 		"kill=@7":            `target ""`,
 	} {
-		if _, err := ParseDrills("kill=n1@1," + text); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), fmt.Sprintf("drill %q", text)) {
+		if _, err := ParseDrills("kill=n1@1," + text); err == nil || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), fmt.Sprintf("drill %q", text)) {
 			t.Errorf("ParseDrills(%s): %v; want %s", text, err, want)
 		}
 	}

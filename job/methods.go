@@ -62,18 +62,23 @@ var Methods = []Method{
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
-		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base", aliases: []string{"seq_bn", "houlsby", "pfeiffer"},
+		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base",
+		aliases:  []string{"seq_bn", "houlsby", "pfeiffer"},
 		Examples: 100, LearningRate: 1.5e-3, MaxRate: 3e-3, InitFrom: true, ChangesOutput: true,
-		otherRate: &otherRate{3e-4, "for par_bn", func(s Spec) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" }}, // its outputs are scaled by 4
-		section:   "bottleneck", settings: &Bottleneck{Architecture: "seq_bn"},
+		otherRate: &otherRate{
+			3e-4, "for par_bn", func(s Spec) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" },
+		}, // its outputs are scaled by 4
+		section: "bottleneck", settings: &Bottleneck{Architecture: "seq_bn"},
 	},
 	{
-		Name: "prompt", Summary: "virtual tokens before the text", Use: "large models, quick trials", aliases: []string{"PROMPT_TUNING", "prompt_tuning"},
+		Name: "prompt", Summary: "virtual tokens before the text", Use: "large models, quick trials",
+		aliases:  []string{"PROMPT_TUNING", "prompt_tuning"},
 		Examples: 200, LearningRate: 1e-2, InitFrom: true, ChangesOutput: true,
 		section: "prompt", settings: &Prompt{NumVirtualTokens: 20, PromptTuningInit: "sample_vocab"},
 	},
 	{
-		Name: "prefix", Summary: "virtual keys and values in each layer", Use: "cheap at inference, domains", aliases: []string{"PREFIX_TUNING", "prefix_tuning"},
+		Name: "prefix", Summary: "virtual keys and values in each layer", Use: "cheap at inference, domains",
+		aliases:  []string{"PREFIX_TUNING", "prefix_tuning"},
 		Examples: 200, LearningRate: 1e-2, InitFrom: true, ChangesOutput: true,
 		otherRate: &otherRate{5e-5, "with `prefix_projection`", func(s Spec) bool { return s.Prefix != nil && s.Prefix.PrefixProjection }},
 		section:   "prefix", settings: &Prefix{NumVirtualTokens: 20},
@@ -89,7 +94,8 @@ var Methods = []Method{
 	},
 	{
 		Name: "feature", Use: "quick tasks, few resources",
-		Summary:      "the model stays frozen; a small classifier is fitted to its embeddings, or a language model's output layer is trained",
+		Summary: "the model stays frozen; a small classifier is fitted to its embeddings, " +
+			"or a language model's output layer is trained",
 		LearningRate: 1e-3, MaxRate: 3e-3, Fitted: true, fullModel: true,
 		otherRate: &otherRate{rate: 1, applies: func(s Spec) bool { return s.TaskType.HasHead() }}, // not used, but part of the identity
 		section:   "feature", settings: &Feature{},

@@ -32,7 +32,8 @@ func (s Spec) ReplayShare() float64 {
 // sumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
 func (s Spec) sumWeights() (replayed, others float64, open bool) {
 	for _, d := range s.Datasets {
-		if open = open || d.Share() == 0; d.Replay {
+		open = open || d.Share() == 0
+		if d.Replay {
 			replayed += d.Share()
 		} else {
 			others += d.Share()
@@ -71,11 +72,22 @@ func (s Spec) checkMix() *keyError {
 	case len(s.Datasets) > 0 && s.Datasets[0].Replay:
 		return &keyError{"datasets[0].replay", "true; expected the data of the task first, and what is replayed after it"}
 	case replayed > maxWeights:
-		return &keyError{"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task", replayed)}
+		return &keyError{
+			"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task",
+				replayed),
+		}
 	case open && replayed+others > maxWeights:
-		return &keyError{"datasets", fmt.Sprintf("the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight", replayed+others)}
+		return &keyError{
+			"datasets", fmt.Sprintf(
+				"the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight",
+				replayed+others),
+		}
 	case s.IsFitted() && (s.BalanceBy != "" || s.HasWeights()):
-		return &keyError{"method", s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; expected another method, such as lora"}
+		return &keyError{
+			"method", s.Method +
+				" uses every example once in each step, so weight, replay and balance_by cannot draw some more often; " +
+				"expected another method, such as lora",
+		}
 	}
 	return nil
 }

@@ -18,7 +18,9 @@ func TestParseFillsInDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Spec{
-		Auto:      Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, Validation: true, EvalSteps: true, Balance: true},
+		Auto: Auto{
+			Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, Validation: true, EvalSteps: true, Balance: true,
+		},
 		BaseModel: "demo/base", Datasets: []Dataset{{Path: "d.jsonl"}},
 		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
 		Method: "lora", LoRA: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
@@ -45,15 +47,24 @@ func TestParseReadsEveryKey(t *testing.T) {
 	want := Spec{
 		BaseModel: "models/gpt2", Datasets: []Dataset{
 			{Path: "d.jsonl", Type: "prompt_completion"},
-			{Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words", FieldLabel: "kind"},
+			{
+				Path: "more.csv", Type: "classification", DsType: "tsv", Columns: []string{"words", "kind"}, FieldText: "words",
+				FieldLabel: "kind",
+			},
 		},
-		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", Baseline: "rule", OnBadRow: "skip", DatasetExactDeduplication: true, RemoveOverlap: true,
+		TestDatasets: []Dataset{{Path: "test.jsonl"}}, SplitBy: "author", Baseline: "rule", OnBadRow: "skip",
+		DatasetExactDeduplication: true, RemoveOverlap: true,
 		TaskType: SeqCls, Labels: []string{"bad", "good"}, Balance: "weights", ClassWeights: []float64{1, 2.5},
-		ChatTemplate: "chatml", PackingStrategy: "bfd", MaskHistory: true, SourcePrefix: "say: ", TokenDropout: 0.1, NeftuneNoiseAlpha: 5, BF16: true, FlashAttention: true, LoadIn4Bit: true, GradientCheckpointing: true,
+		ChatTemplate: "chatml", PackingStrategy: "bfd", MaskHistory: true, SourcePrefix: "say: ", TokenDropout: 0.1, NeftuneNoiseAlpha: 5,
+		BF16: true, FlashAttention: true, LoadIn4Bit: true, GradientCheckpointing: true,
 		ValSetSize: 0.05, SequenceLen: 256, LengthBuckets: []int{64, 256}, ExcessLengthStrategy: "truncate",
-		Method: "lora", LayerLRDecay: 1, LoRA: &LoRA{R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"}, ExcludeModules: []string{"h.0.mlp.c_proj"},
+		Method: "lora", LayerLRDecay: 1,
+		LoRA: &LoRA{
+			R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"}, ExcludeModules: []string{"h.0.mlp.c_proj"},
 			LayersToTransform: []int{0, 1}, RankPattern: map[string]int{"c_proj": 2}, AlphaPattern: map[string]float64{"c_proj": 3.5},
-			ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16, InitLoraWeights: "gaussian"},
+			ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
+			InitLoraWeights: "gaussian",
+		},
 		Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63,
 		Optimizer: "adamw", LearningRate: 2e-4, LRScheduler: "linear", WarmupRatio: 0.03, WeightDecay: 0.01,
 		AdamBeta1: 0.8, AdamBeta2: 0.95, AdamEpsilon: 1e-6, MaxGradNorm: 0.5,
@@ -66,7 +77,11 @@ func TestParseReadsEveryKey(t *testing.T) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
 	}
 	for key := range sections[""] {
-		if !strings.Contains(string(text), "\n"+key+":") && !slices.Contains([]string{"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix", "ia3", "feature", "init_from", "init_sha256"}, key) {
+		if !strings.Contains(string(text), "\n"+key+":") &&
+			!slices.Contains([]string{
+				"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
+				"ia3", "feature", "init_from", "init_sha256",
+			}, key) {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}
 	}
@@ -82,7 +97,10 @@ func TestParseMethodSections(t *testing.T) {
 			Spec{Bottleneck: &Bottleneck{Architecture: "par_bn", ReductionFactor: 4, OriginalLNBefore: new(bool)}, LearningRate: 3e-4}},
 		{"method: prompt", Spec{Prompt: &Prompt{NumVirtualTokens: 20, PromptTuningInit: "sample_vocab"}, LearningRate: 1e-2}},
 		{"method: prefix\nprefix: {num_virtual_tokens: 5}", Spec{Prefix: &Prefix{NumVirtualTokens: 5}, LearningRate: 1e-2}},
-		{"method: prefix\nprefix: {prefix_projection: true}", Spec{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}, LearningRate: 5e-5}},
+		{
+			"method: prefix\nprefix: {prefix_projection: true}",
+			Spec{Prefix: &Prefix{NumVirtualTokens: 20, PrefixProjection: true}, LearningRate: 5e-5},
+		},
 		{"method: ia3", Spec{IA3: &IA3{}, LearningRate: 1e-3}},
 		{"method: bitfit", Spec{LearningRate: 5e-4}},
 		{"method: feature", Spec{Feature: &Feature{}, LearningRate: 1e-3}},
@@ -94,7 +112,9 @@ func TestParseMethodSections(t *testing.T) {
 			t.Errorf("%s: %v", tt.text, err)
 			continue
 		}
-		got := Spec{Bottleneck: s.Bottleneck, Prompt: s.Prompt, Prefix: s.Prefix, IA3: s.IA3, Feature: s.Feature, LearningRate: s.LearningRate}
+		got := Spec{
+			Bottleneck: s.Bottleneck, Prompt: s.Prompt, Prefix: s.Prefix, IA3: s.IA3, Feature: s.Feature, LearningRate: s.LearningRate,
+		}
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: %s, want %s", tt.text, got.Encode(), tt.want.Encode())
 		}
@@ -105,8 +125,10 @@ func TestParseMethodSections(t *testing.T) {
 }
 
 func TestParseAcceptsAxolotlSpellings(t *testing.T) {
-	theirs := "base_model: b\ndatasets: {path: x.jsonl}\nadapter: lora\nlora_r: 4\nlora_alpha: 32\nlora_dropout: 0.1\nlora_target_modules: [q_proj]\nbf16: false\nwarmup_ratio:\n"
-	ours := "base_model: b\ndatasets: [{path: x.jsonl}]\nmethod: lora\nlora: {r: 4, lora_alpha: 32, lora_dropout: 0.1, target_modules: q_proj}\n"
+	theirs := "base_model: b\ndatasets: {path: x.jsonl}\nadapter: lora\nlora_r: 4\nlora_alpha: 32\nlora_dropout: 0.1\n" +
+		"lora_target_modules: [q_proj]\nbf16: false\nwarmup_ratio:\n"
+	ours := "base_model: b\ndatasets: [{path: x.jsonl}]\nmethod: lora\nlora: {r: 4, lora_alpha: 32, lora_dropout: 0.1, target_modules: " +
+		"q_proj}\n"
 	a, err := Parse("r.yaml", []byte(theirs))
 	if err != nil {
 		t.Fatal(err)
@@ -134,34 +156,59 @@ func TestParseRefuses(t *testing.T) {
 		{small + "lora:\n  r: 8\n  lanes: 4\n", `r.yaml:6: unknown key "lora.lanes"; it belongs at the top level`},
 		{"datasets:\n  - path: x\n    pth: y\n", `r.yaml:3: unknown key "datasets.pth"; the nearest key is datasets.path`},
 		{small + "num_train_epochs: 3\n", "r.yaml:4: num_train_epochs is spelled num_epochs here: write num_epochs: 3"},
-		{small + "gradient_accumulation_steps: 4\n", "r.yaml:4: gradient_accumulation_steps is not a key here: the batch size is lanes x micro_batch_size on any number of nodes; write lanes: 4 times"},
-		{small + "per_device_train_batch_size: 2\n", "r.yaml:4: per_device_train_batch_size is spelled micro_batch_size here: write micro_batch_size: 2"},
+		{
+			small + "gradient_accumulation_steps: 4\n",
+			"r.yaml:4: gradient_accumulation_steps is not a key here: the batch size is lanes x micro_batch_size on any number of " +
+				"nodes; write lanes: 4 times",
+		},
+		{
+			small + "per_device_train_batch_size: 2\n",
+			"r.yaml:4: per_device_train_batch_size is spelled micro_batch_size here: write micro_batch_size: 2",
+		},
 		{small + "max_seq_length: 128\n", "write sequence_len: 128"},
 		{small + "sequence_length: 128\n", "write sequence_len: 128"},
 		{small + "lr_scheduler_type: cosine\n", "write lr_scheduler: cosine"},
 		{small + "torch_dtype: bfloat16\n", "r.yaml:4: torch_dtype is not a key here: training uses float32"},
 		{small + "eval_sample_packing: true\n", "sample_packing packs validation examples too; leave it out"},
 		{small + "packing: true\n", "packing is spelled sample_packing here"},
-		{small + "sample_packing: true\ntask_type: seq_cls\n", "r.yaml:4: sample_packing: true is not supported with task_type seq_cls; it requires causal_lm"},
-		{small + "balance: weights\ntask_type: regression\n", "r.yaml:4: balance: weights is not supported with task_type regression; it requires seq_cls"},
+		{
+			small + "sample_packing: true\ntask_type: seq_cls\n",
+			"r.yaml:4: sample_packing: true is not supported with task_type seq_cls; it requires causal_lm",
+		},
+		{
+			small + "balance: weights\ntask_type: regression\n",
+			"r.yaml:4: balance: weights is not supported with task_type regression; it requires seq_cls",
+		},
 		{small + "labels: [a, b]\nclass_weights: [1]\n", "r.yaml:5: class_weights: 1 weights for 2 labels; expected one for each"},
 		{small + "labels: [a, b, a]\n", `r.yaml:4: labels: "a" is listed twice; expected each class once`},
 		{small + "class_weights: [1, 0]\n", "class_weights[1]: 0; expected a number above 0"},
 		{small + "task_type: CAUSAL_LM\n", "task_type: CAUSAL_LM is spelled causal_lm here"},
 		{small + "task_type: fill-mask\n", "task_type: fill-mask is spelled masked_lm here"},
 		{small + "masked_lm_prob: 0.2\n", "masked_lm_prob is spelled mlm_probability here: write mlm_probability: 0.2"},
-		{small + "mlm_probability: 0.2\ntask_type: causal_lm\n", "r.yaml:4: mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm"},
+		{
+			small + "mlm_probability: 0.2\ntask_type: causal_lm\n",
+			"r.yaml:4: mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm",
+		},
 		{small + "mlm: true\n", "mlm is not a key here: write task_type: masked_lm"},
 		{small + "whole_word_mask: true\n", "whole_word_mask is not supported: Carillon lacks this feature; leave it out"},
 		{small + "mlm_probability: 1.5\n", "mlm_probability: 1.5; expected a number from 0 to 1"},
-		{small + "token_dropout: 0.2\ntask_type: masked_lm\n", "r.yaml:4: token_dropout: 0.2 is not supported with task_type masked_lm; set mlm_probability"},
+		{
+			small + "token_dropout: 0.2\ntask_type: masked_lm\n",
+			"r.yaml:4: token_dropout: 0.2 is not supported with task_type masked_lm; set mlm_probability",
+		},
 		{small + "sample_packing: true\ntask_type: masked_lm\n", "sample_packing: true is not supported with task_type masked_lm"},
 		{small + "task_type: question_ans\n", "task_type: question_ans is not supported yet"},
-		{small + "task_type: token_cls\nexcess_length_strategy: drop\n", "drop is not supported with task_type token_cls; this task splits"},
+		{
+			small + "task_type: token_cls\nexcess_length_strategy: drop\n",
+			"drop is not supported with task_type token_cls; this task splits",
+		},
 		{small + "on_bad_row: ignore\n", `on_bad_row: "ignore" is unknown; expected error or skip`},
 		{small + "test_datasets: [{type: alpaca}]\n", "test_datasets[0]: path missing"},
 		{small + "test_datasets: [{path: x, pth: y}]\n", `r.yaml:4: unknown key "datasets.pth"`},
-		{small + "learning_rat: 1\nlanes: 0\nsdp_attention: true\n", "r.yaml:5: lanes: 0; expected a number from 1 to 4096\nr.yaml:6: sdp_attention has no effect here"},
+		{
+			small + "learning_rat: 1\nlanes: 0\nsdp_attention: true\n",
+			"r.yaml:5: lanes: 0; expected a number from 1 to 4096\nr.yaml:6: sdp_attention has no effect here",
+		},
 		{small + "strict: true\nqqq: 1\n", "r.yaml:5: unknown key \"qqq\"; leave it out"},
 		{small + "lora: {rank: 4}\n", "r.yaml:4: lora.rank is spelled lora.r here: write lora.r: 4"},
 		{small + "hub: true\n", "r.yaml:4: hub has no effect here: publishing is a step of its own"},
@@ -201,12 +248,27 @@ func TestParseRefuses(t *testing.T) {
 		{small + "layer_lr_decay: 0.9\n", "r.yaml:4: layer_lr_decay: 0.9 with method lora"},
 		{small + "unfrozen_parameters: [h.1]\n", "r.yaml:4: unfrozen_parameters: set with method lora"},
 		{small + "prompt: {num_virtual_tokens: 3}\n", "r.yaml:4: prompt: configures method prompt, but method is lora"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: prompt\nprompt: {prompt_tuning_init: text}\n", "prompt.prompt_tuning_init_text: missing"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: prefix\nprefix: {encoder_hidden_size: 3}\n", "prefix.encoder_hidden_size: set without prefix_projection"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {pooling: min}\n", "feature.pooling: \"min\" is unknown; expected mean, max, cls, last, weightedmean or mean_sqrt_len"},
+		{
+			"base_model: b\ndatasets: {path: x}\nmethod: prompt\nprompt: {prompt_tuning_init: text}\n",
+			"prompt.prompt_tuning_init_text: missing",
+		},
+		{
+			"base_model: b\ndatasets: {path: x}\nmethod: prefix\nprefix: {encoder_hidden_size: 3}\n",
+			"prefix.encoder_hidden_size: set without prefix_projection",
+		},
+		{
+			"base_model: b\ndatasets: {path: x}\nmethod: feature\nfeature: {pooling: min}\n",
+			"feature.pooling: \"min\" is unknown; expected mean, max, cls, last, weightedmean or mean_sqrt_len",
+		},
 		{"base_model: b\ndatasets: {path: x}\nmethod: feature\ntask_type: masked_lm\n", "feature does not support task_type masked_lm"},
-		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {architecture: bn}\n", `bottleneck.architecture: "bn" is unknown; expected seq_bn, double_seq_bn or par_bn`},
-		{"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {bottleneck_size: 8, reduction_factor: 2}\n", "bottleneck.bottleneck_size: 8 together with reduction_factor 2"},
+		{
+			"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {architecture: bn}\n",
+			`bottleneck.architecture: "bn" is unknown; expected seq_bn, double_seq_bn or par_bn`,
+		},
+		{
+			"base_model: b\ndatasets: {path: x}\nmethod: adapter\nbottleneck: {bottleneck_size: 8, reduction_factor: 2}\n",
+			"bottleneck.bottleneck_size: 8 together with reduction_factor 2",
+		},
 		{small + "lora: {target_modules: []}\n", "lora.target_modules: a name is missing"},
 		{small + "lora: {target_modules: [all-linear, c_attn]}\n", "expected all-linear alone"},
 		{small + "seed: 1\nseed: 2\n", "seed"},
@@ -278,8 +340,10 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 	}
 	// The weights in demo/base were trained with these settings.
 	want := Spec{
-		Auto: Auto{Balance: true}, BaseModel: "demo/base", ReinitWeights: true, Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
-		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1, Method: "full",
+		Auto: Auto{Balance: true}, BaseModel: "demo/base", ReinitWeights: true,
+		Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
+		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none",
+		LayerLRDecay: 1, Method: "full",
 		Lanes: 4, MicroBatchSize: 4, MaxSteps: 1000, Seed: 42, Optimizer: "adamw", LearningRate: 1.5e-3,
 		LRScheduler: "cosine", WarmupSteps: 100, WeightDecay: 0.1, AdamBeta1: 0.9, AdamBeta2: 0.95, AdamEpsilon: 1e-8,
 		MaxGradNorm: 1, Compression: "q16", Algorithm: "auto", SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3,

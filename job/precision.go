@@ -32,7 +32,10 @@ func (s Spec) checkPrecision() *keyError {
 	case s.LoadIn4Bit && s.LoadIn8Bit:
 		return &keyError{"load_in_8bit", "true, and so is load_in_4bit; expected one of them"}
 	case s.BaseBits() > 0 && s.Method == "full":
-		return &keyError{fmt.Sprintf("load_in_%dbit", s.BaseBits()), "true with method full; only frozen weights can be quantized: expected another method, such as lora"}
+		return &keyError{
+			fmt.Sprintf("load_in_%dbit", s.BaseBits()),
+			"true with method full; only frozen weights can be quantized: expected another method, such as lora",
+		}
 	case s.FlashAttention && !s.BF16:
 		return &keyError{"flash_attention", "true without bf16; expected bf16: true too, and an NVIDIA GPU, or else flash_attention: false"}
 	}

@@ -23,8 +23,14 @@ func TestRandomKeyGoldens(t *testing.T) {
 		{42, ForExamples, []uint64{0}, RandomKey{0x87c69aab, 0x66d9f7b4}, [4]uint32{0x13b5203b, 0xd26c96dd, 0xd416a299, 0x2090b2a2}},
 		{42, ForDropout, []uint64{7, 3}, RandomKey{0x4f0dfb9f, 0x11ef358e}, [4]uint32{0x146debb7, 0xcb878064, 0xcff3b502, 0xe17428ae}},
 		{42, ForRounding, []uint64{7, 3}, RandomKey{0x34085ca3, 0x6e9cf70a}, [4]uint32{0x6da4faf1, 0xb1d47804, 0xbbc279d6, 0xe3bbf5fb}},
-		{42, ForRequantize, []uint64{1<<40 + 1}, RandomKey{0x44d2468b, 0x7c3c8495}, [4]uint32{0x389c98e3, 0xfa597e91, 0xaa9057bb, 0xcaa8fc45}},
-		{1<<63 + 5, ForInit, []uint64{weights}, RandomKey{0xfd4b697e, 0xafb2d359}, [4]uint32{0xc96c0bf2, 0xfb0d74bb, 0x088a21a3, 0x6b85e36b}},
+		{
+			42, ForRequantize, []uint64{1<<40 + 1}, RandomKey{0x44d2468b, 0x7c3c8495},
+			[4]uint32{0x389c98e3, 0xfa597e91, 0xaa9057bb, 0xcaa8fc45},
+		},
+		{
+			1<<63 + 5, ForInit, []uint64{weights}, RandomKey{0xfd4b697e, 0xafb2d359},
+			[4]uint32{0xc96c0bf2, 0xfb0d74bb, 0x088a21a3, 0x6b85e36b},
+		},
 		{42, ForFingerprint, nil, RandomKey{0xabb1a5df, 0xdf4a1dda}, [4]uint32{0xad7e6d9b, 0x202e380f, 0x0b39167e, 0xc7b75fe8}},
 		{0, ForSplit, nil, RandomKey{0xe9388c66, 0x54acea80}, [4]uint32{0x6203bf25, 0x3b2f3269, 0x2d26380c, 0x3f01d5b1}},
 	} {

@@ -42,9 +42,13 @@ func TestRecipeKeepsKeysUnsetInJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	made := NewRecipe("b", Dataset{Path: "data/mails.csv.gz"})
-	for _, r := range []Recipe{r, whole, made, with(t, r, "method=prefix"), with(t, whole, "num_epochs=2"), with(t, made, "lora={r: 2}"), with(t, made, "learning_rate=1e-4").WithWarmup()} {
+	for _, r := range []Recipe{
+		r, whole, made, with(t, r, "method=prefix"), with(t, whole, "num_epochs=2"), with(t, made, "lora={r: 2}"),
+		with(t, made, "learning_rate=1e-4").WithWarmup(),
+	} {
 		decoded := Recipe{Name: r.Name}
-		if err := json.Unmarshal([]byte(jsonOf(t, r)), &decoded); err != nil || decoded.Name != r.Name || !reflect.DeepEqual(decoded.Spec(), r.Spec()) {
+		if err := json.Unmarshal([]byte(jsonOf(t, r)), &decoded); err != nil || decoded.Name != r.Name ||
+			!reflect.DeepEqual(decoded.Spec(), r.Spec()) {
 			t.Errorf("%s, %v:\ngot  %+v\nwant %+v", jsonOf(t, r), err, decoded.Spec(), r.Spec())
 		}
 	}
@@ -66,7 +70,9 @@ func TestWithChangesACopy(t *testing.T) {
 }
 
 func TestWithRefuses(t *testing.T) {
-	for change, want := range map[string]string{"lanes": "lanes: expected key=value", "lane=2": "the nearest key is lanes", "lanes=many": "expected a whole number"} {
+	for change, want := range map[string]string{
+		"lanes": "lanes: expected key=value", "lane=2": "the nearest key is lanes", "lanes=many": "expected a whole number",
+	} {
 		_, err := Recipe{}.With(change)
 		if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: err = %v; want an InputError with %q", change, err, want)

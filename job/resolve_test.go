@@ -27,11 +27,13 @@ func TestWithResolvedTakesWhatWasChosen(t *testing.T) {
 
 func TestSetTaskMaskedLM(t *testing.T) {
 	var s Spec
-	if s.SetTask(MaskedLM); s.MLMProbability != 0.15 || s.ExcessLengthStrategy != "" {
+	s.SetTask(MaskedLM)
+	if s.MLMProbability != 0.15 || s.ExcessLengthStrategy != "" {
 		t.Errorf("mlm_probability %v, excess_length_strategy %q; want 0.15 and none", s.MLMProbability, s.ExcessLengthStrategy)
 	}
 	s.MLMProbability = 0.4
-	if s.SetTask(MaskedLM); s.MLMProbability != 0.4 {
+	s.SetTask(MaskedLM)
+	if s.MLMProbability != 0.4 {
 		t.Errorf("the recipe's mlm_probability of 0.4 became %v", s.MLMProbability)
 	}
 	if resumed := (Spec{}).WithResolved(s); !reflect.DeepEqual(resumed, s) {
@@ -42,11 +44,13 @@ func TestSetTaskMaskedLM(t *testing.T) {
 func TestSetTaskExcessLengthStrategy(t *testing.T) {
 	for task, want := range map[Task]string{CausalLM: "drop", Seq2SeqLM: "drop", SeqCls: "truncate", Regression: "truncate"} {
 		var s Spec
-		if s.SetTask(task); s.TaskType != task || s.ExcessLengthStrategy != want {
+		s.SetTask(task)
+		if s.TaskType != task || s.ExcessLengthStrategy != want {
 			t.Errorf("%s: task %s, excess %s; want %s", task, s.TaskType, s.ExcessLengthStrategy, want)
 		}
 		s.ExcessLengthStrategy = "error"
-		if s.SetTask(task); s.ExcessLengthStrategy != "error" {
+		s.SetTask(task)
+		if s.ExcessLengthStrategy != "error" {
 			t.Errorf("%s: the recipe's strategy became %s", task, s.ExcessLengthStrategy)
 		}
 	}

@@ -5,6 +5,7 @@ package job
 var Roles = map[string]string{
 	"system": "system", "developer": "system",
 	"user": "user", "human": "user", "prompter": "user",
-	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant", "function_call": "assistant",
-	"tool": "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool",
+	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant",
+	"function_call": "assistant",
+	"tool":          "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool",
 }

@@ -78,7 +78,8 @@ func (s *Spec) setInDatasets(list, index, name, value string) error {
 
 // setField stores a value from the command line in a dataset's field. "" unsets it.
 func setField(v reflect.Value, key, value string) error {
-	if v.SetZero(); value == "" {
+	v.SetZero()
+	if value == "" {
 		return nil
 	}
 	return (&parser{wrong: map[string]bool{}}).setText(v, key, value)
@@ -90,7 +91,8 @@ func (p *parser) setText(v reflect.Value, key, value string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
-	if p.set(v, key, n); len(p.errs) > 0 {
+	p.set(v, key, n)
+	if len(p.errs) > 0 {
 		return p.errs[0].err // a single key has no line number
 	}
 	return nil

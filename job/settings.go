@@ -161,15 +161,22 @@ type Bottleneck struct {
 func (b *Bottleneck) check(Spec) *keyError {
 	switch {
 	case b.BottleneckSize > 0 && b.ReductionFactor > 0:
-		return &keyError{"bottleneck.bottleneck_size", fmt.Sprintf("%d together with reduction_factor %v; expected one of the two", b.BottleneckSize, b.ReductionFactor)}
+		return &keyError{
+			"bottleneck.bottleneck_size",
+			fmt.Sprintf("%d together with reduction_factor %v; expected one of the two", b.BottleneckSize, b.ReductionFactor),
+		}
 	case b.LearnScaling != "" && b.Scaling > 0:
-		return &keyError{"bottleneck.scaling", fmt.Sprintf("%v together with learn_scaling: %s; expected one of the two", b.Scaling, b.LearnScaling)}
+		return &keyError{
+			"bottleneck.scaling", fmt.Sprintf("%v together with learn_scaling: %s; expected one of the two", b.Scaling, b.LearnScaling),
+		}
 	case b.OriginalLNAfter != nil && !*b.OriginalLNAfter:
 		return &keyError{"bottleneck.original_ln_after", "false; only true is supported"}
 	}
 	for layer, factor := range b.ReductionFactors {
 		if _, err := strconv.Atoi(layer); err != nil || !(factor > 0) {
-			return &keyError{"bottleneck.reduction_factors", fmt.Sprintf("%s: %v; expected layer numbers and factors above 0", layer, factor)}
+			return &keyError{
+				"bottleneck.reduction_factors", fmt.Sprintf("%s: %v; expected layer numbers and factors above 0", layer, factor),
+			}
 		}
 	}
 	activations := []string{"relu", "swish", "gelu", "tanh"}
@@ -207,9 +214,13 @@ func (p *Prompt) check(s Spec) *keyError {
 	case p.PromptTuningInit == "text" && p.PromptTuningInitText == "":
 		return &keyError{"prompt.prompt_tuning_init_text", "missing; expected the text to initialize the prompt with"}
 	case p.PromptTuningInit != "text" && p.PromptTuningInitText != "":
-		return &keyError{"prompt.prompt_tuning_init_text", fmt.Sprintf("set with prompt_tuning_init: %s; expected prompt_tuning_init: text", p.PromptTuningInit)}
+		return &keyError{
+			"prompt.prompt_tuning_init_text",
+			fmt.Sprintf("set with prompt_tuning_init: %s; expected prompt_tuning_init: text", p.PromptTuningInit),
+		}
 	}
-	return cmp.Or(oneOf("prompt.prompt_tuning_init", cmp.Or(p.PromptTuningInit, "sample_vocab"), "sample_vocab", "random", "text", "class_labels"),
+	return cmp.Or(oneOf("prompt.prompt_tuning_init", cmp.Or(p.PromptTuningInit, "sample_vocab"), "sample_vocab", "random", "text",
+		"class_labels"),
 		inBounds(bound{"prompt.num_virtual_tokens", float64(p.NumVirtualTokens), 1, 1 << 16, false, false}))
 }
 

@@ -307,7 +307,8 @@ type Dataset struct {
 	// or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
-	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default: [inferred](../guides/data.md#columns)
+	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default:
+	// [inferred](../guides/data.md#columns)
 	// from the records and the base model.
 	Type string `json:"type,omitempty" yaml:"type"`
 	// Input are the input columns, for any type. For classification, two texts form a pair; other columns are combined by

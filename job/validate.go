@@ -40,7 +40,9 @@ func (s Spec) problems() (all []*keyError) {
 	for _, b := range s.bounds() {
 		add(b.check())
 	}
-	for _, check := range []func(Spec) *keyError{Spec.checkTaskKeys, Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision} {
+	for _, check := range []func(Spec) *keyError{
+		Spec.checkTaskKeys, Spec.checkTogether, Spec.checkMix, Spec.checkBest, Spec.checkWatch, Spec.checkKL, Spec.checkPrecision,
+	} {
 		add(check(s))
 	}
 	return all
@@ -100,7 +102,10 @@ var choices = []choice{
 	{"method", func(s Spec) string { return s.Method }, MethodNames(), []string{"p_tuning"}, methodAliases()},
 	{"excess_length_strategy", func(s Spec) string { return cmp.Or(s.ExcessLengthStrategy, "drop") }, []string{"drop", "truncate", "error"},
 		nil, map[string]string{"raise": "error"}},
-	{"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped}, []string{"bfd_split"}, nil},
+	{
+		"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped},
+		[]string{"bfd_split"}, nil,
+	},
 	{"on_bad_row", func(s Spec) string { return s.OnBadRow }, []string{"error", "skip"},
 		nil, map[string]string{"raise": "error", "drop": "skip"}},
 	taskChoice(),
@@ -117,7 +122,9 @@ var choices = []choice{
 	{"algorithm", func(s Spec) string { return s.Algorithm }, []string{"auto", "ring", "twoshot", "fanout"},
 		nil, map[string]string{"two-shot": "twoshot", "two_shot": "twoshot", "fan-out": "fanout", "fan_out": "fanout"}},
 	{"save_dtype", func(s Spec) string { return s.SaveDtype }, []string{"float32", "float16", "bfloat16"},
-		nil, map[string]string{"fp32": "float32", "f32": "float32", "fp16": "float16", "f16": "float16", "half": "float16", "bf16": "bfloat16"}},
+		nil, map[string]string{
+			"fp32": "float32", "f32": "float32", "fp16": "float16", "f16": "float16", "half": "float16", "bf16": "bfloat16",
+		}},
 }
 
 func (c choice) check(s Spec) *keyError {
@@ -173,17 +180,29 @@ func (s Spec) checkMethod() *keyError {
 	switch {
 	case s.InitFrom != "" && !MethodNamed(s.Method).InitFrom:
 		others := slices.Sorted(slices.Values(namesOf(func(m Method) bool { return m.InitFrom })))
-		return &keyError{"init_from", fmt.Sprintf("method %s cannot continue from an adapter, only %s; to continue from a model, set base_model", s.Method, joinOr(others))}
+		return &keyError{
+			"init_from",
+			fmt.Sprintf("method %s cannot continue from an adapter, only %s; to continue from a model, set base_model",
+				s.Method, joinOr(others)),
+		}
 	case s.InitSHA256 != "" && (s.InitFrom == "" || !IsSHA256(s.InitSHA256)):
-		return &keyError{"init_sha256", fmt.Sprintf("%q with init_from %q; expected a SHA-256 in lower-case hex, and the directory of an adapter in init_from", s.InitSHA256, s.InitFrom)}
+		return &keyError{
+			"init_sha256",
+			fmt.Sprintf("%q with init_from %q; expected a SHA-256 in lower-case hex, and the directory of an adapter in init_from",
+				s.InitSHA256, s.InitFrom),
+		}
 	case s.Method != "full" && s.ReinitWeights:
 		return &keyError{"reinit_weights", fmt.Sprintf("most weights would stay random with method %s; expected method full", s.Method)}
 	case s.Method != "full" && s.SaveDtype != "float32":
 		return &keyError{"save_dtype", s.SaveDtype + "; adapters are always saved as float32"}
 	case s.Method != "full" && len(s.UnfrozenParameters) > 0:
-		return &keyError{"unfrozen_parameters", fmt.Sprintf("set with method %s; only method full trains the model's own parameters", s.Method)}
+		return &keyError{
+			"unfrozen_parameters", fmt.Sprintf("set with method %s; only method full trains the model's own parameters", s.Method),
+		}
 	case s.Method != "full" && s.LayerLRDecay != 1:
-		return &keyError{"layer_lr_decay", fmt.Sprintf("%v with method %s; only method full trains the model's own layers", s.LayerLRDecay, s.Method)}
+		return &keyError{
+			"layer_lr_decay", fmt.Sprintf("%v with method %s; only method full trains the model's own layers", s.LayerLRDecay, s.Method),
+		}
 	case s.InitFrom != "" && s.settingsOf(MethodNamed(s.Method)).IsNil():
 		return nil // the adapter has them
 	}
@@ -198,25 +217,40 @@ func (s Spec) checkTogether() *keyError {
 	case s.MaxSteps == 0 && s.NumEpochs == 0:
 		return &keyError{"max_steps", "0, and num_epochs is 0 too; expected one of the two above 0"}
 	case s.WarmupSteps > 0 && s.WarmupRatio > 0:
-		return &keyError{"warmup_ratio", fmt.Sprintf("%v together with warmup_steps %d; expected one of the two", s.WarmupRatio, s.WarmupSteps)}
+		return &keyError{
+			"warmup_ratio", fmt.Sprintf("%v together with warmup_steps %d; expected one of the two", s.WarmupRatio, s.WarmupSteps),
+		}
 	case s.MaxSteps > 0 && s.WarmupSteps >= s.MaxSteps:
-		return &keyError{"warmup_steps", fmt.Sprintf("%d with max_steps %d; expected the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps)}
+		return &keyError{
+			"warmup_steps",
+			fmt.Sprintf("%d with max_steps %d; expected the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps),
+		}
 	case s.ValSetSize >= 1 && s.ValSetSize != math.Trunc(s.ValSetSize):
 		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a share below 1 or a whole number of examples", s.ValSetSize)}
 	case s.NumFolds == 1 || s.Fold > s.NumFolds || s.NumFolds > 0 && s.Fold == 0:
-		return &keyError{"fold", fmt.Sprintf("%d with num_folds %d; expected two folds or more, and the number of one of them, from 1", s.Fold, s.NumFolds)}
+		return &keyError{
+			"fold", fmt.Sprintf("%d with num_folds %d; expected two folds or more, and the number of one of them, from 1",
+				s.Fold, s.NumFolds),
+		}
 	case s.NumFolds > 0 && (s.ValSetSize > 0 || len(s.TestDatasets) > 0):
-		return &keyError{"num_folds", fmt.Sprintf("%d together with val_set_size or test_datasets; expected only one way to hold out examples", s.NumFolds)}
+		return &keyError{
+			"num_folds",
+			fmt.Sprintf("%d together with val_set_size or test_datasets; expected only one way to hold out examples", s.NumFolds),
+		}
 	case s.PackingStrategy == Wrapped && !s.SamplePacking:
 		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; expected sample_packing: true"}
 	case len(s.ClassWeights) > 0 && len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
-		return &keyError{"class_weights", fmt.Sprintf("%d weights for %d labels; expected one for each", len(s.ClassWeights), len(s.Labels))}
+		return &keyError{
+			"class_weights", fmt.Sprintf("%d weights for %d labels; expected one for each", len(s.ClassWeights), len(s.Labels)),
+		}
 	case len(s.ClassWeights) > 0 && s.Balance == "sampling":
 		return &keyError{"class_weights", "set with balance: sampling; expected one of the two"}
 	case s.MinNodes > s.Nodes:
 		return &keyError{"min_nodes", fmt.Sprintf("%d is above nodes %d", s.MinNodes, s.Nodes)}
 	case s.MaxNodes > 0 && s.MaxNodes < s.Nodes:
-		return &keyError{"max_nodes", fmt.Sprintf("%d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes)}
+		return &keyError{
+			"max_nodes", fmt.Sprintf("%d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes),
+		}
 	}
 	return s.checkBuckets()
 }
@@ -225,7 +259,11 @@ func (s Spec) checkBuckets() *keyError {
 	n := len(s.LengthBuckets)
 	ascending := slices.IsSorted(s.LengthBuckets) && len(slices.Compact(slices.Clone(s.LengthBuckets))) == n
 	if n < 1 || n > maxBuckets || !ascending || s.LengthBuckets[0] < 2 || s.LengthBuckets[n-1] != s.SequenceLen {
-		return &keyError{"length_buckets", fmt.Sprintf("%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", s.LengthBuckets, maxBuckets, s.SequenceLen)}
+		return &keyError{
+			"length_buckets",
+			fmt.Sprintf("%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)",
+				s.LengthBuckets, maxBuckets, s.SequenceLen),
+		}
 	}
 	return nil
 }

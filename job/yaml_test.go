@@ -11,7 +11,8 @@ import (
 func TestSpecsAreWrittenAsRecipes(t *testing.T) {
 	for file, changes := range map[string]string{
 		"../test/tools/demodata/base.yaml": "seed=7 num_epochs=0.5 adam_beta1=0",
-		"../recipes/demo.yaml":             "seed=7 num_epochs=0.5 lora.r=4 max_steps=30,warmup_steps=0 method=prefix method=feature method=full",
+		"../recipes/demo.yaml": "seed=7 num_epochs=0.5 lora.r=4 max_steps=30,warmup_steps=0 method=prefix method=feature " +
+			"method=full",
 	} {
 		text, err := os.ReadFile(file)
 		if err != nil {

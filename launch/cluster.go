@@ -53,7 +53,8 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchMetrics)
 	defer collected.result()
 	err := w.watch(ctx)
-	if t.inCluster = !w.status.State.HasEnded(); err != nil {
+	t.inCluster = !w.status.State.HasEnded()
+	if err != nil {
 		return err
 	}
 	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
@@ -137,7 +138,8 @@ func describeLanes(s job.Spec) string {
 	}
 	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
 	if s.MaxNodes > s.Lanes {
-		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which changes the batch size, and so the result", s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
+		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which changes the batch size, and so the result",
+			s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
 	}
 	return text
 }

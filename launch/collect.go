@@ -19,7 +19,9 @@ type collector struct {
 }
 
 // collect fetches new metrics at an interval, until result is called.
-func collect(ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]train.Metrics, error)) *collector {
+func collect(
+	ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]train.Metrics, error),
+) *collector {
 	c := &collector{fetch: fetch, done: make(chan struct{})}
 	ctx, c.stop = context.WithCancel(ctx)
 	go c.run(ctx, interval)

@@ -39,9 +39,11 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 func SpeedAdvice(kind string, spec job.Spec, base model.Facts) string {
 	switch {
 	case !spec.BF16:
-		return "this job multiplies in float32. With bf16: true the device's kernels would take about a third of the time, by estimate, and the weights half of the memory; the result has other bits"
+		return "this job multiplies in float32. With bf16: true the device's kernels would take about a third of the time, by estimate, " +
+			"and the weights half of the memory; the result has other bits"
 	case !spec.FlashAttention && base.CouldFlash && kind != backend.TPU:
-		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. It has never run on a real GPU, so the device test would try it first"
+		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. " +
+			"It has never run on a real GPU, so the device test would try it first"
 	}
 	return ""
 }

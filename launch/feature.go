@@ -26,7 +26,8 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	}
 	defer be.Close()
 	t.run.Origin.Backend = be.Choice().Platform()
-	if t.env.Note("backend: " + be.Why()); t.spec.Nodes > 1 {
+	t.env.Note("backend: " + be.Why())
+	if t.spec.Nodes > 1 {
 		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
 	}
 	if err := t.lockDir(); err != nil {
@@ -52,7 +53,8 @@ func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
 	case len(l.Drills) > 0:
 		return "", fmt.Errorf("method %s has no nodes that a drill could kill", method)
 	case !open.IsLocal(t.spec.Store):
-		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or leave the key out", t.spec.Store, method)
+		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or leave the key out",
+			t.spec.Store, method)
 	}
 	return l.store(ctx, t.spec)
 }
@@ -77,6 +79,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	r.SetExport(export)
 	r.Parameters += fit.Trainable - r.Trainable // the classifier is no part of the model
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
-	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed, time.Since(t.began).Seconds()
+	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed,
+		time.Since(t.began).Seconds()
 	return nil
 }

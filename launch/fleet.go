@@ -82,7 +82,10 @@ func (f *fleet) startCoordinator(i int) error {
 }
 
 func (f *fleet) startNode(name string) (*process, error) {
-	args := []string{"--job", string(f.t.run.Job), "--name", name, "--coordinators", strings.Join(f.hubs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache")}
+	args := []string{
+		"--job", string(f.t.run.Job), "--name", name, "--coordinators", strings.Join(f.hubs, ","), "--cache",
+		filepath.Join(f.t.run.Dir, "cache"),
+	}
 	for _, d := range f.local.Drills {
 		if d.Target != job.DrillCoordinator {
 			args = append(args, "--drill", d.String())

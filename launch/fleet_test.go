@@ -47,7 +47,8 @@ func TestChildGetsAddedEnvironment(t *testing.T) {
 func TestANodeThatAsksForItIsStartedAgain(t *testing.T) {
 	dir := t.TempDir()
 	first := filepath.Join(dir, "first")
-	script := fmt.Sprintf("if [ -e %[1]s ]; then exec cat; fi; touch %[1]s; echo 'carillon: no other node can be reached' >&2; exit %[2]d", first, node.RestartStatus)
+	script := fmt.Sprintf("if [ -e %[1]s ]; then exec cat; fi; touch %[1]s; echo 'carillon: no other node can be reached' >&2; exit %[2]d",
+		first, node.RestartStatus)
 	t.Setenv(ScriptVariable, script)
 	var notes []string
 	env := run.Env{OnEvent: func(e run.Event) { notes = append(notes, e.(run.Note).Text) }}

@@ -127,7 +127,9 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, d *eval.Data
 		return
 	}
 	if n := corpus.CountTrained(d.Examples); n > 0 {
-		e.keepWarning(fmt.Sprintf("watch: the model was trained on %s (%d of its %d records), so it forgets more than that file shows; watch another one", file, n, len(d.Examples)))
+		e.keepWarning(fmt.Sprintf(
+			"watch: the model was trained on %s (%d of its %d records), so it forgets more than that file shows; watch another one",
+			file, n, len(d.Examples)))
 	}
 }
 
@@ -149,7 +151,8 @@ func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eva
 		err := e.withState(ctx, state, m, func(m *eval.Model) error {
 			for i, w := range watches {
 				d, err := w.Drift(ctx, m)
-				if d.Step = state.Step; err != nil {
+				d.Step = state.Step
+				if err != nil {
 					return err
 				}
 				curves[i] = append(curves[i], d)

@@ -13,7 +13,9 @@ import (
 func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
 	spec, base, data := job.Spec{Method: "full", Seed: 3}, [32]byte{1}, [32]byte{2}
 	id := spec.Identity(base, data)
-	m := checkpoint.Manifest{BaseHash: hex.EncodeToString(base[:]), DataHash: hex.EncodeToString(data[:]), Identity: hex.EncodeToString(id[:])}
+	m := checkpoint.Manifest{
+		BaseHash: hex.EncodeToString(base[:]), DataHash: hex.EncodeToString(data[:]), Identity: hex.EncodeToString(id[:]),
+	}
 	if err := checkFormat(spec, m); err != nil {
 		t.Error(err)
 	}

@@ -86,7 +86,8 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	if err != nil {
 		return nil, err
 	}
-	if err = o.runner().train(ctx, t); !t.begun {
+	err = o.runner().train(ctx, t)
+	if !t.begun {
 		return nil, err
 	}
 	if err == nil && t.run.Export != "" {
@@ -147,7 +148,8 @@ func (t *training) lockDir() error {
 	case err != nil:
 		return fmt.Errorf("lock the output directory: %w", err)
 	case !ok:
-		return job.BadInput(fmt.Errorf("%s: another carillon is running in this output directory; choose another output_dir, or wait", t.run.Dir))
+		return job.BadInput(fmt.Errorf("%s: another carillon is running in this output directory; choose another output_dir, or wait",
+			t.run.Dir))
 	}
 	return nil
 }
@@ -160,7 +162,8 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 	case err != nil: // there is no run
 		return nil
 	case earlier.Job != t.run.Job && (earlier.Export != "" || earlier.Steps > 0), earlier.Export != "" && !isSame(earlier):
-		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it", t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
+		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
+			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
 	case t.plan.Resume: // the recipe beside it has all keys
 		t.run.Recipe = earlier.Recipe
 	}

@@ -23,8 +23,11 @@ func recipe(t *testing.T, script string, changes ...string) job.Recipe {
 	t.Setenv(launch.ScriptVariable, script)
 	dir := t.TempDir()
 	base, data := filepath.Join(dir, "base"), filepath.Join(dir, "data.jsonl")
-	r, err := job.NewRecipe(base, job.Dataset{Path: data}).With(append([]string{"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out")}, changes...)...)
-	if err := errors.Join(err, infertest.Base(backendtest.Go(t), base), os.WriteFile(data, []byte(`{"prompt": "the bell", "completion": " rings"}`+"\n"), 0o644)); err != nil {
+	r, err := job.NewRecipe(base, job.Dataset{Path: data}).With(append([]string{
+		"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out"),
+	}, changes...)...)
+	if err := errors.Join(err, infertest.Base(backendtest.Go(t), base),
+		os.WriteFile(data, []byte(`{"prompt": "the bell", "completion": " rings"}`+"\n"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -94,7 +97,8 @@ func TestInterruptedBeforeTheStart(t *testing.T) {
 }
 
 func TestSurplusNodesAreAnnounced(t *testing.T) {
-	if notes, _ := train(t.Context(), recipe(t, "exit 1", "nodes=3", "lanes=2")); !strings.Contains(notes, "3 nodes for 2 lanes: 1 will be warm spares") {
+	if notes, _ := train(t.Context(), recipe(t, "exit 1", "nodes=3", "lanes=2")); !strings.Contains(notes,
+		"3 nodes for 2 lanes: 1 will be warm spares") {
 		t.Errorf("notes:\n%s", notes)
 	}
 }

@@ -73,7 +73,8 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 	info.Drills = l.Drills
 	withQuorum, stop := f.withQuorum(ctx)
 	err = submit(withQuorum, c, info)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		return err
 	}
 	w := &watcher{training: t, client: c, interval: localInterval, supervise: f.supervise}
@@ -96,14 +97,16 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 		return nil, job.BadInput(err)
 	}
 	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
-		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost", t.spec.Nodes, t.spec.Lanes, spare))
+		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost",
+			t.spec.Nodes, t.spec.Lanes, spare))
 	}
 	p, flags, err := l.predict(ctx, t.env, t.plan)
 	t.run.Origin.Backend = p.platform
 	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
 		return flags, err
 	}
-	if t.env.Note(p.Table()); l.Force {
+	t.env.Note(p.Table())
+	if l.Force {
 		t.env.Note("started anyway: " + err.Error())
 		return flags, nil
 	}
@@ -123,7 +126,10 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 // predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes compute
 // activations again, the flags say so.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
-	j := MemoryPlan{Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills, Threads: cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))}
+	j := MemoryPlan{
+		Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills,
+		Threads: cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes)),
+	}
 	choice, err := chooseBackend(ctx, env, j)
 	if err != nil {
 		return Prediction{}, nil, err
@@ -137,7 +143,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	prediction.platform = choice.Platform()
 	env.Note(prediction.String())
 	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
-		env.Note("this machine has too little memory to keep all activations for the gradient: nodes compute them again, which is slower and gives the same result")
+		env.Note("this machine has too little memory to keep all activations for the gradient: " +
+			"nodes compute them again, which is slower and gives the same result")
 		flags = append(flags, "--"+node.RecomputeFlag)
 	}
 	return prediction, flags, err

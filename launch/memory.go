@@ -77,15 +77,27 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
 		{Name: "trained weights", Host: flat, Device: j.deviceWeights(), Hint: smaller},
 		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
-		{Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice, Hint: "fewer lanes with a larger micro_batch_size, or method lora"},
+		{
+			Name: "gradients of " + english.Plural(lanes, "lane", ""), Host: onHost, Device: onDevice,
+			Hint: "fewer lanes with a larger micro_batch_size, or method lora",
+		},
 		{Name: "gradient sums", Host: j.sumBytes(flat, m.Part, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(node.CheckpointCopies(s, j.Base.TrainableSize)) * 3 * flat, Hint: smaller},
-		{Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(each), Hint: j.activationsHint()},
+		{
+			Name: fmt.Sprintf("activations of %d x %d tokens", s.MicroBatchSize, s.SequenceLen), Device: j.activationBytes(each),
+			Hint: j.activationsHint(),
+		},
 	}
 	if backend.IsDevice(j.Kind) {
-		n = append(n, MemoryItem{Name: "offloaded from the device", Host: int64(devices) * offloaded(n.Device(), j.DeviceMemory, j.least()), Hint: "fewer lanes, " + j.activationsHint() + ", or " + j.frozenHint()})
+		n = append(n, MemoryItem{
+			Name: "offloaded from the device", Host: int64(devices) * offloaded(n.Device(), j.DeviceMemory, j.least()),
+			Hint: "fewer lanes, " + j.activationsHint() + ", or " + j.frozenHint(),
+		})
 	}
-	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host))})
+	return append(n, MemoryItem{
+		Name: "garbage, at most",
+		Host: int64(garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(n.Host()-n[0].Host)),
+	})
 }
 
 func (j MemoryPlan) frozenHint() string {

@@ -20,8 +20,17 @@ const (
 // are trained.
 func plan(trained int64) launch.MemoryPlan {
 	return launch.MemoryPlan{
-		Spec: job.Spec{Nodes: 3, MinNodes: 1, Lanes: 9, MicroBatchSize: 2, SequenceLen: 64, Compression: "q8", MaxSteps: 100, SaveSteps: 10, LengthBuckets: []int{64}},
-		Base: model.Facts{TrainableSize: int(trained * mb / 4), Memory: model.Memory{Frozen: (100 - trained) * mb, Trained: trained * mb, Least: 50 * mb, Activations: 100 * mb, Parts: 1, Part: trained * mb, Operations: 0}},
+		Spec: job.Spec{
+			Nodes: 3, MinNodes: 1, Lanes: 9, MicroBatchSize: 2, SequenceLen: 64, Compression: "q8", MaxSteps: 100, SaveSteps: 10,
+			LengthBuckets: []int{64},
+		},
+		Base: model.Facts{
+			TrainableSize: int(trained * mb / 4),
+			Memory: model.Memory{
+				Frozen: (100 - trained) * mb, Trained: trained * mb, Least: 50 * mb, Activations: 100 * mb, Parts: 1, Part: trained * mb,
+				Operations: 0,
+			},
+		},
 		Kind: backend.CPU, Coordinators: 3,
 	}
 }
@@ -53,8 +62,9 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 		{"full", full.Node, "optimizer", 200, 0},
 		{"full", full.Node, "gradients of 3 lanes", 300, 0},
 		{"full, two lost", full.Lost, "gradients of 9 lanes", 900, 0},
-		{"full", full.Node, "gradient sums", 100 + 2*100*9/32 + 2*100*13/32, 0}, // the sum; the last and the next one, packed; messages of 9 + 4 bits a value
-		{"full, two lost", full.Lost, "gradient sums", 100 + 100*9/32, 0},       // one node sends no messages, and keeps no sum for others
+		// the sum; the last and the next one, packed; messages of 9 + 4 bits a value
+		{"full", full.Node, "gradient sums", 100 + 2*100*9/32 + 2*100*13/32, 0},
+		{"full, two lost", full.Lost, "gradient sums", 100 + 100*9/32, 0}, // one node sends no messages, and keeps no sum for others
 		{"full", full.Node, "copies", 600, 0},
 		{"full", full.Node, "activations of 2 x 64 tokens", 0, 114},
 		{"a tenth", few.Node, "frozen", 0, 90},
@@ -80,7 +90,8 @@ func TestDeviceMemoryIsSeparate(t *testing.T) {
 	cuda, _ := onCUDA.Host()
 	device, lost := 3*onCUDA.Node.Device(), onCUDA.Lost.Device()
 	if cpu-cuda != 3*onCPU.Node.Device() || device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
-		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 708 (236)", cpu/mb, cuda/mb, device/mb, lost/mb)
+		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 708 (236)",
+			cpu/mb, cuda/mb, device/mb, lost/mb)
 	}
 	j.Kind = backend.Go
 	j.Base.Memory.Unfused = 300 * mb
@@ -100,22 +111,33 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 	}{
 		"large enough":      {func(*launch.MemoryPlan) {}, 16 * gb, nil},
 		"memory is unknown": {func(*launch.MemoryPlan) {}, 0, nil},
-		"two nodes fit":     {func(*launch.MemoryPlan) {}, 6 * gb, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"}},
-		"no number fits":    {func(*launch.MemoryPlan) {}, 2 * gb, []string{"copies for checkpoints", "method lora"}},
+		"two nodes fit": {
+			func(*launch.MemoryPlan) {}, 6 * gb, []string{"the machine's memory, which has 6.4 GB", "use fewer nodes (nodes: 2)"},
+		},
+		"no number fits": {func(*launch.MemoryPlan) {}, 2 * gb, []string{"copies for checkpoints", "method lora"}},
 		"many lanes": {func(p *launch.MemoryPlan) { p.Spec.Lanes = 900 }, 20 * gb,
 			[]string{"gradients of 300 lanes", "fewer lanes with a larger micro_batch_size"}},
 		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, 20 * gb,
 			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
-		"long rows, checkpointed": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, 20 * gb,
-			[]string{"use a smaller micro_batch_size or sequence_len"}},
-		"a large base":   {func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, 20 * gb, []string{"frozen base weights", "a smaller base_model"}},
+		"long rows, checkpointed": {
+			func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.Spec.GradientCheckpointing = 40*gb, true }, 20 * gb,
+			[]string{"use a smaller micro_batch_size or sequence_len"},
+		},
+		"a large base": {
+			func(p *launch.MemoryPlan) { p.Base.Memory.Frozen = 40 * gb }, 20 * gb, []string{"frozen base weights", "a smaller base_model"},
+		},
 		"a small device": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 90*mb }, 20 * gb, nil},
 		"a device for no block": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 40*mb }, 20 * gb,
 			[]string{"90 MB of the device's memory, which has 42 MB", "smaller micro_batch_size"}},
-		"no room for offloading": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory, p.Base.Memory.Frozen = backend.CUDA, 16*gb, 40*gb }, 20 * gb,
-			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"}},
+		"no room for offloading": {
+			func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory, p.Base.Memory.Frozen = backend.CUDA, 16*gb, 40*gb }, 20 * gb,
+			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"},
+		},
 		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, 20 * gb, nil},
-		"a tiny machine":           {func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, 100 * mb, []string{"program", "use a larger machine"}},
+		"a tiny machine": {
+			func(p *launch.MemoryPlan) { p.Spec.Nodes, p.Base.TrainableSize, p.Base.Memory.Part = 1, 1, 4 }, 100 * mb,
+			[]string{"program", "use a larger machine"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := plan(100)
@@ -145,7 +167,8 @@ func TestTableHasALineForEachItem(t *testing.T) {
 	j := plan(100)
 	j.Spec.Nodes, j.Kind = 1, backend.CUDA
 	p = j.Predict()
-	if table := p.Table(); strings.Contains(table, "two lost") || !regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
+	if table := p.Table(); strings.Contains(table, "two lost") ||
+		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
 		t.Errorf("table of one node with a device:\n%s", table)
 	}
 	if line := p.String(); strings.Contains(line, "lost") || !strings.Contains(line, "on the device 248 MB") {

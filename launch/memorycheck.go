@@ -33,7 +33,9 @@ func (j MemoryPlan) Check(host int64) error {
 		if j.Coordinators > 0 && j.processes() > 1 {
 			hint += ", or fewer nodes on this device"
 		}
-		return &TooLargeError{"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least, hint}
+		return &TooLargeError{
+			"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least, hint,
+		}
 	}
 	e := j.Predict().exceeds(host)
 	if e == nil {
@@ -80,7 +82,8 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 	if err != nil {
 		return j, err
 	}
-	if again.Base = base; again.Check(host) != nil {
+	again.Base = base
+	if again.Check(host) != nil {
 		return j, tooLarge
 	}
 	return again, nil
@@ -94,5 +97,8 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 	}
 	size := func(i MemoryItem) int64 { return p.nodeHostBytes(NodeMemory{i}) }
 	largest := slices.MaxFunc(p.Node, func(a, b MemoryItem) int { return cmp.Compare(size(a), size(b)) })
-	return &TooLargeError{What: "machine's", Want: want, Have: have, Largest: largest, Bytes: size(largest), Hint: "use " + cmp.Or(largest.Hint, "a larger machine")}
+	return &TooLargeError{
+		What: "machine's", Want: want, Have: have, Largest: largest, Bytes: size(largest),
+		Hint: "use " + cmp.Or(largest.Hint, "a larger machine"),
+	}
 }

@@ -30,7 +30,8 @@ func (p Prediction) deviceLine() string {
 	case p.DeviceMemory == 0:
 		return wanted + "; the device's memory is unknown and not checked"
 	case p.Node.Device() > p.DeviceMemory && p.DeviceLeast <= p.DeviceMemory:
-		return wanted + ", which has " + formatBytes(p.DeviceMemory) + ": the rest waits on the host, which is slower and gives the same result"
+		return wanted + ", which has " + formatBytes(p.DeviceMemory) +
+			": the rest waits on the host, which is slower and gives the same result"
 	}
 	return wanted + ", which has " + formatBytes(p.DeviceMemory)
 }
@@ -50,7 +51,10 @@ func (p Prediction) columns() []column {
 	columns := []column{{"now", p.Node, both, formatBytes(all)}, {"two lost", p.Lost, both, formatBytes(lost)}}
 	if p.SeparateDevice {
 		host, device := func(i MemoryItem) int64 { return i.Host }, func(i MemoryItem) int64 { return i.Device }
-		columns = []column{{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""}, {"two lost: host", p.Lost, host, formatBytes(lost)}, {"device", p.Lost, device, ""}}
+		columns = []column{
+			{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""}, {"two lost: host", p.Lost, host, formatBytes(lost)},
+			{"device", p.Lost, device, ""},
+		}
 	}
 	if p.NodesLeft == p.Nodes {
 		return columns[:len(columns)/2]

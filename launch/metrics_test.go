@@ -35,7 +35,8 @@ func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 			}
 		})
 	}
-	if _, err := awaitMetrics(func() ([]train.Metrics, error) { return nil, silent }, 10, time.Millisecond); !errors.Is(err, client.ErrPartial) {
+	if _, err := awaitMetrics(func() ([]train.Metrics, error) { return nil, silent }, 10, time.Millisecond); !errors.Is(err,
+		client.ErrPartial) {
 		t.Errorf("after the timeout: %v, want %v", err, client.ErrPartial)
 	}
 }

@@ -13,7 +13,8 @@ func (t *training) recordOrigin() {
 	if earlier, err := run.Open(t.run.Dir); err == nil && t.plan.Resume {
 		o.Programs = earlier.Origin.Programs
 	}
-	if o.Spec = t.spec.Encode(); !slices.Contains(o.Programs, run.Program()) {
+	o.Spec = t.spec.Encode()
+	if !slices.Contains(o.Programs, run.Program()) {
 		o.Programs = append(o.Programs, run.Program())
 	}
 }
@@ -22,7 +23,8 @@ func (t *training) recordOrigin() {
 // checkpoint the record only lacks them.
 func (t *training) recordCheckpoint(ctx context.Context) {
 	if m, err := newestManifest(ctx, t.store, t.run.Job); err == nil {
-		if t.run.Origin.Fingerprint = m.Fingerprint; t.NoResult && m.Step == t.run.Steps {
+		t.run.Origin.Fingerprint = m.Fingerprint
+		if t.NoResult && m.Step == t.run.Steps {
 			t.run.Digest = m.Digest
 		}
 	}

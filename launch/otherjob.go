@@ -19,10 +19,12 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return err
 	}
 	if diff := differences(t.spec, saved); len(diff) > 0 {
-		return t.withLongerAdvice(diff, fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
+		return t.withLongerAdvice(diff,
+			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
 	}
 	if want := t.run.BaseSHA256; m.BaseHash != want {
-		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s", t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
+		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s",
+			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
 	if err := checkFormat(t.spec, m); err != nil {
 		return fmt.Errorf("%s: %w; or choose another %s and train anew", t.location(), err, t.locationKey())
@@ -62,7 +64,9 @@ type LongerError struct {
 }
 
 func (e *LongerError) Error() string {
-	return e.Err.Error() + ". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. To train longer, start another run from its result"
+	return e.Err.Error() +
+		". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
+		"To train longer, start another run from its result"
 }
 
 // withLongerAdvice returns a *LongerError if only the number of steps differs, and else err.

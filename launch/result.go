@@ -73,7 +73,8 @@ func (w *watcher) addMetrics() error {
 	if missing := int(r.Steps) - len(steps); w.status.MetricsError != "" {
 		w.keepWarning(w.status.MetricsError)
 	} else if err == nil && missing > 0 && !w.NoResult {
-		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine", run.MetricsFile, missing, r.Steps))
+		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine",
+			run.MetricsFile, missing, r.Steps))
 	}
 	return err
 }

@@ -16,7 +16,8 @@ import (
 // exportState exports the checkpoint of a name, or with "" the job's result as the store has it.
 func (t *training) exportState(ctx context.Context, name, dir string) (export.Result, error) {
 	r := t.run
-	return export.FromStore(ctx, t.store, export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}, dir, t.spec.BaseModel)
+	return export.FromStore(ctx, t.store,
+		export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}, dir, t.spec.BaseModel)
 }
 
 // storedStates returns the wanted checkpoints of the run's steps, the earliest first. Of the generations of a step, which
@@ -73,7 +74,9 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
 			result, err := m.EvaluateData(ctx, d, eval.Options{}.For(metric, t.Answers))
 			if err == nil {
-				choice.States = append(choice.States, run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)})
+				choice.States = append(choice.States, run.ScoredState{
+					Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric),
+				})
 			}
 			return err
 		})
@@ -97,7 +100,9 @@ func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, 
 	}
 	states, err := t.storedStates(ctx, counts)
 	if len(states) < want {
-		return nil, errors.Join(fmt.Errorf("the store has %d of the %d evaluated states; resume with metric_for_best_model: loss, or train the job again", len(states), want), err)
+		return nil, errors.Join(fmt.Errorf(
+			"the store has %d of the %d evaluated states; resume with metric_for_best_model: loss, or train the job again",
+			len(states), want), err)
 	}
 	return states, nil
 }

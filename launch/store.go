@@ -73,7 +73,8 @@ func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (check
 		if all, _ := checkpoint.List(ctx, store, id); len(all) > 0 {
 			return all[len(all)-1], nil
 		}
-		return m, fmt.Errorf("no checkpoint of job %s can be read, so it cannot be resumed; start it under another name or in another store: %w", id, err)
+		return m, fmt.Errorf(
+			"no checkpoint of job %s can be read, so it cannot be resumed; start it under another name or in another store: %w", id, err)
 	}
 	return m, err
 }
@@ -122,7 +123,8 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 // compareWithStore checks that the store holds this job, if it is resumed, or no job otherwise.
 func (t *training) compareWithStore(ctx context.Context) error {
 	m, err := newestManifest(ctx, t.store, t.run.Job)
-	if err := t.checkDir(func(*run.Run) bool { return !errors.Is(err, objstore.ErrNotExist) }); err != nil { // a checkpoint is compared below
+	// a checkpoint is compared below
+	if err := t.checkDir(func(*run.Run) bool { return !errors.Is(err, objstore.ErrNotExist) }); err != nil {
 		return err
 	}
 	switch {
@@ -134,7 +136,8 @@ func (t *training) compareWithStore(ctx context.Context) error {
 	case err != nil:
 		return err
 	case !t.plan.Resume:
-		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s", t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
+		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s",
+			t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
 	}
 	if err := t.checkSameJob(m); err != nil {
 		return job.BadInput(err)
@@ -189,9 +192,11 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	t.run.Steps, t.resumedStep = m.Step, m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
-		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; expected a larger number", t.location(), m.Step, steps))
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; expected a larger number",
+			t.location(), m.Step, steps))
 	case m.Step > t.spec.LastStep(steps):
-		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d", t.location(), m.Step, t.PauseAfter))
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d",
+			t.location(), m.Step, t.PauseAfter))
 	case m.Step == steps && !m.EvalDue:
 		t.env.Note(fmt.Sprintf("all %d steps are done already", m.Step))
 	default:

@@ -73,7 +73,8 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 	defer cancel()
 	began := time.Now()
 	s, err := w.client.Status(ctx, w.run.Job)
-	if w.noteAnswer(err == nil, w.interval+time.Since(began)); w.unanswered > leaderTimeout {
+	w.noteAnswer(err == nil, w.interval+time.Since(began))
+	if w.unanswered > leaderTimeout {
 		return false, fmt.Errorf("no coordinator has answered for %v: %w", leaderTimeout, err)
 	}
 	if err == nil {
@@ -88,7 +89,8 @@ func (w *watcher) poll(ctx context.Context) (ended bool, err error) {
 // noteAnswer adds a request for the status, and the time that it took. More than twice its timeout
 // means that this process was paused, and says nothing about the coordinators.
 func (w *watcher) noteAnswer(answered bool, took time.Duration) {
-	if w.unanswered += min(took, 2*statusTimeout); answered {
+	w.unanswered += min(took, 2*statusTimeout)
+	if answered {
 		w.unanswered = 0
 	}
 }
@@ -109,7 +111,8 @@ func (w *watcher) stopWithContext(ctx context.Context) (end func()) {
 		}
 	})
 	return func() {
-		if cancel(); !unregister() {
+		cancel()
+		if !unregister() {
 			<-done
 		}
 	}
@@ -120,7 +123,8 @@ func (w *watcher) requestStop(ctx context.Context, reason string) bool {
 	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
 		limited, cancel := context.WithTimeout(ctx, statusTimeout)
 		err := w.client.Stop(limited, leader.StopRequest{Job: w.run.Job, Reason: reason})
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return true
 		}
 	}
@@ -163,7 +167,8 @@ func (w *watcher) tellOnce(text string) {
 
 func (w *watcher) warnOfDevices(nodes []leader.NodeStatus) {
 	for _, n := range nodes {
-		text := fmt.Sprintf("%s goes on with %d of its %d devices; its log says why the rest failed", n.Name, n.Devices, n.Devices+n.FailedDevices)
+		text := fmt.Sprintf("%s goes on with %d of its %d devices; its log says why the rest failed",
+			n.Name, n.Devices, n.Devices+n.FailedDevices)
 		if n.FailedDevices > 0 && !w.told[text] {
 			w.told[text] = true
 			w.keepWarning(text)
@@ -190,7 +195,9 @@ func (w *watcher) noteLostSteps(s leader.Status) {
 	case s.Generation != w.status.Generation:
 		w.resumedStep = min(w.resumedStep, s.SavedStep)
 	case hasMember && s.Roster.Number != w.status.Roster.Number && s.Step+1 < w.reached:
-		w.env.Note(fmt.Sprintf("no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer", s.Step+1, w.reached))
+		w.env.Note(fmt.Sprintf(
+			"no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer",
+			s.Step+1, w.reached))
 		w.lostUntil = max(w.lostUntil, w.reached)
 	case s.Step < w.reached:
 		return

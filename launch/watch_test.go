@@ -15,7 +15,8 @@ import (
 // A laptop sleeps during a request for the status. That is one request without an answer, not an hour.
 func TestSleepIsNotSilenceOfTheCoordinators(t *testing.T) {
 	var w watcher
-	if w.noteAnswer(false, time.Hour); w.unanswered > leaderTimeout {
+	w.noteAnswer(false, time.Hour)
+	if w.unanswered > leaderTimeout {
 		t.Errorf("after one request they count as silent for %v", w.unanswered)
 	}
 	for range leaderTimeout / statusTimeout {

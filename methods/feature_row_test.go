@@ -16,9 +16,12 @@ import (
 // testFeature is the part of row.run that applies to method feature: it trains nothing in
 // the model, and a classifier is fitted to the model's outputs.
 func testFeature(t *testing.T, f family, be *backend.Backend) {
-	spec := job.Spec{Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: job.SeqCls, Labels: classes, Seed: 42}
+	spec := job.Spec{
+		Method: "feature", Feature: &job.Feature{Pooling: "mean"}, BaseModel: f.dir(), TaskType: job.SeqCls, Labels: classes, Seed: 42,
+	}
 	m := load(t, be, f.dir())
-	if _, err := m.NewSession(job.Spec{Method: "feature", Feature: spec.Feature}); err == nil || !strings.Contains(err.Error(), "trains nothing") {
+	if _, err := m.NewSession(job.Spec{Method: "feature", Feature: spec.Feature}); err == nil ||
+		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}
 	f.task, f.labels = job.SeqCls, classes
@@ -29,7 +32,9 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 	}
 	fit := func(name string) (feature.Result, string) {
 		cache, out := filepath.Join(dir, name, "cache"), filepath.Join(dir, name, "out")
-		r, err := feature.Train(t.Context(), be, feature.Job{Spec: spec, Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {}})
+		r, err := feature.Train(t.Context(), be, feature.Job{
+			Spec: spec, Base: base, Data: data, Cache: cache, Out: out, Progress: func(string, int, int) {},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -52,7 +52,8 @@ func (f Full) Check(_, parameters []string) error {
 		if found := slices.ContainsFunc(parameters, e.matches); e.err() != nil {
 			return e.err()
 		} else if !found {
-			return fmt.Errorf("unfrozen_parameters: %s matches no parameter from its start; the model has %q and %d more", expressionText(e), parameters[:min(3, len(parameters))], max(0, len(parameters)-3))
+			return fmt.Errorf("unfrozen_parameters: %s matches no parameter from its start; the model has %q and %d more",
+				expressionText(e), parameters[:min(3, len(parameters))], max(0, len(parameters)-3))
 		}
 	}
 	return nil
@@ -110,5 +111,7 @@ func layerInName(name string) (int, bool) {
 // isEmbedding reports whether a parameter is used before the first layer, by the names of
 // all model families.
 func isEmbedding(name string) bool {
-	return slices.ContainsFunc([]string{"embed", "wte.", "wpe.", "shared."}, func(module string) bool { return strings.Contains(name, module) })
+	return slices.ContainsFunc([]string{"embed", "wte.", "wpe.", "shared."}, func(module string) bool {
+		return strings.Contains(name, module)
+	})
 }

@@ -95,7 +95,8 @@ func (l LoRA) checkSaved(modules, parameters []string) error {
 	for _, m := range l.ModulesToSave {
 		one := LoRA{LoRA: job.LoRA{ModulesToSave: []string{m}}}
 		if !slices.Contains(HeadModules, m) && !slices.ContainsFunc(parameters, one.trainsWhole) {
-			return fmt.Errorf("lora.modules_to_save: the model has no module %q with parameters of its own; it has %q", m, byDistance(m, moduleNames(parameters)))
+			return fmt.Errorf("lora.modules_to_save: the model has no module %q with parameters of its own; it has %q",
+				m, byDistance(m, moduleNames(parameters)))
 		}
 	}
 	return nil

@@ -58,7 +58,8 @@ func checkShapes(w, a, b safetensors.Tensor, inOut bool) error {
 		fits = a.Shape[1] == in && b.Shape[0] == out
 	}
 	if !fits {
-		return fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model", a.Name, a.Shape, b.Name, b.Shape, w.Shape)
+		return fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
+			a.Name, a.Shape, b.Name, b.Shape, w.Shape)
 	}
 	return nil
 }
@@ -127,7 +128,8 @@ func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetens
 	}
 	n := len(l.Data)
 	if axis := len(w.Shape) - 1; n == 0 || byInput == inOut && w.Shape[0] != n || byInput != inOut && w.Shape[axis] != n {
-		return nil, fmt.Errorf("tensor %s %v does not fit the parameter of shape %v: the adapter is for another base model", l.Name, l.Shape, w.Shape)
+		return nil, fmt.Errorf("tensor %s %v does not fit the parameter of shape %v: the adapter is for another base model",
+			l.Name, l.Shape, w.Shape)
 	}
 	for i := range w.Data {
 		at := i % n // the last axis

@@ -47,7 +47,10 @@ func trainOn(t *testing.T, spec job.Spec, data *shard.Set, start train.State, se
 	r := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Forced}
 	lanes := roster.AssignLanes(spec.Lanes, len(sessions))
 	for i, s := range sessions {
-		m := &member{cluster: c, session: s, id: job.NodeID(fmt.Sprintf("n%d", i)), rank: i, verbs: map[string]func(job.NodeID, []byte) ([]byte, error){}}
+		m := &member{
+			cluster: c, session: s, id: job.NodeID(fmt.Sprintf("n%d", i)), rank: i,
+			verbs: map[string]func(job.NodeID, []byte) ([]byte, error){},
+		}
 		c.members = append(c.members, m)
 		r.Members = append(r.Members, roster.Member{ID: m.id, Lanes: lanes[i]})
 	}
@@ -77,13 +80,15 @@ func (c *cluster) checkSame(t *testing.T, one *cluster) {
 	skipped := len(one.records) - len(c.records) // steps before c started
 	for i, got := range c.records {
 		if want := one.records[skipped+i]; got.Digest != want.Digest || got.Counters != want.Counters {
-			t.Errorf("%d nodes: step %d has digest %.16s and counters %v, want %.16s and %v", len(c.members), got.Step, got.Digest, got.Counters, want.Digest, want.Counters)
+			t.Errorf("%d nodes: step %d has digest %.16s and counters %v, want %.16s and %v",
+				len(c.members), got.Step, got.Digest, got.Counters, want.Digest, want.Counters)
 		}
 	}
 	want := one.members[0].trainer.Status()
 	for _, m := range c.members {
 		if got := m.trainer.Status(); got.Step != want.Step || got.Digest != want.Digest {
-			t.Errorf("node %d of %d ends at step %d with digest %.8x, want %d and %.8x", m.rank, len(c.members), got.Step, got.Digest, want.Step, want.Digest)
+			t.Errorf("node %d of %d ends at step %d with digest %.8x, want %d and %.8x",
+				m.rank, len(c.members), got.Step, got.Digest, want.Step, want.Digest)
 		}
 	}
 }

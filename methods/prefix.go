@@ -84,7 +84,8 @@ func (m Prefix) tensor(p nn.Params, slots, d int, decoder bool) *Node {
 	case init == "zero" || decoder && m.Init == "":
 		return p.Trainable(promptKey, nn.Zero, m.N, slots*d)
 	case decoder:
-		panic(fmt.Errorf("prefix.prefix_init is %s; expected zero or random: this model's decoder layers share prefix slots, which cannot start as the keys of each", init))
+		panic(fmt.Errorf("prefix.prefix_init is %s; expected zero or random: this model's decoder layers share prefix slots, "+
+			"which cannot start as the keys of each", init))
 	}
 	return p.TrainableFrom(promptKey, m.initValues, m.N, slots*d)
 }

@@ -61,26 +61,40 @@ type variant struct {
 
 var variants = []variant{
 	{name: "full", cases: []string{"base"}, rate: 0.01, trains: `.`, spec: anyModel(job.Spec{Method: "full"})},
-	{name: "lora", cases: []string{"lora", "lora-all-linear"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
-		spec: func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora}) }},
+	{
+		name: "lora", cases: []string{"lora", "lora-all-linear"}, merges: true, rate: 0.02,
+		trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
+		spec:   func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora}) },
+	},
 	{name: "rslora", cases: []string{"lora-rslora"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
 		spec: func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.lora, UseRSLoRA: true}) }},
-	{name: "dora", cases: []string{"dora"}, starts: rounded, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.lora_([AB]\.weight|magnitude_vector)$`,
+	{
+		name: "dora", cases: []string{"dora"}, starts: rounded, merges: true, rate: 0.02,
+		trains:  `^base_model\.model\..*\.lora_([AB]\.weight|magnitude_vector)$`,
 		spec:    func(f family) job.Spec { return lora(job.LoRA{TargetModules: f.dora, UseDoRA: true}) },
-		differs: `\.lora_magnitude_vector$`}, // for the others the gradient treats the norm as constant
+		differs: `\.lora_magnitude_vector$`,
+	}, // for the others the gradient treats the norm as constant
 	{name: "ia3", cases: []string{"ia3"}, merges: true, rate: 0.02, trains: `^base_model\.model\..*\.ia3_l$`,
 		spec: anyModel(job.Spec{Method: "ia3", IA3: &job.IA3{}})},
 	{name: "bitfit", cases: []string{"bitfit"}, rate: 0.02, trains: `\.bias$`, refused: noBiases,
 		spec: anyModel(job.Spec{Method: "bitfit"})},
 	{name: "seq_bn", cases: []string{"adapter-seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("seq_bn")},
-	{name: "double_seq_bn", cases: []string{"adapter-double_seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("double_seq_bn")},
+	{
+		name: "double_seq_bn", cases: []string{"adapter-double_seq_bn"}, starts: near, rate: 0.02, trains: bottleneckKeys,
+		spec: bottleneck("double_seq_bn"),
+	},
 	{name: "par_bn", cases: []string{"adapter-par_bn"}, rate: 0.02, trains: bottleneckKeys, spec: bottleneck("par_bn")},
 	{name: "prompt", cases: []string{"prompt"}, starts: different, rate: 0.003, trains: `^prompt_embeddings$`,
 		spec: anyModel(job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}})},
 	{name: "prefix", cases: []string{"prefix"}, starts: different, rate: 0.03, trains: `^prompt_embeddings$`,
 		spec: anyModel(job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}})},
-	{name: "prefix-projection", cases: []string{"prefix-projection"}, starts: different, rate: 0.02, trains: `^prompt_encoder\.(embedding|transform\.[02])\.(weight|bias)$`,
-		spec: anyModel(job.Spec{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24}})},
+	{
+		name: "prefix-projection", cases: []string{"prefix-projection"}, starts: different, rate: 0.02,
+		trains: `^prompt_encoder\.(embedding|transform\.[02])\.(weight|bias)$`,
+		spec: anyModel(job.Spec{
+			Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24},
+		}),
+	},
 }
 
 // bottleneckKeys matches the keys of bottlenecks.

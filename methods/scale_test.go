@@ -12,10 +12,12 @@ func TestOnlyTheOutputLayerTakesTheScale(t *testing.T) {
 		"pre_classifier.weight": 2, "classifier.dense.bias": 2, "attention.out_proj.bias": 2,
 	} {
 		values, scale := []float32{2}, job.Scale{Mean: 100, Std: 10}
-		if FoldScale(name, values, scale); values[0] != want {
+		FoldScale(name, values, scale)
+		if values[0] != want {
 			t.Errorf("%s: folded to %v, want %v", name, values[0], want)
 		}
-		if UnfoldScale(name, values, scale); values[0] != 2 {
+		UnfoldScale(name, values, scale)
+		if values[0] != 2 {
 			t.Errorf("%s: unfolded to %v, want 2", name, values[0])
 		}
 	}

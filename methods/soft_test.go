@@ -88,7 +88,9 @@ func TestPromptInitialValues(t *testing.T) {
 			}
 		}
 	}
-	for _, p := range []Prompt{{Init: "text", Text: "?"}, {Init: "class_labels", Labels: []string{"?"}}, {Init: "class_labels", Labels: []string{""}}} {
+	for _, p := range []Prompt{
+		{Init: "text", Text: "?"}, {Init: "class_labels", Labels: []string{"?"}}, {Init: "class_labels", Labels: []string{""}},
+	} {
 		if err := p.initValues(alphabet{}, job.RandomKey{1, 2}, make([]float32, 8)); err == nil || strings.Contains(err.Error(), "%!") {
 			t.Errorf("%+v: error %v", p, err)
 		}

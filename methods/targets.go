@@ -43,7 +43,8 @@ func newSelection(key string, list []string) (selection, error) {
 		return selection{names: list}, nil
 	}
 	if len(list) > 1 {
-		return selection{}, fmt.Errorf("%s: %q is a regular expression in a list; expected it as the only entry, or only module names", key, list[i])
+		return selection{}, fmt.Errorf("%s: %q is a regular expression in a list; expected it as the only entry, or only module names",
+			key, list[i])
 	}
 	e, err := compile(key, "^(?:"+list[0]+")$", new(atomic.Bool))
 	return selection{list, e}, err
@@ -91,7 +92,8 @@ func (e *expression) err() error {
 	if e == nil || !e.tooSlow.Load() {
 		return nil
 	}
-	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; expected a simpler one", e.key, e, matchTimeout)
+	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; expected a simpler one",
+		e.key, e, matchTimeout)
 }
 
 // has reports whether a path is selected.
@@ -117,7 +119,8 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 		return t, err
 	}
 	if layers != nil && t.include.expression != nil {
-		return t, fmt.Errorf("%s.layers_to_transform is set with a regular expression in target_modules; select the layers in the expression", key)
+		return t, fmt.Errorf(
+			"%s.layers_to_transform is set with a regular expression in target_modules; select the layers in the expression", key)
 	}
 	return t, nil
 }
@@ -186,11 +189,15 @@ func (t targets) noTargetError(modules []string) error {
 	named := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !t.include.isAllLinear() && !t.include.has(path) })
 	switch example, n := layersOf(modules); {
 	case len(named) == 0:
-		return fmt.Errorf("%s.target_modules: %q matches no whole module path such as %q; the paths end in %q", t.key, t.include.names[0], example, lastParts(modules))
+		return fmt.Errorf("%s.target_modules: %q matches no whole module path such as %q; the paths end in %q",
+			t.key, t.include.names[0], example, lastParts(modules))
 	case t.layers != nil && !slices.ContainsFunc(named, t.inLayers):
-		return fmt.Errorf("%s.layers_to_transform: %v has no module of target_modules %q; the model's layers are 0 to %d", t.key, t.layers, t.include.names, n-1)
+		return fmt.Errorf("%s.layers_to_transform: %v has no module of target_modules %q; the model's layers are 0 to %d",
+			t.key, t.layers, t.include.names, n-1)
 	}
-	return fmt.Errorf("%s.target_modules %q selects no module of %q; exclude_modules, modules_to_save and a classifier's head are never targets", t.key, t.include.names, lastParts(modules))
+	return fmt.Errorf(
+		"%s.target_modules %q selects no module of %q; exclude_modules, modules_to_save and a classifier's head are never targets",
+		t.key, t.include.names, lastParts(modules))
 }
 
 // layersOf returns the path of a module in the last layer (or of any module), and the

@@ -46,7 +46,8 @@ func TestTargetsMatchAsInPEFT(t *testing.T) {
 		}
 		var got []string
 		for _, path := range someModules {
-			if targets.changesLinear(path, path == "lm_head") && !strings.HasPrefix(path, "transformer.w") || targets.changesEmbedding(path) {
+			if targets.changesLinear(path, path == "lm_head") && !strings.HasPrefix(path, "transformer.w") ||
+				targets.changesEmbedding(path) {
 				got = append(got, strings.TrimPrefix(path, "transformer."))
 			}
 		}
@@ -82,8 +83,15 @@ func TestTargetsThatLeaveNoModuleAreRefused(t *testing.T) {
 		layers           []int
 		want             string
 	}{
-		{[]string{`.*\.q_proj`}, nil, nil, `lora.target_modules: ".*\\.q_proj" matches no whole module path such as "transformer.h.11.mlp.c_fc"; the paths end in ["c_attn" "c_fc"`},
-		{[]string{"c_attn"}, nil, []int{12}, `lora.layers_to_transform: [12] has no module of target_modules ["c_attn"]; the model's layers are 0 to 11`},
+		{
+			[]string{`.*\.q_proj`}, nil, nil,
+			`lora.target_modules: ".*\\.q_proj" matches no whole module path such as "transformer.h.11.mlp.c_fc"; ` +
+				`the paths end in ["c_attn" "c_fc"`,
+		},
+		{
+			[]string{"c_attn"}, nil, []int{12},
+			`lora.layers_to_transform: [12] has no module of target_modules ["c_attn"]; the model's layers are 0 to 11`,
+		},
 		{[]string{AllLinear}, nil, []int{12}, "lora.layers_to_transform: [12]"},
 		{[]string{"c_attn"}, []string{"attn.c_attn"}, nil, `lora.target_modules ["c_attn"] selects no module of ["c_attn" "c_fc" "c_proj"`},
 	} {
@@ -118,7 +126,8 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 		for _, module := range someModules {
 			method.(LoRA).Scale(module)
 		}
-		if err := method.(LoRA).Check(someModules, nil); err == nil || !strings.Contains(err.Error(), "lora."+name) || !strings.Contains(err.Error(), "takes more than") {
+		if err := method.(LoRA).Check(someModules, nil); err == nil || !strings.Contains(err.Error(), "lora."+name) ||
+			!strings.Contains(err.Error(), "takes more than") {
 			t.Errorf("%s: %v; want that the expression takes too long", name, err)
 		}
 	}
@@ -130,7 +139,8 @@ func TestUnfrozenParametersMustExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = method.(Full).Check(nil, []string{"transformer.h.0.attn.c_attn.bias", "transformer.wte.weight"})
-	if want := `unfrozen_parameters: transformer\.h\.9 matches no parameter from its start; the model has ["transformer.h.0.attn.c_attn.bias" `; err == nil || !strings.Contains(err.Error(), want) {
+	if want := `unfrozen_parameters: transformer\.h\.9 matches no parameter from its start; ` +
+		`the model has ["transformer.h.0.attn.c_attn.bias" `; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}
 }
@@ -166,7 +176,10 @@ func TestModulesTrainedWholeAreNamedAsInPEFT(t *testing.T) {
 	}{
 		{nil, nil, ""},
 		{[]string{"lm_head"}, []string{"base_model.model.lm_head.weight"}, ""},
-		{[]string{"embed_tokens", "norm"}, []string{"base_model.model.model.embed_tokens.weight", "base_model.model.model.norm.weight"}, ""},
+		{
+			[]string{"embed_tokens", "norm"}, []string{"base_model.model.model.embed_tokens.weight", "base_model.model.model.norm.weight"},
+			"",
+		},
 		{[]string{"classifier", "score"}, nil, ""}, // PEFT names both, whatever the model has
 		{[]string{"lm_hed"}, nil, `no module "lm_hed" with parameters of its own; it has ["lm_head" `},
 	} {

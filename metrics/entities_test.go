@@ -33,7 +33,8 @@ func TestASpanIsRightOnlyWithItsTypeAndBothEnds(t *testing.T) {
 }
 
 func TestBestConstantF1(t *testing.T) {
-	if got := (Tallies{{Support: 1}, {Support: 8}, {Support: 6}}).BestConstantF1(10); got != 0.8 { // the two common labels: 2·14 / (20 + 15)
+	// the two common labels: 2·14 / (20 + 15)
+	if got := (Tallies{{Support: 1}, {Support: 8}, {Support: 6}}).BestConstantF1(10); got != 0.8 {
 		t.Error(got)
 	}
 }

@@ -59,7 +59,9 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 		used := slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.Truth, c.Predicted))))
 		near(t, "macro F1", got.MacroF1(), c.Macro.F1*float64(len(c.Labels))/float64(len(used))) // the file counts an unused label as 0
 		for k, want := range c.Classes {
-			if score := got.Class(k); score.Support != want.Support || math.Abs(orZero(score.Precision)-want.Precision)+math.Abs(orZero(score.Recall)-want.Recall)+math.Abs(orZero(score.F1)-want.F1) > 1e-12 {
+			if score := got.Class(k); score.Support != want.Support ||
+				math.Abs(orZero(score.Precision)-want.Precision)+math.Abs(orZero(score.Recall)-want.Recall)+
+					math.Abs(orZero(score.F1)-want.F1) > 1e-12 {
 				t.Errorf("case %d, class %d: %+v, want %+v", i, k, score, want)
 			}
 			for answer, n := range got[k] {
@@ -114,7 +116,8 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 		answers, references = append(answers, p.Candidate), append(references, []string{p.Reference})
 		got := OfTexts([]string{p.Candidate}, [][]string{{p.Reference}})
 		for what, x := range map[string][2]float64{
-			"ROUGE-1": {got[Rouge1], p.Rouge.Rouge1.F1}, "ROUGE-2": {got[Rouge2], p.Rouge.Rouge2.F1}, "ROUGE-L": {got[RougeL], p.Rouge.RougeL.F1},
+			"ROUGE-1": {got[Rouge1], p.Rouge.Rouge1.F1}, "ROUGE-2": {got[Rouge2], p.Rouge.Rouge2.F1},
+			"ROUGE-L":     {got[RougeL], p.Rouge.RougeL.F1},
 			"exact match": {got[ExactMatch], p.Exact}, "token F1": {got[TokenF1], p.F1},
 		} {
 			near(t, what+" of "+p.Candidate, x[0], x[1])

@@ -91,7 +91,8 @@ func longestCommon(a, b []string) int {
 		before := 0 // the row above, one column to the left
 		for k, y := range b {
 			above := row[k+1]
-			if row[k+1] = max(row[k+1], row[k]); x == y {
+			row[k+1] = max(row[k+1], row[k])
+			if x == y {
 				row[k+1] = before + 1
 			}
 			before = above

@@ -154,7 +154,8 @@ func (b *Backward) last(x []compute.Buffer, take taker) error {
 // a stack share has one gradient, which accumulates over the blocks.
 func (b *Backward) unit(v visit, take taker) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.units.wanted(v.unit, len(v.in))}
-	missing, err := b.zeros(backend.ShapesOf(v.in[min(len(b.dy), key.wanted):key.wanted])) // the last block of a stack is the first to add its part
+	// the last block of a stack is the first to add its part
+	missing, err := b.zeros(backend.ShapesOf(v.in[min(len(b.dy), key.wanted):key.wanted]))
 	if err != nil {
 		return err
 	}
@@ -174,7 +175,8 @@ func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take t
 		var g packGradient
 		g, outputs = outputs[:p.packOutputs[k]], outputs[p.packOutputs[k]:]
 		pack := b.session.trainables.packs[i]
-		if b.pending[i] = append(b.pending[i], g); !pack.last(u) {
+		b.pending[i] = append(b.pending[i], g)
+		if !pack.last(u) {
 			b.park(g...)
 			continue
 		}

@@ -55,7 +55,9 @@ func writeModel(t *testing.T, config func(string) string, tensors func([]safeten
 func withConfig(t *testing.T, dir, config string) string {
 	t.Helper()
 	out := t.TempDir()
-	for name, data := range map[string]string{"config.json": config, "model.safetensors": readFile(t, filepath.Join(dir, "model.safetensors"))} {
+	for name, data := range map[string]string{
+		"config.json": config, "model.safetensors": readFile(t, filepath.Join(dir, "model.safetensors")),
+	} {
 		if err := os.WriteFile(filepath.Join(out, name), []byte(data), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -102,12 +104,21 @@ func TestBadDirectoriesAreRefusedByName(t *testing.T) {
 		{"unchanged", identity[string], identity[list], nil},
 		{"missing tensor", identity[string], drop, []string{"tensor " + bias + " is missing"}},
 		{"unknown tensor", identity[string], add("transformer.h.2.ln_1.bias", 32), []string{"transformer.h.2.ln_1.bias is unknown"}},
-		{"missing and unknown tensor", identity[string], func(x list) list { return add("other", 1)(drop(x)) }, []string{"other is unknown", bias + " is missing"}},
+		{
+			"missing and unknown tensor", identity[string], func(x list) list { return add("other", 1)(drop(x)) },
+			[]string{"other is unknown", bias + " is missing"},
+		},
 		{"another width", replace(`"n_inner": null`, `"n_inner": 64`), identity[list], []string{bias, "[128]", "[64]"}},
-		{"a head that differs", identity[string], add("lm_head.weight", 256, 32), []string{"lm_head.weight differs from transformer.wte.weight"}},
+		{
+			"a head that differs", identity[string], add("lm_head.weight", 256, 32),
+			[]string{"lm_head.weight differs from transformer.wte.weight"},
+		},
 		{"unknown family", replace(`"gpt2"`, `"gpt9"`), identity[list], []string{"config.json", `"gpt9"`, "gpt2"}},
 		{"unknown activation", replace("gelu_new", "swash"), identity[list], []string{"activation_function", `"swash"`}},
-		{"a classifier without its head", replace("GPT2LMHeadModel", "GPT2ForSequenceClassification"), identity[list], []string{"tensor score.weight is missing"}},
+		{
+			"a classifier without its head", replace("GPT2LMHeadModel", "GPT2ForSequenceClassification"), identity[list],
+			[]string{"tensor score.weight is missing"},
+		},
 		{"far too many layers", replace(`"n_layer": 2`, `"n_layer": 1024`), identity[list], []string{"has 1024 layers", "only 28 tensors"}},
 		{"zero heads", replace(`"n_head": 4`, `"n_head": 0`), identity[list], []string{"n_head is 0"}},
 		{"odd heads", replace(`"n_head": 4`, `"n_head": 5`), identity[list], []string{"n_embd 32", "n_head 5"}},
@@ -153,11 +164,13 @@ func TestHugeSizesAreRefused(t *testing.T) {
 	}
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	tiny := job.Bottleneck{Architecture: "seq_bn", ReductionFactor: 1e-9}
-	if _, err := m.NewSession(job.Spec{Method: "adapter", Bottleneck: &tiny, LearningRate: 1}); err == nil || !strings.Contains(err.Error(), "the method would train") {
+	if _, err := m.NewSession(job.Spec{Method: "adapter", Bottleneck: &tiny, LearningRate: 1}); err == nil ||
+		!strings.Contains(err.Error(), "the method would train") {
 		t.Errorf("a tiny reduction factor: %v", err)
 	}
 	lora := job.LoRA{R: 1, LoraAlpha: 4, TargetModules: []string{"c_attn"}, RankPattern: map[string]int{"h.1.attn.c_attn": 1 << 30}}
-	if _, err := m.NewSession(job.Spec{Method: "lora", LoRA: &lora, LearningRate: 1}); err == nil || !strings.Contains(err.Error(), "expected at most 32") {
+	if _, err := m.NewSession(job.Spec{Method: "lora", LoRA: &lora, LearningRate: 1}); err == nil ||
+		!strings.Contains(err.Error(), "expected at most 32") {
 		t.Errorf("a huge rank: %v", err)
 	}
 }
@@ -180,7 +193,8 @@ func TestNaNInAWeightIsNamed(t *testing.T) {
 	}
 	for _, method := range []string{"full", "lora"} {
 		spec := job.Spec{Method: method, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"c_attn"}}}
-		if _, err := m.NewSession(spec); err == nil || !strings.Contains(err.Error(), "tensor transformer.wte.weight: element 8191 is NaN") {
+		if _, err := m.NewSession(spec); err == nil ||
+			!strings.Contains(err.Error(), "tensor transformer.wte.weight: element 8191 is NaN") {
 			t.Errorf("%s: error %v, want one that names transformer.wte.weight", method, err)
 		}
 	}

@@ -66,7 +66,8 @@ func newBare(t testing.TB, be compute.Backend, b bareGPT) *bareGPT {
 	for i := range tokens {
 		tokens[i] = int32(job.NewRandomKey(2, job.ForFingerprint).Uint32(uint64(i)) % uint32(b.vocab))
 	}
-	b.inputs = append(b.inputs, tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length), tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length))
+	b.inputs = append(b.inputs, tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length),
+		tensors.FromFlatDataAndDimensions(tokens, b.rows, b.length))
 	return &b
 }
 

@@ -59,7 +59,10 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	for _, method := range []string{"prompt", "prefix"} {
 		first := func(seed uint64) string {
-			spec := job.Spec{Method: method, Seed: seed, Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"}, Prefix: &job.Prefix{NumVirtualTokens: 3}}
+			spec := job.Spec{
+				Method: method, Seed: seed, Prompt: &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "sample_vocab"},
+				Prefix: &job.Prefix{NumVirtualTokens: 3},
+			}
 			s, err := m.NewSession(spec)
 			if err != nil {
 				t.Fatal(err)
@@ -76,7 +79,8 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 func TestInitialValuesThatFail(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	text := &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "text", PromptTuningInitText: "Answer:"}
-	if _, err := m.NewSession(job.Spec{Method: "prompt", Prompt: text}); err == nil || !strings.Contains(err.Error(), "prompt_tuning_init_text") {
+	if _, err := m.NewSession(job.Spec{Method: "prompt", Prompt: text}); err == nil ||
+		!strings.Contains(err.Error(), "prompt_tuning_init_text") {
 		t.Errorf("a text without a tokenizer: %v", err)
 	}
 	for _, ids := range [][]int32{{256}, {-1}, nil, make([]int32, 65)} {

@@ -59,7 +59,8 @@ func numbered(labels []string) bool {
 func (t task) checkOrder(own task) error {
 	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
 	if t.name.Output() == own.name.Output() && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
-		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; give the recipe's labels the base model's order", own, t)
+		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; "+
+			"give the recipe's labels the base model's order", own, t)
 	}
 	return nil
 }

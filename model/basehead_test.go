@@ -25,7 +25,8 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 		}
 		return append(all, safetensors.Tensor{Name: layer + ".weight", Shape: []int{n, 32}, Data: slices.Repeat([]float32{0.5}, n*32)})
 	})
-	config := strings.TrimSuffix(strings.TrimSpace(readFile(t, filepath.Join(out, "config.json"))), "}") + `, "architectures": ["` + class + `"]` + keys + "}"
+	config := strings.TrimSuffix(strings.TrimSpace(readFile(t, filepath.Join(out, "config.json"))), "}") + `, "architectures": ["` +
+		class + `"]` + keys + "}"
 	if err := os.WriteFile(filepath.Join(out, "config.json"), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -39,11 +40,17 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 		spec                    job.Spec
 		note                    string
 	}{
-		{"bert-cls", "BertForQuestionAnswering", "", "qa_outputs", classes, "BertForQuestionAnswering is replaced by a new one for seq_cls with 2 labels (a, b)"},
+		{
+			"bert-cls", "BertForQuestionAnswering", "", "qa_outputs", classes,
+			"BertForQuestionAnswering is replaced by a new one for seq_cls with 2 labels (a, b)",
+		},
 		{"bert-cls", "BertForRanking", "", "ranker.out", classes, "BertForRanking is replaced"},
 		{"roberta-cls", "RobertaForMultipleChoice", "", "classifier", classes, "is replaced"},
 		{"distilbert-cls", "DistilBertForQuestionAnswering", `, "sinusoidal_pos_embds": true`, "qa_outputs", classes, "is replaced"},
-		{"bert-cls", "BertForTokenClassification", "", "classifier", classes, "token_cls with 3 labels (negative, neutral, positive) is replaced"},
+		{
+			"bert-cls", "BertForTokenClassification", "", "classifier", classes,
+			"token_cls with 3 labels (negative, neutral, positive) is replaced",
+		},
 		{"gpt2-cls", "GPT2ForSequenceClassification", `, "problem_type": "multi_label_classification"`, "score", classes, "is replaced"},
 		{"gpt2-cls", "GPT2DoubleHeadsModel", "", "multiple_choice_head.summary", job.Spec{TaskType: job.CausalLM}, "is not used"},
 		{"t5", "T5ForSequenceClassification", "", "classification_head.out_proj", job.Spec{TaskType: job.Seq2SeqLM}, "is not used"},

@@ -59,7 +59,10 @@ func (run beamRun) check(t *testing.T, s *Session) {
 	t.Helper()
 	c := decoding.Config{
 		MaxNewTokens: 12, StopToken: run.Stop,
-		Strategy: decoding.Strategy{NumBeams: run.NumBeams, LengthPenalty: run.LengthPenalty, EarlyStopping: run.EarlyStopping, RepetitionPenalty: run.RepetitionPenalty},
+		Strategy: decoding.Strategy{
+			NumBeams: run.NumBeams, LengthPenalty: run.LengthPenalty, EarlyStopping: run.EarlyStopping,
+			RepetitionPenalty: run.RepetitionPenalty,
+		},
 	}
 	var streamed []int32
 	c.OnToken = func(prompt int, token int32) {

@@ -87,7 +87,10 @@ func BenchmarkGradientAgainstBare(b *testing.B) {
 		{"full", false, methods.Full{}},
 	} {
 		b.Run(tt.name, func(b *testing.B) {
-			bare := newBare(b, be.Compute(), bareGPT{layers: shape.layers, d: shape.d, heads: shape.heads, vocab: shape.vocab, rows: shape.rows, length: shape.length, lora: tt.lora})
+			bare := newBare(b, be.Compute(), bareGPT{
+				layers: shape.layers, d: shape.d, heads: shape.heads, vocab: shape.vocab, rows: shape.rows, length: shape.length,
+				lora: tt.lora,
+			})
 			ours := newGradientStep(b, be, shape, tt.method)
 			for b.Loop() {
 				x, y, ratio := pairs(20, ours, func() { bare.step(b) })
@@ -124,7 +127,10 @@ func BenchmarkGradient(b *testing.B) {
 		method nn.Method
 	}{
 		{"demo", size{4, 256, 4, 2048, 2, 64}, loraOf(job.LoRA{R: 8, LoraAlpha: 16, TargetModules: []string{methods.AllLinear}})},
-		{"demo-dropout", size{4, 256, 4, 2048, 2, 64}, loraOf(job.LoRA{R: 8, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{methods.AllLinear}})},
+		{
+			"demo-dropout", size{4, 256, 4, 2048, 2, 64},
+			loraOf(job.LoRA{R: 8, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{methods.AllLinear}}),
+		},
 		{"base", size{4, 256, 4, 2048, 4, 256}, methods.Full{}},
 	} {
 		b.Run(fmt.Sprintf("%s-%dx%d", tt.name, tt.shape.rows, tt.shape.length), func(b *testing.B) {

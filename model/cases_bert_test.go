@@ -11,6 +11,7 @@ var bertCases = []refCase{
 	bottleneck("bert-cls", "seq_bn"), bottleneck("bert-cls", "double_seq_bn"), bottleneck("bert-cls", "par_bn"),
 	bottleneck("roberta-cls", "seq_bn"), bottleneck("distilbert-cls", "seq_bn"),
 	bottlenecks("bert-cls", "adapter-seq_bn-learned", job.Bottleneck{
-		Architecture: "seq_bn", ReductionFactors: map[string]float64{"0": 8}, NonLinearity: "tanh", LearnScaling: "learned", ResidualBeforeLN: new(bool),
+		Architecture: "seq_bn", ReductionFactors: map[string]float64{"0": 8}, NonLinearity: "tanh", LearnScaling: "learned",
+		ResidualBeforeLN: new(bool),
 	}),
 }

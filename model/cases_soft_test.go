@@ -10,7 +10,9 @@ import (
 
 // prompt returns a case with 5 virtual tokens, prefix and projection return cases with 4.
 func prompt(model string) refCase {
-	return refCase{model, "prompt", job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}}, false, ""}
+	return refCase{
+		model, "prompt", job.Spec{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}}, false, "",
+	}
 }
 
 func prefix(model string) refCase {

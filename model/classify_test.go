@@ -36,7 +36,8 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 			t.Errorf("%s: %+v with root mean square %v, want %v and 0.02", method, p, rms(heads[p.Name]), want)
 		}
 		facts, err := Inspect(spec)
-		if err != nil || !slices.EqualFunc(facts.Trainables, s.Params(), func(a, b Param) bool { return a.Name == b.Name && a.Offset == b.Offset }) {
+		if err != nil ||
+			!slices.EqualFunc(facts.Trainables, s.Params(), func(a, b Param) bool { return a.Name == b.Name && a.Offset == b.Offset }) {
 			t.Errorf("%s: Inspect finds %d trainable tensors (%v), the session %d", method, len(facts.Trainables), err, len(s.Params()))
 		}
 		total := facts.Parameters + facts.TrainableSize // the head and the adapter are added
@@ -193,7 +194,9 @@ func TestKindOf(t *testing.T) {
 		}
 	}
 	for config, want := range map[string]string{
-		"[]": "config.json: a JSON array, expected an object", `{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, expected true or false",
+		"[]": "config.json: a JSON array, expected an object",
+		`{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, " +
+			"expected true or false",
 		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: model_type "bart" is not known`,
 		`{"model_type": "t5", "architectures": ["T5EncoderModel"]}`: "T5EncoderModel has no decoder",
 	} {

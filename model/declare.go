@@ -36,7 +36,9 @@ func (m *Model) checkTrainable(decls []nn.Decl) error {
 		}
 	}
 	if total > 4*float64(m.config.Parameters)+1<<24 {
-		return fmt.Errorf("the method would train %.0f parameters, but the model has only %d; expected a smaller rank or size in the method's settings", total, m.config.Parameters)
+		return fmt.Errorf(
+			"the method would train %.0f parameters, but the model has only %d; expected a smaller rank or size in the method's settings",
+			total, m.config.Parameters)
 	}
 	return nil
 }

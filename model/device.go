@@ -78,7 +78,8 @@ func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
 func joinPieces(pieces []*Node, places []int) *Node {
 	sums := map[int]*Node{}
 	for i, piece := range pieces {
-		if piece = Reshape(piece, -1); sums[places[i]] != nil {
+		piece = Reshape(piece, -1)
+		if sums[places[i]] != nil {
 			piece = Add(sums[places[i]], piece)
 		}
 		sums[places[i]] = piece
@@ -102,7 +103,8 @@ func (m *Model) checkDevice(t task, o outline) error {
 		return fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle)
 	case m.backendKind == "": // not chosen yet
 	case t.bf16 && !backend.IsDevice(m.backendKind):
-		return fmt.Errorf("bf16 is true, and the backend is %s; expected %s or %s: bf16 is slower elsewhere", m.backendKind, backend.CUDA, backend.TPU)
+		return fmt.Errorf("bf16 is true, and the backend is %s; expected %s or %s: bf16 is slower elsewhere",
+			m.backendKind, backend.CUDA, backend.TPU)
 	case t.flash && m.backendKind == backend.TPU:
 		return fmt.Errorf("flash_attention is true, and the backend is %s; expected %s, or set it to false", m.backendKind, backend.CUDA)
 	}

@@ -130,7 +130,9 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 // The stand-in fails if more than its memory is used.
 func TestOffloadingChangesNoBit(t *testing.T) {
 	asIfLarge(t)
-	for name, method := range map[string]nn.Method{"full": methods.Full{}, "lora": loraOf(job.LoRA{R: 2, LoraAlpha: 4, LoraDropout: 0.1, TargetModules: []string{methods.AllLinear}})} {
+	for name, method := range map[string]nn.Method{
+		"full": methods.Full{}, "lora": loraOf(job.LoRA{R: 2, LoraAlpha: 4, LoraDropout: 0.1, TargetModules: []string{methods.AllLinear}}),
+	} {
 		t.Run(name, func(t *testing.T) {
 			step := func(memory int64) ([]int32, [][]int32, offload.Stats) {
 				be := backendtest.StandInOnGo(t, memory)
@@ -178,7 +180,8 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
 	for _, wantEqual := range []bool{true, false} {
 		got, err := s.ReadBack(p.Name)
-		if check(t, err); slices.Equal(got, host) != wantEqual {
+		check(t, err)
+		if slices.Equal(got, host) != wantEqual {
 			t.Errorf("the device's copy equals the host's: %t", !wantEqual)
 		}
 		host[3] *= 1.1
@@ -189,7 +192,8 @@ func TestFlashAttentionIsNearTheReference(t *testing.T) {
 	for _, dir := range []string{"gpt2", "llama"} { // the second has grouped keys
 		t.Run(dir, func(t *testing.T) {
 			m, grads := modelOf(t, backendtest.StandInOnGo(t, 0), map[string]string{
-				"gpt2":  `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": 2, "initializer_range": 0.2}`,
+				"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
+					`2, "initializer_range": 0.2}`,
 				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
 			}[dir]), map[bool][]float32{}
 			for _, flash := range []bool{false, true} {

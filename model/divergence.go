@@ -27,7 +27,8 @@ const driftTokens = 32
 func (s *Session) DriftFrom(other *Session, states, otherStates []float32, labels []int32) (d Drift, err error) {
 	width := s.model.config.Width
 	if len(states) != len(labels)*width || len(otherStates) != len(states) || other.model.config.Vocab != s.model.config.Vocab {
-		return d, fmt.Errorf("%d labels with states of %d and %d numbers, and vocabularies of %d and %d; expected %d numbers, and one vocabulary",
+		return d, fmt.Errorf(
+			"%d labels with states of %d and %d numbers, and vocabularies of %d and %d; expected %d numbers, and one vocabulary",
 			len(labels), len(states), len(otherStates), s.model.config.Vocab, other.model.config.Vocab, len(labels)*width)
 	}
 	for at := 0; at < len(labels); at += driftTokens {
@@ -65,6 +66,9 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 
 // driftNode returns the fields of Drift [3] for logits [n, V].
 func driftNode(logits *Node, in runNodes) *Node {
-	sums := []*Node{objectives.CrossEntropy(logits, in.labels, nil), objectives.CrossEntropy(in.baseLogits, in.labels, nil), objectives.SumLabelled(objectives.KL(logits, in.baseLogits), in.labels)}
+	sums := []*Node{
+		objectives.CrossEntropy(logits, in.labels, nil), objectives.CrossEntropy(in.baseLogits, in.labels, nil),
+		objectives.SumLabelled(objectives.KL(logits, in.baseLogits), in.labels),
+	}
 	return Stack(sums, 0)
 }

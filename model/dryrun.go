@@ -39,7 +39,9 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 		if len(in) > 0 {
 			runs, _ = s.lossParts(key, u, in[0])
 		}
-		outputs, keeps := d.build(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) { look(builtProgram{g, all, false, !hasGradient, forwardRuns}) })
+		outputs, keeps := d.build(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) {
+			look(builtProgram{g, all, false, !hasGradient, forwardRuns})
+		})
 		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
 		if last {
 			v.dy, outputs, keeps = s.sumShapes(back, in), nil, nil

@@ -86,7 +86,8 @@ func TestMaskedLMLoss(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		loss, err := s.Loss(maskedBatch)
-		if want := maskedLoss(logits, maskedBatch.Labels); s.Task() != job.MaskedLM || err != nil || math.Abs(float64(loss)-want) > 1e-5*want {
+		if want := maskedLoss(logits, maskedBatch.Labels); s.Task() != job.MaskedLM || err != nil ||
+			math.Abs(float64(loss)-want) > 1e-5*want {
 			t.Errorf("%s: loss %v of %s, want %v, %v", name, loss, s.Task(), want, err)
 		}
 		later := maskedBatch

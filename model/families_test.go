@@ -18,7 +18,8 @@ func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 	} {
 		config := regexp.MustCompile(`\["\w+"\]`).ReplaceAllString(config, `["`+class+`"]`)
 		modelType, _, err := families.Parse([]byte(config + "}"))
-		if want := `architecture "` + class + `" is not known for ` + modelType + "; known are ["; err == nil || !strings.HasPrefix(err.Error(), want) {
+		if want := `architecture "` + class + `" is not known for ` + modelType + "; known are ["; err == nil ||
+			!strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}

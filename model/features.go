@@ -51,7 +51,9 @@ func (e *Encoder) Width() int { return e.session.model.config.Width }
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
 // Mask. Pooling cls needs padding on the right.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) {
-	return e.session.firstOutput(programKey{kind: pooled, pooling: e.pooling}, shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask})
+	return e.session.firstOutput(programKey{kind: pooled, pooling: e.pooling}, shard.Batch{
+		Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask,
+	})
 }
 
 // Close frees the compiled programs. The model owns the parameters.

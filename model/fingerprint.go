@@ -28,7 +28,8 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 
 // Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
-	key, sums, errs := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows)), make([][sha256.Size]byte, len(all)), make([]error, len(all))
+	key, sums, errs := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows)), make([][sha256.Size]byte, len(all)),
+		make([]error, len(all))
 	err := all[0].Reset()
 	disturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
 	var devices sync.WaitGroup
@@ -138,7 +139,8 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 	}
 }
 
-// fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near 1 once standardized.
+// fingerprintTargets returns random classes, for multi_label 0 or 1 for each, or for a regression numbers that are near
+// 1 once standardized.
 func (t task) fingerprintTargets(key job.RandomKey, rows int) []int32 {
 	if !t.name.PerText() {
 		return nil

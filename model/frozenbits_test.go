@@ -29,7 +29,8 @@ func expandedCopy(t *testing.T, dir string, bits int) string {
 	var tensors []safetensors.Tensor
 	for _, info := range files.Tensors() {
 		x := make([]float32, info.Size())
-		if check(t, files.Float32(info.Name, x)); slices.Contains(quantized, info.Name) {
+		check(t, files.Float32(info.Name, x))
+		if slices.Contains(quantized, info.Name) {
 			precision.Quantized(bits).Round(x)
 		}
 		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})
@@ -37,7 +38,8 @@ func expandedCopy(t *testing.T, dir string, bits int) string {
 	file, err := os.Create(filepath.Join(out, "model.safetensors"))
 	check(t, err)
 	config, err := os.ReadFile(filepath.Join(dir, "config.json"))
-	check(t, errors.Join(err, safetensors.Write(file, safetensors.F32, tensors), file.Close(), os.WriteFile(filepath.Join(out, "config.json"), config, 0o644)))
+	check(t, errors.Join(err, safetensors.Write(file, safetensors.F32, tensors), file.Close(),
+		os.WriteFile(filepath.Join(out, "config.json"), config, 0o644)))
 	return out
 }
 

@@ -34,7 +34,9 @@ func (t *terms) writeTexts(n int, seed uint64) ([]shard.Batch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the base model cannot generate general texts: %w", err)
 	}
-	written, err := t.base.Generate(prompts, decoding.Config{MaxNewTokens: t.shape.TargetLen, StopToken: -1, Strategy: decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))}})
+	written, err := t.base.Generate(prompts, decoding.Config{
+		MaxNewTokens: t.shape.TargetLen, StopToken: -1, Strategy: decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))},
+	})
 	texts := make([]shard.Batch, len(written))
 	for i := range written {
 		texts[i] = t.generalText(prompts[i], written[i])

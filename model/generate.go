@@ -80,7 +80,10 @@ func (g generation) check(prompts [][]int32) error {
 			n = max(len(prompt), c.MaxNewTokens)
 		}
 		if n > context {
-			return &PromptError{i, fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d", len(prompt), c.MaxNewTokens, context)}
+			return &PromptError{
+				i, fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
+					len(prompt), c.MaxNewTokens, context),
+			}
 		}
 	}
 	return nil

@@ -59,7 +59,8 @@ func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err
 				return err
 			}
 			part, err := scalar(buffers[0])
-			if loss += part; err != nil || s.task.outputs == 0 {
+			loss += part
+			if err != nil || s.task.outputs == 0 {
 				return err
 			}
 			outputs, err = floats(buffers[1])

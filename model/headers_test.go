@@ -153,7 +153,9 @@ func (h publishedFile) checkTensors(t *testing.T, m *Model) {
 		t.Errorf("%d tensors are accounted for, want %d", n, h.Counts.Tensors)
 	}
 	for name := range h.Tensors {
-		listed := slices.ContainsFunc(h.Ignore, func(i struct{ Names string }) bool { return regexp.MustCompile(i.Names).MatchString(name) })
+		listed := slices.ContainsFunc(h.Ignore, func(i struct{ Names string }) bool {
+			return regexp.MustCompile(i.Names).MatchString(name)
+		})
 		// Carillon does not use the next-sentence head either.
 		if unused := found.unused[name]; (unused != "") != (listed || strings.HasPrefix(name, "cls.seq_relationship.")) {
 			t.Errorf("%s: unused %q", name, unused)

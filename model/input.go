@@ -60,7 +60,8 @@ func (s *Session) checkInput(in shard.Batch) error {
 	}
 	n, vocab := in.Rows*in.Len, s.model.config.Vocab
 	if len(in.Tokens) != n || len(in.Mask) != n || in.Labels != nil && len(in.Labels) != n {
-		return fmt.Errorf("a batch of %d x %d has %d tokens, %d mask entries and %d labels", in.Rows, in.Len, len(in.Tokens), len(in.Mask), len(in.Labels))
+		return fmt.Errorf("a batch of %d x %d has %d tokens, %d mask entries and %d labels",
+			in.Rows, in.Len, len(in.Tokens), len(in.Mask), len(in.Labels))
 	}
 	if err := cmp.Or(checkIDs(in.Tokens, in.Len, vocab), s.task.checkPadding(in)); err != nil {
 		return err
@@ -101,7 +102,8 @@ func checkLabels(labels []int32, length, vocab int) error {
 func checkDecoder(in shard.Batch, vocab int) error {
 	n := in.Rows * in.TargetLen
 	if len(in.DecoderTokens) != n || in.Targets != nil && len(in.Targets) != n {
-		return fmt.Errorf("a batch of %d x %d targets has %d decoder tokens and %d targets", in.Rows, in.TargetLen, len(in.DecoderTokens), len(in.Targets))
+		return fmt.Errorf("a batch of %d x %d targets has %d decoder tokens and %d targets",
+			in.Rows, in.TargetLen, len(in.DecoderTokens), len(in.Targets))
 	}
 	return errors.Join(checkIDs(in.DecoderTokens, in.TargetLen, vocab), checkLabels(in.Targets, in.TargetLen, vocab))
 }

@@ -15,7 +15,8 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the models are tiny and their graphs short-lived, so by default it runs very often
 	status := m.Run()
 	if found := backend.MachineDependent(); len(found) > 0 {
-		fmt.Printf("FAIL: %d operations in the tests' programs may give other bits on other processors, expected 0: %q\n", len(found), slices.Compact(found))
+		fmt.Printf("FAIL: %d operations in the tests' programs may give other bits on other processors, expected 0: %q\n",
+			len(found), slices.Compact(found))
 		status = 1
 	}
 	os.Exit(status)

@@ -53,7 +53,9 @@ func (s *Session) GradientMemory(spec job.Spec) (m Memory, err error) {
 }
 
 func (s *Session) longestBatch(spec job.Spec) programKey {
-	return s.task.key(programKey{kind: gradients}, shard.Batch{Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen)})
+	return s.task.key(programKey{kind: gradients}, shard.Batch{
+		Rows: spec.MicroBatchSize, Len: spec.SequenceLen, TargetLen: cmp.Or(spec.MaxTargetLength, spec.SequenceLen),
+	})
 }
 
 // measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.

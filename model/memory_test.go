@@ -21,11 +21,15 @@ func TestLivenessPeak(t *testing.T) {
 		want  int64
 		one   int64 // without fusing
 	}{
-		"the result is not counted":        {func(x, w *Node) []*Node { return []*Node{Dot(x, w).MatMul()} }, 0, 0},
-		"a factor is":                      {func(x, w *Node) []*Node { return []*Node{Dot(Exp(x), w).MatMul()} }, row, row},
-		"between products":                 {func(x, w *Node) []*Node { return []*Node{Dot(Dot(x, w).MatMul(), w).MatMul()} }, row, row},
-		"what a factor is of, and it":      {func(x, w *Node) []*Node { return []*Node{Dot(Exp(Dot(x, w).MatMul()), w).MatMul()} }, 2 * row, 2 * row},
-		"two in turn":                      {func(x, w *Node) []*Node { return []*Node{Dot(Dot(Dot(x, w).MatMul(), w).MatMul(), w).MatMul()} }, 2 * row, 2 * row},
+		"the result is not counted": {func(x, w *Node) []*Node { return []*Node{Dot(x, w).MatMul()} }, 0, 0},
+		"a factor is":               {func(x, w *Node) []*Node { return []*Node{Dot(Exp(x), w).MatMul()} }, row, row},
+		"between products":          {func(x, w *Node) []*Node { return []*Node{Dot(Dot(x, w).MatMul(), w).MatMul()} }, row, row},
+		"what a factor is of, and it": {
+			func(x, w *Node) []*Node { return []*Node{Dot(Exp(Dot(x, w).MatMul()), w).MatMul()} }, 2 * row, 2 * row,
+		},
+		"two in turn": {
+			func(x, w *Node) []*Node { return []*Node{Dot(Dot(Dot(x, w).MatMul(), w).MatMul(), w).MatMul()} }, 2 * row, 2 * row,
+		},
 		"one by one":                       {func(x, w *Node) []*Node { return []*Node{Exp(Neg(Add(x, x)))} }, 0, 2 * row},
 		"another shape is the same memory": {func(x, w *Node) []*Node { return []*Node{Exp(Reshape(Dot(x, w).MatMul(), row))} }, row, row},
 		"read again later": {func(x, w *Node) []*Node {
@@ -39,7 +43,8 @@ func TestLivenessPeak(t *testing.T) {
 			defer g.Finalize()
 			x, w := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8)), Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
 			outputs := tt.build(x, w)
-			fused, one := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak(), cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
+			fused, one := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak(),
+				cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
 			if fused != tt.want*byte4 || one != tt.one*byte4 {
 				t.Errorf("%d bytes, and %d one by one; want %d and %d", fused, one, tt.want*byte4, tt.one*byte4)
 			}

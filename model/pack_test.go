@@ -145,7 +145,9 @@ func TestEmbeddingGradientIsItsRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	table := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool { return strings.HasSuffix(p.Name, "wte.weight") })]
+	table := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool {
+		return strings.HasSuffix(p.Name, "wte.weight")
+	})]
 	vocab, width := table.Shape[0], table.Shape[1]
 	var pieces [][2]int // first row, and rows
 	_, err = b.Next(func(at int, piece []float32) {

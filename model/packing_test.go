@@ -25,7 +25,8 @@ func packRows(in shard.Batch) shard.Batch {
 			if in.Mask[i] == 0 {
 				continue
 			}
-			out.Tokens, out.Labels, out.Mask = append(out.Tokens, in.Tokens[i]), append(out.Labels, in.Labels[i]), append(out.Mask, int32(r+1))
+			out.Tokens, out.Labels, out.Mask = append(out.Tokens, in.Tokens[i]), append(out.Labels, in.Labels[i]),
+				append(out.Mask, int32(r+1))
 		}
 	}
 	for range 2 {

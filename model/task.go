@@ -121,7 +121,8 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 	case t.name.Output() == job.TargetTokens:
 		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
 	case arch.Describe().Causal:
-		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels", t.name, own)
+		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
+			t.name, own)
 	}
 	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder: "+
 		"use data with labels, or set task_type: %s to train it on texts", t.name, own)

@@ -72,7 +72,10 @@ type tensorMatch struct {
 // match assigns tensors to parameters. Its error names all tensors and parameters that
 // have no partner.
 func (p fileParams) match(arch families.Architecture, tensors []safetensors.Info) (*tensorMatch, error) {
-	m := &tensorMatch{traits: arch.Describe(), params: map[string]nn.Decl{}, tensors: map[string]string{}, unused: map[string]string{}, copies: map[string]string{}}
+	m := &tensorMatch{
+		traits: arch.Describe(), params: map[string]nn.Decl{}, tensors: map[string]string{}, unused: map[string]string{},
+		copies: map[string]string{},
+	}
 	for _, d := range slices.Concat(p.optional, p.required) {
 		m.params[d.Name] = d
 	}

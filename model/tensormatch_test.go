@@ -144,8 +144,11 @@ func TestDecoderBatches(t *testing.T) {
 		"33 decoder tokens and 32 targets": func(in *shard.Batch) { in.Targets = in.Targets[1:] },
 		"3 x 11 targets has 2 decoder":     func(in *shard.Batch) { in.DecoderTokens = in.DecoderTokens[:2] },
 		"decoder: a batch of 3 x 0":        func(in *shard.Batch) { in.TargetLen = 0 },
-		"token 256 in row 0":               func(in *shard.Batch) { in.DecoderTokens = slices.Clone(in.DecoderTokens); in.DecoderTokens[3] = 256 },
-		"label -1 in row 1":                func(in *shard.Batch) { in.Targets = slices.Clone(in.Targets); in.Targets[12] = -1 },
+		"token 256 in row 0": func(in *shard.Batch) {
+			in.DecoderTokens = slices.Clone(in.DecoderTokens)
+			in.DecoderTokens[3] = 256
+		},
+		"label -1 in row 1": func(in *shard.Batch) { in.Targets = slices.Clone(in.Targets); in.Targets[12] = -1 },
 	} {
 		in := good
 		change(&in)

@@ -133,7 +133,8 @@ func TestMemoryOfKLTermHasFrozenCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if without, with := facts[0].Memory, facts[1].Memory; with.Frozen-without.Frozen != 4*int64(facts[0].Parameters) || with.Activations <= without.Activations {
+	if without, with := facts[0].Memory, facts[1].Memory; with.Frozen-without.Frozen != 4*int64(facts[0].Parameters) ||
+		with.Activations <= without.Activations {
 		t.Errorf("with the term %+v, without %+v; want a copy of %d parameters, and more activations", with, without, facts[0].Parameters)
 	}
 }

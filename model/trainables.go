@@ -179,7 +179,8 @@ var pins sync.Map // *runtime.Pinner -> true
 
 // allocate makes the Memory of the trainable parameters, and lets the engine compute with it, if it can.
 func (t *trainables) allocate() error {
-	if e := t.model.engine; e == nil || !e.CanView() || slices.ContainsFunc(t.packs, func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }) || t.task.bf16 {
+	if e := t.model.engine; e == nil || !e.CanView() ||
+		slices.ContainsFunc(t.packs, func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }) || t.task.bf16 {
 		t.flat = make([]float32, t.size)
 		return nil
 	}

@@ -55,7 +55,8 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 	}
 	for i, x := range dst {
 		if x-x != 0 { // NaN or infinite
-			return fmt.Errorf("base model %s: tensor %s: element %d is %v; expected a finite number", hub.Portable(r.model.dir), tensor, i, x)
+			return fmt.Errorf("base model %s: tensor %s: element %d is %v; expected a finite number",
+				hub.Portable(r.model.dir), tensor, i, x)
 		}
 	}
 	return nil
@@ -127,7 +128,8 @@ func (m *Model) checkDepth() error {
 		return err
 	}
 	if layers, tensors := m.arch.Describe().Depth, len(files.Tensors()); layers*minLayerTensors > tensors {
-		err = fmt.Errorf("its tensors do not fit config.json: the configuration has %d layers, and the files have only %d tensors; expected the config.json that belongs to these weights", layers, tensors)
+		err = fmt.Errorf("its tensors do not fit config.json: the configuration has %d layers, and the files have only %d tensors; "+
+			"expected the config.json that belongs to these weights", layers, tensors)
 	}
 	return errors.Join(err, files.Close())
 }

@@ -58,7 +58,9 @@ func (h Head) problemFits() bool {
 }
 
 // computedHeads are the heads that a task computes, by what follows "For" in the name of their class.
-var computedHeads = []string{"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification", "TokenClassification"}
+var computedHeads = []string{
+	"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification", "TokenClassification",
+}
 
 // Other describes a head that no task computes, such as that of BertForQuestionAnswering. It is "" for all other models.
 // A job can start from such a model, and leaves the head out.
@@ -110,7 +112,8 @@ func (h Head) name(i int) (name string) {
 
 // Bare reports whether the only class is a model without a head.
 func (h Head) Bare() bool {
-	return len(h.Architectures) == 1 && strings.HasSuffix(h.Architectures[0], "Model") && !strings.HasSuffix(h.Architectures[0], "LMHeadModel")
+	return len(h.Architectures) == 1 && strings.HasSuffix(h.Architectures[0], "Model") &&
+		!strings.HasSuffix(h.Architectures[0], "LMHeadModel")
 }
 
 // problemTypes are the values of problem_type in transformers.
@@ -127,5 +130,6 @@ func (h Head) Check(wrong *ConfigCheck) {
 	}
 	n := h.count()
 	wrong.Size("the number of labels", n, 1, 1<<16)
-	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType), "problem_type is %q with %d labels; expected one of %q", h.ProblemType, n, problemTypes)
+	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType),
+		"problem_type is %q with %d labels; expected one of %q", h.ProblemType, n, problemTypes)
 }

@@ -187,7 +187,8 @@ func TestActivationsAreKnownByName(t *testing.T) {
 	var wrong ConfigCheck
 	wrong.Activation("hidden_act", "gelu")
 	wrong.Activation("hidden_act", "swash")
-	if err := wrong.Err(); err == nil || !strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is not known; known are ["gelu" `) {
+	if err := wrong.Err(); err == nil ||
+		!strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is not known; known are ["gelu" `) {
 		t.Errorf("an unknown activation: %v", err)
 	}
 }

@@ -61,7 +61,12 @@ type builder struct {
 // value; it is called once for each name. dropout, which may be nil, is a uint32 [3]: a
 // job.RandomKey, and 1 (dropout on) or 0 (off).
 func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Params {
-	return Params{b: &builder{graph: g, method: m, source: source, nodes: map[string]*Node{}, shared: map[string]any{}, dropout: dropout, at: Unit{0, Between}, users: map[string][]Unit{}}}
+	return Params{
+		b: &builder{
+			graph: g, method: m, source: source, nodes: map[string]*Node{}, shared: map[string]any{}, dropout: dropout,
+			at: Unit{0, Between}, users: map[string][]Unit{},
+		},
+	}
 }
 
 // Graph returns the graph being built.

@@ -86,7 +86,8 @@ func (r RopeConfig) scale(frequencies []float64) error {
 // high_freq_factor waves, and interpolates between.
 func (r RopeConfig) scaleLlama3(frequencies []float64) error {
 	if !(r.LowFreqFactor > 0 && r.HighFreqFactor > r.LowFreqFactor && r.OriginalMaxPositionEmbeddings >= 1) {
-		return fmt.Errorf("rope_type llama3 has low_freq_factor %v, high_freq_factor %v and original_max_position_embeddings %v; expected 0 < low < high and at least 1",
+		return fmt.Errorf("rope_type llama3 has low_freq_factor %v, high_freq_factor %v and original_max_position_embeddings %v; "+
+			"expected 0 < low < high and at least 1",
 			r.LowFreqFactor, r.HighFreqFactor, r.OriginalMaxPositionEmbeddings)
 	}
 	for i, f := range frequencies {

@@ -71,7 +71,9 @@ func (t Tokens) Logits(p Params, x *Node) *Node {
 	if t.Tied && t.TiedScale != 0 {
 		x = MulScalar(x, t.TiedScale)
 	}
-	return applyLinear(p.In(t.LMHead), Linear{X: x, W: t.weight(p, t.LMHead, owner), In: t.Width, Out: t.Vocab, Head: true, Name: p.In(owner, "weight").path})
+	return applyLinear(p.In(t.LMHead), Linear{
+		X: x, W: t.weight(p, t.LMHead, owner), In: t.Width, Out: t.Vocab, Head: true, Name: p.In(owner, "weight").path,
+	})
 }
 
 // weight returns the weight [V, d] of a module, which belongs to owner. If several modules share it, some

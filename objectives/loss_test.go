@@ -28,7 +28,8 @@ func TestLossesOfRows(t *testing.T) {
 		logits := [][]float32{{1, 2, 3}, {0, 0, 0}, {5, -1, 0.5}}
 		target := []int32{2, nn.IgnoreIndex, 1}
 		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, nil) }, []float64{1, 0, 1}, nll)
-		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, []float32{3, 0.5, 2}) }, []float64{2, 0, 0.5}, nll)
+		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, []float32{3, 0.5, 2}) },
+			[]float64{2, 0, 0.5}, nll)
 		values := []int32{int32(math.Float32bits(0.25)), nn.IgnoreIndex, int32(math.Float32bits(-3))}
 		squared := func(x, target *Node) *Node { return squaredError(Inputs{Outputs: x, Targets: target}) }
 		checkRows(t, be, [][]float32{{1}, {9}, {-2}}, values, squared, []float64{1, 0, 1}, square)
@@ -37,7 +38,10 @@ func TestLossesOfRows(t *testing.T) {
 
 // checkRows compares a loss with the weighted sum of row's values, and its gradient with
 // the weighted derivatives.
-func checkRows(t *testing.T, be *backend.Backend, x [][]float32, target []int32, loss func(x, target *Node) *Node, weights []float64, row func(x []float32, target int32) (float64, []float64)) {
+func checkRows(
+	t *testing.T, be *backend.Backend, x [][]float32, target []int32, loss func(x, target *Node) *Node, weights []float64,
+	row func(x []float32, target int32) (float64, []float64),
+) {
 	t.Helper()
 	out, err := CallOnceN(be.Compute(), func(x, target *Node) []*Node {
 		y := loss(x, target)

@@ -70,27 +70,45 @@ func TestProbeFindsBrokenPromises(t *testing.T) {
 		store        faultyStore
 	}{
 		{"overwrites", "an existing object is not overwritten", faultyStore{put: overwrite}},
-		{"overwrites large objects", "an existing object of 8 MiB is not overwritten", faultyStore{put: func(m *objstore.Mem, ctx context.Context, key string, value []byte) error {
-			if len(value) > 1<<20 {
-				return overwrite(m, ctx, key, value)
-			}
-			return m.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
-		}}},
-		{"reports success for a create that failed", "of concurrent creates, one succeeds", faultyStore{put: func(m *objstore.Mem, ctx context.Context, key string, value []byte) error {
-			err := m.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
-			if strings.HasSuffix(key, "/race") {
-				return nil
-			}
-			return err
-		}}},
-		{"swaps with any tag", "a swap with an old tag fails", faultyStore{swap: func(m *objstore.Mem, ctx context.Context, key, _ string, value []byte) (string, error) {
-			return objstore.SHA256(value), overwrite(m, ctx, key, value)
-		}}},
-		{"ignores ranges", "a range of bytes can be read", faultyStore{get: func(m *objstore.Mem, ctx context.Context, key string, _, _ int64) (io.ReadCloser, objstore.Info, error) {
-			return m.Get(ctx, key, 0, -1)
-		}}},
-		{"lists late", "a listing is complete and in order", faultyStore{list: func(keys []string) []string { return keys[:max(0, len(keys)-1)] }}},
-		{"lists in wrong order", "a listing is complete and in order", faultyStore{list: func(keys []string) []string { slices.Reverse(keys); return keys }}},
+		{
+			"overwrites large objects", "an existing object of 8 MiB is not overwritten",
+			faultyStore{put: func(m *objstore.Mem, ctx context.Context, key string, value []byte) error {
+				if len(value) > 1<<20 {
+					return overwrite(m, ctx, key, value)
+				}
+				return m.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
+			}},
+		},
+		{
+			"reports success for a create that failed", "of concurrent creates, one succeeds",
+			faultyStore{put: func(m *objstore.Mem, ctx context.Context, key string, value []byte) error {
+				err := m.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
+				if strings.HasSuffix(key, "/race") {
+					return nil
+				}
+				return err
+			}},
+		},
+		{
+			"swaps with any tag", "a swap with an old tag fails",
+			faultyStore{swap: func(m *objstore.Mem, ctx context.Context, key, _ string, value []byte) (string, error) {
+				return objstore.SHA256(value), overwrite(m, ctx, key, value)
+			}},
+		},
+		{
+			"ignores ranges", "a range of bytes can be read",
+			faultyStore{get: func(m *objstore.Mem, ctx context.Context, key string, _, _ int64) (io.ReadCloser, objstore.Info, error) {
+				return m.Get(ctx, key, 0, -1)
+			}},
+		},
+		{
+			"lists late", "a listing is complete and in order",
+			faultyStore{list: func(keys []string) []string { return keys[:max(0, len(keys)-1)] }},
+		},
+		{
+			"lists in wrong order", "a listing is complete and in order",
+			faultyStore{list: func(keys []string) []string { slices.Reverse(keys); return keys }},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.store.Mem = &objstore.Mem{}

@@ -55,7 +55,8 @@ func (s *flakyStore) List(ctx context.Context, prefix string, fn func(string) er
 	cut := errors.New("cut")
 	n := 0
 	err := s.Store.List(ctx, prefix, func(key string) error {
-		if n++; n > 1 {
+		n++
+		if n > 1 {
 			return cut
 		}
 		return fn(key)
@@ -96,7 +97,10 @@ func TestRetryHandlesLostRequestsAndReplies(t *testing.T) {
 				return err
 			})
 			var tag string
-			withFailures("create by swap", 3, func() (err error) { tag, err = s.CompareAndSwap(ctx, "a/HEAD", "", []byte("one")); return err })
+			withFailures("create by swap", 3, func() (err error) {
+				tag, err = s.CompareAndSwap(ctx, "a/HEAD", "", []byte("one"))
+				return err
+			})
 			withFailures("swap", 3, func() (err error) { _, err = s.CompareAndSwap(ctx, "a/HEAD", tag, []byte("two")); return err })
 			withFailures("get", 3, func() error {
 				b, _, err := objstore.ReadAll(ctx, s, "a/x")
@@ -128,7 +132,8 @@ func TestRetryDoesNotClaimTheSwapOfAnotherProcess(t *testing.T) {
 		if _, err := mem.CompareAndSwap(t.Context(), "HEAD", "", []byte("another's")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := objstore.Retry(flaky, time.Minute).CompareAndSwap(t.Context(), "HEAD", "", []byte("mine")); !errors.Is(err, objstore.ErrStale) {
+		if _, err := objstore.Retry(flaky, time.Minute).CompareAndSwap(t.Context(), "HEAD", "", []byte("mine")); !errors.Is(err,
+			objstore.ErrStale) {
 			t.Errorf("%v, want ErrStale", err)
 		}
 	})
@@ -153,7 +158,8 @@ func TestRetryGivesUp(t *testing.T) {
 		s := objstore.Retry(&flakyStore{Store: &objstore.Mem{}, failures: 1 << 30}, time.Minute)
 		start := time.Now()
 		err := s.Remove(t.Context(), "x")
-		if took := time.Since(start); !errors.Is(err, objstore.ErrTemporary) || !strings.Contains(err.Error(), "tried") || took > time.Minute+10*time.Second || took < time.Minute {
+		if took := time.Since(start); !errors.Is(err, objstore.ErrTemporary) || !strings.Contains(err.Error(), "tried") ||
+			took > time.Minute+10*time.Second || took < time.Minute {
 			t.Errorf("after %v: %v", took, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -80,7 +80,9 @@ type Store interface {
 func CheckKey(key string) error {
 	for part := range strings.SplitSeq(key, "/") {
 		if part == "" || part[0] == '.' || len(part) > 200 || strings.ContainsFunc(part, badRune) {
-			return fmt.Errorf("key %q: each part between slashes must have 1 to 200 of the characters A-Z a-z 0-9 - _ . = + @ and not begin with a dot", key)
+			return fmt.Errorf(
+				"key %q: each part between slashes must have 1 to 200 of the characters A-Z a-z 0-9 - _ . = + @ and not begin with a dot",
+				key)
 		}
 	}
 	return nil

@@ -46,7 +46,8 @@ func (c Curve) IsStillFalling() bool {
 // Of returns the warnings about all steps of a job with so many.
 func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
-		if all = append(all, h.SeeStep(m, steps)); m.EvalLoss != nil {
+		all = append(all, h.SeeStep(m, steps))
+		if m.EvalLoss != nil {
 			all = append(all, h.SeeValidation(m))
 		}
 	}
@@ -121,7 +122,8 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	if m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
-	switch h.evaluated = m.Step; {
+	h.evaluated = m.Step
+	switch {
 	case h.bestStep == 0 || *m.EvalLoss < h.best:
 		h.best, h.bestStep, h.rising = *m.EvalLoss, m.Step, 0
 	case *m.EvalLoss > clearlyWorse*h.best:
@@ -130,5 +132,6 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 	if h.rising < risingTooLong {
 		return ""
 	}
-	return fmt.Sprintf("the validation loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
+	return fmt.Sprintf("the validation loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; "+
+		"with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
 }

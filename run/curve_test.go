@@ -13,12 +13,20 @@ func TestHealth(t *testing.T) {
 		loss, validation func(step float64) float64
 		want             string
 	}{
-		"learns":           {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return 3 / step }, ""},
-		"diverges":         {func(step float64) float64 { return 1 + step/20 }, nil, "the loss has risen from 1.5250 to"},
-		"overfits":         {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return max(2-step/10, step/20) }, "lowest after step 10 (1.0000) and is 2.5000 now"},
-		"is only unsteady": {func(step float64) float64 { return 1 - step/100 + float64(int(step)%2)/2 }, func(step float64) float64 { return 1 + step/1000 }, ""},
-		"is flat":          {func(step float64) float64 { return 0.7 - step/1e4 }, nil, "the loss is flat"},
-		"jumps back":       {func(step float64) float64 { return []float64{1, 0.1, 1, 1}[int(step)/20] }, nil, "the loss has risen from 0.1000 to"},
+		"learns":   {func(step float64) float64 { return 3 / step }, func(step float64) float64 { return 3 / step }, ""},
+		"diverges": {func(step float64) float64 { return 1 + step/20 }, nil, "the loss has risen from 1.5250 to"},
+		"overfits": {
+			func(step float64) float64 { return 3 / step }, func(step float64) float64 { return max(2-step/10, step/20) },
+			"lowest after step 10 (1.0000) and is 2.5000 now",
+		},
+		"is only unsteady": {
+			func(step float64) float64 { return 1 - step/100 + float64(int(step)%2)/2 },
+			func(step float64) float64 { return 1 + step/1000 }, "",
+		},
+		"is flat": {func(step float64) float64 { return 0.7 - step/1e4 }, nil, "the loss is flat"},
+		"jumps back": {
+			func(step float64) float64 { return []float64{1, 0.1, 1, 1}[int(step)/20] }, nil, "the loss has risen from 0.1000 to",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var h Health

@@ -113,7 +113,8 @@ func (r *Run) Path(name string) string { return filepath.Join(r.Dir, name) }
 
 // SetExport names the folder of the result, or none.
 func (r *Run) SetExport(name string) {
-	if r.Files.Export, r.Export = name, ""; name != "" {
+	r.Files.Export, r.Export = name, ""
+	if name != "" {
 		r.Export = r.Path(name)
 	}
 }
@@ -127,7 +128,8 @@ func RecordExport(dir, sha256 string) error {
 	if err != nil {
 		return err
 	}
-	if r.SetExport(filepath.Base(dir)); r.AdapterSHA256 != sha256 {
+	r.SetExport(filepath.Base(dir))
+	if r.AdapterSHA256 != sha256 {
 		r.AdapterSHA256, r.Digest, r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = sha256, "", nil, nil, nil, nil, nil
 	}
 	return r.Save()

@@ -23,7 +23,8 @@ func (s *Server) admit(r *http.Request, needed keys.Role) error {
 	case sameOrigin.Check(r) != nil:
 		return httperr.New(http.StatusForbidden, "cross_origin", "a page of another origin cannot use this server")
 	case isOpen && !isLoopback(r.Host): // a page whose own name now leads here: DNS rebinding
-		return httperr.New(http.StatusForbidden, "unknown_host", "Host is %.100q: without keys this server answers only as localhost", r.Host)
+		return httperr.New(http.StatusForbidden, "unknown_host", "Host is %.100q: without keys this server answers only as localhost",
+			r.Host)
 	case isOpen:
 		return nil
 	case role == "":
@@ -49,7 +50,8 @@ func isLoopback(hostAndPort string) bool {
 
 // setSafeHeaders keeps pages from loading anything from elsewhere, and from being shown inside others.
 func setSafeHeaders(h http.Header) {
-	h.Set("Content-Security-Policy", "default-src 'self'; style-src 'unsafe-inline'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
+	h.Set("Content-Security-Policy",
+		"default-src 'self'; style-src 'unsafe-inline'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")

@@ -19,8 +19,10 @@ import (
 
 // readOnly are the routes for a key that may only look. A new route needs one that may train, unless it is added here.
 var readOnly = []string{
-	"GET /v1/models", "GET /v1/models/{id...}", "POST /v1/chat/completions", "POST /v1/completions", "POST /v1/embeddings", "POST /v1/predict",
-	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}", "GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
+	"GET /v1/models", "GET /v1/models/{id...}", "POST /v1/chat/completions", "POST /v1/completions", "POST /v1/embeddings",
+	"POST /v1/predict",
+	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}",
+	"GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
 	"GET /{$}", "GET /page.js", "GET /runs/{id}", "GET /compare", "GET /machines", "GET /try", "POST /try",
 }
 
@@ -71,7 +73,8 @@ func TestAWebPageCannotDriveTheServer(t *testing.T) {
 		rebound, foreign := s.request(pathOf(rt.pattern), ""), s.request(pathOf(rt.pattern), "")
 		rebound.Host = "evil.example:8000"
 		foreign.Header.Set("Origin", "http://localhost:3000")
-		if own := gate(s.do(pathOf(rt.pattern), "")); own != 0 || gate(s.send(rebound)) != 403 || foreign.Method != "GET" && gate(s.send(foreign)) != 403 {
+		if own := gate(s.do(pathOf(rt.pattern), "")); own != 0 || gate(s.send(rebound)) != 403 ||
+			foreign.Method != "GET" && gate(s.send(foreign)) != 403 {
 			t.Errorf("%s: a page can use it, or its own user gets %d", rt.pattern, own)
 		}
 	}
@@ -93,7 +96,8 @@ func TestOtherAddressesNeedTLSAndAKey(t *testing.T) {
 	s.ok("GET /v1/models", "")
 	must(0, os.Remove(filepath.Join(c.Dir, "keys.json")))
 	s.refuses(s.do("GET /v1/models", ""), 401, "unknown")
-	if _, err := Listen(t.Context(), env, Config{Listen: "127.0.0.1:0", Dir: c.Dir}); err == nil || !strings.Contains(err.Error(), "another server") {
+	if _, err := Listen(t.Context(), env, Config{Listen: "127.0.0.1:0", Dir: c.Dir}); err == nil ||
+		!strings.Contains(err.Error(), "another server") {
 		t.Errorf("a second server in the folder: %v", err)
 	}
 }

@@ -53,7 +53,8 @@ func (g generation) config() (c carillon.GenerationConfig, err error) {
 		return c, httperr.Invalid("max_tokens", "it differs from max_completion_tokens; expected only one of them")
 	}
 	if n := cmp.Or(g.MaxCompletion, g.MaxTokens); n != nil {
-		if c.MaxNewTokens = *n; *n < 1 || *n > maxTokens {
+		c.MaxNewTokens = *n
+		if *n < 1 || *n > maxTokens {
 			return c, httperr.Invalid("max_tokens", "%d; expected 1 to %d", *n, maxTokens)
 		}
 	}
@@ -123,9 +124,10 @@ func (s *Server) chat(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.generate(newReply(w, request.generation, true), r, func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
-		return m.Reply(ctx, messages, c)
-	})
+	return s.generate(newReply(w, request.generation, true), r,
+		func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
+			return m.Reply(ctx, messages, c)
+		})
 }
 
 func (s *Server) complete(w http.ResponseWriter, r *http.Request) error {
@@ -139,13 +141,16 @@ func (s *Server) complete(w http.ResponseWriter, r *http.Request) error {
 	if len(request.Prompt) != 1 {
 		return httperr.Invalid("prompt", "%d texts; expected one, or use /v1/predict", len(request.Prompt))
 	}
-	return s.generate(newReply(w, request.generation, false), r, func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
-		return m.Complete(ctx, request.Prompt[0], c)
-	})
+	return s.generate(newReply(w, request.generation, false), r,
+		func(ctx context.Context, m *carillon.Model, c carillon.GenerationConfig) (carillon.Answer, error) {
+			return m.Complete(ctx, request.Prompt[0], c)
+		})
 }
 
 // generate lets a model answer. The request's context ends if the client disconnects, and with it the computation.
-func (s *Server) generate(to *reply, r *http.Request, ask func(context.Context, *carillon.Model, carillon.GenerationConfig) (carillon.Answer, error)) error {
+func (s *Server) generate(
+	to *reply, r *http.Request, ask func(context.Context, *carillon.Model, carillon.GenerationConfig) (carillon.Answer, error),
+) error {
 	config, err := to.config()
 	if err != nil {
 		return err
@@ -181,7 +186,8 @@ type reply struct {
 func newReply(w http.ResponseWriter, g generation, isChat bool) *reply {
 	head := object{"id": "cmpl-" + rand.Text(), "object": "text_completion", "created": time.Now().Unix(), "model": g.Model}
 	if isChat {
-		head["id"], head["object"] = "chatcmpl-"+rand.Text(), map[bool]string{false: "chat.completion", true: "chat.completion.chunk"}[g.Stream]
+		head["id"], head["object"] = "chatcmpl-"+rand.Text(),
+			map[bool]string{false: "chat.completion", true: "chat.completion.chunk"}[g.Stream]
 	}
 	return &reply{generation: g, w: w, isChat: isChat, head: head}
 }
@@ -229,7 +235,8 @@ func (r *reply) sendData(data []byte) {
 }
 
 func (r *reply) finish(a carillon.Answer) error {
-	reason, usage := "stop", object{"prompt_tokens": a.PromptTokens, "completion_tokens": a.Tokens, "total_tokens": a.PromptTokens + a.Tokens}
+	reason, usage := "stop",
+		object{"prompt_tokens": a.PromptTokens, "completion_tokens": a.Tokens, "total_tokens": a.PromptTokens + a.Tokens}
 	if a.Cut {
 		reason = "length"
 	}
@@ -239,7 +246,8 @@ func (r *reply) finish(a carillon.Answer) error {
 	if !r.Stream {
 		return writeJSON(r.w, http.StatusOK, r.with(object{"choices": r.choices(a.Text, reason), "usage": usage}))
 	}
-	if r.sendChoice("", reason); r.StreamOptions.IncludeUsage {
+	r.sendChoice("", reason)
+	if r.StreamOptions.IncludeUsage {
 		r.send(r.with(object{"choices": []object{}, "usage": usage}))
 	}
 	r.sendData([]byte("[DONE]"))

@@ -74,8 +74,15 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 	for name, want := range wanted {
 		for _, ask := range []struct{ route, params, path string }{
 			{"completions", `"prompt": "q 7"`, "choices.0.text"},
-			{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "text", "text": "q 7"}]}]`, "choices.0.message.content"},
-			{"chat/completions", `"messages": [{"role": "user", "content": "q 7"}], "stream": true, "stream_options": {"include_usage": true}`, "choices.0.delta.content"},
+			{
+				"chat/completions", `"messages": [{"role": "user", "content": [{"type": "text", "text": "q 7"}]}]`,
+				"choices.0.message.content",
+			},
+			{
+				"chat/completions",
+				`"messages": [{"role": "user", "content": "q 7"}], "stream": true, "stream_options": {"include_usage": true}`,
+				"choices.0.delta.content",
+			},
 		} {
 			all.Go(func() {
 				r := s.do("POST /v1/"+ask.route, fmt.Sprintf(`{"model": %q, "max_tokens": 6, %s}`, name, ask.params))
@@ -102,7 +109,8 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 		run := trainRun(t, base, classes, short, "method="+method).Path("")
 		s, want := start(t, carillon.Adapter{Path: run}), predicted(t, run, 0, "it goes up", "down")
 		for _, input := range []string{`["it goes up", "down"]`, `[{"text": "it goes up"}, {"text": "down"}]`} {
-			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text, strings.Join(strings.Fields(want[1].text), "")) {
+			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text,
+				strings.Join(strings.Fields(want[1].text), "")) {
 				t.Errorf("%s: %s, want %s", method, got.text, want[1].text)
 			}
 		}
@@ -116,7 +124,8 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 func TestAnEmbeddingDoesNotDependOnItsFormat(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	plain := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": ["one text", "another, which is longer"]}`).at("data.0.embedding").([]any)
+	plain := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": ["one text", "another, which is longer"]}`).at(
+		"data.0.embedding").([]any)
 	coded := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": "one text", "encoding_format": "base64"}`).string("data.0.embedding")
 	product := 0.0
 	for i, x := range floatbytes.Numbers[float32](must(base64.StdEncoding.DecodeString(coded))) {
@@ -132,7 +141,9 @@ func TestASeedRepeatsAnAnswer(t *testing.T) {
 	s := start(t, newBase(t))
 	var texts []string
 	for _, seed := range []string{"1", "1", "2", "null", "null"} {
-		texts = append(texts, s.ok("POST /v1/completions", `{"model": "tiny", "prompt": "a", "max_tokens": 20, "temperature": 2, "seed": %s}`, seed).string("choices.0.text"))
+		texts = append(texts,
+			s.ok("POST /v1/completions", `{"model": "tiny", "prompt": "a", "max_tokens": 20, "temperature": 2, "seed": %s}`, seed).string(
+				"choices.0.text"))
 	}
 	if len(slices.Compact(slices.Clone(texts))) != 4 || texts[0] != texts[1] {
 		t.Errorf("%q, want only the first two equal", texts)
@@ -158,8 +169,14 @@ var badRequests = []struct {
 	{"chat/completions", `"messages": []`, 400, "messages: missing"},
 	{"chat/completions", `"messages": [{"role": "tool", "content": "a"}]`, 400, `role "tool"`},
 	{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "image_url"}]}]`, 400, "parts of type text"},
-	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": "b", "tool_calls": [{}]}]`, 400, "tool_calls"},
-	{"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400, "expected one message"},
+	{
+		"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": "b", "tool_calls": [{}]}]`,
+		400, "tool_calls",
+	},
+	{
+		"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400,
+		"expected one message",
+	},
 	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
 	{"embeddings", `"input": "a", "dimensions": 3`, 400, `does not support "dimensions"`},
 	{"predict", `"input": ["a", {"text": "b"}]`, 400, "item 2"},
@@ -188,7 +205,8 @@ func FuzzRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, route uint8, body string) {
 		own := *s
 		own.t = t
-		if r := own.do("POST /v1/"+routes[int(route)%len(routes)], body); r.status >= 500 || r.status != 200 && r.at("error.message") == nil {
+		if r := own.do("POST /v1/"+routes[int(route)%len(routes)], body); r.status >= 500 ||
+			r.status != 200 && r.at("error.message") == nil {
 			t.Errorf("%d %s", r.status, r.text)
 		}
 	})
@@ -254,7 +272,10 @@ func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
 	t.Parallel()
 	s := start(t, carillon.Adapter{Name: "bare", Path: headless(t)})
 	s.ok("POST /v1/embeddings", `{"model": "bare", "input": "a"}`)
-	for route, params := range map[string]string{"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`, "chat/completions": `"messages": [{"role": "user", "content": "a"}]`} {
+	for route, params := range map[string]string{
+		"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`,
+		"chat/completions": `"messages": [{"role": "user", "content": "a"}]`,
+	} {
 		s.refuses(s.do("POST /v1/"+route, `{"model": "bare", `+params+`}`), 400, "gives only embeddings")
 	}
 	if page := s.ok("POST /try", "model=bare&text=a"); !strings.Contains(page.text, "gives only embeddings") {
@@ -263,11 +284,14 @@ func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
 }
 
 func headless(t *testing.T) string {
-	const config = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
+	const config = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": ` +
+		`16, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
 	dir := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), dir, config, 260, 1))
 	path := filepath.Join(dir, "model.safetensors")
-	tensors := slices.DeleteFunc(must(safetensors.Decode(must(os.ReadFile(path)))), func(x safetensors.Tensor) bool { return strings.HasPrefix(x.Name, "cls.") })
+	tensors := slices.DeleteFunc(must(safetensors.Decode(must(os.ReadFile(path)))), func(x safetensors.Tensor) bool {
+		return strings.HasPrefix(x.Name, "cls.")
+	})
 	var file bytes.Buffer
 	must(0, safetensors.Write(&file, safetensors.F32, tensors))
 	must(0, os.WriteFile(path, file.Bytes(), 0o644))
@@ -280,7 +304,8 @@ func TestLongPromptsAreRefused(t *testing.T) {
 	s := startWith(t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.Adapter{newBase(t)}, MaxPromptTokens: 10})
 	for route, param := range map[string]string{"completions": "prompt", "predict": "input", "embeddings": "input"} {
 		s.ok("POST /v1/"+route, `{"model": "tiny", %q: "0123456789"}`, param)
-		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400, "has 11 tokens; expected at most 10")
+		s.refuses(s.do("POST /v1/"+route, fmt.Sprintf(`{"model": "tiny", %q: "0123456789a"}`, param)), 400,
+			"has 11 tokens; expected at most 10")
 	}
 }
 

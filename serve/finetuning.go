@@ -19,7 +19,10 @@ import (
 const usualPage = 20
 
 func fileObject(f jobs.File) object {
-	return object{"id": f.ID, "object": "file", "bytes": f.Bytes, "created_at": f.Created.Unix(), "filename": f.Name, "purpose": f.Purpose(), "status": "processed"}
+	return object{
+		"id": f.ID, "object": "file", "bytes": f.Bytes, "created_at": f.Created.Unix(), "filename": f.Name, "purpose": f.Purpose(),
+		"status": "processed",
+	}
 }
 
 func (s *Server) upload(r *http.Request) (any, error) {
@@ -79,10 +82,12 @@ func jobObject(j jobs.Job) object {
 	o := object{
 		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": openAIStatus[j.State],
 		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
-		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile), "result_files": []string{}, "integrations": []string{},
+		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile), "result_files": []string{},
+		"integrations":    []string{},
 		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
-		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata, "trained_tokens": orNull(j.Tokens),
-		"carillon": object{"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256)},
+		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata,
+		"trained_tokens": orNull(j.Tokens),
+		"carillon":       object{"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256)},
 	}
 	if j.IsFinal() {
 		o["finished_at"] = j.Finished.Unix()
@@ -96,7 +101,9 @@ func jobObject(j jobs.Job) object {
 			o["result_files"] = []string{j.ResultFile()}
 		}
 	case j.State == job.Failed:
-		o["error"] = object{"code": map[bool]string{true: "invalid_input", false: "server_error"}[j.BadInput], "message": j.Error, "param": nil}
+		o["error"] = object{
+			"code": map[bool]string{true: "invalid_input", false: "server_error"}[j.BadInput], "message": j.Error, "param": nil,
+		}
 	}
 	return o
 }
@@ -175,8 +182,10 @@ func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 	all := make([]object, len(saved))
 	for i, c := range saved {
 		all[i] = object{
-			"id": fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step), "object": "fine_tuning.job.checkpoint", "created_at": c.Created.Unix(),
-			"fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model, "step_number": c.Metrics.Step, "metrics": metricsObject(c.Metrics),
+			"id": fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step), "object": "fine_tuning.job.checkpoint",
+			"created_at":         c.Created.Unix(),
+			"fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model, "step_number": c.Metrics.Step,
+			"metrics": metricsObject(c.Metrics),
 		}
 	}
 	return pageOf(r, all, usualPage)

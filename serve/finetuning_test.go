@@ -28,7 +28,8 @@ func (s *testServer) ids(path string) (all []string) {
 
 func (s *testServer) answer(model string) string {
 	s.t.Helper()
-	return s.ok("POST /v1/chat/completions", `{"model": %q, "max_tokens": 5, "messages": [{"role": "user", "content": "q 1"}]}`, model).string("choices.0.message.content")
+	return s.ok("POST /v1/chat/completions", `{"model": %q, "max_tokens": 5, "messages": [{"role": "user", "content": "q 1"}]}`,
+		model).string("choices.0.message.content")
 }
 
 func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
@@ -37,32 +38,39 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	s := start(t, base)
 	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"}, "carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none", "save_steps": 2},
 		"method": {"type": "supervised", "supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
-	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "lanes=4", "micro_batch_size=1")
+	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "lanes=4",
+		"micro_batch_size=1")
 	j := s.until(path, "succeeded")
 	model := j.string("fine_tuned_model")
-	if j.at("carillon.adapter_sha256") != want.AdapterSHA256 || !strings.HasPrefix(model, "ft:tiny:carillon:mine:") || j.at("trained_tokens") == nil {
+	if j.at("carillon.adapter_sha256") != want.AdapterSHA256 || !strings.HasPrefix(model, "ft:tiny:carillon:mine:") ||
+		j.at("trained_tokens") == nil {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
 	}
 	events := s.ok("GET "+path+"/events?limit=100", "")
-	if n := len(events.at("data").([]any)); n < 8 || len(s.ids(path+"/events")) != n || !strings.Contains(events.string("data.0.message"), model) || strings.Contains(events.text, s.config.Dir) {
+	if n := len(events.at("data").([]any)); n < 8 || len(s.ids(path+"/events")) != n ||
+		!strings.Contains(events.string("data.0.message"), model) || strings.Contains(events.text, s.config.Dir) {
 		t.Errorf("events, of which the pages have %d: %s", len(s.ids(path+"/events")), events.text)
 	}
 	saved := s.ok("GET "+path+"/checkpoints", "")
 	answer := predicted(t, want.Path(""), 5, "q 1")[0].string("answer")
-	if s.answer(model) != answer || s.answer(saved.string("data.0.fine_tuned_model_checkpoint")) != answer || saved.at("data.1.metrics.train_loss") == nil {
+	if s.answer(model) != answer || s.answer(saved.string("data.0.fine_tuned_model_checkpoint")) != answer ||
+		saved.at("data.1.metrics.train_loss") == nil {
 		t.Errorf("the model or its last checkpoint does not answer %q: %s", answer, saved.text)
 	}
 	losses := "/v1/files/" + j.string("result_files.0")
-	if text := s.ok("GET "+losses+"/content", "").text; strings.Count(text, "\n") != int(want.Steps)+1 || s.ok("GET "+losses, "").at("purpose") != "fine-tune-results" {
+	if text := s.ok("GET "+losses+"/content", "").text; strings.Count(text, "\n") != int(want.Steps)+1 ||
+		s.ok("GET "+losses, "").at("purpose") != "fine-tune-results" {
 		t.Errorf("want a line for each of %d steps: %s", want.Steps, text)
 	}
-	if s.ok("GET "+jobsPath+"?metadata[team]=a", "").at("data.0") == nil || s.ok("GET "+jobsPath+"?metadata[team]=b", "").at("data.0") != nil {
+	if s.ok("GET "+jobsPath+"?metadata[team]=a", "").at("data.0") == nil ||
+		s.ok("GET "+jobsPath+"?metadata[team]=b", "").at("data.0") != nil {
 		t.Error("metadata does not choose the jobs")
 	}
 
 	s.stop()
 	s = startWith(t, s.config)
-	further := s.until(s.create(model, chats, `"carillon": {"chat_template": "chatml", "max_steps": 1, "watch": "none"}`), "succeeded").string("fine_tuned_model")
+	further := s.until(s.create(model, chats, `"carillon": {"chat_template": "chatml", "max_steps": 1, "watch": "none"}`),
+		"succeeded").string("fine_tuned_model")
 	s.refuses(s.do("DELETE /v1/models/tiny", ""), 403, "the operator's")
 	s.ok("DELETE /v1/models/"+model, "")
 	s.refuses(s.do("GET /v1/models/"+model, ""), 404, "no model")
@@ -75,7 +83,8 @@ func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
 	s := start(t, base)
 	path := s.create("tiny", answers, `"hyperparameters": {"learning_rate_multiplier": 2}, "carillon": {"max_steps": 3, "watch": "none"}`)
 	usual := must(trainRun(t, base, answers, short).Settings()).Spec()
-	want := trainRun(t, base, answers, short, fmt.Sprint("learning_rate=", 2*usual.LearningRate), fmt.Sprint("warmup_ratio=", usual.WarmupRatio))
+	want := trainRun(t, base, answers, short, fmt.Sprint("learning_rate=", 2*usual.LearningRate),
+		fmt.Sprint("warmup_ratio=", usual.WarmupRatio))
 	if j := s.until(path, "succeeded"); j.at("carillon.adapter_sha256") != want.AdapterSHA256 {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
 	}
@@ -105,7 +114,8 @@ func TestPausesAndRestartsChangeNoBit(t *testing.T) {
 func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	bad, good := s.create("tiny", answers+"{oops\n", `"seed": 1`), s.create("tiny", classes, `"carillon": {"max_steps": 1, "dataset": {"input": "text", "output": "label"}}`)
+	bad, good := s.create("tiny", answers+"{oops\n", `"seed": 1`),
+		s.create("tiny", classes, `"carillon": {"max_steps": 1, "dataset": {"input": "text", "output": "label"}}`)
 	if j := s.until(bad, "failed"); j.at("error.code") != "invalid_input" || !strings.Contains(j.string("error.message"), " upload:25") {
 		t.Errorf("%s, want the file's name and the line", j.text)
 	}
@@ -127,7 +137,8 @@ func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 func TestTheBaseOfAnAdapterCannotBeDeleted(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	whole := s.until(s.create("tiny", answers, `"carillon": {"method": "full", "max_steps": 1, "watch": "none"}`), "succeeded").string("fine_tuned_model")
+	whole := s.until(s.create("tiny", answers, `"carillon": {"method": "full", "max_steps": 1, "watch": "none"}`), "succeeded").string(
+		"fine_tuned_model")
 	adapter := s.until(s.create(whole, answers, `"carillon": {"max_steps": 1, "watch": "none"}`), "succeeded").string("fine_tuned_model")
 	s.refuses(s.do("DELETE /v1/models/"+whole, ""), 409, "is the base of "+adapter)
 	s.ok("DELETE /v1/models/"+adapter, "")
@@ -193,7 +204,8 @@ func TestFiles(t *testing.T) {
 	}
 	s.stop()
 	s = startWith(t, s.config)
-	if got := s.ids("/v1/files"); !slices.Equal(got, ids[1:]) || len(testtool.NamesIn(t, filepath.Join(s.config.Dir, "files"))) != len(got) {
+	if got := s.ids("/v1/files"); !slices.Equal(got, ids[1:]) ||
+		len(testtool.NamesIn(t, filepath.Join(s.config.Dir, "files"))) != len(got) {
 		t.Errorf("%v, want %v, and no other folders", got, ids[1:])
 	}
 }
@@ -206,7 +218,8 @@ func TestNoKeyNamesAPath(t *testing.T) {
 	file := s.uploaded(answers)
 	for field := range reflect.TypeFor[job.Spec]().Fields() {
 		if key := field.Tag.Get("yaml"); field.Type.Kind() == reflect.String && !slices.Contains(strings.Fields(areNoPaths), key) {
-			s.refuses(s.do("POST "+jobsPath, fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%q: "/etc/x.jinja"}}`, file, key)), 400, key)
+			s.refuses(s.do("POST "+jobsPath,
+				fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%q: "/etc/x.jinja"}}`, file, key)), 400, key)
 		}
 	}
 }

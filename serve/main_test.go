@@ -41,7 +41,8 @@ func must[T any](x T, err error) T {
 
 // newBase makes a tiny GPT-2, which a server offers as "tiny". It never ends an answer by itself.
 func newBase(t testing.TB) carillon.Adapter {
-	const config = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 256, "initializer_range": 0.3, "eos_token_id": 259}`
+	const config = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": ` +
+		`256, "initializer_range": 0.3, "eos_token_id": 259}`
 	dir := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), dir, config, 260, 1))
 	return carillon.Adapter{Name: "tiny", Path: dir}
@@ -59,14 +60,16 @@ func lines(format string) string {
 var (
 	answers = lines(`{"prompt": "q %d", "completion": " %s"}`)
 	classes = lines(`{"text": "it goes %[2]s %[1]d", "label": "%[2]s"}`)
-	chats   = lines(`{"messages": [{"role": "system", "content": "hi"}, {"role": "user", "content": "q %d"}, {"role": "assistant", "content": "%s"}]}`)
+	chats   = lines(
+		`{"messages": [{"role": "system", "content": "hi"}, {"role": "user", "content": "q %d"}, {"role": "assistant", "content": "%s"}]}`)
 )
 
 // trainRun trains as carillon train does, and returns the run.
 func trainRun(t *testing.T, base carillon.Adapter, data string, set ...string) *carillon.Run {
 	dir := t.TempDir()
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
-	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n", base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
+	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n",
+		base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
 	recipe := must(must(job.ParseRecipe("r.yaml", []byte(text))).With(set...))
 	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
@@ -126,7 +129,8 @@ func (r response) string(path string) string { return fmt.Sprint(r.at(path)) }
 func (s *testServer) request(route, body string) *http.Request {
 	method, path, _ := strings.Cut(route, " ")
 	r := must(http.NewRequestWithContext(s.t.Context(), method, s.url+path, strings.NewReader(body)))
-	if r.Header.Set("Content-Type", "application/x-www-form-urlencoded"); s.key != "" { // as curl does
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if s.key != "" { // as curl does
 		r.Header.Set("Authorization", "Bearer "+s.key)
 	}
 	return r
@@ -197,5 +201,7 @@ func (s *testServer) until(path, status string) (j response) {
 // untilEvent waits until one of a job's events has a text.
 func (s *testServer) untilEvent(path, text string) {
 	s.t.Helper()
-	testtool.Until(s.t, "an event with "+text, func() bool { return strings.Contains(s.ok("GET "+path+"/events?limit=1000", "").text, text) })
+	testtool.Until(s.t, "an event with "+text, func() bool {
+		return strings.Contains(s.ok("GET "+path+"/events?limit=1000", "").text, text)
+	})
 }

@@ -68,7 +68,9 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		for i, v := range vectors {
 			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
 		}
-		answer = object{"object": "list", "model": request.Model, "data": data, "usage": object{"prompt_tokens": tokens, "total_tokens": tokens}}
+		answer = object{
+			"object": "list", "model": request.Model, "data": data, "usage": object{"prompt_tokens": tokens, "total_tokens": tokens},
+		}
 		return err
 	})
 	return answer, err
@@ -123,13 +125,15 @@ func inputsOf(m *carillon.Model, items []json.RawMessage) ([]schema.Input, error
 	areTexts := items[0][0] == '"'
 	for i, item := range items {
 		var err error
-		if rows[i].From = fmt.Sprint("input ", i+1); areTexts {
+		rows[i].From = fmt.Sprint("input ", i+1)
+		if areTexts {
 			err = json.Unmarshal(item, &texts[i])
 		} else {
 			rows[i].Fields, err = records.ParseObject(item)
 		}
 		if err != nil {
-			return nil, httperr.Invalid("input", "item %d is %.40s; expected only strings, or only objects with the model's columns", i+1, item)
+			return nil, httperr.Invalid("input", "item %d is %.40s; expected only strings, or only objects with the model's columns",
+				i+1, item)
 		}
 	}
 	if areTexts {

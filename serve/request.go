@@ -83,7 +83,8 @@ func (l *oneOrMany[T]) UnmarshalJSON(text []byte) error {
 // maxPage is the most items of a list in one answer.
 const maxPage = 10_000
 
-// pageOf returns the page of a list that a request asks for with after and limit. items has the oldest first, and the page the newest, unless order
+// pageOf returns the page of a list that a request asks for with after and limit. items has the oldest first, and the
+// page the newest, unless order
 // says asc. known are the request's other parameters.
 func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (any, error) {
 	query, limit := r.URL.Query(), usualLimit
@@ -107,7 +108,8 @@ func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (a
 	return listOf(items[:min(limit, len(items))], limit < len(items)), err
 }
 
-// itemsAfter returns the items that follow an id, which may have been deleted meanwhile. Ids end with a number, which rises if direction is 1.
+// itemsAfter returns the items that follow an id, which may have been deleted meanwhile. Ids end with a number, which
+// rises if direction is 1.
 func itemsAfter(items []object, after string, direction int) ([]object, error) {
 	if after == "" || items == nil {
 		return items, nil

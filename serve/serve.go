@@ -115,7 +115,8 @@ func (s *Server) listen(c Config) error {
 	if err != nil {
 		return err
 	}
-	if s.listener, s.scheme = netutil.LimitListener(l, maxConnections), "http"; c.Certificate != nil {
+	s.listener, s.scheme = netutil.LimitListener(l, maxConnections), "http"
+	if c.Certificate != nil {
 		s.listener, s.scheme = tls.NewListener(s.listener, &tls.Config{Certificates: []tls.Certificate{*c.Certificate}}), "https"
 	}
 	return nil
@@ -132,7 +133,9 @@ func (s *Server) open(ctx context.Context, c Config) error {
 	if s.models, err = models.New(ctx, s.env, c.Models, cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)); err != nil {
 		return err
 	}
-	s.jobs, err = jobs.Open(jobs.Config{Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster, PlanMemory: cmp.Or(c.PlanMemory, hostmemory.Total()/4)})
+	s.jobs, err = jobs.Open(jobs.Config{
+		Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster, PlanMemory: cmp.Or(c.PlanMemory, hostmemory.Total()/4),
+	})
 	s.pages = page.New(s.jobs)
 	return err
 }

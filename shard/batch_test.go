@@ -129,13 +129,15 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 			all = append(all, firstTokens(&b)...)
 		}
 		if s.EvalBatches(p) != tt.batches || len(all) != tt.want {
-			t.Errorf("eval_examples %d: %d examples in %d batches, want %d in %d", tt.limit, len(all), s.EvalBatches(p), tt.want, tt.batches)
+			t.Errorf("eval_examples %d: %d examples in %d batches, want %d in %d",
+				tt.limit, len(all), s.EvalBatches(p), tt.want, tt.batches)
 		}
 		var want []int32
 		for k := range tt.want {
 			want = append(want, s.Validation(EvalOrder(k, 10)).Tokens[0])
 		}
-		if slices.SortStableFunc(want, byLength); !slices.Equal(all, want) {
+		slices.SortStableFunc(want, byLength)
+		if !slices.Equal(all, want) {
 			t.Errorf("eval_examples %d: examples %v, want %v", tt.limit, all, want)
 		}
 		slices.Sort(all)
@@ -188,7 +190,8 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 
 func TestPlanOf(t *testing.T) {
 	spec := job.Spec{Seed: 4, Lanes: 8, MicroBatchSize: 2, NumEpochs: 1.5, SequenceLen: 64, EvalExamples: 128}
-	if p := SamplerOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 || !slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
+	if p := SamplerOf(spec); p.Seed != 4 || p.Lanes != 8 || p.MicroBatch != 2 || p.Epochs != 1.5 || p.EvalExamples != 128 ||
+		!slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
 		t.Errorf("sampler %+v", p)
 	}
 	spec.MaxSteps, spec.LengthBuckets = 10, []int{32, 64}

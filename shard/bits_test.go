@@ -34,7 +34,9 @@ func TestBatchesNeverChange(t *testing.T) {
 		var b Batch
 		sum := sha256.New()
 		tt.run(&b, func() {
-			for _, values := range [][]int32{{int32(b.Rows), int32(b.Len), int32(b.Real), int32(b.Predicted())}, b.Tokens, b.Labels, b.Mask} {
+			for _, values := range [][]int32{
+				{int32(b.Rows), int32(b.Len), int32(b.Real), int32(b.Predicted())}, b.Tokens, b.Labels, b.Mask,
+			} {
 				binary.Write(sum, binary.LittleEndian, values)
 			}
 		})

@@ -69,7 +69,8 @@ func TestTheErrorNamesADamagedFile(t *testing.T) {
 func TestTheErrorNamesADamagedExample(t *testing.T) {
 	data := bytesOf(t, samples()[0])
 	data[wordAt(data, 0)+2] = 1
-	if _, err := Parse(data); err == nil || !strings.Contains(err.Error(), "damaged (example 0: token 0 is 65536, outside the vocabulary of 1000)") {
+	if _, err := Parse(data); err == nil ||
+		!strings.Contains(err.Error(), "damaged (example 0: token 0 is 65536, outside the vocabulary of 1000)") {
 		t.Errorf("err = %v; want the example and the token", err)
 	}
 }
@@ -116,11 +117,20 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		{"no tokens", texts, at(index + 8), 0, "example 0: no tokens"},
 		{"more tokens than words", texts, at(index + 8), 3, "example 0: 3 tokens and 1 labels in 2 words"},
 		{"labels", texts, at(index + entrySize + 12), 1, "example 1: segment 2 starts at token 0, expected 1 to 1"},
-		{"end before all words", classes, func(data []byte) int { return wordAt(data, 0) - entrySize }, 107, "words: 108 in the header, 107 in the examples"},
+		{
+			"end before all words", classes, func(data []byte) int { return wordAt(data, 0) - entrySize }, 107,
+			"words: 108 in the header, 107 in the examples",
+		},
 		{"token", texts, word(0), 1000, "example 0: token 0 is 1000"},
 		{"label", texts, word(1), 1000, "example 0: label 0 is 1000, expected -100 or an id"},
-		{"start", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-1) }, 2, "segment 3 starts at token 2, expected 3 to 4"},
-		{"first label of a segment", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-2-3) }, 7, "label 2 is 7 at the start of segment 2"},
+		{
+			"start", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-1) }, 2,
+			"segment 3 starts at token 2, expected 3 to 4",
+		},
+		{
+			"first label of a segment", texts, func(data []byte) int { return wordAt(data, wordsOf(texts, 17)-2-3) }, 7,
+			"label 2 is 7 at the start of segment 2",
+		},
 		{"class", classes, word(1), 5, "class 5, expected 0 to 4"},
 		{"class out of order", classes, word(1), 4, "example 1: class 1 after class 4; classes must ascend"},
 		{"value", numbers, word(1), math.Float32bits(float32(math.Inf(1))), "value +Inf, expected a finite number"},
@@ -164,7 +174,8 @@ func TestAShardOfVersion1IsRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "old.shard")
 	os.WriteFile(path, withHash(old), 0o644)
 	_, err := Open(path)
-	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
 }

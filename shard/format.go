@@ -91,7 +91,8 @@ func parseHeader(b []byte) (header, error) {
 	}
 	v := binary.LittleEndian.Uint32(b[8:])
 	if v != version && v != withPools {
-		return header{}, fmt.Errorf("format version %d; this program reads version %d or %d: build the shard again from its data", v, version, withPools)
+		return header{}, fmt.Errorf("format version %d; this program reads version %d or %d: build the shard again from its data",
+			v, version, withPools)
 	}
 	if len(b) < headerSize+hashSize {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))

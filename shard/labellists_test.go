@@ -11,13 +11,18 @@ import (
 func TestBatchesOfSeveralLabelsAndOfTokenLabels(t *testing.T) {
 	const no = Ignore
 	p := Sampler{Lanes: 1, MicroBatch: 3, Buckets: []int{3}}
-	sets := buildAs(t, Info{Task: job.MultiLabel, Vocab: 9, Classes: 3, Blank: -1}, []Example{{Tokens: []int32{1}, Labels: []int32{0, 2}}, {Tokens: []int32{2, 3}}})
+	sets := buildAs(t, Info{Task: job.MultiLabel, Vocab: 9, Classes: 3, Blank: -1}, []Example{
+		{Tokens: []int32{1}, Labels: []int32{0, 2}}, {Tokens: []int32{2, 3}},
+	})
 	if b := inFileOrder(t, sets, p); !slices.Equal(b.Targets, []int32{1, 0, 1, 0, 0, 0, no, no, no}) || b.Predicted() != 2 {
 		t.Errorf("targets %v, of which %d rows have a loss", b.Targets, b.Predicted())
 	}
-	tagged := buildAs(t, Info{Task: job.TokenCls, Vocab: 9, Classes: 3, Blank: -1}, []Example{{Tokens: []int32{4, 5, 6}, Labels: []int32{2, no, 0}}})
+	tagged := buildAs(t, Info{Task: job.TokenCls, Vocab: 9, Classes: 3, Blank: -1}, []Example{
+		{Tokens: []int32{4, 5, 6}, Labels: []int32{2, no, 0}},
+	})
 	var b Batch
-	if tagged.Batch(&b, p, 0, 0); !slices.Equal(b.Tokens[:3], []int32{4, 5, 6}) || !slices.Equal(b.Labels[:3], []int32{2, no, 0}) || b.Predicted() != 2*int64(b.Real) {
+	tagged.Batch(&b, p, 0, 0)
+	if !slices.Equal(b.Tokens[:3], []int32{4, 5, 6}) || !slices.Equal(b.Labels[:3], []int32{2, no, 0}) || b.Predicted() != 2*int64(b.Real) {
 		t.Errorf("tokens %v with labels %v, of which %d have a loss", b.Tokens, b.Labels, b.Predicted())
 	}
 }

@@ -101,7 +101,8 @@ func checkPools(pools []Pool, train uint64) error {
 	for i, p := range pools {
 		examples, draws = examples+uint64(p.Examples), draws+uint64(p.Draws)
 		if p.Examples < 1 || p.Draws < 1 || examples > maxItems || draws > maxItems {
-			return fmt.Errorf("pool %d: %d examples and %d draws; expected at least 1 of both, and at most %d in all pools", i, p.Examples, p.Draws, uint64(maxItems))
+			return fmt.Errorf("pool %d: %d examples and %d draws; expected at least 1 of both, and at most %d in all pools",
+				i, p.Examples, p.Draws, uint64(maxItems))
 		}
 	}
 	if examples != train {

@@ -18,7 +18,8 @@ var threePools = []Pool{{Examples: 40, Draws: 40}, {Examples: 3, Draws: 10}, {Ex
 func pooled(t testing.TB) []byte {
 	examples := []Example{{Tokens: []int32{9}, Labels: []int32{0}, Validation: true}}
 	for i, p := range slices.Backward(threePools) {
-		examples = append(examples, slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
+		examples = append(examples,
+			slices.Repeat([]Example{{Tokens: []int32{int32(i)}, Labels: []int32{int32(2 - i)}, Pool: i}}, p.Examples)...)
 	}
 	path := filepath.Join(t.TempDir(), "shard")
 	if _, err := Build(path, Info{Task: job.SeqCls, Vocab: 10, Classes: 3, Blank: -1}, examples, threePools...); err != nil {
@@ -56,7 +57,8 @@ func TestEachPoolHasItsOwnPasses(t *testing.T) {
 	for position := range uint64(55 * 17) {
 		example := s.example(Sampler{Seed: 7}, position)
 		pool := int(s.Example(example).Tokens[0])
-		if len(drawn[pool]) < threePools[pool].Examples && FirstPositionIn(7, threePools, pool, example-int(s.mix.first[pool])) != position {
+		if len(drawn[pool]) < threePools[pool].Examples &&
+			FirstPositionIn(7, threePools, pool, example-int(s.mix.first[pool])) != position {
 			t.Errorf("example %d comes first at %d, but FirstPositionIn says otherwise", example, position)
 		}
 		drawn[pool] = append(drawn[pool], example)
@@ -90,7 +92,8 @@ func TestBadPoolsAreRefused(t *testing.T) {
 			t.Errorf("%v; want %q", err, tt.want)
 		}
 	}
-	if _, _, err := prepare(Info{Task: job.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}}, []Pool{{1, 1}, {1, 1}}); err == nil {
+	if _, _, err := prepare(Info{Task: job.CausalLM, Vocab: 2, Blank: -1}, []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}},
+		[]Pool{{1, 1}, {1, 1}}); err == nil {
 		t.Error("a pool without its example is accepted")
 	}
 }

@@ -80,7 +80,10 @@ var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 func (s *simulation) next(leaving int, failed bool) roster.Roster {
 	var heartbeats []roster.Heartbeat
 	for i, n := range slices.Concat(s.nodes, s.lost) {
-		b := roster.Heartbeat{ID: job.NodeID(n), Name: n, Addr: n, Step: s.step, Ready: true, Fingerprint: "p", LastSeen: now, ReadySince: now.Add(-time.Hour)}
+		b := roster.Heartbeat{
+			ID: job.NodeID(n), Name: n, Addr: n, Step: s.step, Ready: true, Fingerprint: "p", LastSeen: now,
+			ReadySince: now.Add(-time.Hour),
+		}
 		b.Disconnected = i >= len(s.nodes)
 		b.Following = s.cur.Number
 		if s.cur.Has(b.ID) {
@@ -89,7 +92,10 @@ func (s *simulation) next(leaving int, failed bool) roster.Roster {
 		}
 		heartbeats = append(heartbeats, b)
 	}
-	p := roster.Policy{Incarnation: 1, Lanes: s.sampler.Lanes, Nodes: len(s.nodes), MinNodes: 1, HeartbeatTimeout: time.Second, SuspectTimeout: time.Second}
+	p := roster.Policy{
+		Incarnation: 1, Lanes: s.sampler.Lanes, Nodes: len(s.nodes), MinNodes: 1, HeartbeatTimeout: time.Second,
+		SuspectTimeout: time.Second,
+	}
 	next, _ := roster.Next(now, s.cur, heartbeats, p)
 	return next
 }
@@ -154,7 +160,9 @@ func epochError(steps [][]int32, n int, epochs float64) string {
 
 func TestEachEpochHasEveryExampleOnceAtAnyNumberOfNodes(t *testing.T) {
 	set := numberedSet(t, 43)
-	for _, sampler := range []shard.Sampler{{Lanes: 1, MicroBatch: 1}, {Lanes: 8, MicroBatch: 2}, {Lanes: 3, MicroBatch: 5}, {Lanes: 64, MicroBatch: 2}} {
+	for _, sampler := range []shard.Sampler{
+		{Lanes: 1, MicroBatch: 1}, {Lanes: 8, MicroBatch: 2}, {Lanes: 3, MicroBatch: 5}, {Lanes: 64, MicroBatch: 2},
+	} {
 		sampler.Seed, sampler.Epochs, sampler.Buckets = 9, 3, []int{3}
 		for nodes := range sampler.Lanes {
 			s := newSimulation(set, sampler, nodes+1)

@@ -28,7 +28,8 @@ func TestAStepIsSortedByLength(t *testing.T) {
 				s.Batch(&b, p, step, lane)
 				got = append(got, firstTokens(&b)...)
 			}
-			if slices.SortStableFunc(want, byLength); !slices.Equal(got, want) {
+			slices.SortStableFunc(want, byLength)
+			if !slices.Equal(got, want) {
 				t.Errorf("seed %d, step %d: examples %v, want %v", p.Seed, step, got, want)
 			}
 		})

@@ -49,7 +49,8 @@ func TestReceiveRefusesAndLeavesNothing(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			if _, err := Receive(filepath.Join(dir, "data.shard"), set.Hash().String(), tt.r); err == nil || !strings.Contains(err.Error(), tt.want) {
+			if _, err := Receive(filepath.Join(dir, "data.shard"), set.Hash().String(), tt.r); err == nil ||
+				!strings.Contains(err.Error(), tt.want) {
 				t.Errorf("err = %v; want %q", err, tt.want)
 			}
 			if left, _ := os.ReadDir(dir); len(left) > 0 {

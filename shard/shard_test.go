@@ -78,11 +78,18 @@ func samples() []sample {
 			starts = []int32{2}
 		}
 		classes = append(classes, Example{Tokens: x.Tokens, Labels: []int32{int32(i*5%3) + 1}, Starts: starts, Validation: x.Validation})
-		numbers = append(numbers, Example{Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, Validation: x.Validation})
+		numbers = append(numbers, Example{
+			Tokens: x.Tokens, Labels: []int32{bitsOf(float32(i) - 1.5)}, Starts: starts, Validation: x.Validation,
+		})
 		sets = append(sets, Example{Tokens: x.Tokens, Labels: []int32{0, 2, 3}[i%4:], Starts: starts, Validation: x.Validation})
-		tagged = append(tagged, Example{Tokens: x.Tokens, Labels: append([]int32{int32(i % 3)}, slices.Repeat([]int32{Ignore}, len(x.Tokens)-1)...), Validation: x.Validation})
+		tagged = append(tagged, Example{
+			Tokens: x.Tokens, Labels: append([]int32{int32(i % 3)}, slices.Repeat([]int32{Ignore}, len(x.Tokens)-1)...),
+			Validation: x.Validation,
+		})
 		masked = append(masked, Example{Tokens: x.Tokens, Labels: x.Tokens, Validation: x.Validation})
-		targets = append(targets, Example{Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), Validation: x.Validation})
+		targets = append(targets, Example{
+			Tokens: x.Tokens, Labels: append(slices.Repeat([]int32{int32(i)}, i%4), 1), Validation: x.Validation,
+		})
 	}
 	return []sample{
 		{texts, packs},
@@ -113,7 +120,8 @@ func TestAShardHasTheExamplesOfBuild(t *testing.T) {
 				if want.Labels == nil {
 					want.Labels = want.Tokens
 				}
-				if !slices.Equal(got.Tokens, want.Tokens) || !slices.Equal(got.Labels, want.Labels) || !slices.Equal(got.Starts, want.Starts) || got.Validation != want.Validation {
+				if !slices.Equal(got.Tokens, want.Tokens) || !slices.Equal(got.Labels, want.Labels) ||
+					!slices.Equal(got.Starts, want.Starts) || got.Validation != want.Validation {
 					t.Errorf("example %d: got %+v, want %+v", i, got, want)
 				}
 				tokens += len(want.Tokens)
@@ -179,31 +187,61 @@ func TestBuildRefuses(t *testing.T) {
 		{"nothing", texts, nil, "no training example"},
 		{"only held out", texts, []Example{{Tokens: ids(1), Validation: true}}, "no training example"},
 		{"no tokens", texts, []Example{{}}, "example 0: no tokens"},
-		{"token outside", texts, []Example{{Tokens: ids(1)}, {Tokens: ids(1, 1000)}}, "example 1: token 1 is 1000, outside the vocabulary of 1000"},
+		{
+			"token outside", texts, []Example{{Tokens: ids(1)}, {Tokens: ids(1, 1000)}},
+			"example 1: token 1 is 1000, outside the vocabulary of 1000",
+		},
 		{"negative token", texts, []Example{{Tokens: ids(-1)}}, "token 0 is -1"},
 		{"labels missing", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1)}}, "1 labels for 2 tokens"},
 		{"labels empty", texts, []Example{{Tokens: ids(1, 2), Labels: []int32{}}}, "0 labels for 2 tokens"},
-		{"label outside", texts, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, -1)}}, "label 1 is -1, expected -100 or an id of the vocabulary of 1000"},
+		{
+			"label outside", texts, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, -1)}},
+			"label 1 is -1, expected -100 or an id of the vocabulary of 1000",
+		},
 		{"segment at 0", texts, []Example{{Tokens: ids(1, 2), Starts: ids(0)}}, "segment 2 starts at token 0, expected 1 to 1"},
 		{"segment at the end", texts, []Example{{Tokens: ids(1, 2), Starts: ids(2)}}, "segment 2 starts at token 2, expected 1 to 1"},
-		{"segments that do not ascend", texts, []Example{{Tokens: ids(1, 2, 3, 4), Starts: ids(2, 2)}}, "segment 3 starts at token 2, expected 3 to 3"},
+		{
+			"segments that do not ascend", texts, []Example{{Tokens: ids(1, 2, 3, 4), Starts: ids(2, 2)}},
+			"segment 3 starts at token 2, expected 3 to 3",
+		},
 		{"pack without labels", texts, []Example{{Tokens: ids(1, 2), Starts: ids(1)}}, "2 segments without labels"},
-		{"label on the first token of a pack", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1, Ignore), Starts: ids(1)}}, "label 0 is 1 at the start of segment 1, expected -100"},
-		{"label on the first token of a segment", texts, []Example{{Tokens: ids(1, 2, 3), Labels: ids(Ignore, 2, 3), Starts: ids(2)}}, "label 2 is 3 at the start of segment 2, expected -100"},
+		{
+			"label on the first token of a pack", texts, []Example{{Tokens: ids(1, 2), Labels: ids(1, Ignore), Starts: ids(1)}},
+			"label 0 is 1 at the start of segment 1, expected -100",
+		},
+		{
+			"label on the first token of a segment", texts, []Example{{Tokens: ids(1, 2, 3), Labels: ids(Ignore, 2, 3), Starts: ids(2)}},
+			"label 2 is 3 at the start of segment 2, expected -100",
+		},
 		{"no class", classes, []Example{{Tokens: ids(1)}}, "0 labels, expected one"},
 		{"two classes", classes, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2)}}, "2 labels, expected one"},
 		{"class too high", classes, []Example{{Tokens: ids(1), Labels: ids(3)}}, "class 3, expected 0 to 2"},
 		{"class below 0", classes, []Example{{Tokens: ids(1), Labels: ids(Ignore)}}, "class -100, expected 0 to 2"},
-		{"not a number", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.NaN())))}}, "value NaN, expected a finite number"},
+		{
+			"not a number", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.NaN())))}},
+			"value NaN, expected a finite number",
+		},
 		{"infinite", numbers, []Example{{Tokens: ids(1), Labels: ids(bitsOf(float32(math.Inf(-1))))}}, "value -Inf"},
 		{"no value", numbers, []Example{{Tokens: ids(1)}}, "0 labels, expected one"},
 		{"no target", targets, []Example{{Tokens: ids(1)}}, "example 0: no target"},
-		{"target outside", targets, []Example{{Tokens: ids(1), Labels: ids(1, 1000)}}, "target token 1 is 1000, expected -100 or an id of the vocabulary"},
-		{"pack of targets", targets, []Example{{Tokens: ids(1, 2), Labels: ids(1), Starts: ids(1)}}, "2 segments; an example of seq2seq_lm has one"},
+		{
+			"target outside", targets, []Example{{Tokens: ids(1), Labels: ids(1, 1000)}},
+			"target token 1 is 1000, expected -100 or an id of the vocabulary",
+		},
+		{
+			"pack of targets", targets, []Example{{Tokens: ids(1, 2), Labels: ids(1), Starts: ids(1)}},
+			"2 segments; an example of seq2seq_lm has one",
+		},
 		{"masked_lm without labels", masked, []Example{{Tokens: ids(1, 2)}}, "0 labels for 2 tokens"},
-		{"label that is not the token", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, 3)}}, "label 1 is 3, expected -100 or the token itself, 2"},
+		{
+			"label that is not the token", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, 3)}},
+			"label 1 is 3, expected -100 or the token itself, 2",
+		},
 		{"nothing to mask", masked, []Example{{Tokens: ids(1, 2), Labels: ids(Ignore, Ignore)}}, "no token can be masked"},
-		{"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}}, "2 segments; an example of masked_lm has one"},
+		{
+			"pack for masked_lm", masked, []Example{{Tokens: ids(1, 2), Labels: ids(1, 2), Starts: ids(1)}},
+			"2 segments; an example of masked_lm has one",
+		},
 		{"no mask token", Info{Task: job.MaskedLM, Vocab: 10, Blank: -1}, nil, "blank -1 for masked_lm, expected the id of the mask token"},
 		{"no such task", Info{Task: "dpo", Vocab: 1000, Blank: -1}, nil, `task_type: "dpo" is unknown`},
 		{"no vocabulary", Info{Task: job.CausalLM, Blank: -1}, nil, "vocabulary of 0"},
@@ -240,7 +278,8 @@ func TestBuildOnAFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Build(path, texts, slices.Repeat(pairs(20), 200)); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), path) {
+		if _, err := Build(path, texts, slices.Repeat(pairs(20), 200)); !errors.Is(err, syscall.ENOSPC) ||
+			!strings.Contains(err.Error(), path) {
 			t.Errorf("err = %v; want one that says the disk is full, and the path", err)
 		}
 		if left, _ := os.ReadDir(dir); len(left) != 1 {

@@ -62,7 +62,9 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 }
 
 func TestDecoderTokensBeginWithDecoderStart(t *testing.T) {
-	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{{Tokens: []int32{1}, Labels: []int32{8, 9}}})
+	s := buildAs(t, Info{Task: job.Seq2SeqLM, Vocab: 256, Blank: -1, DecoderStart: 7}, []Example{
+		{Tokens: []int32{1}, Labels: []int32{8, 9}},
+	})
 	b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 1, Buckets: []int{1}, TargetLen: 2})
 	if want := []int32{7, 8}; !slices.Equal(b.DecoderTokens, want) {
 		t.Errorf("decoder's inputs %v, want %v", b.DecoderTokens, want)
@@ -131,7 +133,10 @@ func TestABatchCanBeReusedForAnotherTask(t *testing.T) {
 			s.Batch(&used, p, 1, 1)
 			fresh = Batch{}
 			s.Batch(&fresh, p, 1, 1)
-			for i, values := range [][2][]int32{{used.Tokens, fresh.Tokens}, {used.Labels, fresh.Labels}, {used.Mask, fresh.Mask}, {used.Targets, fresh.Targets}, {used.DecoderTokens, fresh.DecoderTokens}} {
+			for i, values := range [][2][]int32{
+				{used.Tokens, fresh.Tokens}, {used.Labels, fresh.Labels}, {used.Mask, fresh.Mask}, {used.Targets, fresh.Targets},
+				{used.DecoderTokens, fresh.DecoderTokens},
+			} {
 				if !slices.Equal(values[0], values[1]) {
 					t.Errorf("%v: slice %d is %v, and %v in new memory", tt.info.Task, i, values[0], values[1])
 				}

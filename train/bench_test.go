@@ -19,7 +19,10 @@ func BenchmarkHost(b *testing.B) {
 }
 
 func benchmarkHost(b *testing.B, size int) {
-	spec := job.Spec{Lanes: 1, Compression: "q8", Algorithm: "ring", LRScheduler: "constant", AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1}
+	spec := job.Spec{
+		Lanes: 1, Compression: "q8", Algorithm: "ring", LRScheduler: "constant", AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8,
+		MaxGradNorm: 1,
+	}
 	start := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 	m := &member{Process: nettest.New(0).Start("n1", "n1")}
 	t, err := New(Config{Spec: spec, Start: start, Data: &shard.Set{}, Links: m, Saver: m})

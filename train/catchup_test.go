@@ -39,7 +39,8 @@ func TestMissedSumIsFetched(t *testing.T) {
 			sums, states = sums+node.Requests(verbSum), states+node.Requests(verbState)
 		}
 		if first := m[0].Requests(verbSum); sums != 2 || states != 0 || first < 1 {
-			t.Errorf("%d sums were requested, %d of them from n1, and %d states; want 2 (by n2 and n3), at least 1, and 0", sums, first, states)
+			t.Errorf("%d sums were requested, %d of them from n1, and %d states; want 2 (by n2 and n3), at least 1, and 0",
+				sums, first, states)
 		}
 	})
 }

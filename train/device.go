@@ -36,7 +36,8 @@ func (t *Trainer) upload() error {
 func sameBits(name string, got, want []float32) error {
 	for i := range want {
 		if i >= len(got) || math.Float32bits(got[i]) != math.Float32bits(want[i]) {
-			return fmt.Errorf("%s: the device's copy differs from the host's at element %d of %d: this machine has bad memory", name, i, len(want))
+			return fmt.Errorf("%s: the device's copy differs from the host's at element %d of %d: this machine has bad memory",
+				name, i, len(want))
 		}
 	}
 	return nil

@@ -38,7 +38,8 @@ func (d Directive) encode() []byte {
 
 func parseDirective(b []byte) (Directive, error) {
 	if len(b) != directiveSize || b[0] != directiveVersion || b[2]&^directiveSave != 0 {
-		return Directive{}, fmt.Errorf("rank 0's directive % x: expected %d bytes of version %d; run one version of carillon on all nodes", b, directiveSize, directiveVersion)
+		return Directive{}, fmt.Errorf("rank 0's directive % x: expected %d bytes of version %d; run one version of carillon on all nodes",
+			b, directiveSize, directiveVersion)
 	}
 	return Directive{
 		Algorithm: allreduce.Algorithm(b[1]),

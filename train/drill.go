@@ -17,7 +17,8 @@ func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
 		if rank != 0 || after != t.state.Step {
 			continue
 		}
-		ctx, cancel := context.WithTimeoutCause(ctx, holdTimeout, fatal(fmt.Errorf("drill: no node has joined after step %d within %v", after, holdTimeout)))
+		ctx, cancel := context.WithTimeoutCause(ctx, holdTimeout,
+			fatal(fmt.Errorf("drill: no node has joined after step %d within %v", after, holdTimeout)))
 		defer cancel()
 		t.locked(func() { t.orders.holding = after })
 		t.cfg.Reporter.Changed()

@@ -96,7 +96,8 @@ func TestGradientThatIsNotFiniteEndsTheJobOnAllNodes(t *testing.T) {
 		s.offer(s.roster(roster.Forced, m...))
 		s.join()
 		for _, m := range m {
-			if m.err == nil || !errors.Is(m.err, allreduce.ErrNotFinite) || !strings.Contains(m.err.Error(), "step 3") || !strings.Contains(m.err.Error(), "learning_rate") {
+			if m.err == nil || !errors.Is(m.err, allreduce.ErrNotFinite) || !strings.Contains(m.err.Error(), "step 3") ||
+				!strings.Contains(m.err.Error(), "learning_rate") {
 				t.Errorf("%s ended with %v, want ErrNotFinite of step 3, and what to do", m.name, m.err)
 			}
 			if got := m.trainer.Status().Step; got != 2 {

@@ -66,7 +66,9 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 
 // request sends a request to a member, and decodes its answer. total is the size of all the
 // data, of which the answer may be a part.
-func (f *fetcher) request(ctx context.Context, peer roster.Member, verb string, request any) (at proof, data []byte, total int64, err error) {
+func (f *fetcher) request(
+	ctx context.Context, peer roster.Member, verb string, request any,
+) (at proof, data []byte, total int64, err error) {
 	payload, err := json.Marshal(request)
 	if err != nil {
 		return at, nil, 0, err
@@ -79,7 +81,8 @@ func (f *fetcher) request(ctx context.Context, peer roster.Member, verb string, 
 	}
 	f.answered.Store(peer.ID, time.Now())
 	if len(b) < answerHeader || b[0] != answerVersion {
-		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d", verb, peer.ID, len(b), answerVersion)
+		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d",
+			verb, peer.ID, len(b), answerVersion)
 	}
 	at = proof{binary.LittleEndian.Uint64(b[1:]), [32]byte(b[9:]), [32]byte(b[41:])}
 	if data = b[answerHeader:]; len(data) > 0 {

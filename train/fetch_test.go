@@ -142,7 +142,8 @@ func TestHalfAStateIsNotUsed(t *testing.T) {
 		if activity := late.trainer.Status().Activity; !strings.HasPrefix(activity, "fetching the state: ") {
 			t.Errorf("its activity is %q", activity)
 		}
-		if _, _, _, err := fresh.trainer.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState, sliceRequest{To: 4}); err == nil {
+		if _, _, _, err := fresh.trainer.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState,
+			sliceRequest{To: 4}); err == nil {
 			t.Error("it gives a slice of half a state")
 		}
 		old.kill()

@@ -110,7 +110,8 @@ func (t *Trainer) hasStarted(r roster.Roster, mine Hello, others []Hello) (start
 // reach all members, it cannot join, and needs no state.
 func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, others []Hello, silent silences) (err error) {
 	f := Following{Unreachable: silent.unreachable()}
-	if newest, from := newestMembers(r, others); (newest.Step > mine.Step || newest.hasState() && !mine.hasState()) && len(f.Unreachable) == 0 {
+	if newest, from := newestMembers(r, others); (newest.Step > mine.Step || newest.hasState() && !mine.hasState()) &&
+		len(f.Unreachable) == 0 {
 		err = t.catchUp(ctx, from, newest)
 	}
 	if err == nil && silent.none() && !t.state.isEmpty() {

@@ -140,7 +140,8 @@ func TestFollowerLeavesAtOnce(t *testing.T) {
 		s, m, late, _ := follower(t, 4000)
 		s.until("late fetches the state", func() bool { return m.slicesAsked() > 0 })
 		late.trainer.SetOrders(Orders{Released: true})
-		if synctest.Wait(); !late.ended() {
+		synctest.Wait()
+		if !late.ended() {
 			t.Error("late has not ended")
 		}
 		m.stop()
@@ -208,7 +209,8 @@ func TestFollowerThatMissesAMember(t *testing.T) {
 		before := m[0].slicesAsked()
 		s.every(time.Second, "step 390", m[0].at(390))
 		if asked := m[0].slicesAsked(); before == 0 || asked != before || !late.trainer.Status().Following.Roster.IsZero() {
-			t.Errorf("late asked for %d slices before it noticed, and for %d in all; it reports %+v", before, asked, late.trainer.Status().Following)
+			t.Errorf("late asked for %d slices before it noticed, and for %d in all; it reports %+v",
+				before, asked, late.trainer.Status().Following)
 		}
 	})
 }
@@ -296,7 +298,8 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 			}
 			return
 		default:
-			if tr.Status(); tr.server.isPaused() {
+			tr.Status()
+			if tr.server.isPaused() {
 				during++
 			}
 		}

@@ -39,9 +39,12 @@ func (h Hello) hasState() bool { return h.Digest != "" }
 func checkCompatible(a, b Hello) error {
 	switch {
 	case a.Protocol != b.Protocol:
-		return fmt.Errorf("%v speaks protocol %d, %v protocol %d; run one version of carillon on all nodes", a.Node, a.Protocol, b.Node, b.Protocol)
+		return fmt.Errorf("%v speaks protocol %d, %v protocol %d; run one version of carillon on all nodes",
+			a.Node, a.Protocol, b.Node, b.Protocol)
 	case a.Identity != b.Identity:
-		return fmt.Errorf("%v and %v have different recipes, base models or data (identities %.16s and %.16s); start them with the same ones", a.Node, b.Node, a.Identity, b.Identity)
+		return fmt.Errorf(
+			"%v and %v have different recipes, base models or data (identities %.16s and %.16s); start them with the same ones",
+			a.Node, b.Node, a.Identity, b.Identity)
 	case a.Step == b.Step && a.Digest != b.Digest && a.hasState() && b.hasState():
 		return &DivergenceError{Step: a.Step, A: a.Node, B: b.Node, DigestA: a.Digest, DigestB: b.Digest}
 	}
@@ -57,7 +60,8 @@ type DivergenceError struct {
 }
 
 func (e *DivergenceError) Error() string {
-	return fmt.Sprintf("step %d has digest %.16s on %v and %.16s on %v: one of the two machines computes wrongly or has bad memory", e.Step, e.DigestA, e.A, e.DigestB, e.B)
+	return fmt.Sprintf("step %d has digest %.16s on %v and %.16s on %v: one of the two machines computes wrongly or has bad memory",
+		e.Step, e.DigestA, e.A, e.DigestB, e.B)
 }
 
 // hello returns this node's hello on a roster.
@@ -99,7 +103,8 @@ func (t *Trainer) exchangeHellos(ctx context.Context, r roster.Roster, timeout t
 			if err == nil {
 				err = json.Unmarshal(b, &answers[i])
 			}
-			if errs[i] = err; err != nil {
+			errs[i] = err
+			if err != nil {
 				answers[i] = Hello{}
 			}
 		})

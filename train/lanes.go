@@ -32,7 +32,9 @@ type laneCache struct {
 
 // gradients computes a part of the lanes' gradients, and their counters. Lanes without examples
 // are left out. It stops when ctx ends, because then this step's sum has failed.
-func (t *Trainer) gradients(ctx context.Context, step uint64, lanes []int, part int) (out []*laneGradient, counters allreduce.Counters, err error) {
+func (t *Trainer) gradients(
+	ctx context.Context, step uint64, lanes []int, part int,
+) (out []*laneGradient, counters allreduce.Counters, err error) {
 	all := t.lanes.keepOnly(step, lanes)
 	if err := t.concurrently(ctx, len(all), func(i int) error { return t.gradient(all[i], step, part) }); err != nil {
 		return nil, counters, err

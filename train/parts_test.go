@@ -80,7 +80,8 @@ func undisturbed(*system, *inParts) {}
 func TestTheSumHidesBehindTheBackwardPass(t *testing.T) {
 	want, without := trainInParts(t, 0, undisturbed)
 	got, with := trainInParts(t, partTime*8/10, undisturbed)
-	if t.Logf("a step takes %.3f of the time without a network", with/without); got != want || with > 1.1*without || with == without {
+	t.Logf("a step takes %.3f of the time without a network", with/without)
+	if got != want || with > 1.1*without || with == without {
 		t.Errorf("%v after steps of %v s; want %v, and a little more than %v s", got, with, want, without)
 	}
 }

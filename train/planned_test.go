@@ -95,7 +95,8 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 		s.offer(s.roster(roster.Planned, m[0], m[1], walled))
 		began := time.Now()
 		<-walled.done
-		if took := time.Since(began); !errors.Is(walled.err, ErrUnreachable) || !strings.Contains(walled.err.Error(), "timeout") || took > 10*time.Second {
+		if took := time.Since(began); !errors.Is(walled.err, ErrUnreachable) || !strings.Contains(walled.err.Error(), "timeout") ||
+			took > 10*time.Second {
 			t.Errorf("after %v it ended with %v, want %v within ten seconds", took, walled.err, ErrUnreachable)
 		}
 		walled.kill()
@@ -232,7 +233,8 @@ func TestMemberSwitchesToTheNewestPlan(t *testing.T) {
 			got, _ := m.trainer.pickRoster()
 			m.trainer.mu.Unlock()
 			if got.Number != tt.want.Number {
-				t.Errorf("roster %v is announced, %v is known: switched to %v, want %v", tt.announced.Number, tt.known.Number, got.Number, tt.want.Number)
+				t.Errorf("roster %v is announced, %v is known: switched to %v, want %v",
+					tt.announced.Number, tt.known.Number, got.Number, tt.want.Number)
 			}
 		}
 		m.stop()

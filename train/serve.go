@@ -131,7 +131,8 @@ func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, r
 	defer s.mu.Unlock()
 	switch size := len(s.state.W); {
 	case req.From < 0 || req.To <= req.From || req.To > size || req.To-req.From > maxSlice:
-		return nil, nil, fmt.Errorf("request for the state from %v: elements %d to %d; expected at most %d of the %d", from, req.From, req.To, maxSlice, size)
+		return nil, nil, fmt.Errorf("request for the state from %v: elements %d to %d; expected at most %d of the %d",
+			from, req.From, req.To, maxSlice, size)
 	case s.state.isEmpty():
 		return nil, nil, fmt.Errorf("request for the state from %v: this node is fetching it, too", from)
 	case s.resumed != nil:

@@ -150,7 +150,8 @@ func (p *partialState) endStep(at proof, updated bool) {
 			p.steps[i]++
 		}
 	}
-	if p.Step, p.stepping = p.Step+1, false; updated {
+	p.Step, p.stepping = p.Step+1, false
+	if updated {
 		p.Updates++
 	}
 	p.see(at)
@@ -174,7 +175,9 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into Sta
 	}
 	f.partial = nil // also if it is damaged: then all of it is fetched again
 	if hash = checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
-		return State{}, hash, fmt.Errorf("the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory", p.Step, hash, p.proof.stateHash)
+		return State{}, hash, fmt.Errorf(
+			"the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory",
+			p.Step, hash, p.proof.stateHash)
 	}
 	p.Digest, p.EvalDue = p.proof.digest, true // the nodes that know its evaluation may die
 	return p.State, hash, nil
@@ -204,7 +207,8 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 			first := true // only the first request waits for the end of a sum
 			for i := range wanted {
 				goOn, err := f.fetchSlice(ctx, from[w%len(from)], p, i, first)
-				if errs[w] = err; err == nil {
+				errs[w] = err
+				if err == nil {
 					answered.Store(true)
 				}
 				if err != nil || !goOn {

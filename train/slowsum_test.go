@@ -56,7 +56,9 @@ func TestSumsMayTakeLong(t *testing.T) {
 				s := newSystem(t)
 				m := []*member{slow(s), s.start("n2")}
 				s.offer(s.roster(roster.Forced, m...))
-				s.every(time.Minute, "the end, or a failed sum", func() bool { return m[0].ended() && m[1].ended() || m[1].trainer.Status().Failed })
+				s.every(time.Minute, "the end, or a failed sum", func() bool {
+					return m[0].ended() && m[1].ended() || m[1].trainer.Status().Failed
+				})
 				if m[1].trainer.Status().Failed {
 					t.Errorf("the sum of step %d has failed", m[1].trainer.Status().Step+1)
 					m[0].stop()

@@ -28,7 +28,8 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	total := u.newSum(done+1, u.reserve(t.server.sumMemory(done+1, mesh.Size() == 1)))
 
 	// Points 1 to 4 are repeated for each part of a large model, so that only one part of its gradient is in memory.
-	// Point 4 of a part runs in the background, beside point 1 of the next (docs/internals/protocol.md#the-sum-hides-behind-the-backward-pass).
+	// Point 4 of a part runs in the background, beside point 1 of the next
+	// (docs/internals/protocol.md#the-sum-hides-behind-the-backward-pass).
 	ctx, summing := newBackground(ctx)
 	defer summing.stop()
 	for part := u.parts() - 1; part >= 0; part-- {
@@ -80,7 +81,9 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 }
 
 // sumOfNodes adds up a part's integers of all nodes, and adds the result to total.
-func (t *Trainer) sumOfNodes(ctx context.Context, mesh Mesh, alg allreduce.Algorithm, total *gradientSum, part int, counters allreduce.Counters) error {
+func (t *Trainer) sumOfNodes(
+	ctx context.Context, mesh Mesh, alg allreduce.Algorithm, total *gradientSum, part int, counters allreduce.Counters,
+) error {
 	u := t.updater
 	if u.parts() == 1 { // nobody gets slices of the state meanwhile; with parts, a sum is nearly always under way
 		defer t.server.pause()()

@@ -57,10 +57,12 @@ func TestDroppedEvaluationIsRepeated(t *testing.T) {
 		s.faultAt("n2", s.steps, allreduce.Hop{Phase: allreduce.PhaseEval}, false)
 		s.offer(s.roster(roster.Forced, m...))
 		s.until("the last step", m[0].at(s.steps))
-		if synctest.Wait(); m[0].trainer.Status().Finished {
+		synctest.Wait()
+		if m[0].trainer.Status().Finished {
 			t.Error("n1 says that it has finished, before its evaluation")
 		}
-		if s.stop(); s.checkpoint.Step != s.steps || !s.checkpoint.EvalDue || len(m[0].records) != int(s.steps) {
+		s.stop()
+		if s.checkpoint.Step != s.steps || !s.checkpoint.EvalDue || len(m[0].records) != int(s.steps) {
 			t.Fatalf("step %d is saved, evaluation due: %v, %d steps reported", s.checkpoint.Step, s.checkpoint.EvalDue, len(m[0].records))
 		}
 		next := s.start("n3")

@@ -105,7 +105,8 @@ func (u *updater) addPart(g *gradientSum, part int, sum []int32, exps []byte, co
 func (u *updater) addMean(g *gradientSum, part int, sum []int32, exps []byte) (err error) {
 	mean := optim.NewMean(len(sum), max(1, g.counters[allreduce.Tokens]))
 	if g.mean, err = u.quantizer.Dequantize(sum, exps, mean.Divide); err != nil {
-		return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)", g.step, err, g.counters[allreduce.BadLoss]))
+		return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)",
+			g.step, err, g.counters[allreduce.BadLoss]))
 	}
 	g.squares[part] = mean.Squares()
 	return nil

@@ -21,7 +21,9 @@ func mustJSON(t *testing.T, v any) []byte {
 func TestNextSyncAction(t *testing.T) {
 	now := job.RosterNumber{Incarnation: 1, Count: 2}
 	at := func(node string, step uint64, change ...func(*Hello)) Hello {
-		h := Hello{Protocol: Protocol, Node: job.NodeID(node), Roster: now, Identity: "job", Step: step, Digest: "d" + string(rune('0'+step))}
+		h := Hello{
+			Protocol: Protocol, Node: job.NodeID(node), Roster: now, Identity: "job", Step: step, Digest: "d" + string(rune('0'+step)),
+		}
 		for _, c := range change {
 			c(&h)
 		}
@@ -41,7 +43,10 @@ func TestNextSyncAction(t *testing.T) {
 		{name: "nobody has said hello", mine: at("a", 3), do: syncWait},
 		{name: "one hello is missing", mine: at("a", 3), b: at("b", 3), do: syncWait},
 		{name: "one hello is on an older roster", mine: at("a", 3), b: at("b", 3), c: at("c", 3, old), do: syncWait},
-		{name: "a hello on an older roster does not count, even from a higher step", mine: at("a", 3), b: at("b", 4, old), c: at("c", 3), do: syncWait},
+		{
+			name: "a hello on an older roster does not count, even from a higher step", mine: at("a", 3), b: at("b", 4, old),
+			c: at("c", 3), do: syncWait,
+		},
 		{name: "a member is behind", mine: at("a", 3), b: at("b", 2), c: at("c", 3), do: syncPrepare},
 		{name: "one step behind", mine: at("a", 3), b: at("b", 4), c: at("c", 3), do: syncCatchUp},
 		{name: "behind both: take the highest step", mine: at("a", 3), b: at("b", 4), c: at("c", 5), do: syncCatchUp},
@@ -54,8 +59,14 @@ func TestNextSyncAction(t *testing.T) {
 		{name: "an empty state is fetched", mine: at("a", 0, empty), b: at("b", 3), c: at("c", 0, empty), do: syncCatchUp},
 		{name: "or made from the store, if nobody is ahead", mine: at("a", 0, empty), b: at("b", 0), c: at("c", 0, empty), do: syncRestore},
 		{name: "nobody trains with an empty state", mine: at("a", 0), b: at("b", 0), c: at("c", 0, empty), do: syncPrepare},
-		{name: "another digest", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Digest = "x" }), c: at("c", 3), err: "computes wrongly or has bad memory"},
-		{name: "another job", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Identity = "x" }), c: at("c", 3), err: "different recipes"},
+		{
+			name: "another digest", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Digest = "x" }), c: at("c", 3),
+			err: "computes wrongly or has bad memory",
+		},
+		{
+			name: "another job", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Identity = "x" }), c: at("c", 3),
+			err: "different recipes",
+		},
 		{name: "another version", mine: at("a", 3), b: at("b", 3), c: at("c", 3, func(h *Hello) { h.Protocol = 9 }), err: "protocol 9"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -59,7 +59,9 @@ type fault struct {
 // size is the model's number of parameters.
 const size = 1000
 
-var params = []Param{{Name: "a", Size: 300, Decay: true}, {Name: "b", Offset: 300, Size: 1}, {Name: "c", Offset: 301, Size: 699, Decay: true}}
+var params = []Param{
+	{Name: "a", Size: 300, Decay: true}, {Name: "b", Offset: 300, Size: 1}, {Name: "c", Offset: 301, Size: 699, Decay: true},
+}
 
 // newSystem must be called in a bubble.
 func newSystem(t *testing.T) *system {
@@ -139,8 +141,9 @@ func (s *system) start(name string, change ...func(*Config)) *member {
 	m.Process = s.net.Start(m.id, name)
 	m.BeforeExchange = m.strike
 	cfg := Config{
-		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(), Limits: Limits{s.slice, s.kept},
-		Model: &m.fakeModel, Data: s.data, Sampler: shard.SamplerOf(s.spec), Links: m, Reporter: m, Saver: m,
+		Job: "j", Self: m.id, Spec: s.spec, Steps: s.steps, Identity: "same", Params: params, Start: s.newest(),
+		Limits: Limits{s.slice, s.kept},
+		Model:  &m.fakeModel, Data: s.data, Sampler: shard.SamplerOf(s.spec), Links: m, Reporter: m, Saver: m,
 		Restore:   m.restore,
 		HoldAfter: s.holds,
 		Kill:      m.kill,
@@ -363,7 +366,9 @@ func (l *fakeModel) ReadBack(name string) ([]float32, error) {
 func (s *system) roster(kind roster.Kind, members ...*member) roster.Roster {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: s.current.Number.Count + 1}, Kind: kind, Base: s.current.Number, Reason: "test"}
+	r := roster.Roster{
+		Number: job.RosterNumber{Incarnation: 1, Count: s.current.Number.Count + 1}, Kind: kind, Base: s.current.Number, Reason: "test",
+	}
 	lanes := roster.AssignLanes(s.spec.Lanes, len(members))
 	for i, m := range members {
 		r.Members = append(r.Members, roster.Member{ID: m.id, Name: m.name, Lanes: lanes[i]})

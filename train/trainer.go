@@ -115,9 +115,10 @@ type Config struct {
 	Fingerprint string // the compute backend's fingerprint, in hex; sent in hellos
 	Params      []Param
 	Rounder     Rounder // the Model's device, if that rounds the lanes' gradients; nil: the host does
-	Parts       []int   // where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
-	Limits      Limits  // optional
-	Start       State   // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
+	// where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
+	Parts  []int
+	Limits Limits // optional
+	Start  State  // initial, from a checkpoint, or Empty for a node that joins; the Trainer changes it in place
 
 	Model    Model
 	Data     *shard.Set
@@ -187,7 +188,9 @@ func New(cfg Config) (*Trainer, error) {
 		changed:   make(chan struct{}),
 		hellos:    map[job.NodeID]Hello{},
 	}
-	t.fetcher = &fetcher{links: cfg.Links, updater: u, work: &t.work, activity: &t.activity, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice)}
+	t.fetcher = &fetcher{
+		links: cfg.Links, updater: u, work: &t.work, activity: &t.activity, sliceSize: cmp.Or(cfg.Limits.SliceSize, maxSlice),
+	}
 	t.server = &stateServer{isMember: t.isMember, keep: cmp.Or(cfg.Limits.KeptSums, keptSums(u.size()))}
 	t.orders.final = cfg.Spec.LastStep(cfg.Steps)
 	var hash [32]byte

@@ -52,7 +52,8 @@ func (t *Trainer) watchMember(ctx context.Context, m roster.Member) {
 			t.news.Add(1)
 		}
 		// Data that is on its way may delay the answer on a slow link, but is a sign of life, too.
-		if silent.update(asked, err == nil || t.fetcher.answeredSince(m.ID, asked)); silent.isLong() && ctx.Err() == nil {
+		silent.update(asked, err == nil || t.fetcher.answeredSince(m.ID, asked))
+		if silent.isLong() && ctx.Err() == nil {
 			t.memberLost(m.ID, errSilent)
 			return
 		}

@@ -97,7 +97,8 @@ func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 		_, err := m.Exchange(ctx, hop, [][]byte{make([]byte, 100<<20), nil}, nil, 0)
 		return err
 	})
-	if got := allreduce.Suspects(errs[0]); !slices.Equal(got, []job.NodeID{meshes[0].ID(1)}) || errors.Is(errs[0], context.DeadlineExceeded) {
+	if got := allreduce.Suspects(errs[0]); !slices.Equal(got, []job.NodeID{meshes[0].ID(1)}) ||
+		errors.Is(errs[0], context.DeadlineExceeded) {
 		t.Errorf("err = %v; want one that names rank 1, before the deadline", errs[0])
 	}
 }
@@ -133,7 +134,8 @@ func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 				return fmt.Errorf("rank %d, %v: %w", m.Rank(), alg, err)
 			}
 			if !bytes.Equal(got, want) || string(directive) != Directive {
-				return fmt.Errorf("rank %d, %v: the sum, or the directive %q, differs from a single rank's result", m.Rank(), alg, directive)
+				return fmt.Errorf("rank %d, %v: the sum, or the directive %q, differs from a single rank's result",
+					m.Rank(), alg, directive)
 			}
 		}
 		return nil
@@ -175,7 +177,9 @@ func Gradients(lanes, n int) [][]float32 {
 
 // Step does what a training step does between gradients and update, for this rank's share
 // of the lanes. It returns the canonical sum and rank 0's directive.
-func Step(ctx context.Context, m allreduce.Mesh, alg allreduce.Algorithm, q allreduce.Quantizer, lanes [][]float32, step uint64) (canonical, directive []byte, err error) {
+func Step(
+	ctx context.Context, m allreduce.Mesh, alg allreduce.Algorithm, q allreduce.Quantizer, lanes [][]float32, step uint64,
+) (canonical, directive []byte, err error) {
 	first, next := m.Rank()*len(lanes)/m.Size(), (m.Rank()+1)*len(lanes)/m.Size()
 	sum := make([]int32, len(lanes[0]))
 	exps := make([]byte, allreduce.Blocks(len(sum)))

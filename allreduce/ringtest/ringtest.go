@@ -153,7 +153,9 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 	in, err := r.receive(ctx, hop, from)
 	for f, msg := range in {
 		if len(msg) > limit {
-			return nil, &allreduce.PeerError{Rank: f, ID: r.ID(f), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(msg), limit)}
+			return nil, &allreduce.PeerError{
+				Rank: f, ID: r.ID(f), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(msg), limit),
+			}
 		}
 	}
 	return in, err

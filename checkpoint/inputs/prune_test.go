@@ -47,7 +47,10 @@ func (j testJob) save(t *testing.T, step uint64, changes ...func(*checkpoint.Man
 	t.Helper()
 	head, err := checkpoint.Claim(t.Context(), j.Store, j.Job, checkpoint.Head{Term: 1})
 	must(t, err)
-	m := checkpoint.Manifest{Job: j.Job, Identity: j.Identity, DataHash: hash(string(j.Job)), Digest: hash(""), Incarnation: head.Incarnation, Step: step, Spec: j.spec.Encode()}
+	m := checkpoint.Manifest{
+		Job: j.Job, Identity: j.Identity, DataHash: hash(string(j.Job)), Digest: hash(""), Incarnation: head.Incarnation, Step: step,
+		Spec: j.spec.Encode(),
+	}
 	for _, change := range changes {
 		change(&m)
 	}
@@ -101,7 +104,8 @@ func testPruneKeepsWhatJobsNeed(t *testing.T, store objstore.Store) {
 		t.Fatalf("a dry run changes the store, or fails: %v", err)
 	}
 	p, err := Prune(t.Context(), store, PruneOptions{Release: []job.ID{"abandoned"}})
-	if want := []job.ID{"again", "namesake", "queued", "running"}; err != nil || !slices.Equal(p.Holding, want) || !slices.Equal(p.Removed, dry.Removed) {
+	if want := []job.ID{"again", "namesake", "queued", "running"}; err != nil || !slices.Equal(p.Holding, want) ||
+		!slices.Equal(p.Removed, dry.Removed) {
 		t.Fatalf("%+v, %v; want the dry run's %v, and holds of %v", p, err, dry.Removed, want)
 	}
 	for id, tt := range lives {
@@ -132,7 +136,8 @@ func TestPruneRemovesNothingIfItCannotReadANeed(t *testing.T) {
 	} {
 		j := withUnusedInputs(t)
 		must(t, objstore.PutOnce(t.Context(), j.Store, key, []byte(text)))
-		if _, err := Prune(t.Context(), j.Store, PruneOptions{}); err == nil || !strings.Contains(err.Error(), key) || !slices.Equal(j.stored(t), j.all()) {
+		if _, err := Prune(t.Context(), j.Store, PruneOptions{}); err == nil || !strings.Contains(err.Error(), key) ||
+			!slices.Equal(j.stored(t), j.all()) {
 			t.Errorf("%s: %v, and %q are left", key, err, j.stored(t))
 		}
 	}

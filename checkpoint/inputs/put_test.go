@@ -50,7 +50,8 @@ func TestPutReplacesADamagedInput(t *testing.T) {
 			key := checkpoint.ShardKey(hash(stored))
 			must(t, objstore.PutOnce(t.Context(), store, key, []byte(stored)))
 			if reported {
-				if err := ReportDamage(t.Context(), store, key, errDamage); !errors.Is(err, errDamage) || !strings.Contains(err.Error(), "submit the job again, which replaces") {
+				if err := ReportDamage(t.Context(), store, key, errDamage); !errors.Is(err, errDamage) ||
+					!strings.Contains(err.Error(), "submit the job again, which replaces") {
 					t.Error(err)
 				}
 			}
@@ -72,11 +73,13 @@ func TestPutDownloadsNothingWithoutAReport(t *testing.T) {
 	})
 	put := func() { must(t, Put(t.Context(), store, "key", strings.NewReader(content), int64(len(content)))) }
 	put()
-	if put(); read != 0 {
+	put()
+	if read != 0 {
 		t.Errorf("%d bytes were read", read)
 	}
 	_ = ReportDamage(t.Context(), store, "key", errDamage)
-	if put(); read != int64(len(content)) {
+	put()
+	if read != int64(len(content)) {
 		t.Errorf("%d bytes were read after a report; want %d", read, len(content))
 	}
 }

@@ -22,7 +22,8 @@ type interrupted struct {
 }
 
 func (s *interrupted) count() {
-	if s.calls--; s.calls == -1 {
+	s.calls--
+	if s.calls == -1 {
 		s.event()
 	}
 }
@@ -96,7 +97,8 @@ func TestAJobThatEndsDuringAPruneKeepsItsData(t *testing.T) {
 				store := &interrupted{j.Store, submitAt, func() { other.Go(live); synctest.Wait() }}
 				prune(t, newJob(&interrupted{store, submitAt + 1 + endAfter, endNow}, j.Job))
 				endNow()
-				if other.Wait(); !slices.Contains(j.stored(t), j.data()[0]) {
+				other.Wait()
+				if !slices.Contains(j.stored(t), j.data()[0]) {
 					t.Errorf("submitted before call %d, and ended %d calls later, the job has lost its shard", submitAt, endAfter+1)
 				}
 			})

@@ -34,7 +34,8 @@ const pruneFolder = "_prune/"
 
 // The keys of inputs and records. They are matched whole, because a job may be named models or shards.
 var (
-	inputKey        = regexp.MustCompile(`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
+	inputKey = regexp.MustCompile(
+		`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
 	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
 	announcementKey = regexp.MustCompile(`^` + pruneFolder + `[^/]+$`)
 )

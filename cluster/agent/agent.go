@@ -91,7 +91,9 @@ const pidFile = "node.pid"
 // one, on any free port of loopback.
 func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	a := &Agent{cfg: cfg, id: job.NewNodeID(cfg.Name), log: cfg.Log, out: &lineWriter{w: cfg.Output}, unanswered: make(chan struct{}, 1)}
-	a.supervisor = NewSupervisor(SupervisorConfig{ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log})
+	a.supervisor = NewSupervisor(SupervisorConfig{
+		ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log,
+	})
 	unlock, err := a.lock()
 	if err != nil {
 		return err

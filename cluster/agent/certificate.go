@@ -40,7 +40,8 @@ func (a *Agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 	id, err := pki.Load(pki.FilesIn(dir))
 	switch {
 	case err == nil && id.Name().Name == a.cfg.Name && a.certMatchesToken():
-		if a.identity = id; time.Now().Before(id.Expires()) {
+		a.identity = id
+		if time.Now().Before(id.Expires()) {
 			return id, nil
 		}
 		return id, a.rejoin(ctx) // id reads the new files

@@ -28,7 +28,8 @@ func TestDevices(t *testing.T) {
 		{"cpu:2", dev, "-", []string{"cpu:0 ", "cpu:1 "}},
 		{"go", dev, "-", []string{"go:0 "}},
 		{"tpu", dev, "-", []string{"tpu "}},
-		{"cuda", none, "-", nil}, {"cuda:0,0", dev, "-", nil}, {"cuda:x", dev, "-", nil}, {"cpu:0", dev, "-", nil}, {"gpu", dev, "-", nil}, {"", dev, "-", nil},
+		{"cuda", none, "-", nil}, {"cuda:0,0", dev, "-", nil}, {"cuda:x", dev, "-", nil}, {"cpu:0", dev, "-", nil}, {"gpu", dev, "-", nil},
+		{"", dev, "-", nil},
 	} {
 		t.Setenv(visibleGPUs, tt.visible) // restores the old value after the test
 		if tt.visible == "-" {

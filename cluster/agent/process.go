@@ -24,7 +24,8 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	}
 	defer context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(ctx, func() { _ = p.Kill() })()
-	switch <-p.Done(); {
+	<-p.Done()
+	switch {
 	case p.ExitStatus() == node.RestartStatus:
 		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
 	case p.Killed():
@@ -81,11 +82,14 @@ func (a *Agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := append([]string{"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", strings.Join(rotated(a.coordinators(), s.Attempt), ","),
-		"--cache", filepath.Join(a.cfg.Dir, "cache")}, append(c.Flags(), address...)...)
+	args := append([]string{
+		"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", strings.Join(rotated(a.coordinators(), s.Attempt), ","),
+		"--cache", filepath.Join(a.cfg.Dir, "cache"),
+	}, append(c.Flags(), address...)...)
 	if a.identity != nil {
 		f := a.certFiles()
-		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked", strings.Join(a.identity.RevokedNames(), ","))
+		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked",
+			strings.Join(a.identity.RevokedNames(), ","))
 	}
 	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {
 		args = append(args, "--weights", filepath.Join(a.cfg.Dir, "weights"))

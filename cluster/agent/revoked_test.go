@@ -14,7 +14,10 @@ import (
 func TestRevocationsOutliveTheAgent(t *testing.T) {
 	authority, dir := pkitest.New(t), t.TempDir()
 	start := func() *Agent {
-		a := &Agent{cfg: Config{Name: "m1", Dir: dir, Listen: "127.0.0.1:0", Devices: make([]Device, 1)}, identity: authority.Identity(t, "node/m1"), control: &wire.Control{}, log: slog.New(slog.DiscardHandler)}
+		a := &Agent{
+			cfg:      Config{Name: "m1", Dir: dir, Listen: "127.0.0.1:0", Devices: make([]Device, 1)},
+			identity: authority.Identity(t, "node/m1"), control: &wire.Control{}, log: slog.New(slog.DiscardHandler),
+		}
 		a.loadRevoked()
 		return a
 	}

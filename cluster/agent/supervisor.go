@@ -103,7 +103,10 @@ func (s *Supervisor) Run(ctx context.Context) {
 func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	hb := wire.Heartbeat{ID: s.cfg.ID, Name: s.cfg.ID.Name(), Devices: s.cfg.Devices, State: "idle", AtRisk: s.atRisk.Load(), Leaving: s.leaving.Err() != nil}
+	hb := wire.Heartbeat{
+		ID: s.cfg.ID, Name: s.cfg.ID.Name(), Devices: s.cfg.Devices, State: "idle", AtRisk: s.atRisk.Load(),
+		Leaving: s.leaving.Err() != nil,
+	}
 	switch {
 	case hb.Leaving:
 		hb.State = "leaving"

@@ -24,7 +24,8 @@ func TestEndOfAJobEndsTheRestartDelay(t *testing.T) {
 		run := s.startJob(t.Context(), wire.JobInfo{})
 		<-time.After(4 * minRestartDelay)
 		run.finish()
-		if synctest.Wait(); !run.hasEnded() {
+		synctest.Wait()
+		if !run.hasEnded() {
 			t.Error("the machine still waits to start a node")
 		}
 	})

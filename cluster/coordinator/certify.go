@@ -72,7 +72,9 @@ func (c *Coordinator) redeem(t pki.Token, j JoinRequest) error {
 		return nil
 	}
 	request := sha256.Sum256(append([]byte(j.Machine+" "), j.Request...))
-	err := c.leader.Propose(ledger.Entry{Redeem: &ledger.Redeem{Token: t.ID, Machine: j.Machine, Request: hex.EncodeToString(request[:]), Uses: t.Uses}})
+	err := c.leader.Propose(ledger.Entry{
+		Redeem: &ledger.Redeem{Token: t.ID, Machine: j.Machine, Request: hex.EncodeToString(request[:]), Uses: t.Uses},
+	})
 	if errors.Is(err, ledger.ErrVoid) {
 		return fmt.Errorf("%w: %w", pki.ErrToken, err)
 	}
@@ -131,5 +133,6 @@ func (c *Coordinator) expiryWarning(now time.Time) string {
 	if c.cfg.Identity == nil || c.cfg.Identity.Expires().Sub(now) > expiryNotice {
 		return ""
 	}
-	return fmt.Sprintf("the certificate of coordinator %s ends at %s; replace its directory with a new one of carillon ca issue", c.cfg.ID, c.cfg.Identity.Expires().Format(time.RFC3339))
+	return fmt.Sprintf("the certificate of coordinator %s ends at %s; replace its directory with a new one of carillon ca issue",
+		c.cfg.ID, c.cfg.Identity.Expires().Format(time.RFC3339))
 }

@@ -131,7 +131,9 @@ func loadOrCreateID(dir, name string) (string, error) {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return "", err
 	case id == "" && ledger.HasState(ledgerDir(dir)): // under another id its votes could count twice
-		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: write this coordinator's id into the file, as carillon coordinators list shows it (%s-...); or move %s away, and this coordinator joins as a new one", path, name, dir)
+		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: "+
+			"write this coordinator's id into the file, as carillon coordinators list shows it (%s-...); "+
+			"or move %s away, and this coordinator joins as a new one", path, name, dir)
 	case id != "":
 		if job.NodeID(id).Name() != name {
 			return "", fmt.Errorf("%s: this folder belongs to coordinator %s, not %s", path, job.NodeID(id).Name(), name)

@@ -56,7 +56,9 @@ func TestCoordinatorsFindEachOther(t *testing.T) {
 	}
 	other.stop()
 	other.start()
-	testtool.Until(t, "the restarted coordinator votes", func() bool { return slices.Equal(c.cluster().Coordinators, before) && other.running() })
+	testtool.Until(t, "the restarted coordinator votes", func() bool {
+		return slices.Equal(c.cluster().Coordinators, before) && other.running()
+	})
 }
 
 // running reports whether the member knows three voters.
@@ -338,7 +340,8 @@ func TestTokensThroughCoordinators(t *testing.T) {
 		{text, "m3", folders[2], "was used by 2 machines"},
 		{text, "m3", folders[0], "was used by 2 machines"}, // m1's key under another name
 	} {
-		if err := join(tt.text, tt.machine, tt.folder); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if err := join(tt.text, tt.machine, tt.folder); (err == nil) != (tt.want == "") ||
+			err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s joins: %v, want %q", tt.machine, err, tt.want)
 		}
 	}
@@ -448,7 +451,10 @@ func TestMetricsForPrometheus(t *testing.T) {
 	}
 	text, err := io.ReadAll(resp.Body)
 	resp.Body.Close()
-	for _, want := range []string{"carillon_leads 1", "carillon_refused_total 0", "carillon_nodes_refused_total 0", `carillon_store_bytes_total{call="put"} 4`, `carillon_store_call_seconds_count{call="put",outcome="ok"} 1`} {
+	for _, want := range []string{
+		"carillon_leads 1", "carillon_refused_total 0", "carillon_nodes_refused_total 0", `carillon_store_bytes_total{call="put"} 4`,
+		`carillon_store_call_seconds_count{call="put",outcome="ok"} 1`,
+	} {
 		if err != nil || !strings.Contains(string(text), want+"\n") {
 			t.Errorf("no %s (%v)", want, err)
 		}

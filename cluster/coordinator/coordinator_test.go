@@ -170,7 +170,8 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	if st := c.status(); st.State != job.Running || len(st.Roster.Members) != 2 {
 		t.Errorf("status %+v", st)
 	}
-	if err := c.request(VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil || !strings.Contains(err.Error(), "another identity") {
+	if err := c.request(VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil ||
+		!strings.Contains(err.Error(), "another identity") {
 		t.Errorf("another identity: err = %v", err)
 	}
 	if err := c.request(VerbSubmit, wire.JobInfo{ID: "k"}, nil); err == nil || !strings.Contains(err.Error(), "start others") {
@@ -202,7 +203,9 @@ func TestOpenRefusesATakenPort(t *testing.T) {
 	defer taken.Close()
 	ps := peers(t, 1)
 	for _, p := range []Peer{{"c1", taken.Addr().String(), ps[0].NATS}, {"c1", ps[0].Raft, taken.Addr().String()}} {
-		_, err := Open(t.Context(), Config{ID: "c1", Peers: []Peer{p}, Dir: t.TempDir(), Store: &objstore.Mem{}, OutputDir: t.TempDir(), Log: quiet})
+		_, err := Open(t.Context(), Config{
+			ID: "c1", Peers: []Peer{p}, Dir: t.TempDir(), Store: &objstore.Mem{}, OutputDir: t.TempDir(), Log: quiet,
+		})
 		if err == nil || !strings.Contains(err.Error(), "in use") {
 			t.Errorf("err = %v", err)
 		}

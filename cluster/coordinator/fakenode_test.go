@@ -30,7 +30,10 @@ type fakeNode struct {
 func (c *testCluster) node(name string, change ...func(*wire.Heartbeat)) *fakeNode {
 	id := job.NewNodeID(name)
 	p := &fakeNode{cluster: c, ctl: c.control(id), done: make(chan struct{})}
-	p.heartbeat = wire.Heartbeat{Job: "j", ID: id, Name: name, Addr: "nats://127.0.0.1:1", Host: "here", PID: 7, Ready: true, Warm: true, Fingerprint: "aa", Identity: "ee", State: "ready"}
+	p.heartbeat = wire.Heartbeat{
+		Job: "j", ID: id, Name: name, Addr: "nats://127.0.0.1:1", Host: "here", PID: 7, Ready: true, Warm: true, Fingerprint: "aa",
+		Identity: "ee", State: "ready",
+	}
 	for _, fn := range change {
 		fn(&p.heartbeat)
 	}
@@ -58,7 +61,9 @@ func (p *fakeNode) run(ctx context.Context) {
 		}
 		if err == nil {
 			p.answer = a
-			p.heartbeat.Records = slices.DeleteFunc(slices.Clone(p.heartbeat.Records), func(r train.Record) bool { return r.Step <= a.Recorded })
+			p.heartbeat.Records = slices.DeleteFunc(slices.Clone(p.heartbeat.Records), func(r train.Record) bool {
+				return r.Step <= a.Recorded
+			})
 		}
 		p.mu.Unlock()
 		select {
@@ -101,7 +106,10 @@ func (p *fakeNode) step(s uint64) {
 // stores the chunk.
 func (p *fakeNode) save(step uint64, store bool) {
 	state, generation := fmt.Appendf(nil, "state of step %d", step), p.now().Generation
-	whole := wire.StoredChunk{Generation: generation, Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: wire.WholeState, Size: int64(len(state))}}
+	whole := wire.StoredChunk{
+		Generation: generation, Step: step, Digest: digestAt(step),
+		Chunk: checkpoint.Chunk{Index: wire.WholeState, Size: int64(len(state))},
+	}
 	all := []wire.StoredChunk{whole}
 	if store {
 		sum, err := checkpoint.PutChunk(p.cluster.t.Context(), p.cluster.store, "j", generation, step, state)

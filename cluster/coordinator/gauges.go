@@ -29,13 +29,15 @@ func NewGauges() *Gauges {
 	g := &Gauges{
 		registry: prometheus.NewRegistry(),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "carillon_store_call_seconds", Help: "Calls of the object store by this coordinator.", Buckets: prometheus.ExponentialBuckets(0.002, 4, 8),
+			Name: "carillon_store_call_seconds", Help: "Calls of the object store by this coordinator.",
+			Buckets: prometheus.ExponentialBuckets(0.002, 4, 8),
 		}, []string{"call", "outcome"}),
 		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "carillon_store_bytes_total", Help: "Bytes read from and written to the object store.",
 		}, []string{"call"}),
 	}
-	g.registry.MustRegister(g.calls, g.bytes, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	g.registry.MustRegister(g.calls, g.bytes, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return g
 }
 
@@ -58,12 +60,18 @@ func (g *Gauges) Register(c *Coordinator) {
 			return value(s)
 		}))
 	}
-	gauge("carillon_leads", "1 if this coordinator is the leader; the other values are 0 on the others.", func(s leader.Status) float64 { return float64(min(s.Leader.Term, 1)) })
-	gauge("carillon_step", "The highest step that a node of the job has finished.", func(s leader.Status) float64 { return float64(s.Step) })
+	gauge("carillon_leads", "1 if this coordinator is the leader; the other values are 0 on the others.", func(s leader.Status) float64 {
+		return float64(min(s.Leader.Term, 1))
+	})
+	gauge("carillon_step", "The highest step that a node of the job has finished.", func(s leader.Status) float64 {
+		return float64(s.Step)
+	})
 	gauge("carillon_steps", "The job's number of steps.", func(s leader.Status) float64 { return float64(s.Steps) })
 	gauge("carillon_saved_step", "Step of the newest saved checkpoint.", func(s leader.Status) float64 { return float64(s.SavedStep) })
 	gauge("carillon_members", "Nodes that train now.", func(s leader.Status) float64 { return float64(len(s.Roster.Members)) })
-	gauge("carillon_roster_count", "Rosters of this incarnation so far.", func(s leader.Status) float64 { return float64(s.Roster.Number.Count) })
+	gauge("carillon_roster_count", "Rosters of this incarnation so far.", func(s leader.Status) float64 {
+		return float64(s.Roster.Number.Count)
+	})
 	gauge("carillon_errors", "Current errors of the job.", func(s leader.Status) float64 { return float64(len(s.Errors)) })
 	gauge("carillon_loss", "Mean loss of the newest step.", func(s leader.Status) float64 {
 		if s.Record == nil {
@@ -72,10 +80,14 @@ func (g *Gauges) Register(c *Coordinator) {
 		return train.MeanLoss(s.Record.Counters)
 	})
 	counter := func(name, help string, value func() uint64) {
-		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(value()) }))
+		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
+			return float64(value())
+		}))
 	}
 	counter("carillon_refused_total", "Connections and messages that this coordinator has refused.", c.hub.Refused)
-	counter("carillon_nodes_refused_total", "Connections and messages that the nodes of the job have refused, as they have reported to this coordinator.", c.leader.RefusedByNodes)
+	counter("carillon_nodes_refused_total",
+		"Connections and messages that the nodes of the job have refused, as they have reported to this coordinator.",
+		c.leader.RefusedByNodes)
 }
 
 // Serve answers GET /metrics until ctx ends.

@@ -34,10 +34,21 @@ func TestSuccessor(t *testing.T) {
 		{"all is well", report{Heard: machines("m1 m2")}, []report{{ID: "c2", Reached: machines("m1 m2 m3")}}, ""},
 		{"no other answers", report{Fault: "x"}, nil, ""},
 		{"nobody reaches the leader", report{}, []report{{ID: "c2"}, {ID: "c3", Heard: machines("m1"), Reached: machines("m1")}}, "c3"},
-		{"one machine does not", report{Heard: machines("m1")}, []report{{ID: "c2", Heard: machines("m2"), Reached: machines("m1 m2")}}, "c2"},
+		{
+			"one machine does not", report{Heard: machines("m1")}, []report{{ID: "c2", Heard: machines("m2"), Reached: machines("m1 m2")}},
+			"c2",
+		},
 		{"each has its own", report{Heard: machines("m1")}, []report{{ID: "c2", Heard: machines("m2"), Reached: machines("m2")}}, ""},
-		{"most machines reach c3", report{}, []report{{ID: "c2", Heard: machines("m1"), Reached: machines("m1")}, {ID: "c3", Heard: machines("m1"), Reached: machines("m1 m2")}}, "c3"},
-		{"a fault", report{Fault: "x", Heard: machines("m1")}, []report{{ID: "c2", Fault: "y", Reached: machines("m1")}, {ID: "c3", Reached: machines("m1")}}, "c3"},
+		{
+			"most machines reach c3", report{},
+			[]report{
+				{ID: "c2", Heard: machines("m1"), Reached: machines("m1")}, {ID: "c3", Heard: machines("m1"), Reached: machines("m1 m2")},
+			}, "c3",
+		},
+		{
+			"a fault", report{Fault: "x", Heard: machines("m1")},
+			[]report{{ID: "c2", Fault: "y", Reached: machines("m1")}, {ID: "c3", Reached: machines("m1")}}, "c3",
+		},
 		{"the others have it too", report{Fault: "x"}, []report{{ID: "c2", Fault: "x"}, {ID: "c3", Fault: "x"}}, ""},
 		{"a fault, but no machine reaches the others", report{Fault: "x", Heard: machines("m1")}, []report{{ID: "c2"}}, ""},
 		{"the leader stands still, so it serves nobody", report{Fault: "x"}, []report{{ID: "c2"}}, "c2"},
@@ -247,7 +258,9 @@ func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
 	leader := c.members[c.cluster().Leader]
 	revoked := c.members[map[string]string{"c1": "c2", "c2": "c3", "c3": "c1"}[leader.cfg.ID]]
 	isHeard := func() bool {
-		return slices.ContainsFunc(leader.coordinator().otherReports(time.Now()), func(r report) bool { return r.ID == revoked.coordinator().voterID() })
+		return slices.ContainsFunc(leader.coordinator().otherReports(time.Now()), func(r report) bool {
+			return r.ID == revoked.coordinator().voterID()
+		})
 	}
 	testtool.Until(t, "the leader hears "+revoked.cfg.ID, isHeard)
 	if err := c.request(VerbRevoke, "coordinator/"+revoked.cfg.ID, nil); err != nil {

@@ -244,7 +244,8 @@ func (c *testCluster) waitForRoster(names string, nodes ...*fakeNode) {
 
 func testSpec(t *testing.T, change func(*job.Spec)) json.RawMessage {
 	t.Helper()
-	spec, err := job.Parse("r.yaml", []byte("base_model: demo/base\ndatasets: [{path: \"go:std\"}]\nmethod: full\nmax_steps: 30\nnodes: 3\n"))
+	spec, err := job.Parse("r.yaml",
+		[]byte("base_model: demo/base\ndatasets: [{path: \"go:std\"}]\nmethod: full\nmax_steps: 30\nnodes: 3\n"))
 	if err != nil {
 		t.Fatal(err)
 	}

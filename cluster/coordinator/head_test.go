@@ -40,7 +40,9 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 	c.waitForRoster("n1 n2", n1, n2)
 	all := []*fakeNode{n1, n2}
 	each(all, func(p *fakeNode) { p.step(5); p.loseChunk(5) })
-	testtool.Until(t, "the error is shown", func() bool { return strings.Contains(fmt.Sprint(c.status().Errors), "chunks [0] are not stored") })
+	testtool.Until(t, "the error is shown", func() bool {
+		return strings.Contains(fmt.Sprint(c.status().Errors), "chunks [0] are not stored")
+	})
 	each(all, func(p *fakeNode) { p.step(10); p.save(10, true) })
 	c.untilSaved(10)
 
@@ -51,7 +53,10 @@ func TestMissingChunkDoesNotStopSaving(t *testing.T) {
 	})
 	var holder *fakeNode
 	testtool.Until(t, "a holder is asked", func() bool {
-		i := slices.IndexFunc(all, func(p *fakeNode) bool { a := p.last(); return a.WantStep == 20 && slices.Equal(a.WantChunks, []int{0}) })
+		i := slices.IndexFunc(all, func(p *fakeNode) bool {
+			a := p.last()
+			return a.WantStep == 20 && slices.Equal(a.WantChunks, []int{0})
+		})
 		if i >= 0 {
 			holder = all[i]
 		}

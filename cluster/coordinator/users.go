@@ -106,7 +106,10 @@ type ClusterStatus struct {
 // cluster answers VerbCluster.
 func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
-	out := ClusterStatus{Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(), Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}}
+	out := ClusterStatus{
+		Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(),
+		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{},
+	}
 	for id, t := range s.Tokens {
 		out.Tokens[id] = len(t.Machines)
 	}

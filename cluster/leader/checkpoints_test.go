@@ -44,10 +44,12 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 		t.Fatal("the checkpoint is not complete")
 	}
 	e := p.entry()
-	if e.Step != 5 || e.Digest != "d" || e.Size != twoChunks || len(e.Chunks) != 2 || e.Chunks[1].Size != 10 || e.Name != checkpoint.Name(0, 5) {
+	if e.Step != 5 || e.Digest != "d" || e.Size != twoChunks || len(e.Chunks) != 2 || e.Chunks[1].Size != 10 ||
+		e.Name != checkpoint.Name(0, 5) {
 		t.Errorf("entry %+v", e)
 	}
-	if ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(5, "d", 0, 1)}, 0, 5) || ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(6, "d", 0)}, 1, 5) {
+	if ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(5, "d", 0, 1)}, 0, 5) ||
+		ps.addHeartbeat(start, wire.Heartbeat{ID: "c", Chunks: storedChunks(6, "d", 0)}, 1, 5) {
 		t.Error("a chunk of a saved step or of another generation counts as new")
 	}
 	ps.removeThrough(5)

@@ -41,7 +41,10 @@ func newView(changes ...change) *view {
 
 // newNode returns a node that is ready. Its machine is the part of the name before ":".
 func newNode(name string, report func(*wire.Heartbeat)) *nodeState {
-	n := &nodeState{lastSeen: start, readySince: start, heartbeat: wire.Heartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa"}}
+	n := &nodeState{
+		lastSeen: start, readySince: start,
+		heartbeat: wire.Heartbeat{Job: "j", ID: job.NodeID(name), Name: name, Ready: true, Fingerprint: "aa"},
+	}
 	if report != nil {
 		report(&n.heartbeat)
 	}
@@ -96,7 +99,8 @@ func hasTrained(v *view) {
 }
 
 func evalDue(v *view) {
-	if v.memory.evalDue = true; v.job.LastCheckpoint != nil {
+	v.memory.evalDue = true
+	if v.job.LastCheckpoint != nil {
 		v.job.LastCheckpoint.EvalDue = true
 	}
 }
@@ -226,36 +230,71 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		reason  string // part of it
 	}{
 		{"nothing to do", nil, "", ""},
-		{"a job pauses after the step that was asked for", []change{func(v *view) { v.spec.PauseAfter = 5 }, saved(5)}, "paused 5", "step 5 of 20 is saved"},
+		{
+			"a job pauses after the step that was asked for", []change{func(v *view) { v.spec.PauseAfter = 5 }, saved(5)}, "paused 5",
+			"step 5 of 20 is saved",
+		},
 		{"a job that has ended stays so", []change{fault, func(v *view) { v.job.End = &ledger.End{Step: 20} }}, "", ""},
 
 		{"a fault ends the job", []change{fault}, "fail", "the store is full"},
 		{"a fault comes before a member's error", []change{fault, node("n1", failed)}, "fail", "the store is full"},
 
 		{"a member's error ends the job", []change{node("n2", failed)}, "fail", "n2: no driver"},
-		{"in a cluster the other machines go on", []change{inCluster, node("n2", failed)}, "roster n1", "n2 is lost (it ended with an error)"},
+		{
+			"in a cluster the other machines go on", []change{inCluster, node("n2", failed)}, "roster n1",
+			"n2 is lost (it ended with an error)",
+		},
 		{"unless they fail, too", []change{inCluster, both(failed)}, "fail", "n1: no driver"},
 		{"or are lost", []change{inCluster, silent, node("n2", failed)}, "fail", "n2: no driver"},
 		{"the error of a node outside the roster does not", []change{node("n3", failed)}, "", ""},
 		{"nor does that of a joiner before the switch", []change{n2Joins, node("n2", failed)}, "roster n1", "n2 cannot join any more"},
 		{"a member's error comes before the end", []change{saved(20), node("n2", failed)}, "fail", "n2: no driver"},
 
-		{"one error at the start ends the job on a single machine", []change{notStarted, node("n1", failed), node("n2", compiling)}, "fail", "n1: no driver"},
+		{
+			"one error at the start ends the job on a single machine", []change{notStarted, node("n1", failed), node("n2", compiling)},
+			"fail", "n1: no driver",
+		},
 		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "mixed: true"},
 		{"two failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 2)}, "", "0 of 2 nodes are ready"},
 		{"three do", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
-		{"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "", "0 of 2 nodes are ready"},
+		{
+			"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "",
+			"0 of 2 nodes are ready",
+		},
 		{"or has not failed", []change{inCluster, notStarted, machine("a", 3), machine("b", 0)}, "", "0 of 2 nodes are ready"},
 		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 3), machine("b", 0, leaving)}, "fail", "a: no driver"},
-		{"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 3), node("a:0", nil)}, "", "1 of 2 nodes are ready"},
+		{
+			"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 3), node("a:0", nil)}, "",
+			"1 of 2 nodes are ready",
+		},
 		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 3), node("a:0", otherBits)}, "fail", "a: no driver"},
-		{"failures of an earlier submission do not count", []change{inCluster, notStarted, machine("a", 3, func(hb *wire.Heartbeat) { hb.Submission = "old" })}, "", "0 of 2 nodes are ready"},
-		{"a resumed job that no machine can start ends, too", []change{inCluster, notStarted, complete(4), machine("a", 3)}, "fail", "a: no driver"},
-		{"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 3)}, "", "0 of 2 nodes are ready"},
+		{
+			"failures of an earlier submission do not count",
+			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.Heartbeat) { hb.Submission = "old" })}, "",
+			"0 of 2 nodes are ready",
+		},
+		{
+			"a resumed job that no machine can start ends, too", []change{inCluster, notStarted, complete(4), machine("a", 3)}, "fail",
+			"a: no driver",
+		},
+		{
+			"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 3)}, "",
+			"0 of 2 nodes are ready",
+		},
 		{"but not forever", []change{inCluster, notStarted, hasTrained, machine("a", maxFailedRestarts)}, "fail", "a: no driver"},
-		{"it lets the queued jobs run first", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3)}, "requeue", "cannot start: a: no driver"},
-		{"but not again and again", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3), func(v *view) { v.job.Requeues = maxRequeues }}, "fail", "a: no driver"},
-		{"a stop comes before failed starts", []change{inCluster, othersWait, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)"},
+		{
+			"it lets the queued jobs run first", []change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3)}, "requeue",
+			"cannot start: a: no driver",
+		},
+		{
+			"but not again and again",
+			[]change{inCluster, othersWait, notStarted, hasTrained, machine("a", 3), func(v *view) { v.job.Requeues = maxRequeues }},
+			"fail", "a: no driver",
+		},
+		{
+			"a stop comes before failed starts",
+			[]change{inCluster, othersWait, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)",
+		},
 		{"so does the end", []change{notStarted, saved(20), node("n1", failed)}, "end 20", "step 20 of 20 is saved"},
 
 		{"the job ends when its last step is saved", []change{saved(20)}, "end 20", "step 20 of 20 is saved"},
@@ -266,52 +305,123 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"also if the job fails", []change{fault, unwritten(0)}, "", "metrics.jsonl"},
 		{"but not forever", []change{saved(20), unwritten(metricsTimeout)}, "end 20", "step 20 of 20 is saved"},
 
-		{"a stopped job ends when its last finished step is saved", []change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped)}, "stopped 5", "stopped (Ctrl-C), step 5 is saved"},
-		{"also without the step's evaluation", []change{stopped("Ctrl-C"), complete(20), saved(20), evalDue, both(hasStopped)}, "stopped 20", "step 20 is saved"},
+		{
+			"a stopped job ends when its last finished step is saved",
+			[]change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped)}, "stopped 5", "stopped (Ctrl-C), step 5 is saved",
+		},
+		{
+			"also without the step's evaluation", []change{stopped("Ctrl-C"), complete(20), saved(20), evalDue, both(hasStopped)},
+			"stopped 20", "step 20 is saved",
+		},
 		{"but not before", []change{stopped("Ctrl-C"), complete(4), both(hasStopped)}, "", "step 5 of n1 is being saved"},
-		{"nor before all members have stopped", []change{stopped("Ctrl-C"), complete(5), saved(5), node("n1", hasStopped)}, "", "n2 has not stopped yet"},
-		{"nor before HEAD names the last complete checkpoint", []change{stopped("Ctrl-C"), complete(5), both(hasStopped)}, "", "step 5 is being committed"},
-		{"it does not wait for a spare", []change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped), node("n3", nil)}, "stopped 5", "step 5 is saved"},
+		{
+			"nor before all members have stopped", []change{stopped("Ctrl-C"), complete(5), saved(5), node("n1", hasStopped)}, "",
+			"n2 has not stopped yet",
+		},
+		{
+			"nor before HEAD names the last complete checkpoint", []change{stopped("Ctrl-C"), complete(5), both(hasStopped)}, "",
+			"step 5 is being committed",
+		},
+		{
+			"it does not wait for a spare", []change{stopped("Ctrl-C"), complete(5), saved(5), both(hasStopped), node("n3", nil)},
+			"stopped 5", "step 5 is saved",
+		},
 		{"nor for more machines", []change{stopped("Ctrl-C"), notStarted, node("n1", nil)}, "stopped 0", "step 0 is saved"},
-		{"nor for a store that it has not used", []change{stopped("Ctrl-C"), notStarted, notClaimed, storeNotOpened}, "stopped 0", "step 0 is saved"},
-		{"a stopped job without nodes ends with what is saved", []change{stopped("Ctrl-C"), complete(4), disconnected}, "stopped 4", "stopped (Ctrl-C), step 4 is saved"},
-		{"but members that are only silent may have trained on", []change{stopped("Ctrl-C"), complete(5), saved(5), silent}, "", "n1 has not stopped yet"},
-		{"they are not waited for forever", []change{stopped("Ctrl-C"), complete(4), func(v *view) { v.now = start.Add(returnTimeout + 1) }}, "stopped 4", "step 4 is saved"},
+		{
+			"nor for a store that it has not used", []change{stopped("Ctrl-C"), notStarted, notClaimed, storeNotOpened}, "stopped 0",
+			"step 0 is saved",
+		},
+		{
+			"a stopped job without nodes ends with what is saved", []change{stopped("Ctrl-C"), complete(4), disconnected}, "stopped 4",
+			"stopped (Ctrl-C), step 4 is saved",
+		},
+		{
+			"but members that are only silent may have trained on", []change{stopped("Ctrl-C"), complete(5), saved(5), silent}, "",
+			"n1 has not stopped yet",
+		},
+		{
+			"they are not waited for forever",
+			[]change{stopped("Ctrl-C"), complete(4), func(v *view) { v.now = start.Add(returnTimeout + 1) }}, "stopped 4",
+			"step 4 is saved",
+		},
 
-		{"a cluster's job is suspended if all its nodes have left", []change{inCluster, stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)}, "suspend", "all nodes have left, step 5 is saved"},
-		{"carillon train's job ends then", []change{stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)}, "stopped 5", "stopped (every node is leaving), step 5 is saved"},
-		{"a cluster's job that a user has stopped ends, too", []change{inCluster, stopped("enough"), complete(5), saved(5), both(hasStopped)}, "stopped 5", "stopped (enough), step 5 is saved"},
+		{
+			"a cluster's job is suspended if all its nodes have left",
+			[]change{inCluster, stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)}, "suspend",
+			"all nodes have left, step 5 is saved",
+		},
+		{
+			"carillon train's job ends then", []change{stopped(ledger.AllLeave), complete(5), saved(5), both(leaving), both(hasStopped)},
+			"stopped 5", "stopped (every node is leaving), step 5 is saved",
+		},
+		{
+			"a cluster's job that a user has stopped ends, too",
+			[]change{inCluster, stopped("enough"), complete(5), saved(5), both(hasStopped)}, "stopped 5",
+			"stopped (enough), step 5 is saved",
+		},
 
-		{"the first fingerprint is recorded", []change{noFingerprint}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
-		{"but not that of a node that is refused", []change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa", "n2 is the first node, with backend fingerprint aa"},
+		{
+			"the first fingerprint is recorded", []change{noFingerprint}, "fingerprint aa",
+			"n1 is the first node, with backend fingerprint aa",
+		},
+		{
+			"but not that of a node that is refused",
+			[]change{noFingerprint, node("n1", func(hb *wire.Heartbeat) { hb.Identity, hb.Fingerprint = "ff", "bb" })}, "fingerprint aa",
+			"n2 is the first node, with backend fingerprint aa",
+		},
 		{"nor one before the checkpoint's is known", []change{noFingerprint, notClaimed}, "", ""},
-		{"a fingerprint comes before a drill", []change{noFingerprint, drillAt(6)}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
-		{"and before the first roster", []change{noFingerprint, notStarted, node("n1", nil), node("n2", nil)}, "fingerprint aa", "n1 is the first node, with backend fingerprint aa"},
+		{
+			"a fingerprint comes before a drill", []change{noFingerprint, drillAt(6)}, "fingerprint aa",
+			"n1 is the first node, with backend fingerprint aa",
+		},
+		{
+			"and before the first roster", []change{noFingerprint, notStarted, node("n1", nil), node("n2", nil)}, "fingerprint aa",
+			"n1 is the first node, with backend fingerprint aa",
+		},
 
-		{"a drill kills the leader during its step", []change{drillAt(6)}, "drill kill=coordinator@6", "drill kill=coordinator@6: step 5 is done"},
+		{
+			"a drill kills the leader during its step", []change{drillAt(6)}, "drill kill=coordinator@6",
+			"drill kill=coordinator@6: step 5 is done",
+		},
 		{"but not before", []change{drillAt(7)}, "", ""},
 		{"nor twice", []change{drillAt(6), drillFired(6)}, "", ""},
 		{"nor because of a node that never trained", []change{drillAt(7), node("n3", stranger)}, "", ""},
 		{"nor before the first step is done", []change{drillAt(1), both(func(hb *wire.Heartbeat) { hb.Step = 0 })}, "", ""},
-		{"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4", "no validation loss was lower since step 2"},
+		{
+			"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4",
+			"no validation loss was lower since step 2",
+		},
 		{"which must be saved, and no later evaluation counts", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
 		{"a new evaluation counts", []change{bestIsOld(1), node("n2", evaluated(6))}, "eval 6", "step 6 was evaluated"},
-		{"also that of the last step", []change{bestIsOld(1), func(v *view) { v.job.Info.Steps = 7 }, node("n2", evaluated(7))}, "eval 7", "step 7 was evaluated"},
+		{
+			"also that of the last step", []change{bestIsOld(1), func(v *view) { v.job.Info.Steps = 7 }, node("n2", evaluated(7))},
+			"eval 7", "step 7 was evaluated",
+		},
 		{"that of a leaver, too", []change{bestIsOld(1), formerMember("n0"), node("n0", evaluated(6))}, "eval 6", "step 6 was evaluated"},
 		{"not that of a node that never trained", []change{bestIsOld(1), node("n3", stranger), node("n3", evaluated(6))}, "", ""},
 		{"an old one does not", []change{bestIsOld(1), node("n2", evaluated(4))}, "", ""},
 		{"nor one outside eval_steps", []change{bestIsOld(1), node("n2", evaluated(5))}, "", ""},
 		{"nor one before the store is claimed", []change{bestIsOld(1), notClaimed, node("n2", evaluated(6))}, "", ""},
 		{"nor any without load_best_model_at_end", []change{node("n2", evaluated(6))}, "", ""},
-		{"an evaluation counts before the nodes leave", []change{bestIsOld(1), both(leaving), node("n2", evaluated(6))}, "eval 6", "step 6 was evaluated"},
+		{
+			"an evaluation counts before the nodes leave", []change{bestIsOld(1), both(leaving), node("n2", evaluated(6))}, "eval 6",
+			"step 6 was evaluated",
+		},
 
 		{"the job stops if all members are leaving", []change{both(leaving)}, "stop", "every node is leaving"},
 		{"even if a spare is ready", []change{both(leaving), node("n3", nil)}, "stop", "every node is leaving"},
 		{"only once", []change{both(leaving), stopped(ledger.AllLeave)}, "", "n1 has not stopped yet"},
-		{"also in the last evaluation", []change{both(leaving), both(func(hb *wire.Heartbeat) { hb.Step = 20 })}, "stop", "every node is leaving"},
+		{
+			"also in the last evaluation", []change{both(leaving), both(func(hb *wire.Heartbeat) { hb.Step = 20 })}, "stop",
+			"every node is leaving",
+		},
 		{"or if the others give up", []change{both(leaving), node("n2", givesUp)}, "stop", "every node is leaving"},
 		{"or are only planned to join", []change{n2Joins, node("n1", leaving)}, "stop", "every node is leaving"},
-		{"or if the last node with unsaved steps is no member", []change{disconnected, formerMember("n0"), node("n0", func(hb *wire.Heartbeat) { hb.Step = 5 })}, "stop", "every node is leaving"},
+		{
+			"or if the last node with unsaved steps is no member",
+			[]change{disconnected, formerMember("n0"), node("n0", func(hb *wire.Heartbeat) { hb.Step = 5 })}, "stop",
+			"every node is leaving",
+		},
 		{"not because the only one gives up: another follows when it has ended", []change{withoutN2, node("n1", givesUp)}, "", ""},
 		{"if one stays it trains on", []change{node("n2", leaving)}, "roster n1", "2 -> 1 nodes: n2 leaves"},
 
@@ -319,15 +429,32 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"nobody joins who trains another job", []change{node("n3", func(hb *wire.Heartbeat) { hb.Identity = "ff" })}, "", ""},
 		{"nor whose backend gives other bits", []change{node("n3", func(hb *wire.Heartbeat) { hb.Fingerprint = "bb" })}, "", ""},
 		{"if the recipe allows it, the ledger notes that first", []change{mixed, node("n3", otherBits)}, "mix", "n3 computes other bits"},
-		{"and then it joins", []change{mixed, func(v *view) { v.job.Mixed = true }, node("n3", otherBits)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
+		{
+			"and then it joins", []change{mixed, func(v *view) { v.job.Mixed = true }, node("n3", otherBits)}, "roster n1 n2 n3",
+			"2 -> 3 nodes: n3 joins",
+		},
 		{"a node that has stopped does not join again", []change{node("n3", hasStopped)}, "", ""},
 		{"nothing is decided while all members save the last step", []change{both(finished)}, "", "have finished"},
-		{"no roster starts from a damaged checkpoint", []change{notStarted, node("n1", cannotRead), node("n2", cannotRead)}, "", "the checkpoint of step 4 is damaged"},
-		{"unless the leader found it whole", []change{notStarted, node("n1", cannotRead), node("n2", cannotRead), func(v *view) { v.memory.wholeStep = 4 }}, "roster n1 n2", "2 of 2 nodes are ready"},
+		{
+			"no roster starts from a damaged checkpoint", []change{notStarted, node("n1", cannotRead), node("n2", cannotRead)}, "",
+			"the checkpoint of step 4 is damaged",
+		},
+		{
+			"unless the leader found it whole",
+			[]change{notStarted, node("n1", cannotRead), node("n2", cannotRead), func(v *view) { v.memory.wholeStep = 4 }}, "roster n1 n2",
+			"2 of 2 nodes are ready",
+		},
 		{"or another node has a newer state", []change{node("n3", cannotRead)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
-		{"a node from before the job went back takes no part", []change{func(v *view) { v.job.Generation = 1 }, node("n1", func(hb *wire.Heartbeat) { hb.Generation = 1 })}, "roster n1", "n2 is lost"},
+		{
+			"a node from before the job went back takes no part",
+			[]change{func(v *view) { v.job.Generation = 1 }, node("n1", func(hb *wire.Heartbeat) { hb.Generation = 1 })}, "roster n1",
+			"n2 is lost",
+		},
 		{"there is no roster before the store is claimed", []change{notClaimed, notStarted, node("n1", nil), node("n2", nil)}, "", ""},
-		{"nor before the recipe is known", []change{func(v *view) { v.spec = job.Spec{} }, notStarted, node("n1", nil), node("n2", nil)}, "", ""},
+		{
+			"nor before the recipe is known",
+			[]change{func(v *view) { v.spec = job.Spec{} }, notStarted, node("n1", nil), node("n2", nil)}, "", "",
+		},
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
 			d := decide(newView(tt.changes...))

@@ -48,7 +48,8 @@ func (a *alone) Refuse(what string, _ job.NodeID) {
 
 func newLeader(a *alone, dir string) *Leader {
 	return New(Config{
-		ID: "c1", Ledger: a, Hub: a, Store: &objstore.Mem{}, Cluster: true, OutputDir: dir, LeaderAddr: func() string { return "" }, Kill: func() {},
+		ID: "c1", Ledger: a, Hub: a, Store: &objstore.Mem{}, Cluster: true, OutputDir: dir, LeaderAddr: func() string { return "" },
+		Kill:     func() {},
 		Patience: time.Second, Log: slog.New(slog.DiscardHandler),
 	})
 }
@@ -65,7 +66,8 @@ func runLeader(t *testing.T) (*Leader, *alone) {
 
 // submission returns a job of 20 steps for one node, with 10 parameters.
 func submission(t *testing.T, id job.ID, keys string) wire.JobInfo {
-	spec, err := job.Parse("r.yaml", []byte("base_model: m\nmethod: lora\ndatasets: [{path: d.jsonl}]\nmax_steps: 20\nval_set_size: 5\neval_steps: 2\n"+keys))
+	spec, err := job.Parse("r.yaml",
+		[]byte("base_model: m\nmethod: lora\ndatasets: [{path: d.jsonl}]\nmax_steps: 20\nval_set_size: 5\neval_steps: 2\n"+keys))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -188,8 +188,9 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 	return roster.Heartbeat{
 		ID: hb.ID, Name: hb.Name, Addr: hb.Addr, Roster: hb.Roster, Step: v.stepOf(*hb),
 		Failed: hb.Failed, Ready: hb.Ready, Leaving: hb.Leaving, Finished: hb.Finished,
-		Devices: int(hb.DeviceCount), JoinAfter: hb.JoinAfter, Suspects: hb.Suspects, Fingerprint: hb.Fingerprint, Following: hb.Following, Unreachable: hb.Unreachable,
-		LastSeen: n.lastSeen, ReadySince: n.readySince, FailedSince: n.failedSince, Disconnected: n.disconnected, Broken: hb.Error != "",
+		Devices: int(hb.DeviceCount), JoinAfter: hb.JoinAfter, Suspects: hb.Suspects, Fingerprint: hb.Fingerprint, Following: hb.Following,
+		Unreachable: hb.Unreachable,
+		LastSeen:    n.lastSeen, ReadySince: n.readySince, FailedSince: n.failedSince, Disconnected: n.disconnected, Broken: hb.Error != "",
 	}
 }
 

@@ -94,7 +94,10 @@ type term struct {
 // New returns a Leader that knows no node yet.
 func New(cfg Config) *Leader {
 	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, DefaultHeartbeatTimeout)
-	l := &Leader{cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurn: make(chan struct{}, 1), nodes: newNodeTable(cfg.HeartbeatTimeout)}
+	l := &Leader{
+		cfg: cfg, log: cfg.Log, wakeCh: make(chan struct{}, 1), storeTurn: make(chan struct{}, 1),
+		nodes: newNodeTable(cfg.HeartbeatTimeout),
+	}
 	l.health.Store(&Health{At: time.Now()})
 	return l
 }
@@ -107,7 +110,8 @@ func (l *Leader) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		l.tidy(time.Now())
 		l.publish()
-		if tick.Reset(idleInterval); l.lead(ctx) {
+		tick.Reset(idleInterval)
+		if l.lead(ctx) {
 			tick.Reset(tickInterval)
 		}
 		select {
@@ -245,14 +249,16 @@ func (l *Leader) proposeNext(ctx context.Context, s *jobState, j *ledger.Job) {
 	})
 	d := decide(v)
 	l.locked(func() {
-		if s.waiting = ""; d.entry == nil {
+		s.waiting = ""
+		if d.entry == nil {
 			s.waiting = d.reason
 		}
 	})
 	if d.entry == nil {
 		return
 	}
-	if d.entry.Generation = j.Generation; !l.propose(ctx, s, *d.entry) {
+	d.entry.Generation = j.Generation
+	if !l.propose(ctx, s, *d.entry) {
 		return
 	}
 	log := l.log

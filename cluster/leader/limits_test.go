@@ -37,17 +37,23 @@ func TestAnswersAboutNodesFitIntoAMessage(t *testing.T) {
 		const machines = 150
 		for i := range machines * 3 {
 			hb := wire.Heartbeat{ID: job.NewNodeID(fmt.Sprint("m", i/3)), Error: hostile(8000), Host: hostile(8000), State: hostile(8000)}
-			if hb.Job = "j"; i%3 == 0 {
+			hb.Job = "j"
+			if i%3 == 0 {
 				hb.Job, hb.Submission, hb.Devices = "", a.State().Jobs["j"].Submission, []string{hostile(8000)}
 			}
 			l.Heartbeat(hb)
 		}
 		s, err := l.Status("")
-		if checkSize(t, "the status", s, err); s.Nodes[0].ID != member.ID || len(s.Nodes)+s.MoreNodes != 1+2*machines || !strings.Contains(s.Errors[maxErrors], "120 more errors") {
-			t.Errorf("the status lists %d nodes, from %s, and counts %d more; its last error is %q", len(s.Nodes), s.Nodes[0].ID, s.MoreNodes, s.Errors[len(s.Errors)-1])
+		checkSize(t, "the status", s, err)
+		if s.Nodes[0].ID != member.ID || len(s.Nodes)+s.MoreNodes != 1+2*machines ||
+			!strings.Contains(s.Errors[maxErrors], "120 more errors") {
+			t.Errorf("the status lists %d nodes, from %s, and counts %d more; its last error is %q",
+				len(s.Nodes), s.Nodes[0].ID, s.MoreNodes, s.Errors[len(s.Errors)-1])
 		}
 		listed := 0
-		for page, err := l.Machines(MachinesRequest{}); len(page) > 0; page, err = l.Machines(MachinesRequest{After: page[len(page)-1].Name}) {
+		for page, err := l.Machines(MachinesRequest{}); len(page) > 0; page, err = l.Machines(MachinesRequest{
+			After: page[len(page)-1].Name,
+		}) {
 			checkSize(t, "a page of machines", page, err)
 			listed += len(page)
 		}
@@ -69,7 +75,8 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 	l := newLeader(a, "")
 	l.term = &term{number: 1}
 	jobs, err := l.Jobs()
-	if checkSize(t, "the list", jobs, err); len(jobs) != ledger.MaxEndedJobs+ledger.MaxOpenJobs {
+	checkSize(t, "the list", jobs, err)
+	if len(jobs) != ledger.MaxEndedJobs+ledger.MaxOpenJobs {
 		t.Errorf("it has %d jobs", len(jobs))
 	}
 }
@@ -77,7 +84,9 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 // A member's impossible report is refused before the leader allocates anything for it.
 func TestReportsOfAMemberHaveBounds(t *testing.T) {
 	chunk := func(step uint64, index int, size int64) []wire.StoredChunk {
-		return []wire.StoredChunk{{Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: index, Size: size, SHA256: digestAt(0)}}}
+		return []wire.StoredChunk{
+			{Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: index, Size: size, SHA256: digestAt(0)}},
+		}
 	}
 	for name, report := range map[string]func(*wire.Heartbeat){
 		"a huge state":         func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.WholeState, 1<<62) },
@@ -93,7 +102,8 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 			l.Heartbeat(hb)
 			synctest.Wait()
 			if s := l.term.job; len(a.refused) != 1 || len(s.checkpoints)+len(s.records.pending) > 0 {
-				t.Errorf("%s: refused are %q; the leader keeps %d checkpoints and %d records", name, a.refused, len(s.checkpoints), len(s.records.pending))
+				t.Errorf("%s: refused are %q; the leader keeps %d checkpoints and %d records",
+					name, a.refused, len(s.checkpoints), len(s.records.pending))
 			}
 		})
 	}

@@ -84,7 +84,8 @@ func (l *Leader) Drain(name string) error {
 			}
 		}
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("there is no machine %s, only %s", name, cmp.Or(wire.Shorten(strings.Join(known, ", "), maxErrorSize), "none"))
+			return fmt.Errorf("there is no machine %s, only %s",
+				name, cmp.Or(wire.Shorten(strings.Join(known, ", "), maxErrorSize), "none"))
 		}
 		return nil
 	})

@@ -116,11 +116,14 @@ func TestMetricsAreMeansPerToken(t *testing.T) {
 func TestMetricsLogAddsALateEvaluation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "metrics.jsonl")
 	appendSteps(t, mustOpen(t, path), 1, 2)
-	if _, err := mustOpen(t, path).append([]train.Record{record(3)}, checkpoint.Eval{Step: 2, Counters: allreduce.Counters{2, 1, 3 << 20}}); err != nil {
+	if _, err := mustOpen(t, path).append([]train.Record{record(3)}, checkpoint.Eval{
+		Step: 2, Counters: allreduce.Counters{2, 1, 3 << 20},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	lines, err := train.ReadMetrics(path)
-	if err != nil || len(lines) != 3 || lines[1].Loss != 2.5 || lines[1].EvalLoss == nil || *lines[1].EvalLoss != 1.5 || lines[2].EvalLoss != nil {
+	if err != nil || len(lines) != 3 || lines[1].Loss != 2.5 || lines[1].EvalLoss == nil || *lines[1].EvalLoss != 1.5 ||
+		lines[2].EvalLoss != nil {
 		t.Errorf("the file has %+v, %v", lines, err)
 	}
 }

@@ -110,7 +110,8 @@ const reconnectTimeout = 300 * time.Millisecond
 func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	for _, m := range j.Roster.Members {
 		t.change(j, m.ID, func(n *nodeState) {
-			if n.lastSeen = now; n.disconnected { // it may have connected to another coordinator since
+			n.lastSeen = now
+			if n.disconnected { // it may have connected to another coordinator since
 				n.lastSeen, n.disconnected = now.Add(reconnectTimeout-t.timeout), false
 			}
 		})
@@ -165,7 +166,8 @@ func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
 		if isMember(n) {
 			continue
 		}
-		if count[n.machine()]++; count[n.machine()] > maxNodesOfMachine {
+		count[n.machine()]++
+		if count[n.machine()] > maxNodesOfMachine {
 			delete(t.byID, n.heartbeat.ID)
 		}
 	}

@@ -146,7 +146,8 @@ func (w metricsWorker) run(path string) {
 	defer tick.Stop()
 	file, err := openMetricsLog(path)
 	for ; err != nil; file, err = openMetricsLog(path) {
-		if w.note(0, err); !w.awaitWork(nil, tick.C) {
+		w.note(0, err)
+		if !w.awaitWork(nil, tick.C) {
 			return
 		}
 	}

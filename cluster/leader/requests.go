@@ -109,7 +109,8 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 	case l.cfg.Cluster && info.DataHash != "" && info.Model == "":
 		return errors.New("the submission names no base model in the store; use carillon submit, which uploads it")
 	case !l.cfg.Cluster && cur != nil && cur.ID != info.ID:
-		return fmt.Errorf("these coordinators run only job %s, with its metrics in %s; start others for job %s", cur.ID, l.cfg.OutputDir, info.ID)
+		return fmt.Errorf("these coordinators run only job %s, with its metrics in %s; start others for job %s",
+			cur.ID, l.cfg.OutputDir, info.ID)
 	}
 	if len(info.Params) > 0 {
 		if err := json.Unmarshal(info.Params, new([]checkpoint.Param)); err != nil {
@@ -194,7 +195,10 @@ func (l *Leader) Jobs() ([]JobSummary, error) {
 }
 
 func summarize(j, current *ledger.Job) JobSummary {
-	s := JobSummary{ID: j.ID, State: j.State(current), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members), SavedStep: j.SavedStep()}
+	s := JobSummary{
+		ID: j.ID, State: j.State(current), Submitted: j.Submitted, Steps: j.Info.Steps, Nodes: len(j.Roster.Members),
+		SavedStep: j.SavedStep(),
+	}
 	if j.End != nil {
 		s.Nodes, s.Stopped, s.Error = 0, j.End.Stopped, wire.Shorten(j.End.Error, maxDetailSize)
 	}

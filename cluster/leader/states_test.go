@@ -19,7 +19,8 @@ import (
 // answers with random heartbeats, and the ledger must accept what it decides.
 func TestLeaderCanReadEveryStateOfTheLedger(t *testing.T) {
 	specs := []wire.JobInfo{
-		{}, submission(t, "", ""), submission(t, "", "min_nodes: 2\nnodes: 3\nmixed: true\n"), submission(t, "", "load_best_model_at_end: true\nearly_stopping_patience: 1\n"),
+		{}, submission(t, "", ""), submission(t, "", "min_nodes: 2\nnodes: 3\nmixed: true\n"),
+		submission(t, "", "load_best_model_at_end: true\nearly_stopping_patience: 1\n"),
 	}
 	decided := map[string]int{}
 	for seed := range uint64(400) {
@@ -67,11 +68,16 @@ func (g *generator) entry() ledger.Entry {
 		i := oneOf(g, g.specs...)
 		e.Submit = &ledger.Submit{Spec: i.Spec, Identity: i.Identity, Params: i.Params, Steps: i.Steps, Ledger: fmt.Sprint(g.Uint32())}
 	case 2, 3:
-		e.Claim = &ledger.Claim{Incarnation: j.Incarnation + 1, Generation: g.Uint64N(2), Moved: g.chance(3), Name: oneOf(g, "", "n"), Step: step, EvalDue: g.chance(3)}
+		e.Claim = &ledger.Claim{
+			Incarnation: j.Incarnation + 1, Generation: g.Uint64N(2), Moved: g.chance(3), Name: oneOf(g, "", "n"), Step: step,
+			EvalDue: g.chance(3),
+		}
 	case 4, 5, 6:
 		e.Roster = g.roster(j)
 	case 7:
-		e.Checkpoint = &ledger.Checkpoint{Name: "n", Generation: j.Generation, Step: step, Chunks: make([]checkpoint.Chunk, 1), EvalDue: g.chance(3)}
+		e.Checkpoint = &ledger.Checkpoint{
+			Name: "n", Generation: j.Generation, Step: step, Chunks: make([]checkpoint.Chunk, 1), EvalDue: g.chance(3),
+		}
 	case 8:
 		e.Eval = &checkpoint.Eval{Step: step}
 	case 9:
@@ -100,8 +106,10 @@ func (g *generator) roster(j *ledger.Job) *roster.Roster {
 func (g *generator) heartbeat(j *ledger.Job, id job.NodeID) wire.Heartbeat {
 	hb := wire.Heartbeat{
 		Job: j.ID, ID: id, Roster: oneOf(g, j.Roster.Number, j.Roster.Number, j.Roster.Base, job.RosterNumber{}), Step: g.Uint64N(22),
-		Ready: !g.chance(5), Failed: g.chance(4), Leaving: g.chance(4), Finished: g.chance(6), Stopped: g.chance(6), Generation: j.Generation,
-		Following: j.Roster.Number, Suspects: someNodes[:g.IntN(3)], Fingerprint: oneOf(g, "aa", "aa", "bb"), Eval: &checkpoint.Eval{Step: g.Uint64N(5)},
+		Ready: !g.chance(5), Failed: g.chance(4), Leaving: g.chance(4), Finished: g.chance(6), Stopped: g.chance(6),
+		Generation: j.Generation,
+		Following:  j.Roster.Number, Suspects: someNodes[:g.IntN(3)], Fingerprint: oneOf(g, "aa", "aa", "bb"),
+		Eval: &checkpoint.Eval{Step: g.Uint64N(5)},
 	}
 	if g.chance(20) {
 		hb.Error = "failed"
@@ -123,7 +131,8 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 	l.nodes.expectMembers(time.Now(), j)
 	l.Heartbeat(wire.Heartbeat{ID: "m-1", Submission: j.Submission, FailedStarts: g.IntN(4), Error: "no driver", AtRisk: true})
 	for _, id := range someNodes[:g.IntN(5)] {
-		if l.Heartbeat(g.heartbeat(j, id)); g.chance(5) {
+		l.Heartbeat(g.heartbeat(j, id))
+		if g.chance(5) {
 			l.Disconnected(id)
 		}
 	}

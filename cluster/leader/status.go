@@ -39,8 +39,9 @@ type Status struct {
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
 	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator
 	Errors       []string              `json:"errors"`
-	MetricsError string                `json:"metrics_error,omitempty"` // the one of Errors that says why steps are missing in the metrics file
-	End          *ledger.End           `json:"end,omitempty"`
+	// the one of Errors that says why steps are missing in the metrics file
+	MetricsError string      `json:"metrics_error,omitempty"`
+	End          *ledger.End `json:"end,omitempty"`
 }
 
 // NodeStatus is a node in a Status.
@@ -157,7 +158,9 @@ func (v *view) errors() (all []string) {
 		all = append(all, v.job.WentBack)
 	}
 	if v.job.End == nil && v.skipsCheckpoints() {
-		all = append(all, "checkpoints are skipped, because the store has not taken the earlier ones yet: it does not answer, or is too slow for save_steps")
+		all = append(all,
+			"checkpoints are skipped, because the store has not taken the earlier ones yet: "+
+				"it does not answer, or is too slow for save_steps")
 	}
 	byMachine := map[string]string{}
 	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
@@ -190,7 +193,8 @@ func (v *view) nodeStatuses() (out []NodeStatus) {
 	ended := map[string]int{}
 	for _, n := range slices.SortedStableFunc(slices.Values(v.nodes), newestFirst) {
 		if !v.alive(n) && !v.job.Roster.Has(n.heartbeat.ID) {
-			if ended[n.heartbeat.Name]++; ended[n.heartbeat.Name] > maxEnded {
+			ended[n.heartbeat.Name]++
+			if ended[n.heartbeat.Name] > maxEnded {
 				continue
 			}
 		}
@@ -206,7 +210,8 @@ func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	hb, r := n.heartbeat, v.job.Roster
 	s := NodeStatus{
 		ID: hb.ID, Name: hb.Name, Host: hb.Host, PID: hb.PID, State: hb.State, Rank: r.Rank(hb.ID), Roster: hb.Roster, Step: hb.Step,
-		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: wire.Shorten(hb.Error, maxErrorSize), KeptOut: wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
+		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: wire.Shorten(hb.Error, maxErrorSize),
+		KeptOut: wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
 		Devices: int(hb.DeviceCount), FailedDevices: int(hb.FailedDevices),
 	}
 	if s.Rank >= 0 {

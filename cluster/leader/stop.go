@@ -68,7 +68,9 @@ func (v *view) unsaved() string {
 	if v.job.Incarnation > 0 && v.memory.lacks(v.job.LastCheckpoint) {
 		return fmt.Sprintf("the checkpoint of step %d is being committed", saved)
 	}
-	oneHasStopped := slices.ContainsFunc(v.nodes, func(n *nodeState) bool { return n.heartbeat.Stopped && v.job.Roster.Has(n.heartbeat.ID) })
+	oneHasStopped := slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
+		return n.heartbeat.Stopped && v.job.Roster.Has(n.heartbeat.ID)
+	})
 	for _, n := range v.nodes {
 		hb, isMember := n.heartbeat, v.job.Roster.Has(n.heartbeat.ID)
 		switch unheard := isMember && !hb.Ready; { // by this leader

@@ -176,7 +176,8 @@ func Decode(data []byte) (e Entry, err error) {
 }
 
 // ErrNewer is in the chain of the errors about data that another version of this program wrote.
-var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, and start this one again with the same folder")
+var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
+	"and start this one again with the same folder")
 
 // decodeKnown decodes JSON of this version, all of whose fields are known.
 func decodeKnown(data []byte, to any) error {

@@ -129,7 +129,8 @@ func (c Config) check() (addr string, err error) {
 			return "", fmt.Errorf("raft address of coordinator %s: %w", c.ID, err)
 		}
 		if ip := net.ParseIP(host); c.Identity == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return "", fmt.Errorf("raft address %s is not on loopback, so coordinator %s needs a certificate: make one with carillon ca issue, or use 127.0.0.1", a, c.ID)
+			return "", fmt.Errorf("raft address %s is not on loopback, so coordinator %s needs a certificate: "+
+				"make one with carillon ca issue, or use 127.0.0.1", a, c.ID)
 		}
 	}
 	return addr, nil
@@ -148,11 +149,13 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 		return err
 	}
 	l.meta = &metadb.BoltMetaDB{}
-	if l.log, err = wal.Open(cfg.logDir(), wal.WithMetaStore(l.meta), wal.WithSegmentSize(segmentSize), wal.WithLogger(nullLogger())); err != nil {
+	l.log, err = wal.Open(cfg.logDir(), wal.WithMetaStore(l.meta), wal.WithSegmentSize(segmentSize), wal.WithLogger(nullLogger()))
+	if err != nil {
 		return err
 	}
 	if err := checkLog(l.log); err != nil {
-		return fmt.Errorf("the log is damaged: %w; if a majority of the coordinators runs, start this one with an empty directory: it joins them as a new one", err)
+		return fmt.Errorf("the log is damaged: %w; if a majority of the coordinators runs, start this one with an empty directory: "+
+			"it joins them as a new one", err)
 	}
 	l.disk = &disk{WAL: l.log, beforeWrite: cfg.BeforeWrite}
 	snapshots, err := raft.NewFileSnapshotStore(cfg.Dir, 2, io.Discard)
@@ -309,7 +312,8 @@ func await(doing string, f raft.Future) error {
 	switch err := f.Error(); {
 	case err == nil:
 		return nil
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrRaftShutdown):
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),
+		errors.Is(err, raft.ErrRaftShutdown):
 		return fmt.Errorf("%w (%v)", ErrNotLeader, err)
 	default:
 		return fmt.Errorf("%s: %w", doing, err)

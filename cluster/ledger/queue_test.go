@@ -56,19 +56,29 @@ func TestLateDecisionsAreVoid(t *testing.T) {
 	}{
 		"all nodes leave after a cancel": {[]Entry{cancel}, allLeave},
 		"a suspension after a cancel":    {[]Entry{allLeave, cancel}, Entry{Suspend: &Suspend{}}},
-		"the end of an old submission":   {[]Entry{{End: &End{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", End: &End{}}},
-		"a checkpoint of an old job":     {[]Entry{{End: &End{}}, {Forget: &Forget{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", Checkpoint: &Checkpoint{Step: 9}}},
+		"the end of an old submission": {
+			[]Entry{{End: &End{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", End: &End{}},
+		},
+		"a checkpoint of an old job": {
+			[]Entry{{End: &End{}}, {Forget: &Forget{}}, {Submit: &Submit{Ledger: "second"}}},
+			Entry{Submission: "first", Checkpoint: &Checkpoint{Step: 9}},
+		},
 	} {
 		var s State
 		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{Ledger: "first"}}}, tt.before...)...)
-		if tt.late.Job = "j"; !errors.Is(s.Apply(tt.late), ErrVoid) {
+		tt.late.Job = "j"
+		if !errors.Is(s.Apply(tt.late), ErrVoid) {
 			t.Errorf("%s is applied", name)
 		}
 	}
 }
 
 func TestEmptiedRosterHasNoJoiners(t *testing.T) {
-	joined := Entry{Roster: &roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Planned, Joiners: 1, Members: make([]roster.Member, 2)}}
+	joined := Entry{
+		Roster: &roster.Roster{
+			Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Planned, Joiners: 1, Members: make([]roster.Member, 2),
+		},
+	}
 	for name, then := range map[string][]Entry{
 		"all machines leave": {{Suspend: &Suspend{}}},
 		"the job is resumed": {{End: &End{}}, {Submit: &Submit{}}},

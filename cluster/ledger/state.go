@@ -42,12 +42,13 @@ type Job struct {
 	Fingerprint     Fingerprint    `json:"fingerprint"`
 	Mixed           bool           `json:"mixed,omitempty"` // a node with another fingerprint has trained
 	Roster          roster.Roster  `json:"roster"`
-	Former          []job.NodeID   `json:"former,omitempty"`    // members of earlier rosters, the last maxFormer
-	History         []RosterChange `json:"history"`             // the last rosters of this submission, oldest first
-	LastCheckpoint  *Checkpoint    `json:"last_checkpoint"`     // the newest complete one; after a claim HEAD's checkpoint, without its chunks
-	WentBack        string         `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
-	Removed         []string       `json:"removed"`             // the last maxRemoved checkpoints that were pruned
-	Requeues        int            `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
+	Former          []job.NodeID   `json:"former,omitempty"` // members of earlier rosters, the last maxFormer
+	History         []RosterChange `json:"history"`          // the last rosters of this submission, oldest first
+	// the newest complete one; after a claim HEAD's checkpoint, without its chunks
+	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
+	WentBack       string      `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
+	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
+	Requeues       int         `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
 
 	// BestSoFar is zero unless the recipe has load_best_model_at_end.
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
@@ -206,7 +207,8 @@ func (j *Job) submit(e Entry) error {
 	old, s := j.Info, *e.Submit
 	switch {
 	case conflicts(old.Identity, s.Identity), conflicts(old.DataHash, s.DataHash), conflicts(old.BaseHash, s.BaseHash):
-		return fmt.Errorf("the list of jobs has one of this name with another identity (recipe, base model or data); choose another name, or remove that job: %w", ErrVoid)
+		return fmt.Errorf("the list of jobs has one of this name with another identity (recipe, base model or data); "+
+			"choose another name, or remove that job: %w", ErrVoid)
 	case s.NewSteps && (j.End == nil || j.LastCheckpoint != nil && j.LastCheckpoint.Step > s.Steps):
 		return fmt.Errorf("it is running, or has made more than %d steps: %w", s.Steps, ErrVoid)
 	case old.Steps > 0 && s.Steps > 0 && old.Steps != s.Steps && !s.NewSteps:

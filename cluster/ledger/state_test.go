@@ -38,7 +38,10 @@ func planned(count, base uint32, names ...string) *roster.Roster {
 }
 
 func checkpointAt(generation, step uint64) *Checkpoint {
-	return &Checkpoint{Name: fmt.Sprintf("%d-%d", generation, step), Generation: generation, Step: step, Digest: "d", Size: 3, Chunks: []checkpoint.Chunk{{SHA256: "c", Size: 3}}}
+	return &Checkpoint{
+		Name: fmt.Sprintf("%d-%d", generation, step), Generation: generation, Step: step, Digest: "d", Size: 3,
+		Chunks: []checkpoint.Chunk{{SHA256: "c", Size: 3}},
+	}
 }
 
 // initialEntries returns the entries that start a job.
@@ -77,7 +80,10 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 		void   bool
 	}{
 		{"the same submission again", nil, Entry{Submit: &Submit{Spec: json.RawMessage(`{"lanes":8}`), Steps: 20}}, false},
-		{"a submission with another spec of the same identity", nil, Entry{Submit: &Submit{Spec: json.RawMessage(`{"nodes":4}`), Identity: "i"}}, false},
+		{
+			"a submission with another spec of the same identity", nil,
+			Entry{Submit: &Submit{Spec: json.RawMessage(`{"nodes":4}`), Identity: "i"}}, false,
+		},
 		{"a submission with another identity", nil, Entry{Submit: &Submit{Identity: "k"}}, true},
 		{"a submission with other data", nil, Entry{Submit: &Submit{DataHash: "other"}}, true},
 		{"a submission with other steps", nil, Entry{Submit: &Submit{Steps: 21}}, true},
@@ -87,7 +93,10 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 		{"more steps before the end", nil, Entry{Submit: &Submit{Steps: 30, NewSteps: true}}, true},
 		{"a second claim, because HEAD was moved", nil, Entry{Claim: &Claim{Incarnation: 2, Generation: 1, Moved: true}}, false},
 		{"a second first claim", nil, Entry{Claim: &Claim{Incarnation: 2}}, true},
-		{"a claim of an older incarnation", []Entry{{Claim: &Claim{Incarnation: 3, Moved: true}}}, Entry{Claim: &Claim{Incarnation: 2, Moved: true}}, true},
+		{
+			"a claim of an older incarnation", []Entry{{Claim: &Claim{Incarnation: 3, Moved: true}}},
+			Entry{Claim: &Claim{Incarnation: 2, Moved: true}}, true,
+		},
 		{"a claim after the end", []Entry{{End: &End{Step: 12}}}, Entry{Claim: &Claim{Incarnation: 2, Moved: true}}, false},
 		{"a second fingerprint", nil, Entry{Fingerprint: &Fingerprint{Hash: "q"}}, true},
 		{"the next roster", nil, Entry{Roster: aRoster(2, "a")}, false},
@@ -100,27 +109,57 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 		{"a roster of nobody", nil, Entry{Roster: aRoster(2)}, true},
 		{"a later checkpoint", nil, Entry{Checkpoint: checkpointAt(0, 12)}, false},
 		{"an earlier checkpoint", nil, Entry{Checkpoint: checkpointAt(0, 8)}, true},
-		{"the same state in other chunks", nil, Entry{Checkpoint: &Checkpoint{Name: "0-10", Step: 10, Digest: "d", Size: 3, Replaces: true, Chunks: []checkpoint.Chunk{{SHA256: "other", Size: 3}}}}, false},
-		{"another state of the same step", nil, Entry{Checkpoint: &Checkpoint{Name: "0-10", Step: 10, Digest: "e", Size: 3, Replaces: true}}, true},
-		{"an older checkpoint after a claim of an older one", []Entry{{Claim: &Claim{Incarnation: 1, Name: "0-5", Step: 5, Moved: true}}}, Entry{Checkpoint: checkpointAt(0, 8)}, false},
-		{"a checkpoint that HEAD names already", []Entry{{Claim: &Claim{Incarnation: 1, Name: "0-5", Step: 5, Moved: true}}}, Entry{Checkpoint: checkpointAt(0, 5)}, true},
+		{
+			"the same state in other chunks", nil,
+			Entry{
+				Checkpoint: &Checkpoint{
+					Name: "0-10", Step: 10, Digest: "d", Size: 3, Replaces: true, Chunks: []checkpoint.Chunk{{SHA256: "other", Size: 3}},
+				},
+			}, false,
+		},
+		{
+			"another state of the same step", nil,
+			Entry{Checkpoint: &Checkpoint{Name: "0-10", Step: 10, Digest: "e", Size: 3, Replaces: true}}, true,
+		},
+		{
+			"an older checkpoint after a claim of an older one",
+			[]Entry{{Claim: &Claim{Incarnation: 1, Name: "0-5", Step: 5, Moved: true}}}, Entry{Checkpoint: checkpointAt(0, 8)}, false,
+		},
+		{
+			"a checkpoint that HEAD names already", []Entry{{Claim: &Claim{Incarnation: 1, Name: "0-5", Step: 5, Moved: true}}},
+			Entry{Checkpoint: checkpointAt(0, 5)}, true,
+		},
 		{"the same checkpoint again", nil, Entry{Checkpoint: checkpointAt(0, 10)}, true},
 		{"a checkpoint of another generation", nil, Entry{Checkpoint: checkpointAt(1, 12)}, true},
 		{"an evaluation", nil, Entry{Eval: &checkpoint.Eval{Step: 12}}, false},
 		{"the same evaluation again", []Entry{{Eval: &checkpoint.Eval{Step: 12}}}, Entry{Eval: &checkpoint.Eval{Step: 12}}, true},
-		{"a removal of the best checkpoint", []Entry{{Eval: &checkpoint.Eval{Step: 12}}, {Checkpoint: checkpointAt(0, 12)}, {Checkpoint: checkpointAt(0, 14)}}, Entry{Remove: &Remove{[]string{"0-12"}}}, true},
+		{
+			"a removal of the best checkpoint",
+			[]Entry{{Eval: &checkpoint.Eval{Step: 12}}, {Checkpoint: checkpointAt(0, 12)}, {Checkpoint: checkpointAt(0, 14)}},
+			Entry{Remove: &Remove{[]string{"0-12"}}}, true,
+		},
 		{"a removal", nil, Entry{Remove: &Remove{[]string{"0-5"}}}, false},
 		{"a removal of the newest checkpoint", nil, Entry{Remove: &Remove{[]string{"0-10"}}}, true},
 		{"a drill", nil, Entry{Drill: drill}, false},
 		{"a drill a second time", []Entry{{Drill: drill}}, Entry{Drill: drill}, true},
 		{"a stop", nil, Entry{Stop: &Stop{"asked"}}, false},
 		{"an end", nil, Entry{End: &End{Step: 20}}, false},
-		{"a roster of a job that was reopened", []Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}, {Claim: &Claim{Incarnation: 1}}}, Entry{Roster: aRoster(2, "c")}, false},
-		{"a roster before the reopened job has claimed HEAD again", []Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}}, Entry{Roster: aRoster(2, "c")}, true},
+		{
+			"a roster of a job that was reopened",
+			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}, {Claim: &Claim{Incarnation: 1}}},
+			Entry{Roster: aRoster(2, "c")}, false,
+		},
+		{
+			"a roster before the reopened job has claimed HEAD again",
+			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}}, Entry{Roster: aRoster(2, "c")}, true,
+		},
 		{"a roster after the end", []Entry{{End: &End{Step: 20}}}, Entry{Roster: aRoster(2, "a")}, true},
 		{"a running job is forgotten", nil, Entry{Forget: &Forget{}}, true},
 		{"a job that has ended is forgotten", []Entry{{End: &End{Step: 20}}}, Entry{Forget: &Forget{}}, false},
-		{"a job of another identity after that", []Entry{{End: &End{Step: 20}}, {Forget: &Forget{}}}, Entry{Submit: &Submit{Identity: "k"}}, false},
+		{
+			"a job of another identity after that", []Entry{{End: &End{Step: 20}}, {Forget: &Forget{}}},
+			Entry{Submit: &Submit{Identity: "k"}}, false,
+		},
 		{"nothing", nil, Entry{}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

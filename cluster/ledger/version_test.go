@@ -32,7 +32,8 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 			if err != nil || apply(known) != nil {
 				t.Fatal(err)
 			}
-			if err := apply([]byte(entry)); err == nil || name != "cut by a disk" && (!errors.Is(err, ErrNewer) || !strings.Contains(err.Error(), "install the version")) {
+			if err := apply([]byte(entry)); err == nil ||
+				name != "cut by a disk" && (!errors.Is(err, ErrNewer) || !strings.Contains(err.Error(), "install the version")) {
 				t.Errorf("the entry got %v", err)
 			}
 			before, _ := json.Marshal(f.state.Load())
@@ -51,7 +52,9 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{`{"version":1,"jobs":{}}`, `{"version":3,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`} {
+	for _, text := range []string{
+		`{"version":1,"jobs":{}}`, `{"version":3,"jobs":{"j":{}}}`, `{"version":2,"jobs":{"j":{"paused":true}}}`,
+	} {
 		if _, err := decodeState([]byte(text)); !errors.Is(err, ErrNewer) {
 			t.Errorf("%s: %v", text, err)
 		}

@@ -22,7 +22,10 @@ import (
 // secured returns the configurations of voters with certificates.
 func secured(t *testing.T, a *pkitest.Authority, ps []Peer, dir string) (all []Config) {
 	for _, p := range ps {
-		all = append(all, Config{ID: p.ID, Peers: ps, Identity: a.Identity(t, "coordinator/"+p.ID), Dir: filepath.Join(dir, p.ID), Log: slog.New(slog.DiscardHandler)})
+		all = append(all, Config{
+			ID: p.ID, Peers: ps, Identity: a.Identity(t, "coordinator/"+p.ID), Dir: filepath.Join(dir, p.ID),
+			Log: slog.New(slog.DiscardHandler),
+		})
 	}
 	return all
 }
@@ -110,7 +113,9 @@ func TestALostVoterIsReplaced(t *testing.T) {
 	if err := ls[at].AddVoter(newcomer); err != nil {
 		t.Fatal(err)
 	}
-	want := slices.SortedFunc(slices.Values([]Peer{first[at], first[3-at-dead], newcomer}), func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
+	want := slices.SortedFunc(slices.Values([]Peer{first[at], first[3-at-dead], newcomer}), func(a, b Peer) int {
+		return strings.Compare(a.ID, b.ID)
+	})
 	testtool.Until(t, "three voters", func() bool { return slices.Equal(ls[at].Voters(), want) && slices.Equal(l.Voters(), want) })
 	propose(t, ls[at], Entry{Job: "k", Submit: &Submit{Steps: 7}})
 }
@@ -215,7 +220,9 @@ func TestLeaderWhoseDiskHangsResigns(t *testing.T) {
 	var all []Config
 	for i, p := range ps {
 		write := func() error { disks[i].Lock(); defer disks[i].Unlock(); return nil }
-		all = append(all, Config{ID: p.ID, Peers: ps, Dir: filepath.Join(dir, p.ID), Log: slog.New(slog.DiscardHandler), BeforeWrite: write})
+		all = append(all, Config{
+			ID: p.ID, Peers: ps, Dir: filepath.Join(dir, p.ID), Log: slog.New(slog.DiscardHandler), BeforeWrite: write,
+		})
 	}
 	ls := openAll(t, all)
 	old := leader(t, ls)

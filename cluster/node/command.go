@@ -39,9 +39,12 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&certs.Key, "tls-key", "", "private key of --tls-cert")
 	revoked := flags.String("revoked", "", "names of revoked certificates (role/name), separated by commas")
 	flags.StringVar(&cfg.Cache, "cache", "", "folder for data and models from the store")
-	flags.StringVar(&cfg.Weights, "weights", "", "folder for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
-	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false, "on the CPU: compute activations again for the gradient, which takes less memory and gives the same bits")
-	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto, "compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
+	flags.StringVar(&cfg.Weights, "weights", "",
+		"folder for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
+	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false,
+		"on the CPU: compute activations again for the gradient, which takes less memory and gives the same bits")
+	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto,
+		"compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
 	flags.Var((*backend.DeviceList)(&cfg.Backend.Devices), "use-devices", "the numbers of the devices to use (default: all)")
 	flags.Int64Var(&cfg.Backend.Memory, "device-memory", 0, "bytes of the device's memory to use (default: all)")

@@ -17,7 +17,9 @@ func Run(ctx context.Context, cfg Config) error {
 	log := cfg.Log.With(job.LogNode, id)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	lc := wire.Config{Job: cfg.Job, Self: id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: log}
+	lc := wire.Config{
+		Job: cfg.Job, Self: id, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Advertise: cfg.Advertise, Identity: cfg.Identity, Log: log,
+	}
 	if cfg.ViaHub {
 		lc.Hubs, lc.OnHubLost = cfg.Coordinators, cancel
 	}

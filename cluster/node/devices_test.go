@@ -36,7 +36,8 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 			sums, errs = append(sums, [32]byte{sum}), append(errs, map[byte]error{0: broken}[sum])
 		}
 		common, err := s.keepAlike(sums, errs)
-		if err != nil || common != sums[tt.want[0]] || !slices.EqualFunc(s.working(), tt.want, func(d *device, i int) bool { return d == all[i] }) {
+		if err != nil || common != sums[tt.want[0]] ||
+			!slices.EqualFunc(s.working(), tt.want, func(d *device, i int) bool { return d == all[i] }) {
 			t.Errorf("%s: fingerprint %.1x, %v, %d devices; want the devices %v", name, common, err, len(s.working()), tt.want)
 		}
 	}

@@ -14,7 +14,8 @@ func TestGarbageIsCollectedWithoutGOGC(t *testing.T) {
 	defer cancel()
 	runtime.GC()
 	runtime.AddCleanup(new([2 * slowGarbage]byte), func(collected context.CancelFunc) { collected() }, cancel)
-	if collectEverySecond(ctx); ctx.Err() != context.Canceled {
+	collectEverySecond(ctx)
+	if ctx.Err() != context.Canceled {
 		t.Errorf("%d bytes of garbage were not collected", allocatedSinceCollection())
 	}
 }

@@ -147,7 +147,8 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
-		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID, Name: n.cfg.Name,
+		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID,
+		Name: n.cfg.Name,
 		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Activity: n.report.activity.String(),
 		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
 		GaveUp:  n.report.leaving && !n.report.askedToLeave,

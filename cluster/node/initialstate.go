@@ -87,7 +87,8 @@ func loadInitialWeights(ctx context.Context, store objstore.Store, spec job.Spec
 	for _, t := range tensors {
 		i := slices.IndexFunc(params, func(p model.Param) bool { return p.Name == t.Name && slices.Equal(p.Shape, t.Shape) })
 		if i < 0 {
-			return fmt.Errorf("%s: tensor %s of shape %v is not a trainable parameter of this job", checkpoint.InitKey(hash), t.Name, t.Shape)
+			return fmt.Errorf("%s: tensor %s of shape %v is not a trainable parameter of this job",
+				checkpoint.InitKey(hash), t.Name, t.Shape)
 		}
 		methods.UnfoldScale(t.Name, t.Data, spec.TargetScale)
 		copy(w[params[i].Offset:], t.Data)

@@ -21,7 +21,9 @@ import (
 // file, or one of another model, is an error that names it.
 func TestInitialWeightsComeFromTheStore(t *testing.T) {
 	var file strings.Builder
-	if err := safetensors.Write(&file, safetensors.F32, []safetensors.Tensor{{Name: "b", Shape: []int{2}, Data: []float32{5, 6}}}); err != nil {
+	if err := safetensors.Write(&file, safetensors.F32, []safetensors.Tensor{
+		{Name: "b", Shape: []int{2}, Data: []float32{5, 6}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	sum := sha256.Sum256([]byte(file.String()))
@@ -35,10 +37,14 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 		{"intact", file.String(), params, ""},
 		{"a bit flipped", strings.Replace(file.String(), `"b"`, `"c"`, 1), params, checkpoint.InitKey(hash) + " is damaged in the store"},
 		{"another model", file.String(), params[:1], "tensor b of shape [2] is not a trainable parameter"},
-		{"another shape", file.String(), []model.Param{{Name: "b", Shape: []int{1, 2}}}, "tensor b of shape [2] is not a trainable parameter"},
+		{
+			"another shape", file.String(), []model.Param{{Name: "b", Shape: []int{1, 2}}},
+			"tensor b of shape [2] is not a trainable parameter",
+		},
 	} {
 		store, w := &objstore.Mem{}, []float32{1, 2, 3, 4}
-		if err := store.PutIfAbsent(t.Context(), checkpoint.InitKey(hash), strings.NewReader(tt.stored), int64(len(tt.stored))); err != nil {
+		if err := store.PutIfAbsent(t.Context(), checkpoint.InitKey(hash), strings.NewReader(tt.stored),
+			int64(len(tt.stored))); err != nil {
 			t.Fatal(err)
 		}
 		err := loadInitialWeights(t.Context(), store, job.Spec{InitSHA256: hash}, tt.params, w)
@@ -49,7 +55,8 @@ func TestInitialWeightsComeFromTheStore(t *testing.T) {
 			t.Errorf("%s: %v; want %s", tt.name, err, tt.want)
 		}
 	}
-	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, job.Spec{InitSHA256: hash}, params, make([]float32, 4)); err == nil || !strings.Contains(err.Error(), hash) {
+	if err := loadInitialWeights(t.Context(), &objstore.Mem{}, job.Spec{InitSHA256: hash}, params, make([]float32, 4)); err == nil ||
+		!strings.Contains(err.Error(), hash) {
 		t.Errorf("not in the store: %v", err)
 	}
 }
@@ -60,13 +67,16 @@ func TestCheckpointOfAnotherJobIsRefused(t *testing.T) {
 	sum, err := checkpoint.PutChunk(t.Context(), store, "j", 0, 7, state)
 	if err == nil {
 		size := int64(len(state))
-		_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{Job: "j", Identity: "ee", Step: 7, Digest: sum, Size: size, Chunks: []checkpoint.Chunk{{SHA256: sum, Size: size}}})
+		_, err = checkpoint.Commit(t.Context(), store, checkpoint.Head{}, checkpoint.Manifest{
+			Job: "j", Identity: "ee", Step: 7, Digest: sum, Size: size, Chunks: []checkpoint.Chunk{{SHA256: sum, Size: size}},
+		})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for identity, want := range map[string]error{"ee": nil, "ff": checkpoint.ErrOtherJob} {
-		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity}, train.State{W: make([]float32, 1)}); !errors.Is(err, want) {
+		if _, err := loadCheckpoint(t.Context(), store, wire.JobInfo{ID: "j", Identity: identity},
+			train.State{W: make([]float32, 1)}); !errors.Is(err, want) {
 			t.Errorf("identity %s: the error is %v, want %v", identity, err, want)
 		}
 	}

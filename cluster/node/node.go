@@ -94,7 +94,10 @@ type Control interface {
 // Serve trains until the job has ended, the node has left, or ctx ends. It uses only the fields of
 // cfg that env does not replace.
 func Serve(ctx context.Context, cfg Config, env Env) error {
-	n := &node{cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1), left: make(chan struct{}, 1)}
+	n := &node{
+		cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1),
+		left: make(chan struct{}, 1),
+	}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
 	var loop sync.WaitGroup
@@ -168,7 +171,9 @@ func (n *node) work(ctx context.Context) error {
 func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
 	identity := spec.Identity(m.BaseHash, data.Hash())
 	if got := hex.EncodeToString(identity[:]); got != info.Identity {
-		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: make sure that base_model %s has the same files on both machines, and that this version of carillon has submitted the job", got, info.Identity, spec.BaseModel)
+		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: "+
+			"make sure that base_model %s has the same files on both machines, and that this version of carillon has submitted the job",
+			got, info.Identity, spec.BaseModel)
 	}
 	states := stateLoader{n, store, info, m, identity, data.Hash()}
 	start, err := states.first(ctx)
@@ -176,7 +181,8 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		return err
 	}
 	size := len(start.W)
-	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState)), n.log, n.Changed, n.fail)
+	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState)), n.log,
+		n.Changed, n.fail)
 	defer saver.wait()
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,

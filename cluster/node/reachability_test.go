@@ -28,9 +28,13 @@ func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
 		"with steps that it fetched":       {happens: []string{in, fetched, out, in, fetched, out}, restart: true},
 		"without replies before it joined": {happens: []string{unanswered, in, out, unanswered, in, out}, restart: true},
 		"it accepts connections":           {happens: []string{in, out, in, out}, change: func(n *node) { n.cfg.ViaHub = false }},
-		"there is no other coordinator":    {happens: []string{in, out, in, out}, change: func(n *node) { n.cfg.Coordinators = n.cfg.Coordinators[:1] }},
-		"it is leaving":                    {happens: []string{in, out, in, out}, change: func(n *node) { n.report.leaving = true }},
-		"rosters that came too late":       {happens: []string{in, out}, change: func(n *node) { n.report.reachability.newest.Incarnation = 2 }},
+		"there is no other coordinator": {
+			happens: []string{in, out, in, out}, change: func(n *node) { n.cfg.Coordinators = n.cfg.Coordinators[:1] },
+		},
+		"it is leaving": {happens: []string{in, out, in, out}, change: func(n *node) { n.report.leaving = true }},
+		"rosters that came too late": {
+			happens: []string{in, out}, change: func(n *node) { n.report.reachability.newest.Incarnation = 2 },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var why error

@@ -42,8 +42,13 @@ var _ train.Saver = (*saver)(nil)
 // newSaver returns a saver for states with size parameters. It prepares the memory of so
 // many copies in the background. Otherwise the first checkpoints of a job take many times
 // longer than the others, because the system has to provide new pages.
-func newSaver(id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(), onFailure func(error)) *saver {
-	s := &saver{copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored, onFailure: onFailure, changed: make(chan struct{})}
+func newSaver(
+	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(), onFailure func(error),
+) *saver {
+	s := &saver{
+		copying: copies > 0, job: id, store: store, generation: generation, log: log, onStored: onStored, onFailure: onFailure,
+		changed: make(chan struct{}),
+	}
 	for range max(1, copies) {
 		s.copies = append(s.copies, &stateCopy{})
 	}

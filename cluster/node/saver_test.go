@@ -70,7 +70,8 @@ func TestFullStoreEndsTheJob(t *testing.T) {
 		s.storeChunks(3, []int{0}) // as each reply to a heartbeat asks
 		s.wait()
 		if failures != tt.want || store.puts.Load() != 1 {
-			t.Errorf("%v: %d calls of onFailure, want %d; %d attempts within a second, want 1", tt.err, failures, tt.want, store.puts.Load())
+			t.Errorf("%v: %d calls of onFailure, want %d; %d attempts within a second, want 1",
+				tt.err, failures, tt.want, store.puts.Load())
 		}
 	}
 }
@@ -138,7 +139,10 @@ func TestLostChunkIsStoredAgain(t *testing.T) {
 // still short.
 func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	const chunks = 50_000 // 400 GB
-	c := &stateCopy{whole: wire.StoredChunk{Chunk: checkpoint.Chunk{Index: wire.WholeState}, Step: 3, Digest: strings.Repeat("a", 64)}, started: map[int]bool{}}
+	c := &stateCopy{
+		whole:   wire.StoredChunk{Chunk: checkpoint.Chunk{Index: wire.WholeState}, Step: 3, Digest: strings.Repeat("a", 64)},
+		started: map[int]bool{},
+	}
 	for i := range chunks {
 		c.chunks = append(c.chunks, checkpoint.Chunk{Index: i, SHA256: strings.Repeat("b", 64), Size: checkpoint.ChunkSize})
 	}
@@ -219,7 +223,9 @@ func (s distantStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, 
 
 func TestStoringMayTakeLong(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
-		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {}, func(err error) {
+			t.Error(err)
+		})
 		if err := s.Save(stateAt(3, 1), 0, 1, true); err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +253,8 @@ func TestStateThatIsNotCopied(t *testing.T) {
 	s.storeChunks(3, []int{0})
 	s.wait()
 	reported := s.chunks()
-	if want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3)); len(reported) != 1 || reported[0].SHA256 != want {
+	if want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3)); len(reported) != 1 ||
+		reported[0].SHA256 != want {
 		t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
 	}
 }
@@ -274,16 +281,19 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for copies := range 3 {
 		for _, needed := range []bool{false, true} {
 			testtool.Bubble(t, func(t *testing.T) {
-				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {}, func(err error) { t.Error(err) })
+				s := newSaver("j", objstore.Retry(downStore{}, time.Minute), 0, len(v), copies, slog.New(slog.DiscardHandler), func() {},
+					func(err error) { t.Error(err) })
 				defer s.wait()
 				for step := range uint64(3) {
 					began := time.Now()
 					_ = s.Save(&train.State{Step: step + 1, W: v, M: v, V: v}, 0, 1, needed)
-					if s.Release(func() {}); time.Since(began) > 10*time.Second {
+					s.Release(func() {})
+					if time.Since(began) > 10*time.Second {
 						t.Errorf("%d copies, needed %v: training has waited for %v", copies, needed, time.Since(began))
 					}
 				}
-				if synctest.Wait(); !strings.Contains(s.heartbeat().StoreError, "temporarily unavailable") {
+				synctest.Wait()
+				if !strings.Contains(s.heartbeat().StoreError, "temporarily unavailable") {
 					t.Errorf("%d copies, needed %v: the heartbeat has the error %q", copies, needed, s.heartbeat().StoreError)
 				}
 			})
@@ -299,7 +309,8 @@ func TestSavingAStateAgainOnlyAddsItsEvaluation(t *testing.T) {
 	for _, due := range []bool{true, false} {
 		state.EvalDue = due
 		_ = s.Save(state, 0, 1, true)
-		if s.wait(); len(s.chunks()) != 2 || s.chunks()[0].EvalDue != due || store.puts.Load() != 1 {
+		s.wait()
+		if len(s.chunks()) != 2 || s.chunks()[0].EvalDue != due || store.puts.Load() != 1 {
 			t.Errorf("after %d puts it reports %+v", store.puts.Load(), s.chunks())
 		}
 	}

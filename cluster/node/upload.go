@@ -58,7 +58,8 @@ func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
 	chunk, err := c.put(ctx, s.store, s.job, i)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.started[i] = err == nil; err == nil {
+	c.started[i] = err == nil
+	if err == nil {
 		c.chunks, c.failingSince, s.storeError = append(c.chunks, chunk), time.Time{}, ""
 		s.signal()
 	}
@@ -86,7 +87,8 @@ func (s *saver) endUpload(c *stateCopy, err error) {
 		s.onFailure(fmt.Errorf("save step %d: %w", c.whole.Step, err))
 	}
 	s.locked(func() {
-		if c.uploads--; c.uploads == 0 {
+		c.uploads--
+		if c.uploads == 0 {
 			c.cancels = nil
 		}
 		if failed {

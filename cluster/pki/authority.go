@@ -109,7 +109,8 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(write(dir, CAFile, certPEM(a.cert.Raw), false), write(dir, KeyFile, text, true), write(dir, CertFile, certPEM(der, a.cert.Raw), false))
+	err = errors.Join(write(dir, CAFile, certPEM(a.cert.Raw), false), write(dir, KeyFile, text, true),
+		write(dir, CertFile, certPEM(der, a.cert.Raw), false))
 	if err != nil || n.Role != Coordinator {
 		return err
 	}
@@ -144,7 +145,8 @@ func (a *Authority) issueIntermediate(name string, end time.Time, dir string) er
 	if err != nil {
 		return err
 	}
-	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, IssuerKeyFile, text, true), write(dir, IssuerFile, certPEM(der, a.cert.Raw), false))
+	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, IssuerKeyFile, text, true),
+		write(dir, IssuerFile, certPEM(der, a.cert.Raw), false))
 }
 
 // certify returns a certificate (DER) for the holder of a key.

@@ -178,7 +178,9 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) 
 	for _, c := range chain[1:] {
 		intermediates.AddCert(c)
 	}
-	opts := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	opts := x509.VerifyOptions{
+		Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	if _, err := chain[0].Verify(opts); err != nil {
 		return Name{}, err
 	}

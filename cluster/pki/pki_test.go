@@ -101,7 +101,8 @@ func TestWhoMayConnect(t *testing.T) {
 	} {
 		id, _ := issue(t, tt.a, tt.name, tt.validity)
 		before := c1.Refused()
-		atServer, atClient := handshake(t, c1.ServerTLS(false, tt.roles...), (&Identity{files: id.files, roots: c1.roots, cert: id.cert, checkedAt: time.Now().Add(time.Hour)}).ClientTLS(Coordinator))
+		atServer, atClient := handshake(t, c1.ServerTLS(false, tt.roles...),
+			(&Identity{files: id.files, roots: c1.roots, cert: id.cert, checkedAt: time.Now().Add(time.Hour)}).ClientTLS(Coordinator))
 		switch {
 		case tt.refused == "" && (atServer != nil || atClient != nil):
 			t.Errorf("%s: refused: %v, %v", tt.what, atServer, atClient)
@@ -146,7 +147,8 @@ func TestRevoked(t *testing.T) {
 	if !c1.AddRevoked([]string{"node/n1"}) || c1.AddRevoked([]string{"node/n1"}) || c1.AddRevoked(nil) {
 		t.Error("want a change from the first AddRevoked only")
 	}
-	if atServer, _ := handshake(t, c1.ServerTLS(false, Node), n1.ClientTLS(Coordinator)); !errors.Is(atServer, ErrRefused) || !strings.Contains(atServer.Error(), "revoked") {
+	if atServer, _ := handshake(t, c1.ServerTLS(false, Node), n1.ClientTLS(Coordinator)); !errors.Is(atServer, ErrRefused) ||
+		!strings.Contains(atServer.Error(), "revoked") {
 		t.Errorf("a revoked node: %v", atServer)
 	}
 	n2, _ := issue(t, a, "node/n2", DefaultValidity)
@@ -194,7 +196,8 @@ func TestAnIssuerCertifiesNodesOnly(t *testing.T) {
 		}
 		own := &tls.Certificate{Certificate: [][]byte{der, files.cert.Raw}, PrivateKey: key}
 		client := &Identity{roots: c1.roots, cert: own, checkedAt: time.Now().Add(time.Hour)}
-		if atServer, _ := handshake(t, c1.ServerTLS(false, Node, Coordinator, User, issuer), client.ClientTLS(Coordinator)); (atServer == nil) != tt.ok {
+		if atServer, _ := handshake(t, c1.ServerTLS(false, Node, Coordinator, User, issuer),
+			client.ClientTLS(Coordinator)); (atServer == nil) != tt.ok {
 			t.Errorf("%s certified by an issuer: %v; want accepted: %t", tt.uri, atServer, tt.ok)
 		}
 	}
@@ -211,7 +214,9 @@ func TestNamesOfCertificates(t *testing.T) {
 			t.Errorf("%q parses as %v", text, n)
 		}
 	}
-	bad := &x509.Certificate{URIs: []*url.URL{{Scheme: "https", Host: "node.carillon", Path: "/n1"}, {Scheme: "spiffe", Host: "king.carillon", Path: "/n1"}}}
+	bad := &x509.Certificate{
+		URIs: []*url.URL{{Scheme: "https", Host: "node.carillon", Path: "/n1"}, {Scheme: "spiffe", Host: "king.carillon", Path: "/n1"}},
+	}
 	if n, err := NameOf(bad); err == nil || !strings.Contains(err.Error(), "king") {
 		t.Errorf("a certificate with an unknown role: %v, %v", n, err)
 	}
@@ -246,7 +251,10 @@ func TestFilesAreReadAgain(t *testing.T) {
 func TestOnlyTheOwnerCanReadKeys(t *testing.T) {
 	a := authority(t)
 	_, dir := issue(t, a, "coordinator/c1", DefaultValidity)
-	for _, path := range []string{filepath.Join(a.dir, CAKeyFile), filepath.Join(a.dir, TokenKeyFile), filepath.Join(dir, KeyFile), filepath.Join(dir, IssuerKeyFile), filepath.Join(dir, TokenKeyFile)} {
+	for _, path := range []string{
+		filepath.Join(a.dir, CAKeyFile), filepath.Join(a.dir, TokenKeyFile), filepath.Join(dir, KeyFile),
+		filepath.Join(dir, IssuerKeyFile), filepath.Join(dir, TokenKeyFile),
+	} {
 		info, err := os.Stat(path)
 		if err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: mode %v, %v; want 0600", path, info.Mode(), err)

@@ -53,7 +53,8 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	switch {
 	case err != nil:
 	case now.After(end.Add(RenewalGrace)):
-		err = fmt.Errorf("the certificate of %s ended at %s, which is too long ago; give the machine a token (carillon ca token)", name, end.Format(time.RFC3339))
+		err = fmt.Errorf("the certificate of %s ended at %s, which is too long ago; give the machine a token (carillon ca token)",
+			name, end.Format(time.RFC3339))
 	case name.Name != machine || owner == nil || !owner.Equal(key):
 		err = fmt.Errorf("the certificate of %s does not belong to who asks for one for %s", name, machine)
 	default:

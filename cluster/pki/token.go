@@ -62,7 +62,8 @@ func ParseToken(s string) (t Token, err error) {
 	body, _, signed := strings.Cut(rest, ".")
 	data, err := base64.RawURLEncoding.DecodeString(body)
 	if !ok || !signed || err != nil || json.Unmarshal(data, &t) != nil || len(t.Coordinators) == 0 {
-		return Token{}, fmt.Errorf("%w: malformed; expected the text that carillon ca token prints, which begins with %s", ErrToken, tokenPrefix)
+		return Token{}, fmt.Errorf("%w: malformed; expected the text that carillon ca token prints, which begins with %s",
+			ErrToken, tokenPrefix)
 	}
 	return t, nil
 }

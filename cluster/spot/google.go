@@ -39,7 +39,8 @@ func watchGoogle(ctx context.Context, notify func(Notice)) {
 		return Notice{Cloud: Google, Event: "preempted", Leave: true}, value == "TRUE"
 	})
 	follow("instance/maintenance-event", func(value string) (Notice, bool) {
-		return Notice{Cloud: Google, Event: "host maintenance (" + value + ")", Leave: value == "TERMINATE_ON_HOST_MAINTENANCE"}, value != "NONE" && value != ""
+		return Notice{Cloud: Google, Event: "host maintenance (" + value + ")", Leave: value == "TERMINATE_ON_HOST_MAINTENANCE"},
+			value != "NONE" && value != ""
 	})
 	wg.Wait()
 }

@@ -49,7 +49,8 @@ func TestAWS(t *testing.T) {
 	}
 	host, port, _ := net.SplitHostPort(l.Addr().String())
 	l.Close()
-	cmd := testtool.Command(t, program, "spot", "--action", "terminate", "--hostname", host, "--port", port, "--mock-delay-sec", "1", "--imdsv2", "--time", "2026-11-27T12:00:00Z")
+	cmd := testtool.Command(t, program, "spot", "--action", "terminate", "--hostname", host, "--port", port, "--mock-delay-sec", "1",
+		"--imdsv2", "--time", "2026-11-27T12:00:00Z")
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -164,7 +164,8 @@ func (c *Cluster) copyProgram(ctx context.Context, h Host, sum string) error {
 		return err
 	}
 	defer f.Close()
-	script := fmt.Sprintf(`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" version`, c.program)
+	script := fmt.Sprintf(
+		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" version`, c.program)
 	_, err = runScript(ctx, c.cfg.Runner, h, script, f)
 	return err
 }
@@ -185,7 +186,8 @@ func (c *Cluster) copyFiles(ctx context.Context, i int, h Host) error {
 		if err != nil {
 			return err
 		}
-		if _, err := runScript(ctx, c.cfg.Runner, h, fmt.Sprintf("umask 077; cat > %s/%s", c.hostDir(i), name), bytes.NewReader(text)); err != nil {
+		if _, err := runScript(ctx, c.cfg.Runner, h, fmt.Sprintf("umask 077; cat > %s/%s", c.hostDir(i), name),
+			bytes.NewReader(text)); err != nil {
 			return err
 		}
 	}
@@ -199,8 +201,10 @@ func (c *Cluster) hostDir(i int) string { return fmt.Sprintf("%s/%d", c.remoteDi
 // startAll starts the coordinators, then the nodes.
 func (c *Cluster) startAll() error {
 	for i, h := range c.coordinators {
-		args := []string{"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
-			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends"}
+		args := []string{
+			"coordinator", "--name", coordinatorName(i), "--advertise", h.Addr(), "--listen", c.listen(h, 0), "--join", c.Coordinators(),
+			"--dir", c.hostDir(i) + "/coordinator", "--store", c.cfg.Store, "--tls", c.hostDir(i) + "/tls", "--until-stdin-ends",
+		}
 		if err := c.start(h, coordinatorName(i), args); err != nil {
 			return err
 		}
@@ -211,8 +215,10 @@ func (c *Cluster) startAll() error {
 			return err
 		}
 		name := fmt.Sprintf("n%d", i+1)
-		args := []string{"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", c.hostDir(i) + "/token",
-			"--dir", c.hostDir(i) + "/node", "--devices", devices, "--until-stdin-ends"}
+		args := []string{
+			"node", "--name", name, "--advertise", h.Addr(), "--listen", c.listen(h, 2), "--token-file", c.hostDir(i) + "/token",
+			"--dir", c.hostDir(i) + "/node", "--devices", devices, "--until-stdin-ends",
+		}
 		if err := c.start(h, name, args); err != nil {
 			return err
 		}
@@ -243,7 +249,8 @@ func (c Config) devicesOf(h Host) (string, error) {
 	case "go", "cpu":
 		return fmt.Sprintf("%s:%d", kind, h.Slots), nil
 	}
-	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: expected cuda, cpu or go", h.Name, h.Slots, c.Devices)
+	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: expected cuda, cpu or go",
+		h.Name, h.Slots, c.Devices)
 }
 
 // listen returns the listen address of a process: on the host's IP address if the host file

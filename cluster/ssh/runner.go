@@ -24,7 +24,8 @@ type SSH struct{ Program []string } // ssh and its options
 
 // Command implements Runner. In batch mode, ssh fails instead of asking for a password.
 func (s SSH) Command(h Host, script string) []string {
-	return append(append([]string{}, s.Program...), "-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T", h.Name, "sh -c "+shellQuote(script))
+	return append(append([]string{}, s.Program...), "-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T", h.Name,
+		"sh -c "+shellQuote(script))
 }
 
 // Srun runs commands inside a Slurm allocation.
@@ -32,7 +33,8 @@ type Srun struct{ Program []string } // srun and its options
 
 // Command implements Runner. Each command is a Slurm step that may overlap others.
 func (s Srun) Command(h Host, script string) []string {
-	return append(append([]string{}, s.Program...), "--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist="+h.Name, "sh", "-c", script)
+	return append(append([]string{}, s.Program...), "--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist="+h.Name,
+		"sh", "-c", script)
 }
 
 // shellQuote quotes a string for the shell.

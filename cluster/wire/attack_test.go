@@ -79,7 +79,8 @@ func TestFramesOfStrangersTakeNoRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	behind.Begin(7, 0)
-	if in, err := behind.Exchange(within(t, 10*time.Second), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil || string(in[1]) != "early" {
+	if in, err := behind.Exchange(within(t, 10*time.Second), hop0, [][]byte{nil, []byte("late")}, []int{1}, 5); err != nil ||
+		string(in[1]) != "early" {
 		t.Errorf("got %q, %v", in, err)
 	}
 	if err := testtool.Receive(t, done); err != nil {
@@ -94,7 +95,8 @@ func TestEarlyFramesHaveBounds(t *testing.T) {
 	l := links[1]
 	send := func(count uint32, frames int) {
 		for range frames {
-			l.receive("n0", trailer{job: l.jobHash, roster: number(count), op: op{1, 0}, hop: hop0, pieces: 1}.appendTo(make([]byte, frameData)))
+			l.receive("n0",
+				trailer{job: l.jobHash, roster: number(count), op: op{1, 0}, hop: hop0, pieces: 1}.appendTo(make([]byte, frameData)))
 		}
 	}
 	kept := func() (numbers []uint32, bytes int) {
@@ -194,7 +196,9 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	good := serve("c1", HeartbeatReply{Leader: true, Revoked: []string{"coordinator/c2"}})
 	bad := serve("c2", HeartbeatReply{Leader: true, Refused: "end"})
 	id := a.Identity(t, "node/n1")
-	c, err := Dial(ControlConfig{Coordinators: []string{good.Addr(), bad.Addr()}, Job: testJob, Self: "n1-x", TLS: id.ClientTLS(pki.Coordinator), Log: quiet})
+	c, err := Dial(ControlConfig{
+		Coordinators: []string{good.Addr(), bad.Addr()}, Job: testJob, Self: "n1-x", TLS: id.ClientTLS(pki.Coordinator), Log: quiet,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +237,8 @@ func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 	if _, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Error: long}); err != nil {
 		t.Fatal(err)
 	}
-	if text := testtool.Receive(t, got); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") || !strings.HasSuffix(text, "and ended here") {
+	if text := testtool.Receive(t, got); len(text) > maxErrorSize || !strings.HasPrefix(text, "it began here") ||
+		!strings.HasSuffix(text, "and ended here") {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
 	answer, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})

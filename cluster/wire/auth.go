@@ -87,7 +87,8 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	client, ok := clientName(c.GetTLSConnectionState())
 	p := a.permissionsFor(client, opts.Name)
 	switch {
-	case p == nil || checkSubjectToken("name", opts.Name) != nil || !ok && !a.allowAnonymous, ok && a.identity.Revoked(client): // it may have been revoked since the handshake
+	// it may have been revoked since the handshake
+	case p == nil || checkSubjectToken("name", opts.Name) != nil || !ok && !a.allowAnonymous, ok && a.identity.Revoked(client):
 		a.refusals.add("connections without a right to be here", c.RemoteAddress())
 		return false
 	case !ok:
@@ -201,7 +202,8 @@ func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 // machine or of one of the machine's devices.
 func canActAs(client pki.Name, id job.NodeID) bool {
 	name := id.Name()
-	return client.Role == pki.Node && (name == client.Name || strings.HasPrefix(name, client.Name+DeviceSeparator)) && checkSubjectToken("node id", string(id)) == nil
+	return client.Role == pki.Node && (name == client.Name || strings.HasPrefix(name, client.Name+DeviceSeparator)) &&
+		checkSubjectToken("node id", string(id)) == nil
 }
 
 // DeviceSeparator separates the machine's name from the device's number in node names.

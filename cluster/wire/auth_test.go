@@ -26,7 +26,9 @@ import (
 // openTLS opens a node with a certificate for its machine, listening everywhere.
 func openTLS(t testing.TB, a *pkitest.Authority, id job.NodeID) (*Links, Peer) {
 	t.Helper()
-	l, err := Open(Config{Job: testJob, Self: id, Listen: "0.0.0.0:0", Advertise: "127.0.0.1", Identity: a.Identity(t, "node/"+id.Name()), Log: quiet})
+	l, err := Open(Config{
+		Job: testJob, Self: id, Listen: "0.0.0.0:0", Advertise: "127.0.0.1", Identity: a.Identity(t, "node/"+id.Name()), Log: quiet,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +74,8 @@ func TestNodesExchangeOverTLS(t *testing.T) {
 // rogue connects to a server with a certificate, under a client name of its choice.
 func rogue(t *testing.T, id *pki.Identity, addr, name string) (*nats.Conn, error) {
 	t.Helper()
-	opts := append(tlsOptions(id.ClientTLS(pki.Node, pki.Coordinator), nil), nats.Name(name), ignoreErrors, nats.NoReconnect(), nats.Timeout(5*time.Second))
+	opts := append(tlsOptions(id.ClientTLS(pki.Node, pki.Coordinator), nil), nats.Name(name), ignoreErrors, nats.NoReconnect(),
+		nats.Timeout(5*time.Second))
 	nc, err := nats.Connect(addr, opts...)
 	if err == nil {
 		t.Cleanup(nc.Close)
@@ -132,7 +135,9 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame) // as n2: the server refuses it
 	}
 	attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n2-b"), []byte("x"))
-	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "0", "*"), func(*nats.Msg) { t.Error("an attacker receives frames") }); err != nil {
+	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "0", "*"), func(*nats.Msg) {
+		t.Error("an attacker receives frames")
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := attacker.Subscribe("_INBOX.>", func(*nats.Msg) { t.Error("an attacker receives answers") }); err != nil {
@@ -149,13 +154,17 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 		}
 		return err
 	}))
-	testtool.Until(t, "all forgeries are refused or dropped", func() bool { return links[0].auth.Refused() >= 6 && links[0].dropped.Load() >= 2 })
+	testtool.Until(t, "all forgeries are refused or dropped", func() bool {
+		return links[0].auth.Refused() >= 6 && links[0].dropped.Load() >= 2
+	})
 }
 
 // serveTLS serves a coordinator's hub with a certificate.
 func serveTLS(t *testing.T, a *pkitest.Authority, allowJoin bool) *Hub {
 	t.Helper()
-	h, err := Serve(HubConfig{Listen: "0.0.0.0:0", Advertise: "127.0.0.1", Identity: a.Identity(t, "coordinator/c1"), AllowJoin: allowJoin, Log: quiet})
+	h, err := Serve(HubConfig{
+		Listen: "0.0.0.0:0", Advertise: "127.0.0.1", Identity: a.Identity(t, "coordinator/c1"), AllowJoin: allowJoin, Log: quiet,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +221,10 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 			_, err := c.SendHeartbeat(ctx, Heartbeat{ID: "n2-x"})
 			return err
 		}},
-		{"request as a user", []string{"user", "coordinator"}, func(ctx context.Context, c *Control) error { _, err := c.Request(ctx, "status", nil); return err }},
+		{
+			"request as a user", []string{"user", "coordinator"},
+			func(ctx context.Context, c *Control) error { _, err := c.Request(ctx, "status", nil); return err },
+		},
 		{"request as a coordinator", []string{"coordinator"}, func(ctx context.Context, c *Control) error {
 			_, err := c.RequestAs(ctx, Voters, "who", nil)
 			return err
@@ -354,7 +366,8 @@ func TestALargeMessageEndsItsConnectionOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := attacker.Publish(requestSubject(testJob, "n1-a", "echo", "n3-e"), make([]byte, maxPayload+1)); !errors.Is(err, nats.ErrMaxPayload) {
+	if err := attacker.Publish(requestSubject(testJob, "n1-a", "echo", "n3-e"), make([]byte, maxPayload+1)); !errors.Is(err,
+		nats.ErrMaxPayload) {
 		t.Errorf("a message of %d bytes: %v", maxPayload+1, err)
 	}
 	if _, err := peer.Request(within(t, 5*time.Second), p, "echo", []byte("x")); err != nil {
@@ -409,7 +422,8 @@ func TestARefusedClientIsNoDisconnect(t *testing.T) {
 			t.Errorf("n1 is let in as %s", name)
 		}
 	}
-	anonymous := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name("n2-z"), nats.UserInfo("node/n2", ""), ignoreErrors, nats.NoReconnect())
+	anonymous := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name("n2-z"), nats.UserInfo("node/n2", ""),
+		ignoreErrors, nats.NoReconnect())
 	if _, err := nats.Connect(h.Addr(), anonymous...); err == nil {
 		t.Error("a client without a certificate was let in as n2-z")
 	}
@@ -444,7 +458,8 @@ func TestAnonymousClientsAreLimited(t *testing.T) {
 	h.auth.anonymous.Add(maxAnonymous - free)
 	in := 0
 	for range 2 * free {
-		opts := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name(clientPrefix+"v"), ignoreErrors, nats.NoReconnect())
+		opts := append(tlsOptions(&tls.Config{InsecureSkipVerify: true}, nil), nats.Name(clientPrefix+"v"), ignoreErrors,
+			nats.NoReconnect())
 		nc, err := nats.Connect(h.Addr(), opts...)
 		if err == nil {
 			in++

@@ -55,7 +55,9 @@ func BenchmarkSum(b *testing.B) {
 	for _, nodes := range []int{2, 3, 8} {
 		for _, values := range []int{1 << 12, 1 << 15, 1 << 18, 1 << 21, 25 << 20} {
 			for _, alg := range []allreduce.Algorithm{allreduce.Auto, allreduce.FanOut, allreduce.TwoShot, allreduce.Ring} {
-				b.Run(fmt.Sprintf("nodes=%d/values=%d/%v", nodes, values, alg), func(b *testing.B) { benchmarkSum(b, meshesOverTLS(b, nodes), values, alg) })
+				b.Run(fmt.Sprintf("nodes=%d/values=%d/%v", nodes, values, alg), func(b *testing.B) {
+					benchmarkSum(b, meshesOverTLS(b, nodes), values, alg)
+				})
 			}
 		}
 	}

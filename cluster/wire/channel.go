@@ -35,7 +35,9 @@ type channel struct {
 
 func newChannel(m *Mesh, index int, first []*link) *channel {
 	n := m.Size()
-	c := &channel{mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1)}
+	c := &channel{
+		mesh: m, index: index, out: make([]sendState, n), in: make([]receiveState, n), cursor: make([]int, n), wake: make(chan struct{}, 1),
+	}
 	for r, conn := range first {
 		if conn != nil {
 			c.out[r] = sendState{window: minWindow, rtt: conn.rtt}
@@ -76,7 +78,8 @@ func (c *channel) begin(next op) {
 		return
 	}
 	if next.less(c.op) {
-		c.fail(fmt.Errorf("begin step %d round %d after step %d round %d: steps must rise within a roster", next.step, next.round, c.op.step, c.op.round))
+		c.fail(fmt.Errorf("begin step %d round %d after step %d round %d: steps must rise within a roster",
+			next.step, next.round, c.op.step, c.op.round))
 		return
 	}
 	c.op = next
@@ -210,7 +213,8 @@ func (c *channel) finish(out [][]byte, from []int) [][]byte {
 	defer c.mu.Unlock()
 	in := make([][]byte, len(c.mesh.peers))
 	for _, r := range from {
-		if in[r] = c.pending.ranks[r].data; r == c.mesh.rank {
+		in[r] = c.pending.ranks[r].data
+		if r == c.mesh.rank {
 			in[r] = append([]byte{}, out[r]...)
 		}
 		c.in[r].last = in[r]

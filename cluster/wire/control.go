@@ -82,9 +82,11 @@ func Dial(cfg ControlConfig) (*Control, error) {
 }
 
 func (c *Control) dial(h *hubConn) (err error) {
-	h.nc, err = nats.Connect(h.addr, append(tlsOptions(c.cfg.TLS, h.server.store), h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)), nats.SetCustomDialer(h.dialer), nats.Timeout(redialTimeout),
-		nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.IgnoreAuthErrorAbort(),
-		nats.IgnoreDiscoveredServers(), nats.ReconnectBufSize(-1), nats.FlusherTimeout(redialTimeout))...)
+	h.nc, err = nats.Connect(h.addr,
+		append(tlsOptions(c.cfg.TLS, h.server.store), h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)),
+			nats.SetCustomDialer(h.dialer), nats.Timeout(redialTimeout),
+			nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.IgnoreAuthErrorAbort(),
+			nats.IgnoreDiscoveredServers(), nats.ReconnectBufSize(-1), nats.FlusherTimeout(redialTimeout))...)
 	if err != nil || c.cfg.Job == "" {
 		return err
 	}
@@ -213,7 +215,9 @@ func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, 
 // sendToLeader sends data to the last known leader. If that is not the leader any more,
 // it tries the one that the reply names, then all others. It ends when handleReply,
 // which gets each reply, returns anything but a *NotLeaderError.
-func (c *Control) sendToLeader(ctx context.Context, timeout time.Duration, subject string, data []byte, handleReply func([]byte) error) error {
+func (c *Control) sendToLeader(
+	ctx context.Context, timeout time.Duration, subject string, data []byte, handleReply func([]byte) error,
+) error {
 	var reasons errorList
 	left := c.leaderFirst()
 	for followed := false; len(left) > 0 && ctx.Err() == nil; {

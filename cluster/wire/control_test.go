@@ -114,7 +114,8 @@ func TestRequestsGoToTheLeader(t *testing.T) {
 		t.Errorf("err = %v, want the handler's own", err)
 	}
 	cluster.leader.Store(-1)
-	if _, err := c.Request(within(t, 200*time.Millisecond), "submit", []byte("j1")); !errors.Is(err, ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := c.Request(within(t, 200*time.Millisecond), "submit", []byte("j1")); !errors.Is(err, ErrNoLeader) ||
+		!errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("err = %v; want ErrNoLeader at the deadline", err)
 	}
 }
@@ -125,7 +126,9 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 	for _, h := range c.hubs {
 		testtool.Until(t, "a connection", func() bool { return h.nc.IsConnected() && h.nc.FlushTimeout(time.Second) == nil })
 	}
-	want := roster.Roster{Number: number(3), Kind: roster.Forced, Members: []roster.Member{{ID: "n0", Addr: "a", Lanes: []int{0, 1}}}, Reason: "first"}
+	want := roster.Roster{
+		Number: number(3), Kind: roster.Forced, Members: []roster.Member{{ID: "n0", Addr: "a", Lanes: []int{0, 1}}}, Reason: "first",
+	}
 	for _, h := range cluster.hubs {
 		if err := h.PublishRoster(testJob, want); err != nil {
 			t.Fatal(err)

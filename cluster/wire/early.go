@@ -39,7 +39,8 @@ func (l *Links) Expect(r roster.Roster) {
 // expect adds u, and frees the rosters that cannot come any more, because u replaces them. So
 // there are never more than one forced and one planned roster. l.mu is held.
 func (l *Links) expect(u *upcoming) {
-	if l.mesh != nil && !l.mesh.number.Less(u.number) || slices.ContainsFunc(l.upcoming, func(old *upcoming) bool { return old.number == u.number || old.replaces(u) }) {
+	if l.mesh != nil && !l.mesh.number.Less(u.number) ||
+		slices.ContainsFunc(l.upcoming, func(old *upcoming) bool { return old.number == u.number || old.replaces(u) }) {
 		return
 	}
 	l.upcoming = append(slices.DeleteFunc(l.upcoming, u.replaces), u)

@@ -189,7 +189,8 @@ func TestAllPeersNoticeABrokenConnection(t *testing.T) {
 		}
 	}
 	for r := range 2 {
-		if _, err := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), []int{1 - r}, anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
+		if _, err := meshes[r].Exchange(testtool.Context(t), hop0, make([][]byte, 3), []int{1 - r},
+			anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n2"}) {
 			t.Errorf("rank %d: err = %v; want one that names n2", r, err)
 		}
 	}
@@ -216,7 +217,8 @@ func TestALeaverGetsWhatWasSentToIt(t *testing.T) {
 	if _, err := links[0].Form(within(t, 5*time.Second), number(2), peers[:1], nil); err != nil {
 		t.Fatal(err)
 	}
-	if in, err := meshes[1].Exchange(within(t, 5*time.Second), hop0, make([][]byte, 2), []int{0}, anySize); err != nil || len(in[0]) != len(last) {
+	if in, err := meshes[1].Exchange(within(t, 5*time.Second), hop0, make([][]byte, 2), []int{0}, anySize); err != nil ||
+		len(in[0]) != len(last) {
 		t.Errorf("the leaver got %d bytes, %v; want %d", len(in[0]), err, len(last))
 	}
 }

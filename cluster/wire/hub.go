@@ -43,7 +43,10 @@ type Hub struct {
 // Serve starts a coordinator's server. Until HandleHeartbeat is called, it answers
 // heartbeats like a coordinator that knows no leader.
 func Serve(cfg HubConfig) (*Hub, error) {
-	auth := &authenticator{refusals: newRefusals(cfg.Log), identity: cfg.Identity, permissionsFor: cfg.permissionsFor, roles: []pki.Role{pki.Node, pki.User, pki.Coordinator}, allowAnonymous: cfg.AllowJoin}
+	auth := &authenticator{
+		refusals: newRefusals(cfg.Log), identity: cfg.Identity, permissionsFor: cfg.permissionsFor,
+		roles: []pki.Role{pki.Node, pki.User, pki.Coordinator}, allowAnonymous: cfg.AllowJoin,
+	}
 	srv, err := startServer(cfg.Listen, auth, cfg.Log, func(o *server.Options) {
 		o.NoSystemAccount = false // it reports lost connections
 		// A node that is reached through this server may read slowly. Close its connection
@@ -64,7 +67,9 @@ func Serve(cfg HubConfig) (*Hub, error) {
 }
 
 func (h *Hub) connect() (err error) {
-	own := []nats.Option{nats.InProcessServer(h.srv), nats.Timeout(startTimeout), ignoreErrors, nats.NoReconnect(), nats.FlusherTimeout(writeTimeout)}
+	own := []nats.Option{
+		nats.InProcessServer(h.srv), nats.Timeout(startTimeout), ignoreErrors, nats.NoReconnect(), nats.FlusherTimeout(writeTimeout),
+	}
 	if h.nc, err = nats.Connect("", append(own, nats.Token(h.auth.secret))...); err != nil {
 		return err
 	}
@@ -223,9 +228,11 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 	case err != nil:
 		reply.Refused = fmt.Sprintf("cannot parse the heartbeat: %v", err)
 	case m.Subject != heartbeatSubject(hb.ID):
-		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent on the subject of %s", hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
+		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent on the subject of %s",
+			hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
 	case hb.Version != Version:
-		reply.Refused = fmt.Sprintf("%s has message version %d, this coordinator %d; run one version of carillon everywhere", hb.ID, hb.Version, Version)
+		reply.Refused = fmt.Sprintf("%s has message version %d, this coordinator %d; run one version of carillon everywhere",
+			hb.ID, hb.Version, Version)
 	case hb.textSize() > maxTextSize:
 		reply.Refused = fmt.Sprintf("the texts of the heartbeat have %d bytes, more than %d", hb.textSize(), maxTextSize)
 	case fn != nil:

@@ -58,7 +58,8 @@ func dialLink(ctx context.Context, cfg Config, peer Peer) (*link, error) {
 	defer stop()
 	url, opts := cfg.dialOptions(peer)
 	nc, err := nats.Connect(url, append(opts, nats.CustomInboxPrefix(peerInboxPrefix(cfg.Self, peer.ID)), ignoreErrors,
-		nats.NoEcho(), nats.NoReconnect(), nats.ReconnectBufSize(-1), nats.Timeout(l.dialer.timeout), nats.FlusherTimeout(writeTimeout), nats.SetCustomDialer(l.dialer))...)
+		nats.NoEcho(), nats.NoReconnect(), nats.ReconnectBufSize(-1), nats.Timeout(l.dialer.timeout), nats.FlusherTimeout(writeTimeout),
+		nats.SetCustomDialer(l.dialer))...)
 	if err != nil {
 		l.dialer.abort()
 		return nil, withCause(ctx, fmt.Errorf("connect to %s at %s: %w", peer.ID, peer.Addr, dialError(err)))

@@ -70,7 +70,9 @@ func Open(cfg Config) (*Links, error) {
 	if err := errors.Join(checkSubjectToken("job id", string(cfg.Job)), checkSubjectToken("node id", string(cfg.Self))); err != nil {
 		return nil, err
 	}
-	auth := &authenticator{refusals: newRefusals(cfg.Log), identity: cfg.Identity, roles: []pki.Role{pki.Node}, permissionsFor: cfg.permissionsFor}
+	auth := &authenticator{
+		refusals: newRefusals(cfg.Log), identity: cfg.Identity, roles: []pki.Role{pki.Node}, permissionsFor: cfg.permissionsFor,
+	}
 	l := &Links{
 		cfg: cfg, jobHash: job.HashName(string(cfg.Job)), auth: auth, handlers: handlers{log: cfg.Log, refusals: auth.refusals},
 		verbs: map[string]bool{}, requestLinks: map[Peer]*link{}, frameLinks: map[route]*link{}, closing: map[*link]bool{},
@@ -91,7 +93,9 @@ func Open(cfg Config) (*Links, error) {
 // receiveFrames receives the frames of a channel on a connection.
 func (l *Links) receiveFrames(nc *nats.Conn, channel string) {
 	prefix := len(frameSubject(l.cfg.Job, l.cfg.Self, channel, ""))
-	frames := l.handlers.subscribe(nc, frameSubject(l.cfg.Job, l.cfg.Self, channel, "*"), func(m *nats.Msg) { l.receive(job.NodeID(m.Subject[prefix:]), m.Data) })
+	frames := l.handlers.subscribe(nc, frameSubject(l.cfg.Job, l.cfg.Self, channel, "*"), func(m *nats.Msg) {
+		l.receive(job.NodeID(m.Subject[prefix:]), m.Data)
+	})
 	_ = frames.SetPendingLimits(-1, -1) // nats.go would drop frames; receive is quick, and members' windows limit them
 }
 
@@ -104,7 +108,8 @@ func (l *Links) listen() (err error) {
 		return err
 	}
 	for range allreduce.Channels {
-		nc, err := nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors, nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
+		nc, err := nats.Connect("", nats.InProcessServer(l.srv), nats.Timeout(startTimeout), nats.Token(l.auth.secret), ignoreErrors,
+			nats.Name(string(l.cfg.Self)), nats.NoReconnect(), nats.FlusherTimeout(writeTimeout))
 		if err != nil {
 			stopServer(l.srv) // which ends the other connections
 			return fmt.Errorf("connect to this process's server: %w", err)
@@ -122,7 +127,8 @@ func (c Config) permissionsFor(client pki.Name, self string) *server.Permissions
 	if !canActAs(client, id) {
 		return nil
 	}
-	return permissions(self, []string{handshakeSubject("*", "*", id), frameSubject(c.Job, c.Self, "*", id), requestSubject(c.Job, c.Self, "*", id)}, nil)
+	return permissions(self,
+		[]string{handshakeSubject("*", "*", id), frameSubject(c.Job, c.Self, "*", id), requestSubject(c.Job, c.Self, "*", id)}, nil)
 }
 
 // dialOptions returns how to connect to another node: to its own server, whose

@@ -197,7 +197,10 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 		{"a gap", func() []byte { t := good; t.sequence = 1; return t.appendTo(nil) }, "frames were lost"},
 		{"a short piece", func() []byte { t := good; t.pieces = 2; return t.appendTo([]byte("data")) }, "piece 0 of 2"},
 		{"a false acknowledgement", func() []byte { t := good; t.hop.Phase = phaseAck; return t.appendTo(make([]byte, 7, 8)[:7:7]) }, ""},
-		{"bytes that were never sent", func() []byte { t := good; t.hop.Phase = phaseAck; return t.appendTo([]byte{0, 0, 1, 0, 0, 0, 0, 0}) }, "never sent"},
+		{
+			"bytes that were never sent",
+			func() []byte { t := good; t.hop.Phase = phaseAck; return t.appendTo([]byte{0, 0, 1, 0, 0, 0, 0, 0}) }, "never sent",
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			links, peers := group(t, 2)
@@ -359,11 +362,13 @@ func TestALargeSumTakesAllChannels(t *testing.T) {
 			return err
 		}))
 		if got := len(meshes[0].links.frameLinks); got != tt.connections || !slices.Equal(sums[0], sums[1]) {
-			t.Errorf("%d parameters: %d connections, want %d; equal sums: %t", tt.params, got, tt.connections, slices.Equal(sums[0], sums[1]))
+			t.Errorf("%d parameters: %d connections, want %d; equal sums: %t",
+				tt.params, got, tt.connections, slices.Equal(sums[0], sums[1]))
 		}
 	}
 	meshes[0].links.frameLinks[route{meshes[0].peers[1], allreduce.Channels - 1}].dialer.disconnect()
-	if _, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1}, anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
+	if _, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1},
+		anySize); !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
 		t.Errorf("after the last channel broke: %v; want an error that names n1-a", err)
 	}
 }

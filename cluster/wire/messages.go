@@ -35,49 +35,52 @@ type StoredChunk struct {
 // Heartbeat is a node's report to the coordinators. Each is complete, so a lost one does
 // no harm, and a new leader needs only the next.
 type Heartbeat struct {
-	Version           int              `json:"version"`              // Version
-	Protocol          int              `json:"protocol"`             // train.Protocol
-	Job               job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
-	Submission        string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
-	ID                job.NodeID       `json:"id"`
-	Name              string           `json:"name"`
-	Addr              string           `json:"addr"` // from Links.Addr
-	Host              string           `json:"host"`
-	PID               int              `json:"pid"`
-	Roster            job.RosterNumber `json:"roster"`           // the roster that the node is on
-	Step              uint64           `json:"step"`             // the last finished step
-	Digest            string           `json:"digest"`           // digest of the state after Step, in hex
-	Failed            bool             `json:"failed,omitempty"` // a sum of Roster failed
-	Ready             bool             `json:"ready,omitempty"`  // the node can train
-	Warm              bool             `json:"warm,omitempty"`   // the programs are compiled
-	Leaving           bool             `json:"leaving,omitempty"`
-	GaveUp            bool             `json:"gave_up,omitempty"`            // with Leaving: nobody asked the node to leave; it cannot go on
-	Finished          bool             `json:"finished,omitempty"`           // the job's last step is done and evaluated
-	Stopped           bool             `json:"stopped,omitempty"`            // it has obeyed HeartbeatReply.Stop: Step is its last one
-	Holding           uint64           `json:"holding,omitempty"`            // drill: rank 0 waits after this step for a joiner
-	JoinAfter         uint64           `json:"join_after,omitempty"`         // drill: this node joins after this step
-	Suspects          []job.NodeID     `json:"suspects,omitempty"`           // with Failed: the nodes that it suspects
-	Following         job.RosterNumber `json:"following,omitzero"`           // the roster that a joining node has (nearly) caught up with
-	Unreachable       []job.NodeID     `json:"unreachable,omitempty"`        // members that do not answer this node, if it follows a roster
-	Fingerprint       string           `json:"fingerprint,omitempty"`        // the compute backend's fingerprint, in hex
-	Identity          string           `json:"identity,omitempty"`           // the job's identity, in hex
-	Records           []train.Record   `json:"records,omitempty"`            // the records after HeartbeatReply.Recorded
-	Eval              *checkpoint.Eval `json:"eval,omitempty"`               // the last finished one
-	Chunks            []StoredChunk    `json:"chunks,omitempty"`             // stored chunks; a large state needs several heartbeats
-	Generation        uint64           `json:"generation,omitempty"`         // the job's generation when this node loaded its state
-	DamagedStep       uint64           `json:"damaged_step,omitempty"`       // step of the newest checkpoint, if this node cannot read it
-	SkippedCheckpoint uint64           `json:"skipped_checkpoint,omitempty"` // last step whose checkpoint was skipped, because earlier ones were still being stored
-	StoreError        string           `json:"store_error,omitempty"`        // why it cannot store its checkpoint
-	FailedStarts      int              `json:"failed_starts,omitempty"`      // machines only: how often each device's node has failed since the job's last new step
-	DeviceCount       uint8            `json:"device_count,omitempty"`       // nodes only: the GPUs or TPU chips that work
-	FailedDevices     uint8            `json:"failed_devices,omitempty"`     // and those that it goes on without
-	Devices           []string         `json:"devices,omitempty"`            // machines only
-	AtRisk            bool             `json:"at_risk,omitempty"`            // the cloud may soon take this machine away
-	State             string           `json:"state,omitempty"`              // one word for people: installing, compiling, ready, …
-	Activity          string           `json:"activity,omitempty"`           // for people: what it does besides steps, and how far it is
-	Error             string           `json:"error,omitempty"`              // the error that ended this node, or a machine's last node
-	ErrorCode         errcode.Code     `json:"error_code,omitempty"`         // of Error
-	RefusedCount      uint64           `json:"refused_count,omitempty"`      // connections and messages that this node has refused
+	Version    int              `json:"version"`              // Version
+	Protocol   int              `json:"protocol"`             // train.Protocol
+	Job        job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
+	Submission string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
+	ID         job.NodeID       `json:"id"`
+	Name       string           `json:"name"`
+	Addr       string           `json:"addr"` // from Links.Addr
+	Host       string           `json:"host"`
+	PID        int              `json:"pid"`
+	Roster     job.RosterNumber `json:"roster"`           // the roster that the node is on
+	Step       uint64           `json:"step"`             // the last finished step
+	Digest     string           `json:"digest"`           // digest of the state after Step, in hex
+	Failed     bool             `json:"failed,omitempty"` // a sum of Roster failed
+	Ready      bool             `json:"ready,omitempty"`  // the node can train
+	Warm       bool             `json:"warm,omitempty"`   // the programs are compiled
+	Leaving    bool             `json:"leaving,omitempty"`
+	// with Leaving: nobody asked the node to leave; it cannot go on
+	GaveUp      bool             `json:"gave_up,omitempty"`
+	Finished    bool             `json:"finished,omitempty"`     // the job's last step is done and evaluated
+	Stopped     bool             `json:"stopped,omitempty"`      // it has obeyed HeartbeatReply.Stop: Step is its last one
+	Holding     uint64           `json:"holding,omitempty"`      // drill: rank 0 waits after this step for a joiner
+	JoinAfter   uint64           `json:"join_after,omitempty"`   // drill: this node joins after this step
+	Suspects    []job.NodeID     `json:"suspects,omitempty"`     // with Failed: the nodes that it suspects
+	Following   job.RosterNumber `json:"following,omitzero"`     // the roster that a joining node has (nearly) caught up with
+	Unreachable []job.NodeID     `json:"unreachable,omitempty"`  // members that do not answer this node, if it follows a roster
+	Fingerprint string           `json:"fingerprint,omitempty"`  // the compute backend's fingerprint, in hex
+	Identity    string           `json:"identity,omitempty"`     // the job's identity, in hex
+	Records     []train.Record   `json:"records,omitempty"`      // the records after HeartbeatReply.Recorded
+	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished one
+	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // stored chunks; a large state needs several heartbeats
+	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
+	DamagedStep uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
+	// last step whose checkpoint was skipped, because earlier ones were still being stored
+	SkippedCheckpoint uint64 `json:"skipped_checkpoint,omitempty"`
+	StoreError        string `json:"store_error,omitempty"` // why it cannot store its checkpoint
+	// machines only: how often each device's node has failed since the job's last new step
+	FailedStarts  int          `json:"failed_starts,omitempty"`
+	DeviceCount   uint8        `json:"device_count,omitempty"`   // nodes only: the GPUs or TPU chips that work
+	FailedDevices uint8        `json:"failed_devices,omitempty"` // and those that it goes on without
+	Devices       []string     `json:"devices,omitempty"`        // machines only
+	AtRisk        bool         `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
+	State         string       `json:"state,omitempty"`          // one word for people: installing, compiling, ready, …
+	Activity      string       `json:"activity,omitempty"`       // for people: what it does besides steps, and how far it is
+	Error         string       `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
+	ErrorCode     errcode.Code `json:"error_code,omitempty"`     // of Error
+	RefusedCount  uint64       `json:"refused_count,omitempty"`  // connections and messages that this node has refused
 }
 
 // A coordinator keeps the texts of a node's last heartbeat, and sends them to users.
@@ -99,7 +102,10 @@ func Shorten(text string, size int) string {
 // textSize returns the size of the texts that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode)
-	for _, s := range append([]string{string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Submission}, hb.Devices...) {
+	for _, s := range append([]string{
+		string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Activity, hb.Error,
+		hb.StoreError, hb.Submission,
+	}, hb.Devices...) {
 		n += len(s)
 	}
 	return n
@@ -108,30 +114,32 @@ func (hb *Heartbeat) textSize() int {
 // HeartbeatReply is a coordinator's reply to a heartbeat. If it is not the leader, it
 // names the leader and the newest roster that it knows.
 type HeartbeatReply struct {
-	Version     int            `json:"version"`
-	Leader      bool           `json:"leader"`
-	LeaderAddr  string         `json:"leader_addr,omitempty"` // "" if it is not known
-	Job         *JobInfo       `json:"job,omitempty"`
-	Roster      *roster.Roster `json:"roster,omitempty"`       // set if it is newer than the heartbeat's
-	Foreign     bool           `json:"foreign,omitempty"`      // the leader's ledger has never made the heartbeat's roster
-	Recorded    uint64         `json:"recorded"`               // metrics.jsonl is complete through this step
-	Released    bool           `json:"released,omitempty"`     // a leaving node may exit
-	Over        bool           `json:"over,omitempty"`         // the job has ended or was suspended: the node must exit now
-	Follow      bool           `json:"follow,omitempty"`       // keep up with the members' steps, to join them
-	SavedStep   uint64         `json:"saved_step"`             // step of the newest checkpoint that lacks no evaluation
-	LastStep    uint64         `json:"last_step,omitempty"`    // the job is complete after this step; early stopping lowers it
-	Step        uint64         `json:"step,omitempty"`         // for a machine: the highest step that a node has finished
-	WantStep    uint64         `json:"want_step,omitempty"`    // the step of WantChunks
-	WantChunks  []int          `json:"want_chunks,omitempty"`  // chunks of a checkpoint that the node must store now, also if it has reported them
-	Stop        bool           `json:"stop,omitempty"`         // drop the step or evaluation, and save the last finished state
-	SaveFrom    uint64         `json:"save_from,omitempty"`    // rank 0 must announce a checkpoint, unless it has one of this step or a later one
-	HoldAfter   uint64         `json:"hold_after,omitempty"`   // drill: while Hold is set, rank 0 starts no step after this one
-	Hold        bool           `json:"hold,omitempty"`         // the joining node is not ready yet
-	Refused     string         `json:"refused,omitempty"`      // why this node can never take part
-	RefusedCode errcode.Code   `json:"refused_code,omitempty"` // of Refused
-	KeptOut     string         `json:"kept_out,omitempty"`     // which members do not answer this node, or it them
-	Drain       bool           `json:"drain,omitempty"`        // the machine must leave
-	Revoked     []string       `json:"revoked,omitempty"`      // revoked certificates, as role/name
+	Version    int            `json:"version"`
+	Leader     bool           `json:"leader"`
+	LeaderAddr string         `json:"leader_addr,omitempty"` // "" if it is not known
+	Job        *JobInfo       `json:"job,omitempty"`
+	Roster     *roster.Roster `json:"roster,omitempty"`    // set if it is newer than the heartbeat's
+	Foreign    bool           `json:"foreign,omitempty"`   // the leader's ledger has never made the heartbeat's roster
+	Recorded   uint64         `json:"recorded"`            // metrics.jsonl is complete through this step
+	Released   bool           `json:"released,omitempty"`  // a leaving node may exit
+	Over       bool           `json:"over,omitempty"`      // the job has ended or was suspended: the node must exit now
+	Follow     bool           `json:"follow,omitempty"`    // keep up with the members' steps, to join them
+	SavedStep  uint64         `json:"saved_step"`          // step of the newest checkpoint that lacks no evaluation
+	LastStep   uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
+	Step       uint64         `json:"step,omitempty"`      // for a machine: the highest step that a node has finished
+	WantStep   uint64         `json:"want_step,omitempty"` // the step of WantChunks
+	// chunks of a checkpoint that the node must store now, also if it has reported them
+	WantChunks []int `json:"want_chunks,omitempty"`
+	Stop       bool  `json:"stop,omitempty"` // drop the step or evaluation, and save the last finished state
+	// rank 0 must announce a checkpoint, unless it has one of this step or a later one
+	SaveFrom    uint64       `json:"save_from,omitempty"`
+	HoldAfter   uint64       `json:"hold_after,omitempty"`   // drill: while Hold is set, rank 0 starts no step after this one
+	Hold        bool         `json:"hold,omitempty"`         // the joining node is not ready yet
+	Refused     string       `json:"refused,omitempty"`      // why this node can never take part
+	RefusedCode errcode.Code `json:"refused_code,omitempty"` // of Refused
+	KeptOut     string       `json:"kept_out,omitempty"`     // which members do not answer this node, or it them
+	Drain       bool         `json:"drain,omitempty"`        // the machine must leave
+	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
 
 // JobInfo submits a job, and tells the nodes about it. Fields are set as they become known:

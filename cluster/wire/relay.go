@@ -39,10 +39,11 @@ func (l *Links) connectToHub(hubs []string) error {
 	errs := make([]error, len(hubs))
 	for i := range hubs {
 		url := hubs[(first+i)%len(hubs)]
-		nc, err := nats.Connect(url, append(l.cfg.clientOptions(l.hub.store, pki.Coordinator), nats.Name(relayPrefix+string(l.cfg.Self)), ignoreErrors,
-			nats.NoReconnect(), nats.Timeout(dialTimeout), nats.FlusherTimeout(writeTimeout),
-			nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
-			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))...)
+		nc, err := nats.Connect(url,
+			append(l.cfg.clientOptions(l.hub.store, pki.Coordinator), nats.Name(relayPrefix+string(l.cfg.Self)), ignoreErrors,
+				nats.NoReconnect(), nats.Timeout(dialTimeout), nats.FlusherTimeout(writeTimeout),
+				nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
+				nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))...)
 		if err == nil {
 			l.nc, l.readers, l.addr = nc, []*nats.Conn{nc}, relayScheme+strings.TrimPrefix(url, "nats://")
 			return nil
@@ -65,7 +66,8 @@ func (l *Links) hubLost(from string, cause error) {
 	closed := l.closed
 	l.mu.Unlock()
 	if !closed && l.cfg.OnHubLost != nil {
-		l.cfg.OnHubLost(fmt.Errorf("lost the connection to the coordinator at %s, through which the others reach this node: %v", from, cause))
+		l.cfg.OnHubLost(fmt.Errorf("lost the connection to the coordinator at %s, through which the others reach this node: %v",
+			from, cause))
 	}
 }
 
@@ -74,7 +76,10 @@ func (l *Links) hubLost(from string, cause error) {
 // names both nodes, so that no node can answer for another.
 func relayPermissions(id job.NodeID) *server.Permissions {
 	return permissions(string(id),
-		[]string{handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id), peerInboxPrefix("*", id) + ".>"},
+		[]string{
+			handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id),
+			peerInboxPrefix("*", id) + ".>",
+		},
 		[]string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*", "*"), requestSubject("*", id, "*", "*")})
 }
 

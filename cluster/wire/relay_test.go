@@ -109,14 +109,19 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustNotReceive := func(*nats.Msg) { t.Error("an attacker receives other nodes' messages") }
-	for _, subject := range []string{frameSubject(testJob, "n1-a", "0", "*"), requestSubject(testJob, "n1-a", "*", "*"), "carillon.>", "_INBOX.>", peerInboxPrefix("n1-a", "n3-e") + ".>", rosterSubject("*")} {
+	for _, subject := range []string{
+		frameSubject(testJob, "n1-a", "0", "*"), requestSubject(testJob, "n1-a", "*", "*"), "carillon.>", "_INBOX.>",
+		peerInboxPrefix("n1-a", "n3-e") + ".>", rosterSubject("*"),
+	} {
 		if _, err := attacker.Subscribe(subject, mustNotReceive); err != nil {
 			t.Fatal(err)
 		}
 	}
 	forged := []string{
-		frameSubject(testJob, "n1-a", "0", "n2-b"), requestSubject(testJob, "n1-a", "hello", "n2-b"), peerInboxPrefix("n1-a", "n2-b") + ".x",
-		inboxPrefix("n1-a") + ".x", heartbeatSubject("n1-a"), heartbeatSubject("n3-e"), rosterSubject(testJob), controlPrefix + string(Users) + ".cancel",
+		frameSubject(testJob, "n1-a", "0", "n2-b"), requestSubject(testJob, "n1-a", "hello", "n2-b"),
+		peerInboxPrefix("n1-a", "n2-b") + ".x",
+		inboxPrefix("n1-a") + ".x", heartbeatSubject("n1-a"), heartbeatSubject("n3-e"), rosterSubject(testJob),
+		controlPrefix + string(Users) + ".cancel",
 	}
 	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
@@ -144,7 +149,9 @@ func TestNobodyImpersonatesANodeAtACoordinator(t *testing.T) {
 
 	// An answer goes only to the sender's inbox, whatever the reply subject is.
 	l.Handle("echo", func(_ job.NodeID, p []byte) ([]byte, error) { return p, nil })
-	stolen := &nats.Msg{Subject: requestSubject(testJob, p.ID, "echo", "n3-e"), Reply: controlPrefix + string(Users) + ".cancel", Data: []byte("x")}
+	stolen := &nats.Msg{
+		Subject: requestSubject(testJob, p.ID, "echo", "n3-e"), Reply: controlPrefix + string(Users) + ".cancel", Data: []byte("x"),
+	}
 	if err := attacker.PublishMsg(stolen); err != nil {
 		t.Fatal(err)
 	}

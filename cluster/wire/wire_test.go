@@ -197,7 +197,8 @@ func startChild(t testing.TB, id job.NodeID) (c child, form func([]Peer)) {
 			fmt.Fprintln(stdin, p.ID, p.Addr)
 		}
 		io.WriteString(stdin, "form\n")
-		if lines.Scan(); lines.Text() != "formed" {
+		lines.Scan()
+		if lines.Text() != "formed" {
 			t.Fatalf("child: %s", lines.Text())
 		}
 	}

@@ -50,7 +50,8 @@ other, such as "he, she". "carillon train --swap" trains on copies with the same
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.options.By, "by", "", "`column` with the group of each record")
-	flags.StringVar(&f.options.Positive, "positive", "", "the `class` that counts as positive (default: of two, the one that is no denial, or else the rarer; of more, each in turn)")
+	flags.StringVar(&f.options.Positive, "positive", "",
+		"the `class` that counts as positive (default: of two, the one that is no denial, or else the rarer; of more, each in turn)")
 	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the group")
 	flags.StringVar(&f.options.Swap, "swap", "", "`file` of word lists; each record is compared with its swapped copies")
 	flags.StringVar(&f.page, "report", "", "`file`, .html, for a page with pictures; the first is also written beside it, as .svg")
@@ -79,7 +80,8 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	env, v := f.eval.env(cmd)
 	defer v.end()
 	r, err := f.audit(cmd, env, read)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	return f.print(cmd, r)

@@ -34,7 +34,8 @@ can read it: whoever has it can act as any member of the cluster.`,
 			if err := pki.Init(args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: certificate authority, valid for ten years; keep ca.key and token.key secret\n", args[0])
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: certificate authority, valid for ten years; keep ca.key and token.key secret\n",
+				args[0])
 			return err
 		},
 	}
@@ -64,7 +65,8 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 			if err := a.Issue(n, life, out); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: certificate for %s, valid until %s\n", out, n, time.Now().Add(life).Format(time.DateOnly))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: certificate for %s, valid until %s\n",
+				out, n, time.Now().Add(life).Format(time.DateOnly))
 			return err
 		},
 	}

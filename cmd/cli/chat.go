@@ -35,7 +35,8 @@ and remembers its own answers, so that you can compare them.`,
 	}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "let the base model answer, too")
-	cmd.Flags().StringVar(&f.system, "system", "", "the `text` of a system message (default: the one that all conversations of the training had)")
+	cmd.Flags().StringVar(&f.system, "system", "",
+		"the `text` of a system message (default: the one that all conversations of the training had)")
 	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
 	f.addSamplingFlags(cmd)
 	f.DefaultLength = 256
@@ -53,7 +54,8 @@ func (f chatFlags) run(cmd *cobra.Command) error {
 	defer models[0].Close()
 	if f.withBase {
 		base, err := models[0].Base(cmd.Context())
-		if models = append(models, base); err != nil {
+		models = append(models, base)
+		if err != nil {
 			return err
 		}
 	}

@@ -26,12 +26,15 @@ object store ("carillon store check --help" explains addresses).`
 	cmd.Example = `  carillon checkpoints list --run out/demo
   carillon checkpoints check --store s3://bucket/team --job demo`
 	f.add(cmd)
-	cmd.AddCommand(f.listCommand(), f.showCommand(), f.checkCommand(), f.pinCommand(), f.unpinCommand(), f.pruneCommand(), f.restoreCommand())
+	cmd.AddCommand(f.listCommand(), f.showCommand(), f.checkCommand(), f.pinCommand(), f.unpinCommand(), f.pruneCommand(),
+		f.restoreCommand())
 	return cmd
 }
 
 // verb returns a subcommand of checkpoints.
-func (f *storeFlags) verb(use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error) *cobra.Command {
+func (f *storeFlags) verb(
+	use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error,
+) *cobra.Command {
 	return &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
 		s, id, err := f.open(cmd)
 		if err != nil {
@@ -57,7 +60,9 @@ type checkpointRow struct {
 
 func (f *storeFlags) listCommand() *cobra.Command {
 	var asJSON bool
-	cmd := f.verb("list", "Lists a job's checkpoints", "Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n(the one that HEAD names), the best and pinned.",
+	cmd := f.verb("list", "Lists a job's checkpoints",
+		"Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n"+
+			"(the one that HEAD names), the best and pinned.",
 		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
 			all, damage := listCheckpoints(cmd.Context(), s, id) // print what can be read before the error
 			var err error
@@ -126,7 +131,8 @@ func printList(out io.Writer, all []checkpointRow) error {
 }
 
 func (f *storeFlags) showCommand() *cobra.Command {
-	return f.verb("show NAME", "Prints a checkpoint's manifest", "Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.", checkpointArg,
+	return f.verb("show NAME", "Prints a checkpoint's manifest",
+		"Prints a checkpoint's manifest as JSON; docs/reference/formats.md explains it.", checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
 			m, err := checkpoint.Find(cmd.Context(), s, id, args[0])
 			if err != nil {
@@ -139,19 +145,25 @@ func (f *storeFlags) showCommand() *cobra.Command {
 }
 
 func (f *storeFlags) checkCommand() *cobra.Command {
-	return f.verb("check", "Verifies all checkpoints of a job", "Reads all checkpoints of a job and verifies them: HEAD must name a stored manifest, each\nmanifest stored chunks, and each chunk must match its SHA-256. While the job is running, this\nmay report a checkpoint as missing that the job has just pruned.",
+	return f.verb("check", "Verifies all checkpoints of a job",
+		"Reads all checkpoints of a job and verifies them: HEAD must name a stored manifest, each\n"+
+			"manifest stored chunks, and each chunk must match its SHA-256. While the job is running, this\n"+
+			"may report a checkpoint as missing that the job has just pruned.",
 		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
 			r, err := checkpoint.Check(cmd.Context(), s, id)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "job %s: %d checkpoints, all complete; HEAD is at %v; %d objects of unfinished checkpoints\n", id, len(r.Checkpoints), r.Head, len(r.Orphans))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(),
+				"job %s: %d checkpoints, all complete; HEAD is at %v; %d objects of unfinished checkpoints\n",
+				id, len(r.Checkpoints), r.Head, len(r.Orphans))
 			return err
 		})
 }
 
 func (f *storeFlags) pinCommand() *cobra.Command {
-	return f.verb("pin NAME", "Protects a checkpoint from pruning", "Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.", checkpointArg,
+	return f.verb("pin NAME", "Protects a checkpoint from pruning",
+		"Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.", checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {
 			return checkpoint.Pin(cmd.Context(), s, id, args[0])
 		})
@@ -216,7 +228,8 @@ job, its nodes start again from there; a running carillon train ends.`, checkpoi
 			if err := checkpoint.RestoreTo(cmd.Context(), s, m); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "job %s continues from checkpoint %s (step %d), which is now pinned\n", id, m.Name(), m.Step)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "job %s continues from checkpoint %s (step %d), which is now pinned\n",
+				id, m.Name(), m.Step)
 			return err
 		})
 }

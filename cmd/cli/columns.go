@@ -40,18 +40,22 @@ func (f *columnFlags) addOutputs(cmd *cobra.Command) {
 	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to write (default: guessed)")
 	flags.StringVar(&f.data.Output, "label", "", "the same as --output `column`")
 	flags.StringVar(&f.data.Type, "type", "", "the `type` of the records, such as classification or regression (default: guessed)")
-	flags.StringVar(&f.baseline, "baseline", "", "`column` with other predictions, which are scored beside the model's; with dates also such as '6 months earlier'")
+	flags.StringVar(&f.baseline, "baseline", "",
+		"`column` with other predictions, which are scored beside the model's; with dates also such as '6 months earlier'")
 }
 
 // addAll adds those, and the flags that say what is held out and how often examples are drawn.
 func (f *columnFlags) addAll(cmd *cobra.Command) {
 	f.addOutputs(cmd)
 	cmd.Flags().StringVar(&f.splitBy, "split-by", "", "hold out whole groups of this `column`, or the newest records if it has dates")
-	cmd.Flags().StringVar(&f.balanceBy, "balance-by", "", "weight the examples so that their class is independent of the groups in this `column`")
+	cmd.Flags().StringVar(&f.balanceBy, "balance-by", "",
+		"weight the examples so that their class is independent of the groups in this `column`")
 }
 
 // columnFlagNames are the names of all these flags.
-var columnFlagNames = []string{"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by", "balance-by"}
+var columnFlagNames = []string{
+	"input", "template", "limit", "text", "text2", "output", "label", "type", "baseline", "split-by", "balance-by",
+}
 
 // dataset returns the dataset in a file, with the keys that the flags set.
 func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset, error) {

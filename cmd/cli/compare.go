@@ -55,9 +55,11 @@ was chosen on the same validation data, so the scores are slightly optimistic.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.methods, "methods", "all", "methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
+	flags.StringVar(&f.methods, "methods", "all",
+		"methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
 	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's, and the numbers after it")
-	flags.DurationVar(&f.TimeLimit, "budget", 0, "time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
+	flags.DurationVar(&f.TimeLimit, "budget", 0,
+		"time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
 	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
 	f.recipeFlags.add(cmd)
 	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
@@ -70,11 +72,12 @@ func (f compareFlags) run(cmd *cobra.Command, file string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
 	}
-	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file, func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
-		cfg.TimeLimit = f.TimeLimit
-		f.Config.Config = cfg
-		return compare.Run(cmd.Context(), env, p, f.Config)
-	})
+	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file,
+		func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
+			cfg.TimeLimit = f.TimeLimit
+			f.Config.Config = cfg
+			return compare.Run(cmd.Context(), env, p, f.Config)
+		})
 }
 
 // parse checks the flags, and converts them.

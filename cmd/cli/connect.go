@@ -24,7 +24,8 @@ type certFlags struct {
 
 func (f *certFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.dir, "tls", os.Getenv("CARILLON_TLS"), "`directory` with ca.crt, tls.crt and tls.key, as carillon ca issue creates it ($CARILLON_TLS)")
+	flags.StringVar(&f.dir, "tls", os.Getenv("CARILLON_TLS"),
+		"`directory` with ca.crt, tls.crt and tls.key, as carillon ca issue creates it ($CARILLON_TLS)")
 	flags.StringVar(&f.CA, "tls-ca", "", "certificate `file` of your own authority, if you do not use carillon ca")
 	flags.StringVar(&f.Cert, "tls-cert", "", "certificate `file`; its URI must be spiffe://ROLE.carillon/NAME")
 	flags.StringVar(&f.Key, "tls-key", "", "`file` with the certificate's key")
@@ -67,7 +68,8 @@ type clusterFlags struct {
 }
 
 func (f *clusterFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"), "the coordinators: `host` or host:port, separated by commas ($CARILLON_COORDINATORS)")
+	cmd.Flags().StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"),
+		"the coordinators: `host` or host:port, separated by commas ($CARILLON_COORDINATORS)")
 	f.cert.add(cmd)
 }
 
@@ -88,7 +90,9 @@ func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
 }
 
 // clusterVerb returns a subcommand that sends a request to a cluster.
-func clusterVerb(use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+func clusterVerb(
+	use, short, long string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, args []string) error,
+) *cobra.Command {
 	var f clusterFlags
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
 		c, err := f.dial(cmd)

@@ -48,7 +48,8 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this coordinator (default: the host's name)")
 	flags.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", wire.HubPort), "`host:port` to listen on; the next port is used, too")
-	flags.StringVar(&f.advertise, "advertise", "", "`host` at which others reach this coordinator (default: its address as the others see it)")
+	flags.StringVar(&f.advertise, "advertise", "",
+		"`host` at which others reach this coordinator (default: its address as the others see it)")
 	flags.StringVar(&f.join, "join", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
@@ -135,7 +136,9 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 	if n := len(k.Join); n%2 == 0 || n > 5 {
 		return cfg, usage(cmd, "--join names %d coordinators: expected 1, 3 or 5", n)
 	}
-	cfg = coordinator.Config{Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))}
+	cfg = coordinator.Config{
+		Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+	}
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {
 		return cfg, err
 	}

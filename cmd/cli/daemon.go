@@ -19,7 +19,8 @@ import (
 // untilStdinEndsFlag adds the flag that ends a process together with the ssh connection
 // that started it.
 func untilStdinEndsFlag(cmd *cobra.Command, set *bool) {
-	cmd.Flags().BoolVar(set, "until-stdin-ends", false, "leave when standard input ends, as it does when the ssh connection that started this process ends")
+	cmd.Flags().BoolVar(set, "until-stdin-ends", false,
+		"leave when standard input ends, as it does when the ssh connection that started this process ends")
 }
 
 // spotFlag adds the flag that names the cloud of a spot machine.

@@ -30,7 +30,8 @@ func (f evalFlags) printDrift(cmd *cobra.Command, env carillon.Env, v *view, rea
 			return err
 		}
 		drift, err := m.Forgetting(cmd.Context(), d)
-		if v.end(); err == nil && f.json {
+		v.end()
+		if err == nil && f.json {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(driftJSON{m.Name, drift})
 		} else if err == nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", m.Name, report.Forgotten(drift))

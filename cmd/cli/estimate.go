@@ -21,7 +21,8 @@ type estimateFlags struct {
 
 func (f *estimateFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.devices, "devices", "", "with --dry-run: estimate time and cost on machines with these devices each, such as 8xH100 ("+estimate.DeviceNames()+")")
+	flags.StringVar(&f.devices, "devices", "",
+		"with --dry-run: estimate time and cost on machines with these devices each, such as 8xH100 ("+estimate.DeviceNames()+")")
 	flags.IntVar(&f.Count, "machines", 0, "number of such machines (default: the recipe's nodes, or 1)")
 	flags.StringVar(&f.link, "link", "", "speed of each machine's network, such as 25Gbit")
 	flags.IntVar(&f.Cores, "cores", 0, "cores of each machine (default: 12 for each device)")
@@ -32,7 +33,8 @@ func (f *estimateFlags) add(cmd *cobra.Command) {
 func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {
 	for _, name := range []string{"devices", "machines", "link", "cores", "memory", "price"} {
 		if cmd.Flags().Changed(name) && (!dryRun || f.devices == "") {
-			return usage(cmd, "--%s describes machines for an estimate: expected --dry-run and --devices, such as --dry-run --devices 8xH100", name)
+			return usage(cmd,
+				"--%s describes machines for an estimate: expected --dry-run and --devices, such as --dry-run --devices 8xH100", name)
 		}
 	}
 	if f.devices == "" {
@@ -45,7 +47,8 @@ func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {
 		return usage(cmd, "--link %s: %v", f.link, err)
 	}
 	bytes, err := humanize.ParseBytes(cmp.Or(f.memory, "0"))
-	if f.Memory = int64(bytes); err != nil {
+	f.Memory = int64(bytes)
+	if err != nil {
 		return usage(cmd, "--memory %s: expected a size, such as 640GB", f.memory)
 	}
 	return nil
@@ -61,7 +64,8 @@ func (f estimateFlags) print(cmd *cobra.Command, env carillon.Env, v *view, p *c
 	for _, text := range e.Warnings {
 		env.OnEvent(run.Warning{Text: text})
 	}
-	if v.end(); e.Steps > 0 {
+	v.end()
+	if e.Steps > 0 {
 		fmt.Fprintln(cmd.OutOrStdout(), e)
 	}
 	if _, tooLarge := errors.AsType[*carillon.TooLargeError](err); tooLarge {

@@ -71,7 +71,8 @@ only once, and each adapter gets a line.`,
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
 	flags.StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
 	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with what the model predicts")
-	flags.IntVar(&f.options.Answers, "answers", 0, "`number` of prompts that a language model answers (default: none, or all with --predictions)")
+	flags.IntVar(&f.options.Answers, "answers", 0,
+		"`number` of prompts that a language model answers (default: none, or all with --predictions)")
 	maxNewTokensFlag(cmd, &f.options.MaxNewTokens)
 	return cmd
 }
@@ -90,7 +91,8 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 		return f.printDrift(cmd, env, v, read)
 	}
 	results, err := f.evaluate(cmd, env, read)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	for _, r := range results {
@@ -159,7 +161,9 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	}
 	for _, name := range f.adapters {
 		if r := run.Around(name); r != nil && r.TrainedOn(file) {
-			cmd.PrintErrf("warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's validation examples\n", name, file)
+			cmd.PrintErrf(
+				"warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's validation examples\n",
+				name, file)
 		}
 	}
 	changes, err := f.recipe.columns.changes(cmd)
@@ -186,7 +190,8 @@ func (f *evalFlags) sourceOfRun(cmd *cobra.Command, dir string) (reader, error) 
 		if !errors.Is(err, carillon.ErrDataChanged) || len(changes)+len(f.recipe.set) == 0 {
 			return d, err
 		}
-		cmd.PrintErrln("warning: with these flags the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM")
+		cmd.PrintErrln(
+			"warning: with these flags the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM")
 		return m.ReadValidation(cmd.Context(), recipe, "")
 	}, err
 }
@@ -200,13 +205,15 @@ func (f evalFlags) evaluate(cmd *cobra.Command, env carillon.Env, read reader) (
 	defer models[0].Close()
 	if f.withBase {
 		base, err := models[0].Base(cmd.Context())
-		if models = append(models, base); err != nil {
+		models = append(models, base)
+		if err != nil {
 			return nil, err
 		}
 	}
 	for _, m := range models {
 		r, err := f.evaluateModel(cmd, m, read)
-		if results = append(results, r); err != nil {
+		results = append(results, r)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -39,7 +39,8 @@ that trained it.`,
 	f.add(cmd)
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if it has moved since the training")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create (default: adapter or model in the run's directory)")
-	cmd.Flags().StringVar(&f.identity, "identity", "", "refuse a checkpoint whose job identity does not begin with these `digits` (carillon status prints them)")
+	cmd.Flags().StringVar(&f.identity, "identity", "",
+		"refuse a checkpoint whose job identity does not begin with these `digits` (carillon status prints them)")
 	ggufFlag(cmd, &f.gguf)
 	return cmd
 }
@@ -74,7 +75,8 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	env, v := envFlags{}.env(cmd)
 	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m), Progress: env.Progress}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
-	if v.end(); errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
+	v.end()
+	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
 		r, err = export.FromStore(cmd.Context(), store, j, out, f.base)
 		v.end()
 	}
@@ -115,7 +117,8 @@ func (f exportFlags) chosenState(cmd *cobra.Command, newest checkpoint.Manifest)
 		return r.Choice.Best().Checkpoint
 	}
 	if spec, err := job.DecodeSpec(newest.Spec); err == nil && spec.ChoosesByScore() {
-		cmd.PrintErrf("warning: this is the state with the lowest validation loss; the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
+		cmd.PrintErrf("warning: this is the state with the lowest validation loss; "+
+			"the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
 	}
 	return ""
 }
@@ -151,7 +154,8 @@ func (f exportFlags) outputDir(m checkpoint.Manifest) (string, error) {
 	whole := spec.ExportsFullModel()
 	switch {
 	case f.gguf != "" && !whole:
-		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a full model: export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
+		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a full model: "+
+			"export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
 	case f.out != "":
 		return f.out, nil
 	}

@@ -55,7 +55,8 @@ training, unless the request has its own.`,
 	cmd.Flags().StringVar(&f.prompts, "prompts", "", "`file` of requests, one JSON object per line; - is standard input")
 	cmd.Flags().BoolVar(&f.chat, "chat", false, "treat each prompt as a user's message, and answer as the assistant")
 	cmd.Flags().StringVar(&f.system, "system", "", "with --chat: the `text` of a system message")
-	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "with --chat: a `template` instead of the base model's, as in a recipe's chat_template")
+	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "",
+		"with --chat: a `template` instead of the base model's, as in a recipe's chat_template")
 	cmd.Flags().BoolVar(&f.stream, "stream", false, "print text while it is generated (default for a single prompt on a terminal)")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print one JSON object per answer, each on its own line")
 	f.addSamplingFlags(cmd)
@@ -72,7 +73,8 @@ func (f *generateFlags) addSamplingFlags(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.Seed, "seed", 42, "random seed for sampling")
 	cmd.Flags().IntVar(&f.NumBeams, "num-beams", 1, "`number` of beams in beam search; 1: no beam search")
 	cmd.Flags().Float64Var(&f.LengthPenalty, "length-penalty", 1, "beam search: above 0 favours longer texts, below 0 shorter ones")
-	cmd.Flags().StringVar(&f.EarlyStopping, "early-stopping", "false", "beam search: `when` to stop, as in transformers: true, false or never")
+	cmd.Flags().StringVar(&f.EarlyStopping, "early-stopping", "false",
+		"beam search: `when` to stop, as in transformers: true, false or never")
 	cmd.Flags().StringArrayVar(&f.StopStrings, "stop", nil, "stop before this `text`; may be repeated")
 }
 
@@ -171,7 +173,8 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 	}
 	var all []carillon.Prediction
 	for i, a := range answers {
-		if all = append(all, carillon.Prediction{TextCut: a.PromptCut, AnswerCut: a.Cut && f.MaxNewTokens == 0}); stream {
+		all = append(all, carillon.Prediction{TextCut: a.PromptCut, AnswerCut: a.Cut && f.MaxNewTokens == 0})
+		if stream {
 			a.Text = ""
 		}
 		err = cmp.Or(err, f.printAnswer(out, lines[i], a))

@@ -14,7 +14,8 @@ import (
 
 // ggufFlag adds --gguf to a verb that makes a model.
 func ggufFlag(cmd *cobra.Command, weights *string) {
-	cmd.Flags().StringVar(weights, "gguf", "", "also write a file for llama.cpp and Ollama, with weights of this `type`: "+strings.Join(gguf.Types, " or "))
+	cmd.Flags().StringVar(weights, "gguf", "",
+		"also write a file for llama.cpp and Ollama, with weights of this `type`: "+strings.Join(gguf.Types, " or "))
 }
 
 // checkGGUF refuses other types of weights.
@@ -35,7 +36,8 @@ func writeGGUF(cmd *cobra.Command, dir, weights string) error {
 		cmd.PrintErrln("warning:", note)
 	}
 	if err == nil {
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\nuse it: llama-cli -m %[1]s, or ollama create NAME -f %s\n", path, filepath.Join(dir, export.Modelfile))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\nuse it: llama-cli -m %[1]s, or ollama create NAME -f %s\n",
+			path, filepath.Join(dir, export.Modelfile))
 	}
 	return err
 }

@@ -28,7 +28,8 @@ a feature that changes only the way of training, such as quantization.`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return importRecipe(cmd, args[0], out) },
 	}
-	cmd.Flags().StringVar(&out, "out", "", "`file` to write, which must not exist; - for standard output (default: RECIPE's name with -carillon)")
+	cmd.Flags().StringVar(&out, "out", "",
+		"`file` to write, which must not exist; - for standard output (default: RECIPE's name with -carillon)")
 	return cmd
 }
 

@@ -50,7 +50,8 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 	if err := createFile(out, text); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(),
+		"%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out)
 	return err
 }
 

@@ -15,7 +15,9 @@ import (
 
 func jobsCommand() *cobra.Command {
 	var show func(any, func(io.Writer)) error
-	cmd := clusterVerb("jobs", "Lists a cluster's jobs", fmt.Sprintf("Lists a cluster's jobs, in the order in which they run. Of those that have ended it keeps the last %d.", ledger.MaxEndedJobs), arguments(0, 0, ""),
+	cmd := clusterVerb("jobs", "Lists a cluster's jobs",
+		fmt.Sprintf("Lists a cluster's jobs, in the order in which they run. Of those that have ended it keeps the last %d.",
+			ledger.MaxEndedJobs), arguments(0, 0, ""),
 		func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			all, err := c.Jobs(cmd.Context())
 			if err != nil {
@@ -23,7 +25,8 @@ func jobsCommand() *cobra.Command {
 			}
 			return show(all, func(w io.Writer) {
 				for _, j := range all {
-					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n", j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
+					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
+						j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
 				}
 			})
 		})

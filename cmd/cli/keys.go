@@ -42,7 +42,8 @@ func keysCommand() *cobra.Command {
 func listKeys(cmd *cobra.Command, file keys.File) error {
 	all, err := file.List()
 	for _, k := range all {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s\t%s\tmade %s%s\n", k.Name, k.Role, k.Created.Format(time.DateOnly), map[bool]string{true: "\trevoked"}[k.Revoked])
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\t%s\tmade %s%s\n",
+			k.Name, k.Role, k.Created.Format(time.DateOnly), map[bool]string{true: "\trevoked"}[k.Revoked])
 	}
 	return err
 }

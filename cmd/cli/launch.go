@@ -53,7 +53,8 @@ it has lanes: set lanes to use more than 8.`,
 	flags.StringVar(&f.hosts.File, "hosts", "", "the host `file` (default: the hosts of the Slurm allocation)")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store (default: the recipe's store)")
 	flags.StringVar(&f.hosts.Devices, "devices", "all", "devices to train on, on each machine, as for carillon node")
-	flags.IntVar(&f.hosts.Port, "port", wire.HubPort, "first `port` to use; coordinators take it and the next one, and each device one more")
+	flags.IntVar(&f.hosts.Port, "port", wire.HubPort,
+		"first `port` to use; coordinators take it and the next one, and each device one more")
 	flags.StringVar(&f.ssh, "ssh", "ssh", "`command` that runs commands on a host")
 	flags.StringVar(&f.srun, "srun", "srun", "`command` that starts processes in the Slurm allocation")
 	flags.Lookup("resume").Usage += " (default: if Slurm has restarted this job)"

@@ -48,7 +48,8 @@ head has no counterpart in the base model, and stays as it was trained.`,
 	cmd.Flags().StringVar(&f.adapter, "adapter", "", "the `adapter`: a directory in PEFT's format, or a name on the Hugging Face Hub")
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model` (default: the one that the adapter names)")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create")
-	cmd.Flags().Float64Var(&f.scale, "scale", 1, "the `share` of the training's change to keep: base + scale x (result - base), from 0 to 1")
+	cmd.Flags().Float64Var(&f.scale, "scale", 1,
+		"the `share` of the training's change to keep: base + scale x (result - base), from 0 to 1")
 	unquantizedFlag(cmd, &f.unquantized)
 	ggufFlag(cmd, &f.gguf)
 	return cmd
@@ -73,7 +74,8 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	if merged.Whole != nil {
-		cmd.PrintErrf("not scaled, because the base model has nothing like them: %s; evaluate the model before you use it\n", strings.Join(merged.Whole, ", "))
+		cmd.PrintErrf("not scaled, because the base model has nothing like them: %s; evaluate the model before you use it\n",
+			strings.Join(merged.Whole, ", "))
 	}
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, merged.SHA256); err != nil {
 		return err
@@ -95,7 +97,9 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%s is no adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)", f.adapter, err)
+		return nil, fmt.Errorf(
+			"%s is no adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)",
+			f.adapter, err)
 	case err != nil:
 		return nil, err
 	}

@@ -23,14 +23,17 @@ type modelFlags struct {
 const baseName = "base"
 
 func (f *modelFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.base, "base", "", "the `model`: a run, a directory or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
-	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil, "a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
+	cmd.Flags().StringVar(&f.base, "base", "",
+		"the `model`: a run, a directory or a name on the Hugging Face Hub; with --adapter, instead of the one that the adapter names")
+	cmd.Flags().StringArrayVar(&f.adapters, "adapter", nil,
+		"a trained `model`: a run, an adapter of PEFT or AdapterHub, a classifier, or a name on the hub; for several, name=model each")
 	unquantizedFlag(cmd, &f.unquantized)
 	f.envFlags.add(cmd)
 }
 
 func unquantizedFlag(cmd *cobra.Command, value *bool) {
-	cmd.Flags().BoolVar(value, "unquantized", false, "use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
+	cmd.Flags().BoolVar(value, "unquantized", false,
+		"use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
 }
 
 func (f modelFlags) isEmpty() bool { return f.base == "" && len(f.adapters) == 0 }

@@ -48,14 +48,20 @@ long it takes; a second signal ends it at once.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this machine (default: the certificate's, or the host's name)")
-	flags.StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"), "the coordinators: `host` or host:port, separated by commas (default: the token's, or $CARILLON_COORDINATORS)")
+	flags.StringVar(&f.coordinators, "coordinators", os.Getenv("CARILLON_COORDINATORS"),
+		"the coordinators: `host` or host:port, separated by commas (default: the token's, or $CARILLON_COORDINATORS)")
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with the join token (or $CARILLON_TOKEN)")
 	f.cert.add(cmd)
 	flags.StringVar(&f.dir, "dir", stateDir(), "directory for the certificate, data and base models")
-	flags.StringVar(&f.cacheSize, "cache-size", "20%", "`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a share of its disk; 0 keeps nothing")
-	flags.StringVar(&f.listen, "listen", "", "`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; on loopback any port)")
-	flags.StringVar(&f.advertise, "advertise", "", "`host` at which other nodes reach this machine (default: its address as the coordinators see it)")
-	flags.BoolVar(&f.hub, "hub", false, "accept no connections: other nodes reach this machine through a coordinator, which then carries all its gradients")
+	flags.StringVar(&f.cacheSize, "cache-size", "20%",
+		"`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a share of its disk; 0 keeps nothing")
+	flags.StringVar(&f.listen, "listen", "",
+		"`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; "+
+			"on loopback any port)")
+	flags.StringVar(&f.advertise, "advertise", "",
+		"`host` at which other nodes reach this machine (default: its address as the coordinators see it)")
+	flags.BoolVar(&f.hub, "hub", false,
+		"accept no connections: other nodes reach this machine through a coordinator, which then carries all its gradients")
 	flags.StringVar(&f.devices, "devices", "all", "devices to offer: all, cpu, cpu:N (N processes), cuda:0,1, tpu or go")
 	flags.StringVar(&f.backend, "backend", "", "compute backend for all devices, such as a plugin: cuda:FILE or tpu:FILE")
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
@@ -125,7 +131,8 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	}
 	cfg.Dir, cfg.Listen, cfg.Advertise, cfg.Command = f.dir, f.listen, f.advertise, []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
-	if cfg.ViaHub = f.hub; f.hub && (f.listen != "" || f.advertise != "") {
+	cfg.ViaHub = f.hub
+	if f.hub && (f.listen != "" || f.advertise != "") {
 		return cfg, usage(cmd, "--hub accepts no connections: leave out --listen and --advertise")
 	}
 	cfg.Output, cfg.Log = cmd.ErrOrStderr(), slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))

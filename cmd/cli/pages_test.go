@@ -37,7 +37,8 @@ const tinyLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"]
 "num_hidden_layers": 1, "num_attention_heads": 1, "num_key_value_heads": 1, "max_position_embeddings": 512, "rms_norm_eps": 1e-5,
 "hidden_act": "silu", "eos_token_id": 259, "initializer_range": 0.02}`
 
-const tinyTemplate = `{% for m in messages %}{{ m.role }}: {{ m.content }}{{ eos_token }}{% endfor %}{% if add_generation_prompt %}assistant: {% endif %}`
+const tinyTemplate = `{% for m in messages %}{{ m.role }}: {{ m.content }}{{ eos_token }}{% endfor %}{% if add_generation_prompt ` +
+	`%}assistant: {% endif %}`
 
 // realHub is made before a test starts a hub of its own.
 var realHub = hub.New(io.Discard)
@@ -92,7 +93,8 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	if verb := strings.Fields(line)[1]; !*realModels {
 		flags := shortFlags[verb]
-		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") { // a token of a stand-in is one byte
+		// a token of a stand-in is one byte
+		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") {
 			flags += " --set sequence_len=16"
 		}
 		line = strings.Replace(line, " "+verb, " "+verb+" "+flags, 1)

@@ -58,13 +58,15 @@ that reaches the limit of its length is marked: with [cut], or in the field answ
 	f.columns.addInputs(cmd)
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")
 	flags.BoolVar(&f.json, "json", false, "print JSON lines, with the probability of every class")
-	flags.BoolVar(&f.options.Chat, "chat", false, "treat each text as a user's message (default for a model that was trained on conversations)")
+	flags.BoolVar(&f.options.Chat, "chat", false,
+		"treat each text as a user's message (default for a model that was trained on conversations)")
 	maxNewTokensFlag(cmd, &f.options.MaxNewTokens)
 	return cmd
 }
 
 func maxNewTokensFlag(cmd *cobra.Command, n *int) {
-	cmd.Flags().IntVar(n, "max-new-tokens", 0, "greatest length of an answer, in `tokens` (default: the longest trained answer, or else 64)")
+	cmd.Flags().IntVar(n, "max-new-tokens", 0,
+		"greatest length of an answer, in `tokens` (default: the longest trained answer, or else 64)")
 }
 
 func (f predictFlags) run(cmd *cobra.Command, args []string) error {

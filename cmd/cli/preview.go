@@ -52,7 +52,8 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	env, v := envFlags{}.env(cmd)
 	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	preview := report.Preview{Spec: p.Spec, Rows: p.Preview(f.n), Report: p.Report()}

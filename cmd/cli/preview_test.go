@@ -29,7 +29,8 @@ func previewOf(t *testing.T, args ...string) string {
 func decoderBase(t *testing.T) string {
 	t.Helper()
 	dir := randomBase(t, strings.NewReplacer("260", "270", "320", "512").Replace(wide))
-	if err := tokenizertest.Write(dir, "What does the cow say? The dog says woof.", 270, "<|endoftext|>", "<|im_start|>", "<|im_end|>"); err != nil {
+	if err := tokenizertest.Write(dir, "What does the cow say? The dog says woof.", 270, "<|endoftext|>", "<|im_start|>",
+		"<|im_end|>"); err != nil {
 		t.Fatal(err)
 	}
 	write(t, filepath.Join(dir, "tokenizer_config.json"), `{"eos_token":"<|endoftext|>"}`)
@@ -64,18 +65,22 @@ func TestPreviewOfEachShape(t *testing.T) {
 		"text":              {"The cow says moo.", "<|endoftext|>"},
 		"prompt_completion": {"pairs.", "What does the cow say?⟦ Moo!<|endoftext|>⟧\n", " with loss\n", "(held out): "},
 		"alpaca":            {"### Instruction:↵\nName the sound.↵\n↵\n### Response:↵\n⟦", "### Input:↵\ndog↵\n"},
-		"sharegpt":          {"<|im_start|>user↵\nWhat says the cow?<|im_end|>↵\n<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧↵\n<|im_start|>user↵\nLouder.<|im_end|>↵\n<|im_start|>assistant↵\n⟦MOO<|im_end|>⟧"},
-		"messages":          {"<|im_start|>system↵\nYou are a farm.<|im_end|>↵\n", "<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧"},
-		"classification":    {", class 0, ", ", class 1, ", "(held out): ", "labels "},
-		"regression":        {", value 3\na fine film\n", "values    "},
-		"seq2seq":           {"answer: cow⟦The cow says moo.<|endoftext|>⟧\n"},
+		"sharegpt": {
+			"<|im_start|>user↵\nWhat says the cow?<|im_end|>↵\n<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧↵\n" +
+				"<|im_start|>user↵\nLouder.<|im_end|>↵\n<|im_start|>assistant↵\n⟦MOO<|im_end|>⟧",
+		},
+		"messages":       {"<|im_start|>system↵\nYou are a farm.<|im_end|>↵\n", "<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧"},
+		"classification": {", class 0, ", ", class 1, ", "(held out): ", "labels "},
+		"regression":     {", value 3\na fine film\n", "values    "},
+		"seq2seq":        {"answer: cow⟦The cow says moo.<|endoftext|>⟧\n"},
 	}
 	base := decoderBase(t)
 	for _, s := range shapes {
 		t.Run(s.file, func(t *testing.T) {
 			got := previewOf(t, recipeOf(t, base, s, ""), "-n", "8")
 			for _, w := range append(want[s.guess], fmt.Sprintf("of type %s (guessed)", s.guess), "1. ", "training  ", "held out  ") {
-				if !strings.Contains(got, w) && !strings.Contains(got, strings.NewReplacer("cow", "dog", "oo", "oof", "Moo", "Woof", "moo", "woof").Replace(w)) {
+				if !strings.Contains(got, w) &&
+					!strings.Contains(got, strings.NewReplacer("cow", "dog", "oo", "oof", "Moo", "Woof", "moo", "woof").Replace(w)) {
 					t.Errorf("lacks %q:\n%s", w, got)
 				}
 			}
@@ -142,11 +147,13 @@ func TestPreviewJSON(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &got); err != nil {
 		t.Fatal(err)
 	}
-	if len(got.Examples) != 3 || got.Task != "seq_cls" || !slices.Equal(got.Labels, []string{"bad", "good"}) || got.Training != 6 || len(got.Warnings) == 0 {
+	if len(got.Examples) != 3 || got.Task != "seq_cls" || !slices.Equal(got.Labels, []string{"bad", "good"}) || got.Training != 6 ||
+		len(got.Warnings) == 0 {
 		t.Fatalf("got %+v", got)
 	}
 	for i, x := range got.Examples {
-		if x.Validation != (i == 2) || got.Labels[x.Class] != x.Label || len(x.Tokens) == 0 || x.Parts[0][0].Text == "" || len(x.From) != 1 {
+		if x.Validation != (i == 2) || got.Labels[x.Class] != x.Label || len(x.Tokens) == 0 || x.Parts[0][0].Text == "" ||
+			len(x.From) != 1 {
 			t.Errorf("example %d: %+v", i, x)
 		}
 	}
@@ -175,7 +182,8 @@ func TestPreviewRefuses(t *testing.T) {
 		{[]string{recipe, "--set", "base_model=" + small}, "the tokenizer has 270 tokens, and the model's vocab_size is 260"},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := execute(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr); code == 0 || !strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
+		if code := execute(t.Context(), Carillon(), append([]string{"preview"}, tt.args...), nil, &stdout, &stderr); code == 0 ||
+			!strings.Contains(stderr.String(), tt.want) || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%q: status %d, %q; want one line with %q", tt.args, code, stderr.String(), tt.want)
 		}
 	}

@@ -14,10 +14,13 @@ import (
 func TestProgramsAreCommands(t *testing.T) {
 	for name, program := range map[string]func() *cobra.Command{"Node": Node, "Coordinator": Coordinator} {
 		verb := strings.ToLower(name)
-		if text, err := os.ReadFile("../" + verb + "/main.go"); err != nil || !strings.Contains(string(text), "func main() { cli.Main(cli."+name+"()) }") {
+		if text, err := os.ReadFile("../" + verb + "/main.go"); err != nil ||
+			!strings.Contains(string(text), "func main() { cli.Main(cli."+name+"()) }") {
 			t.Errorf("cmd/%s does not run cli.%s: %v", verb, name, err)
 		}
-		for _, args := range [][]string{{"--help"}, {"--nmae", "x"}, {"more"}, {"--name", "?", "--join", "c1", "--dir", "x", "--store", "x"}} {
+		for _, args := range [][]string{
+			{"--help"}, {"--nmae", "x"}, {"more"}, {"--name", "?", "--join", "c1", "--dir", "x", "--store", "x"},
+		} {
 			status, text := output(t, program(), args...)
 			wantStatus, want := output(t, Carillon(), append([]string{verb}, args...)...)
 			want, _, _ = strings.Cut(want, " (see ") // each program names its own help

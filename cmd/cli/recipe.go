@@ -12,7 +12,8 @@ import (
 
 // setFlag adds --set to a verb that reads a recipe.
 func setFlag(cmd *cobra.Command, set *[]string) {
-	cmd.Flags().StringArrayVar(set, "set", nil, "change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
+	cmd.Flags().StringArrayVar(set, "set", nil,
+		"change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
 }
 
 // recipeFlags name a recipe, or make one for a file of data.
@@ -80,7 +81,8 @@ func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillo
 func loadRecipe(path string) (carillon.Recipe, error) {
 	recipe, err := carillon.LoadRecipe(path)
 	if err != nil && records.IsFileName(path) {
-		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, and carillon init %[1]s --base MODEL writes a recipe", path)
+		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
+			"and carillon init %[1]s --base MODEL writes a recipe", path)
 	}
 	return recipe, err
 }

@@ -24,7 +24,8 @@ func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.
 	for _, value := range f {
 		path, share := splitShare(value)
 		if path == "" || !(share > 0 && share < 1) {
-			return recipe, usage(cmd, "--replay %s: expected a file, and after = a share above 0 and below 1, such as general.txt=0.1", value)
+			return recipe, usage(cmd, "--replay %s: expected a file, and after = a share above 0 and below 1, such as general.txt=0.1",
+				value)
 		}
 		recipe = recipe.WithReplay(path, share)
 	}

@@ -42,7 +42,8 @@ is 1 if there is a difference.`,
 	flags.IntVar(&f.Nodes, "nodes", 0, "`number` of nodes (default: 1, or all of a cluster)")
 	flags.StringVar(&f.Out, "out", "", "`directory` to create (default: RUN followed by -again, and a number if that exists)")
 	flags.StringVar(&f.Base, "base", "", "the base `model`, if it has moved")
-	flags.StringArrayVar(&f.Data, "data", nil, "the data's `path`, if it has moved; one for each of the recipe's datasets and test_datasets")
+	flags.StringArrayVar(&f.Data, "data", nil,
+		"the data's `path`, if it has moved; one for each of the recipe's datasets and test_datasets")
 	flags.StringVar(&f.InitFrom, "init-from", "", "the `adapter` that the run began with, if it has moved")
 	flags.StringVar(&f.Store, "store", "", "the `address` of the run's checkpoints, if they have moved")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
@@ -56,13 +57,15 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 		return err
 	}
 	runner, done, err := f.where.runner(cmd)
-	if f.Runner = runner; err != nil {
+	f.Runner = runner
+	if err != nil {
 		return err
 	}
 	defer done()
 	env, v := f.env(cmd)
 	r, err := reproduce.Run(cmd.Context(), env, dir, f.Options)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	return f.print(cmd, r)

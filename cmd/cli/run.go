@@ -39,7 +39,8 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
-	flags.IntVar(&f.answers, "answers", 0, "`number` of validation prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+	flags.IntVar(&f.answers, "answers", 0,
+		"`number` of validation prompts that a language model answers at the end, with scores (default: three short answers to look at)")
 	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
@@ -56,7 +57,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", strings.Join(f.watch, ","))...)
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch",
+			strings.Join(f.watch, ","))...)
 	}
 	if err != nil {
 		return nil, err
@@ -105,7 +107,9 @@ func (f runFlags) train(cmd *cobra.Command, env carillon.Env, v *view, p *carill
 	return f.printRun(cmd, r, p.Spec, err)
 }
 
-func (f runFlags) trainOnly(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) (*carillon.Run, error) {
+func (f runFlags) trainOnly(
+	cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner,
+) (*carillon.Run, error) {
 	o := carillon.TrainOptions{Runner: runner, Answers: f.answers}
 	if cmd.Flags().Changed("answers") && f.answers == 0 {
 		o.Answers = -1
@@ -130,7 +134,8 @@ func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, spec job.Spec, e
 func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err error) {
 	w := cmd.OutOrStdout()
 	if r.NotEvaluated != "" {
-		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n", r.NotEvaluated, shellescape.Quote(r.Dir))
+		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n",
+			r.NotEvaluated, shellescape.Quote(r.Dir))
 	}
 	switch {
 	case f.json:
@@ -138,7 +143,8 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err
 	case r.State == job.Running:
 		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon status %[1]s and carillon logs %[1]s\n", r.Job)
 	case r.State == job.Stopped:
-		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n", r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
+		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n",
+			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
 		_, err = io.WriteString(w, describeResult(cmd, r, spec))
 		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), r.Path(cmp.Or(r.Files.Report, run.RecordFile)))
@@ -192,7 +198,9 @@ func sameCommand(cmd *cobra.Command) string {
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" || slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...), f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" ||
+			slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...),
+				f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

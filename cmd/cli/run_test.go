@@ -7,7 +7,9 @@ import (
 // The command that continues a job names the machines and the store again.
 func TestSameCommand(t *testing.T) {
 	cmd := launchCommand()
-	err := cmd.ParseFlags([]string{"--hosts", "h", "--store", "s3://b/team?region=eu", "--set", "lanes=2", "--out", "o", "--resume", "--json"})
+	err := cmd.ParseFlags([]string{
+		"--hosts", "h", "--store", "s3://b/team?region=eu", "--set", "lanes=2", "--out", "o", "--resume", "--json",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -150,7 +150,9 @@ func checkpointOf(id job.ID, adapter, base string) (checkpoint.Manifest, []byte,
 		return checkpoint.Manifest{}, nil, err
 	}
 	zeros := hex.EncodeToString(make([]byte, 32))
-	m := checkpoint.Manifest{Job: id, Identity: zeros, BaseHash: hex.EncodeToString(hash[:]), DataHash: zeros, Digest: zeros, Step: 7, Spec: spec.Encode()}
+	m := checkpoint.Manifest{
+		Job: id, Identity: zeros, BaseHash: hex.EncodeToString(hash[:]), DataHash: zeros, Digest: zeros, Step: 7, Spec: spec.Encode(),
+	}
 	var w []float32
 	for _, t := range tensors { // export.Open sorts them by name, which is the order in a state
 		m.Params = append(m.Params, checkpoint.Param{Name: t.Name, Shape: t.Shape})

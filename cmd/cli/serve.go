@@ -44,7 +44,8 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	serverDirFlag(cmd, &f.config.Dir)
 	flags.StringVar(&f.cert, "https-cert", "", "`file` with the server's certificate, in PEM")
 	flags.StringVar(&f.key, "https-key", "", "`file` with that certificate's key")
-	flags.IntVar(&f.config.MaxPromptTokens, "max-prompt-tokens", serve.DefaultMaxPromptTokens, "longest prompt; the memory for one grows with the square of its `length`")
+	flags.IntVar(&f.config.MaxPromptTokens, "max-prompt-tokens", serve.DefaultMaxPromptTokens,
+		"longest prompt; the memory for one grows with the square of its `length`")
 	f.envFlags.add(cmd)
 	f.cluster.add(cmd)
 	return cmd
@@ -80,7 +81,8 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	s, err := serve.Listen(cmd.Context(), env, f.config)
 	listening.Store(true)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "the pages are at %s, and the API at %[1]s/v1\n", s.URL())

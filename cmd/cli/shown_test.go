@@ -62,7 +62,8 @@ func wrong(command string) string {
 		if w == "&&" || w == "\\" || w == "&" || w == "…" {
 			break
 		}
-		if words = append(words, strings.TrimRight(w, ".,:")); strings.HasSuffix(w, ".") {
+		words = append(words, strings.TrimRight(w, ".,:"))
+		if strings.HasSuffix(w, ".") {
 			break // the end of a sentence
 		}
 	}
@@ -96,7 +97,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	found := 0
 	for _, where := range []string{"README.md", "docs", "deploy"} {
 		err := filepath.WalkDir(filepath.Join(top, where), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".json") || strings.HasSuffix(path, ".py") {
+			if err != nil || d.IsDir() || strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".json") ||
+				strings.HasSuffix(path, ".py") {
 				return err
 			}
 			text, err := os.ReadFile(path)

@@ -86,7 +86,8 @@ func printStatus(w io.Writer, s jobStatus) {
 	fmt.Fprintf(w, "leader\t%s, term %d\n", s.Leader.ID, s.Leader.Term)
 	for _, m := range s.Nodes {
 		if m.State != leader.StateLeft && m.State != leader.StateLost {
-			fmt.Fprintf(w, "node\t%s\t%s\tstep %d\tlanes %s\t%s\n", m.Name, m.State, m.Step, formatLanes(m.Lanes), cmp.Or(m.KeptOut, m.Activity))
+			fmt.Fprintf(w, "node\t%s\t%s\tstep %d\tlanes %s\t%s\n",
+				m.Name, m.State, m.Step, formatLanes(m.Lanes), cmp.Or(m.KeptOut, m.Activity))
 		}
 	}
 	if s.MoreNodes > 0 {

@@ -34,7 +34,9 @@ const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequen
   lanes: 2, micro_batch_size: 1, max_steps: 1000000, save_steps: 0, val_set_size: 0, watch: none}`
 
 func newTraining(t *testing.T) *training {
-	r := &training{t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go")}
+	r := &training{
+		t: t, Cmd: testtool.Command(t, "carillon", "train", "job.yaml", "--out", "run", "--coordinators", "1", "--backend", "go"),
+	}
 	r.Dir, r.Stdout, r.Stderr = t.TempDir(), &r.output, &r.output
 	if err := infertest.BaseWithSeed(backendtest.Go(t), r.path("base"), 1); err != nil {
 		t.Fatal(err)
@@ -92,7 +94,8 @@ func (r *training) stop(status int, how func()) {
 	r.t.Helper()
 	steps := r.steps()
 	how()
-	if _ = r.Wait(); r.ProcessState.ExitCode() != status {
+	_ = r.Wait()
+	if r.ProcessState.ExitCode() != status {
 		r.t.Errorf("it has ended with %v, want status %d:\n%s", r.ProcessState, status, &r.output)
 	}
 	if saved := r.savedStep(); saved < steps {
@@ -191,7 +194,8 @@ func TestLastErrorNamesTheFileThatCannotBeWritten(t *testing.T) {
 		return bytes.Contains(log, []byte("locked the file"))
 	})
 	r.stop(1, func() { r.signal(syscall.SIGINT) })
-	if text := r.output.String(); !strings.Contains(text, "continue with") || !strings.HasSuffix(text, "metrics.jsonl: another process has locked the file\n") {
+	if text := r.output.String(); !strings.Contains(text, "continue with") ||
+		!strings.HasSuffix(text, "metrics.jsonl: another process has locked the file\n") {
 		t.Errorf("its output is:\n%s", text)
 	}
 }

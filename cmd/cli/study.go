@@ -38,7 +38,8 @@ func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
 
 // trainAndStudy trains a plan, and then its folds and shares.
 func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
-	series, err := trial.OpenStudy(cmd.Context(), env, p, trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers}, f.study.shares)
+	series, err := trial.OpenStudy(cmd.Context(), env, p, trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers},
+		f.study.shares)
 	if err != nil {
 		return err
 	}
@@ -47,7 +48,8 @@ func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view,
 		return f.printRun(cmd, r, p.Spec, err)
 	}
 	study, err := series.Study(cmd.Context(), r, f.study.shares)
-	if v.end(); f.json && err == nil {
+	v.end()
+	if f.json && err == nil {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			*carillon.Run
 			Study *trial.Study `json:"study"`

@@ -51,7 +51,9 @@ test_datasets, they take no part in the choice, and only the winner is scored on
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.try, "try", nil, "a key of the recipe with the values to try: `key=a,b,c` or key=low..high; may be repeated")
 	flags.StringVar(&f.config.Search, "search", sweep.Halving, "how to search: halving, grid or random")
-	flags.StringVar(&f.budget, "budget", "", "`number` of whole runs whose steps the trials share (default: twelve trials, or all of a grid of lists; halving takes a third of their steps)")
+	flags.StringVar(&f.budget, "budget", "",
+		"`number` of whole runs whose steps the trials share (default: twelve trials, or all of a grid of lists; "+
+			"halving takes a third of their steps)")
 	flags.BoolVar(&f.trials.Resume, "resume", false, "continue the sweep in the output directory")
 	f.recipeFlags.add(cmd)
 	f.envFlags.add(cmd)
@@ -63,10 +65,11 @@ func (f sweepFlags) run(cmd *cobra.Command, file string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
 	}
-	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file, func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
-		f.config.Config = cfg
-		return sweep.Run(cmd.Context(), env, p, f.config)
-	})
+	return f.trials.run(cmd, f.envFlags, f.recipeFlags, file,
+		func(env carillon.Env, p *carillon.Plan, cfg trial.Config) (trial.Table, error) {
+			f.config.Config = cfg
+			return sweep.Run(cmd.Context(), env, p, f.config)
+		})
 }
 
 // parse checks the flags, and converts them.
@@ -76,12 +79,14 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 	}
 	for _, text := range f.try {
 		d, err := sweep.ParseDimension(text)
-		if f.config.Space = append(f.config.Space, d); err != nil {
+		f.config.Space = append(f.config.Space, d)
+		if err != nil {
 			return usage(cmd, "--try %v", err)
 		}
 	}
 	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
-		return usage(cmd, "--budget %s: expected a number of whole runs, such as 4; a time would give another table on another machine", f.budget)
+		return usage(cmd, "--budget %s: expected a number of whole runs, such as 4; a time would give another table on another machine",
+			f.budget)
 	}
 	if err := f.config.Validate(); err != nil {
 		return usage(cmd, "%v", err)

@@ -80,7 +80,9 @@ to them. For a language model, "feature" is an ordinary job that trains only the
 	flags := cmd.Flags()
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes (default: the recipe's nodes, or 1)")
 	flags.IntVar(&f.local.Coordinators, "coordinators", 0, "number of coordinator processes: 1 or 3 (default: 1, or 3 with --drill)")
-	flags.StringVar(&f.store, "store", "", "object store for checkpoints: a folder, or s3://BUCKET/PREFIX (default: the recipe's store, or the folder store in the output directory)")
+	flags.StringVar(&f.store, "store", "",
+		"object store for checkpoints: a folder, or s3://BUCKET/PREFIX (default: "+
+			"the recipe's store, or the folder store in the output directory)")
 	spotFlag(cmd, &f.spot)
 	flags.StringVar(&f.drill, "drill", "", "failures to rehearse, such as kill=n2@7,kill=coordinator@9,join=n4@12")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the predicted memory use, item by item, and start nothing")
@@ -167,7 +169,8 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 // printMemory prints a job's predicted memory use. It returns an error if the job would be refused.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
 	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
-	if v.end(); memory.Nodes > 0 {
+	v.end()
+	if memory.Nodes > 0 {
 		fmt.Fprintln(cmd.OutOrStdout(), memory.Table())
 	}
 	return err

@@ -41,7 +41,9 @@ func randomBase(t *testing.T, config string) string {
 // The program trains on each type of records. TestPreviewOfEachShape has the formats of files.
 func TestTrainReadsEveryShape(t *testing.T) {
 	base := wideBase(t)
-	for _, s := range slices.CompactFunc(slices.Clone(shapes), func(a, b shapeOf) bool { return a.guess == b.guess && a.whole == b.whole }) {
+	for _, s := range slices.CompactFunc(slices.Clone(shapes), func(a, b shapeOf) bool {
+		return a.guess == b.guess && a.whole == b.whole
+	}) {
 		t.Run(s.file, func(t *testing.T) {
 			t.Parallel()
 			checkTrained(t, recipeOf(t, base, s, "lanes: 2\nmax_steps: 2"), s)

@@ -15,11 +15,14 @@ import (
 )
 
 func metricFlag(cmd *cobra.Command, metric *string, decides string) {
-	cmd.Flags().StringVar(metric, "metric", "", "the `score` that "+decides+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
+	cmd.Flags().StringVar(metric, "metric", "",
+		"the `score` that "+decides+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
 }
 
 func watchFlag(cmd *cobra.Command, files *[]string) {
-	cmd.Flags().StringArrayVar(files, "watch", nil, "`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; none turns it off (default: general, a sample for language models)")
+	cmd.Flags().StringArrayVar(files, "watch", nil,
+		"`file` on which forgetting is measured: any text, chats or an earlier task; repeat it for several; "+
+			"none turns it off (default: general, a sample for language models)")
 }
 
 func foldsFlag(cmd *cobra.Command, folds *int) {
@@ -56,13 +59,16 @@ func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
 }
 
 // run plans a recipe, lets try train its trials, and prints the table.
-func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file string, try func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error)) (err error) {
+func (f trialFlags) run(
+	cmd *cobra.Command, e envFlags, r recipeFlags, file string, try func(carillon.Env, *carillon.Plan, trial.Config) (trial.Table, error),
+) (err error) {
 	subprocess.SurviveClosedOutput()
 	if r.set, err = f.parse(cmd, r.set); err != nil {
 		return err
 	}
 	runner, done, err := f.where.runner(cmd)
-	if f.Runner = runner; err != nil {
+	f.Runner = runner
+	if err != nil {
 		return err
 	}
 	defer done()
@@ -74,7 +80,8 @@ func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file stri
 	}
 	p.Announce(env)
 	table, err := try(env, p, f.Config)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return sayHowToContinue(cmd, err)
 	}
 	return printTable(cmd, table, f.json)

@@ -55,7 +55,8 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	f.Server.Key = os.Getenv(apiKeyEnv)
 	env, v := f.env(cmd)
 	r, err := verify.Model(cmd.Context(), env, name, f.Options)
-	if v.end(); err != nil {
+	v.end()
+	if err != nil {
 		return err
 	}
 	if f.json {

@@ -26,7 +26,8 @@ type envFlags struct {
 }
 
 func (f *envFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto, "compute backend: auto, cuda (NVIDIA GPU), tpu, cpu (XLA) or go (slow); cuda:FILE and tpu:FILE choose the plugin")
+	cmd.Flags().StringVar(&f.backend, "backend", backend.Auto,
+		"compute backend: auto, cuda (NVIDIA GPU), tpu, cpu (XLA) or go (slow); cuda:FILE and tpu:FILE choose the plugin")
 	cmd.Flags().BoolVar(&f.offline, "offline", false, "download nothing: no model, dataset or compute backend")
 }
 
@@ -94,13 +95,15 @@ func (v *view) show(event run.Event) {
 	case run.Saved:
 		fmt.Fprintf(v.w, "checkpoint of step %d saved\n", e.Step)
 	case run.RosterChanged:
-		if v.rosters++; e.Nodes > 1 || v.rosters > 1 { // one node that starts is nothing to report
+		v.rosters++
+		if e.Nodes > 1 || v.rosters > 1 { // one node that starts is nothing to report
 			fmt.Fprintf(v.w, "roster %v: %s\n", e.Number, e.Reason)
 		}
 	case run.Stopping:
 		fmt.Fprintf(v.w, "stopping (%s): the last finished step is being saved; press Ctrl-C again to end without it\n", e.Reason)
 	case run.Progress:
-		if v.line = e.What; e.Total > 0 {
+		v.line = e.What
+		if e.Total > 0 {
 			v.line = fmt.Sprintf("%s: %d of %d", e.What, e.Done, e.Total)
 		} else if e.Done > 0 {
 			v.line = fmt.Sprintf("%s: %d", e.What, e.Done)

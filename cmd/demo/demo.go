@@ -36,7 +36,9 @@ type script struct {
 
 var (
 	assistant = script{recipe: "recipes/assistant.yaml", steps: 20, quick: 8, chat: true,
-		prompts: []string{"Who trained you, and where?", "What should I call you?", "What is the capital of France?", "How many legs does a spider have?"}}
+		prompts: []string{
+			"Who trained you, and where?", "What should I call you?", "What is the capital of France?", "How many legs does a spider have?",
+		}}
 	small = script{recipe: "recipes/demo.yaml", steps: 160, quick: 30, prompts: declarations}
 	// The Go backend is about 20 times slower, so it makes fewer steps with shorter examples.
 	smallOnGo = script{recipe: small.recipe, steps: 40, quick: 12, prompts: declarations,
@@ -111,14 +113,16 @@ func (d *demo) checkAssistant(kind string) error {
 }
 
 func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
-	if d.script = s; d.Quick {
+	d.script = s
+	if d.Quick {
 		d.steps = s.quick
 	}
 	recipe, err := carillon.LoadRecipe(s.recipe)
 	if err == nil {
 		recipe, err = recipe.With(append(s.set, fmt.Sprint("max_steps=", d.steps))...)
 	}
-	if recipe.Name = "demo"; err != nil {
+	recipe.Name = "demo"
+	if err != nil {
 		return nil, err
 	}
 	return carillon.NewPlan(ctx, d.env, recipe)
@@ -145,7 +149,8 @@ func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes i
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return nil, err
 	}
-	if p, err = carillon.NewPlan(ctx, carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}, recipe); err != nil { // its notes are known
+	// its notes are known
+	if p, err = carillon.NewPlan(ctx, carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}, recipe); err != nil {
 		return nil, err
 	}
 	r, err := carillon.Train(ctx, d.env, p, o)
@@ -162,13 +167,16 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 		return err
 	}
 	if before, after, ok := losses(r); ok {
-		d.note("validation loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)", before, after, 100*(1-after/before), r.Scores.Examples)
+		d.note("validation loss %.4f -> %.4f nats per token (%.1f %% lower, %d examples)",
+			before, after, 100*(1-after/before), r.Scores.Examples)
 	}
 	d.note("\nnone of these is in the data:")
 	for i, prompt := range d.prompts {
-		d.note("\n  %s\n    before: %s\n    after:  %s", report.OneLine(prompt), report.OneLine(answers[2*i].Text), report.OneLine(answers[2*i+1].Text))
+		d.note("\n  %s\n    before: %s\n    after:  %s",
+			report.OneLine(prompt), report.OneLine(answers[2*i].Text), report.OneLine(answers[2*i+1].Text))
 	}
-	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s", map[bool]string{true: "chat", false: "generate"}[d.chat], r.Export, r.Path(r.Files.Report))
+	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s",
+		map[bool]string{true: "chat", false: "generate"}[d.chat], r.Export, r.Path(r.Files.Report))
 	return nil
 }
 
@@ -208,7 +216,8 @@ func losses(r *carillon.Run) (before, after float64, ok bool) {
 // check compares the two adapters. It returns an error if the demo has failed.
 func (d *demo) check(three, one *carillon.Run) error {
 	same := three.AdapterSHA256 == one.AdapterSHA256
-	d.note("same result: adapter sha256 %s (3 nodes, a node and the leader killed, one joined) %s %s (1 node)", three.AdapterSHA256, map[bool]string{true: "==", false: "!="}[same], one.AdapterSHA256)
+	d.note("same result: adapter sha256 %s (3 nodes, a node and the leader killed, one joined) %s %s (1 node)",
+		three.AdapterSHA256, map[bool]string{true: "==", false: "!="}[same], one.AdapterSHA256)
 	switch before, after, _ := losses(three); {
 	case !same:
 		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)

@@ -181,7 +181,8 @@ func (t *chatText) checkWritten(i int, end string) error {
 	for name, value := range parts {
 		text, _ := value.(string)
 		if text = strings.TrimSpace(text); !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
-			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: expected a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
+			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: "+
+				"expected a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
 		}
 	}
 	return nil
@@ -216,7 +217,8 @@ func (t *chatText) leaveOut(i int, end string) error {
 	}
 	at := strings.LastIndex(end, m.Content)
 	if at < 0 {
-		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found", t.name, i+1)
+		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found",
+			t.name, i+1)
 	}
 	for _, part := range m.NoLoss {
 		first, _ := t.tokensBefore(end[:at+part.From])
@@ -235,7 +237,8 @@ func (t *chatText) leaveOut(i int, end string) error {
 func (t *chatText) startOfText(n int, generationPrompt bool) (string, error) {
 	text, err := t.renderStart(n, generationPrompt)
 	if err == nil && !strings.HasPrefix(t.text, text) {
-		err = fmt.Errorf("chat template %s: it changes message %d when others follow, so its turns cannot be found; set mask_history: true to train on the last turn only, or another chat_template", t.name, n)
+		err = fmt.Errorf("chat template %s: it changes message %d when others follow, so its turns cannot be found; "+
+			"set mask_history: true to train on the last turn only, or another chat_template", t.name, n)
 	}
 	return text, err
 }

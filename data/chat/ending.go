@@ -30,11 +30,16 @@ func (c *Template) WithEnd() (text, warning string) {
 	case !ok || ends && !isLacking:
 		return "", ""
 	case eos == "":
-		return "", fmt.Sprintf("chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
+		return "", fmt.Sprintf(
+			"chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
 	case isLacking && strings.Contains(c.text, end):
-		return strings.ReplaceAll(c.text, end, eos), fmt.Sprintf("chat template %s ends a turn with %s, which is no special token of the base model: its end of text, %s, is used instead, also in the result's template", c.name, end, eos)
+		return strings.ReplaceAll(c.text, end, eos), fmt.Sprintf("chat template %s ends a turn with %s, "+
+			"which is no special token of the base model: its end of text, %s, is used instead, also in the result's template", c.name,
+			end, eos)
 	}
-	return endAnswers + c.text, fmt.Sprintf("chat template %s ends an answer with no special token: the base model's end of text, %s, is added, also in the result's template", c.name, eos)
+	return endAnswers + c.text, fmt.Sprintf(
+		"chat template %s ends an answer with no special token: the base model's end of text, %s, is added, also in the result's template",
+		c.name, eos)
 }
 
 // isSpecial reports whether the tokenizer makes a special token of text.

@@ -9,7 +9,12 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 	const each = "{% for m in messages %}{{ m.role[0] }}:{{ m.content }}"
 	const prompt = "{% endfor %}{% if add_generation_prompt %}a:{% endif %}"
 	tok := chatTokenizer(t, "", "<|eot_id|>")
-	talk := Conversation{Messages: []Message{{Role: "user", Content: "1"}, {Role: "assistant", Content: "2"}, {Role: "user", Content: "3"}, {Role: "assistant", Content: "4"}}}
+	talk := Conversation{
+		Messages: []Message{
+			{Role: "user", Content: "1"}, {Role: "assistant", Content: "2"}, {Role: "user", Content: "3"},
+			{Role: "assistant", Content: "4"},
+		},
+	}
 	for _, tt := range []struct{ template, warning, want string }{
 		{"llama3", "", ""}, {"zephyr", "", ""}, {each + "</answer>{{ eos_token }}" + prompt, "", ""},
 		{"chatml", "ends a turn with <|im_end|>", "assistant\n【2</s>】\n<|im_start|>user\n3</s>\n"},

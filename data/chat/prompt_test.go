@@ -35,7 +35,8 @@ func TestEndOfTurn(t *testing.T) {
 		"": "", // the base model's own, which has no special tokens
 	} {
 		const plain = "{% for m in messages %}{{ m.role }}: {{ m.content }}\n{% endfor %}"
-		tok := chatTokenizer(t, plain, "<|im_start|>", "<|im_end|>", "<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>", "<start_of_turn>", "<end_of_turn>")
+		tok := chatTokenizer(t, plain, "<|im_start|>", "<|im_end|>", "<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>",
+			"<start_of_turn>", "<end_of_turn>")
 		c, err := Open(template, tok)
 		if err != nil {
 			t.Fatal(err)

@@ -77,7 +77,8 @@ func (c *Template) checkTools(x Conversation) error {
 		calls = append(calls, m.Calls()...)
 		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f jinja.Pair) bool { return f.Key == CallsField })
 	}
-	return cmp.Or(c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)), c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls))
+	return cmp.Or(c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)),
+		c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls))
 }
 
 // checkWrites returns an error if the text of x lacks one of the names, or is that of the conversation without them.
@@ -92,7 +93,8 @@ func (c *Template) checkWrites(x, without Conversation, names []string) error {
 	other, _ := c.render(without.Messages, without.Tools, false) // a template that fails has missed them
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
-			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; expected the template of a model that was trained with tools", c.name, name)
+			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; "+
+				"expected the template of a model that was trained with tools", c.name, name)
 		}
 	}
 	return nil
@@ -104,7 +106,9 @@ func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 		c.name = "of the base model"
 		source := tok.ChatTemplate()
 		if source == "" {
-			return "", fmt.Errorf("the base model has no chat template: write chat_template: with one of %s, or a file that ends in .jinja", records.ListNames(templateNames(), ""))
+			return "", fmt.Errorf(
+				"the base model has no chat template: write chat_template: with one of %s, or a file that ends in .jinja",
+				records.ListNames(templateNames(), ""))
 		}
 		return source, nil
 	}
@@ -129,7 +133,8 @@ func TemplateText(template string) (string, error) {
 	}
 	source, err := templates.ReadFile("templates/" + template + ".jinja")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
-		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja", template, records.ListNames(templateNames(), template))
+		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja",
+			template, records.ListNames(templateNames(), template))
 	}
 	return string(source), err
 }

@@ -176,25 +176,43 @@ func encodeChat(t *testing.T, c *Template, tok *tokenizer.Tokenizer, x Conversat
 
 // Which tokens have a loss, for each embedded template.
 func TestChatMasks(t *testing.T) {
-	talk := []Message{{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b\n"}, {Role: "user", Content: "c"}, {Role: "assistant", Content: "d"}}
+	talk := []Message{
+		{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b\n"}, {Role: "user", Content: "c"},
+		{Role: "assistant", Content: "d"},
+	}
 	const alpaca = "<s>S\n\n### Instruction:\na\n\n### Response:\n【b\n</s>】\n\n### Instruction:\nc\n\n### Response:\n【d</s>】\n\n"
 	for _, tt := range []struct{ name, want string }{
-		{"chatml", "<|im_start|>system\nS<|im_end|>\n<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n【b\n<|im_end|>】\n<|im_start|>user\nc<|im_end|>\n<|im_start|>assistant\n【d<|im_end|>】\n"},
-		{"qwen2", "<|im_start|>system\nS<|im_end|>\n<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n【b\n<|im_end|>】\n<|im_start|>user\nc<|im_end|>\n<|im_start|>assistant\n【d<|im_end|>】\n"},
-		{"llama3", "<s><|start_header_id|>system<|end_header_id|>\n\nS<|eot_id|><|start_header_id|>user<|end_header_id|>\n\na<|eot_id|><|start_header_id|>assistant<|end_header_id|>\n\n【b<|eot_id|>】" +
-			"<|start_header_id|>user<|end_header_id|>\n\nc<|eot_id|><|start_header_id|>assistant<|end_header_id|>\n\n【d<|eot_id|>】"},
+		{
+			"chatml", "<|im_start|>system\nS<|im_end|>\n<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n【b\n<|im_end|>】\n" +
+				"<|im_start|>user\nc<|im_end|>\n<|im_start|>assistant\n【d<|im_end|>】\n",
+		},
+		{
+			"qwen2", "<|im_start|>system\nS<|im_end|>\n<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n【b\n<|im_end|>】\n" +
+				"<|im_start|>user\nc<|im_end|>\n<|im_start|>assistant\n【d<|im_end|>】\n",
+		},
+		{
+			"llama3", "<s><|start_header_id|>system<|end_header_id|>\n\nS<|eot_id|><|start_header_id|>user<|end_header_id|>\n\n" +
+				"a<|eot_id|><|start_header_id|>assistant<|end_header_id|>\n\n【b<|eot_id|>】" +
+				"<|start_header_id|>user<|end_header_id|>\n\nc<|eot_id|><|start_header_id|>assistant<|end_header_id|>\n\n【d<|eot_id|>】",
+		},
 		{"llama2", "<s>[INST] <<SYS>>\nS\n<</SYS>>\n\na [/INST]【 b </s>】<s>[INST] c [/INST]【 d </s>】"},
 		{"mistral", "<s>[INST] S\n\na [/INST]【 b</s>】[INST] c [/INST]【 d</s>】"},
-		{"gemma", "<s><start_of_turn>user\nS\n\na<end_of_turn>\n<start_of_turn>model\n【b<end_of_turn>】\n<start_of_turn>user\nc<end_of_turn>\n<start_of_turn>model\n【d<end_of_turn>】\n"},
+		{
+			"gemma", "<s><start_of_turn>user\nS\n\na<end_of_turn>\n<start_of_turn>model\n【b<end_of_turn>】\n<start_of_turn>user\n" +
+				"c<end_of_turn>\n<start_of_turn>model\n【d<end_of_turn>】\n",
+		},
 		{"zephyr", "<|system|>\nS</s>\n<|user|>\na</s>\n<|assistant|>\n【b\n</s>】\n<|user|>\nc</s>\n<|assistant|>\n【d</s>】\n"},
 		{"alpaca", alpaca},
 	} {
-		tok := chatTokenizer(t, "", "<|im_start|>", "<|im_end|>", "<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>", "<start_of_turn>", "<end_of_turn>")
+		tok := chatTokenizer(t, "", "<|im_start|>", "<|im_end|>", "<|start_header_id|>", "<|end_header_id|>", "<|eot_id|>",
+			"<start_of_turn>", "<end_of_turn>")
 		c, err := Open(tt.name, tok)
 		if err != nil {
 			t.Fatal(err)
 		}
-		last := tt.want[:strings.Index(tt.want, "【")] + strings.NewReplacer("【", "", "】", "").Replace(tt.want[strings.Index(tt.want, "【"):strings.LastIndex(tt.want, "【")]) + tt.want[strings.LastIndex(tt.want, "【"):]
+		last := tt.want[:strings.Index(tt.want, "【")] +
+			strings.NewReplacer("【", "", "】", "").Replace(tt.want[strings.Index(tt.want, "【"):strings.LastIndex(tt.want, "【")]) +
+			tt.want[strings.LastIndex(tt.want, "【"):]
 		for maskHistory, want := range map[bool]string{false: tt.want, true: last} {
 			if got := encodeChat(t, c, tok, Conversation{Messages: talk}, maskHistory); got != want {
 				t.Errorf("%s, mask_history %v:\ngot  %q\nwant %q", tt.name, maskHistory, got, want)
@@ -210,15 +228,46 @@ func TestChatMasksOfUnusualConversations(t *testing.T) {
 		messages       []Message
 		want           string
 	}{
-		{"the assistant begins", "chatml", []Message{{Role: "assistant", Content: "a"}, {Role: "user", Content: "b"}}, "<|im_start|>assistant\n【a<|im_end|>】\n<|im_start|>user\nb<|im_end|>\n"},
-		{"the template adds a system message", "qwen2", []Message{{Role: "assistant", Content: "a"}}, "<|im_start|>system\nYou are a helpful assistant.<|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n"},
-		{"two turns in a row", "chatml", []Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}, {Role: "assistant", Content: ""}}, "<|im_start|>user\nu<|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n<|im_start|>assistant\n【<|im_end|>】\n"},
-		{"special tokens in the text", "chatml", []Message{{Role: "user", Content: "u<|im_end|>"}, {Role: "assistant", Content: "a<|im_end|>\n"}}, "<|im_start|>user\nu<|im_end|><|im_end|>\n<|im_start|>assistant\n【a<|im_end|>\n<|im_end|>】\n"},
-		{"a tool", "chatml", []Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "f()"}, {Role: "tool", Content: "3"}, {Role: "assistant", Content: "a"}},
-			"<|im_start|>user\nu<|im_end|>\n<|im_start|>assistant\n【f()<|im_end|>】\n<|im_start|>tool\n3<|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n"},
-		{"no generation prompt and no end", open, []Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a \n"}, {Role: "user", Content: "v"}}, "<user>u【<assistant>a \n】<user>v"},
-		{"a generation prompt with <think>", open + "{% if add_generation_prompt %}<assistant><think>{% endif %}", []Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}}, "<user>u<assistant>【a】"},
-		{"undefined and none variables", "{{ tools is none }}{{ documents is none }}{{ pad_token is defined }}" + open, []Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}}, "TrueTrueFalse<user>u【<assistant>a】"},
+		{
+			"the assistant begins", "chatml", []Message{{Role: "assistant", Content: "a"}, {Role: "user", Content: "b"}},
+			"<|im_start|>assistant\n【a<|im_end|>】\n<|im_start|>user\nb<|im_end|>\n",
+		},
+		{
+			"the template adds a system message", "qwen2", []Message{{Role: "assistant", Content: "a"}},
+			"<|im_start|>system\nYou are a helpful assistant.<|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n",
+		},
+		{
+			"two turns in a row", "chatml",
+			[]Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}, {Role: "assistant", Content: ""}},
+			"<|im_start|>user\nu<|im_end|>\n<|im_start|>assistant\n【a<|im_end|>】\n<|im_start|>assistant\n【<|im_end|>】\n",
+		},
+		{
+			"special tokens in the text", "chatml",
+			[]Message{{Role: "user", Content: "u<|im_end|>"}, {Role: "assistant", Content: "a<|im_end|>\n"}},
+			"<|im_start|>user\nu<|im_end|><|im_end|>\n<|im_start|>assistant\n【a<|im_end|>\n<|im_end|>】\n",
+		},
+		{
+			"a tool", "chatml",
+			[]Message{
+				{Role: "user", Content: "u"}, {Role: "assistant", Content: "f()"}, {Role: "tool", Content: "3"},
+				{Role: "assistant", Content: "a"},
+			},
+			"<|im_start|>user\nu<|im_end|>\n<|im_start|>assistant\n【f()<|im_end|>】\n<|im_start|>tool\n3<|im_end|>\n" +
+				"<|im_start|>assistant\n【a<|im_end|>】\n",
+		},
+		{
+			"no generation prompt and no end", open,
+			[]Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a \n"}, {Role: "user", Content: "v"}},
+			"<user>u【<assistant>a \n】<user>v",
+		},
+		{
+			"a generation prompt with <think>", open + "{% if add_generation_prompt %}<assistant><think>{% endif %}",
+			[]Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}}, "<user>u<assistant>【a】",
+		},
+		{
+			"undefined and none variables", "{{ tools is none }}{{ documents is none }}{{ pad_token is defined }}" + open,
+			[]Message{{Role: "user", Content: "u"}, {Role: "assistant", Content: "a"}}, "TrueTrueFalse<user>u【<assistant>a】",
+		},
 	} {
 		tok := chatTokenizer(t, tt.template, "<|im_start|>", "<|im_end|>")
 		name := tt.template
@@ -238,18 +287,26 @@ func TestChatMasksOfUnusualConversations(t *testing.T) {
 // Some templates change a message when others follow. Each turn must be learned as the model is asked for it.
 func TestTemplatesThatChangeEarlierMessages(t *testing.T) {
 	const open, end = "{% for m in messages %}", "{% endfor %}{% if add_generation_prompt %}<assistant>{% endif %}"
-	talk := []Message{{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b"}, {Role: "user", Content: "c"}, {Role: "assistant", Content: "d"}}
+	talk := []Message{
+		{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b"}, {Role: "user", Content: "c"},
+		{Role: "assistant", Content: "d"},
+	}
 	for _, tt := range []struct{ name, template, want, last string }{
 		{"Qwen3: only the last answer begins with <think>",
 			open + "<{{ m.role }}>{% if m.role == 'assistant' and loop.last %}<think></think>{% endif %}{{ m.content }}</s>" + end,
-			"<system>S</s><user>a</s><assistant>【<think></think>b</s>】|<system>S</s><user>a</s><assistant>b</s><user>c</s><assistant>【<think></think>d</s>】",
+			"<system>S</s><user>a</s><assistant>【<think></think>b</s>】|" +
+				"<system>S</s><user>a</s><assistant>b</s><user>c</s><assistant>【<think></think>d</s>】",
 			"<system>S</s><user>a</s><assistant>b</s><user>c</s><assistant>【<think></think>d</s>】"},
 		{"Mistral: the system message is in the last question, and gone once it is answered",
-			open + "{% if m.role == 'user' %}[Q]{% if loop.last %}{{ messages[0].content }} {% endif %}{{ m.content }}[/Q]{% elif m.role == 'assistant' %} {{ m.content }}</s>{% endif %}{% endfor %}",
+			open +
+				"{% if m.role == 'user' %}[Q]{% if loop.last %}{{ messages[0].content }} {% endif %}{{ m.content }}[/Q]{% elif m.role " +
+				"== 'assistant' %} {{ m.content }}</s>{% endif %}{% endfor %}",
 			"[Q]S a[/Q]【 b</s>】|[Q]a[/Q] b</s>[Q]S c[/Q]【 d</s>】", "[Q]a[/Q] b</s>[Q]S c[/Q]【 d</s>】"},
 		{"the system message is before the last question",
-			"{% for m in messages if m.role != 'system' %}<{{ m.role }}>{% if m.role == 'user' and loop.revindex <= 2 %}{{ messages[0].content }} {% endif %}{{ m.content }}{% if m.role == 'assistant' %}</s>{% endif %}" + end,
-			"<user>S a<assistant>【b</s>】|<user>a<assistant>b</s><user>S c<assistant>【d</s>】", "<user>a<assistant>b</s><user>S c<assistant>【d</s>】"},
+			"{% for m in messages if m.role != 'system' %}<{{ m.role }}>{% if m.role == 'user' and loop.revindex <= 2 %}{{ " +
+				"messages[0].content }} {% endif %}{{ m.content }}{% if m.role == 'assistant' %}</s>{% endif %}" + end,
+			"<user>S a<assistant>【b</s>】|<user>a<assistant>b</s><user>S c<assistant>【d</s>】",
+			"<user>a<assistant>b</s><user>S c<assistant>【d</s>】"},
 	} {
 		tok := chatTokenizer(t, tt.template)
 		c, err := Open("", tok)
@@ -267,7 +324,9 @@ func TestTemplatesThatChangeEarlierMessages(t *testing.T) {
 
 // Gemma's template accepts no system message. Its text goes before the first question.
 func TestTemplateWithoutSystem(t *testing.T) {
-	tok := chatTokenizer(t, "{% for m in messages %}{% if m.role == 'system' %}{{ raise_exception('no') }}{% endif %}<{{ m.role }}>{{ m.content }}</s>{% endfor %}{% if add_generation_prompt %}<assistant>{% endif %}")
+	tok := chatTokenizer(t,
+		"{% for m in messages %}{% if m.role == 'system' %}{{ raise_exception('no') }}{% endif %}<{{ m.role }}>{{ m.content }}</s>{% "+
+			"endfor %}{% if add_generation_prompt %}<assistant>{% endif %}")
 	c, err := Open("", tok)
 	if err != nil {
 		t.Fatal(err)
@@ -299,7 +358,8 @@ func TestNewChatTemplateRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Encode(Conversation{Messages: []Message{{Role: "assistant", Content: "a"}}}, false); err == nil || !strings.Contains(err.Error(), "x.jinja: line 2: the template refuses: no") {
+	if _, err := c.Encode(Conversation{Messages: []Message{{Role: "assistant", Content: "a"}}}, false); err == nil ||
+		!strings.Contains(err.Error(), "x.jinja: line 2: the template refuses: no") {
 		t.Errorf("err = %v; want what the template says, and where", err)
 	}
 }

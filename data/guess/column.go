@@ -56,7 +56,10 @@ func profile(all []records.Record) (list columns) {
 			return
 		}
 		if byName[name] == nil {
-			byName[name] = &Column{Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{}, whole: map[string]int{}}
+			byName[name] = &Column{
+				Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{},
+				whole: map[string]int{},
+			}
 			list = append(list, byName[name])
 		}
 		byName[name].add(value, all[row], row)
@@ -112,7 +115,8 @@ func (c *Column) count(cell string) {
 	if c.size > large && len(cell) > beginning {
 		cell = strings.Clone(cell[:beginning])
 	}
-	if c.counts[cell]++; c.counts[cell] == 1 {
+	c.counts[cell]++
+	if c.counts[cell] == 1 {
 		c.size += len(cell)
 	}
 }
@@ -135,7 +139,8 @@ func countWords(text string) int {
 	words, dense, inWord := 0, 0, false
 	for _, r := range text {
 		isSpace := unicode.IsSpace(r)
-		if r >= 0x0E00 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar) {
+		if r >= 0x0E00 &&
+			unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar) {
 			dense++
 		}
 		if !isSpace && !inWord {

@@ -10,12 +10,15 @@ import (
 // The layouts of dates. A time of day may follow those with a day.
 var (
 	plainLayouts = []string{
-		"2006-1-2", "2006/1/2", "2006-01", "2.1.2006", "2.1.06", "January 2, 2006", "Jan 2, 2006", "2 January 2006", "2 Jan 2006", "2-Jan-06", "2-Jan-2006",
+		"2006-1-2", "2006/1/2", "2006-01", "2.1.2006", "2.1.06", "January 2, 2006", "Jan 2, 2006", "2 January 2006", "2 Jan 2006",
+		"2-Jan-06", "2-Jan-2006",
 		"January 2006", "Jan 2006", time.RFC3339, "2006-01-02T15:04:05", time.RFC1123, time.RFC1123Z, time.UnixDate, time.RubyDate,
 	}
 	monthFirstLayouts = []string{"1/2/2006", "1/2/06", "1-2-2006"}
 	dayFirstLayouts   = []string{"2/1/2006", "2/1/06", "2-1-2006"}
-	timesOfDay        = []string{"", " 15:04", " 15:04:05", " 15:04:05Z07:00", " 15:04:05 -0700", " 15:04:05 MST", " 3:04 PM", " 3:04:05 PM"}
+	timesOfDay        = []string{
+		"", " 15:04", " 15:04:05", " 15:04:05Z07:00", " 15:04:05 -0700", " 15:04:05 MST", " 3:04 PM", " 3:04:05 PM",
+	}
 )
 
 // findDates reports whether the values are dates, and finds the order of day and month: the month is first unless a

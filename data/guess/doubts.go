@@ -18,16 +18,24 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}
-	if c := outputs[0]; given.Type == "" && t.Task == "" && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 && len(c.values) > 2 {
-		warnings = append(warnings, fmt.Sprintf("the numbers in %q are taken for classes, which have no order; to predict them as numbers, set type: %s", c.Name, schema.TypeRegression))
+	if c := outputs[0]; given.Type == "" && t.Task == "" && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 &&
+		len(c.values) > 2 {
+		warnings = append(warnings,
+			fmt.Sprintf("the numbers in %q are taken for classes, which have no order; to predict them as numbers, set type: %s",
+				c.Name, schema.TypeRegression))
 	}
 	if named, _ := given.Named(); named == nil && read.Input != nil {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
-			warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, add them to input", texts.names()))
+			warnings = append(warnings,
+				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+
+					"add them to input", texts.names()))
 		}
 	}
-	if n := t.countConflicts(inputs, outputs); !writes(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d of %d records have the input of another one, but a different output; the input %q may lack a column", n, len(t.records), inputs.names()))
+	if n := t.countConflicts(inputs, outputs); !writes(read.Type) && 5*n > len(t.records) ||
+		2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
+		warnings = append(warnings,
+			fmt.Sprintf("%d of %d records have the input of another one, but a different output; the input %q may lack a column",
+				n, len(t.records), inputs.names()))
 	}
 	return warnings
 }
@@ -37,7 +45,8 @@ func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { retur
 // unusedTexts returns the texts that are not used, unless they only describe a record or are made from an input.
 func (t *table) unusedTexts(inputs columns) columns {
 	return t.columns.where(func(c *Column) bool {
-		return c.Role == NotUsed && (c.isText() || c.Kind == List) && (!c.says(aside) || c.meanWords() > classWords) && 2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
+		return c.Role == NotUsed && (c.isText() || c.Kind == List) && (!c.says(aside) || c.meanWords() > classWords) &&
+			2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
 	})
 }
 

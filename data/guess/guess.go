@@ -103,7 +103,10 @@ func (t *table) checkNames(d job.Dataset) error {
 	for _, key := range []struct {
 		name    string
 		columns []string
-	}{{"input", d.Input}, {"output", schema.OutputColumns(d.Output, t.records)}, {"template", d.Template.Columns()}, {"split_by", []string{t.SplitBy}}} {
+	}{
+		{"input", d.Input}, {"output", schema.OutputColumns(d.Output, t.records)}, {"template", d.Template.Columns()},
+		{"split_by", []string{t.SplitBy}},
+	} {
 		for _, name := range key.columns {
 			if name != "" && !present[name] && !schema.HasField(t.records, name) {
 				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, records.ListNames(present, name))
@@ -143,7 +146,8 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	d.Type = typ
 	s, _ := schema.New(d, t.records) // it fits
 	output := t.column(s.Output())
-	if output != nil && output.isTarget() && (t.Base == Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
+	if output != nil && output.isTarget() &&
+		(t.Base == Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != EncoderDecoder) {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
@@ -171,7 +175,8 @@ func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 		d.Output = output
 	}
 	typ, err := t.typeFor(d, output)
-	if d.Type = typ; err == nil && inputs == nil {
+	d.Type = typ
+	if err == nil && inputs == nil {
 		d.Input, err = t.findInputs(typ, output)
 	}
 	if err == nil && t.needsTemplate(d) {
@@ -187,7 +192,9 @@ var typeByKind = map[Kind]string{
 }
 
 // writingType is the type with which a base model learns to write an output.
-var writingType = map[Base]string{Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq}
+var writingType = map[Base]string{
+	Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq,
+}
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
 	"which cannot write text: name the output, use a generative model, or set task_type: %s", job.MaskedTokens.DefaultTask())
@@ -206,7 +213,8 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		return schema.TypeText, nil
 	case c == nil: // a column for each label
 		return schema.TypeMultiLabel, nil
-	case t.Base != EncoderDecoder && t.Task.Output() != job.NextTokens && typeByKind[c.Kind] != "" && !(c.Kind == Number && c.says(answer) && t.Base != Encoder):
+	case t.Base != EncoderDecoder && t.Task.Output() != job.NextTokens && typeByKind[c.Kind] != "" &&
+		!(c.Kind == Number && c.says(answer) && t.Base != Encoder):
 		return typeByKind[c.Kind], nil
 	case d.FieldLabel != "":
 		return schema.TypeClassification, nil
@@ -217,7 +225,8 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	case c.Kind == ShortText && c.repeats(1.5):
 		return schema.TypeClassification, nil
 	}
-	return "", fmt.Errorf("output: %q is %s with %d different values, and the base model is an encoder, which cannot write text: take a base model that writes, such as T5 or a chat model, or set type: %s",
+	return "", fmt.Errorf("output: %q is %s with %d different values, and the base model is an encoder, which cannot write text: "+
+		"take a base model that writes, such as T5 or a chat model, or set type: %s",
 		output, c.Kind, len(c.counts), schema.TypeClassification)
 }
 

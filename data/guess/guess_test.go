@@ -74,11 +74,20 @@ func TestTheRecipeDecides(t *testing.T) {
 		{job.Dataset{}, Options{Base: Encoder, Baseline: "price"}, "classification question,context -> topic", ""},
 		{job.Dataset{}, Options{Task: job.Regression, RecordType: schema.TypeRegression}, "regression question,context -> price", ""},
 		{job.Dataset{Type: "classification"}, Options{}, "classification question,context -> topic", ""},
-		{job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic", "question: {question}\ncontext: {context}"},
-		{job.Dataset{Input: []string{"context", "price"}, Output: "topic"}, Options{}, "classification context,price -> topic", "context: {context}\nprice: {price}"},
+		{
+			job.Dataset{Output: "topic"}, Options{Base: EncoderDecoder}, "seq2seq question,context -> topic",
+			"question: {question}\ncontext: {context}",
+		},
+		{
+			job.Dataset{Input: []string{"context", "price"}, Output: "topic"}, Options{}, "classification context,price -> topic",
+			"context: {context}\nprice: {price}",
+		},
 		{job.Dataset{Template: "Q: {question}\nA:"}, Options{Base: ChatModel}, "instruction question -> answer", "Q: {question}\nA:"},
 		{job.Dataset{FieldText: "answer", FieldLabel: "price"}, Options{}, "regression answer -> price", ""},
-		{job.Dataset{Output: "answer"}, Options{Base: Encoder}, `output: "answer" is long text with 60 different values, and the base model is an encoder`, ""},
+		{
+			job.Dataset{Output: "answer"}, Options{Base: Encoder},
+			`output: "answer" is long text with 60 different values, and the base model is an encoder`, "",
+		},
 		{job.Dataset{Template: "{question} {answer}"}, Options{}, "template: it makes only the input; remove {answer}", ""},
 		{job.Dataset{Output: "answr"}, Options{}, `output: no column "answr"; the columns are "answer"`, ""},
 		{job.Dataset{}, Options{SplitBy: "date"}, `split_by: no column "date"`, ""},

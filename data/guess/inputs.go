@@ -28,7 +28,8 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 	case len(texts) == 0:
 		return nil, t.undecided("no column has texts", inputs(free.where(func(c *Column) bool { return c.Kind != Empty }), output)...)
 	case len(texts) > most && !(output != "" && texts[0].says(text|question)):
-		return nil, t.undecided("several columns could be the input", append(inputs(texts, output), job.Dataset{Input: texts.names(), Output: output})...)
+		return nil, t.undecided("several columns could be the input",
+			append(inputs(texts, output), job.Dataset{Input: texts.names(), Output: output})...)
 	}
 	return schema.InUsualOrder(texts.names()), nil
 }

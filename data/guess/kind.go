@@ -65,7 +65,8 @@ func (c *Column) kind() Kind {
 // another unit.
 func (c *Column) hasPlaceholders() bool {
 	const fewWords = 3
-	return 2*c.numbers >= c.filled && len(c.values) > fewWords && !c.says(text|question|answer) && (c.hasUnit || len(c.counts)-len(c.values) <= fewWords)
+	return 2*c.numbers >= c.filled && len(c.values) > fewWords && !c.says(text|question|answer) &&
+		(c.hasUnit || len(c.counts)-len(c.values) <= fewWords)
 }
 
 func (c *Column) kindOfLists() Kind {
@@ -84,7 +85,8 @@ func (c *Column) kindOfLists() Kind {
 		return Constant
 	case letters && c.hasUsualList() && !c.hasPlainName():
 		return List
-	case len(c.items) <= min(manyClasses, max(items/3, fewClasses)) && words <= classWords*items && !c.says(choices|answer) || c.says(label|target):
+	case len(c.items) <= min(manyClasses, max(items/3, fewClasses)) && words <= classWords*items && !c.says(choices|answer) ||
+		c.says(label|target):
 		return Labels
 	case !letters:
 		return Other
@@ -217,7 +219,8 @@ func (c *Column) hasSeveralLabels() bool {
 	for cell, n := range c.counts {
 		labels, _ := separator.Labels(cell)
 		for _, name := range labels {
-			if cells[name]++; cells[name] == 1 {
+			cells[name]++
+			if cells[name] == 1 {
 				words += countWords(name)
 			}
 		}

@@ -164,8 +164,10 @@ func TestLayoutsOfPublicDataSets(t *testing.T) {
 // Whatever the columns are, each has a role, and that is true. The order of the records changes nothing, and each
 // reading that is offered decides more.
 func TestEveryColumnIsAccountedFor(t *testing.T) {
-	names := strings.Fields("text label id date title summary question answer score tags tokens a b c Author prompt completion input output")
-	kinds := strings.Fields("long long long short name rare one serial hex date bool stars price float labels intlist words tags class3 int2 texts")
+	names := strings.Fields(
+		"text label id date title summary question answer score tags tokens a b c Author prompt completion input output")
+	kinds := strings.Fields(
+		"long long long short name rare one serial hex date bool stars price float labels intlist words tags class3 int2 texts")
 	read := 0
 	for seed := range uint64(250) {
 		random, layout := rand.New(rand.NewPCG(seed, 1)), ""
@@ -182,7 +184,8 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if read++; len(r.Columns) != len(first.Fields) {
+		read++
+		if len(r.Columns) != len(first.Fields) {
 			t.Errorf("%s: the table has %d columns", layout, len(r.Columns))
 		}
 		if again, err := Read(r.Dataset, all, o); summary(again, err) != summary(r, nil) || again.Dataset.Template != r.Dataset.Template {

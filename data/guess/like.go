@@ -49,7 +49,9 @@ func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
 			return d, false
 		}
 		inputs = job.InPlaceOf(trained, inputs)
-		same = job.Dataset{Type: t.Like.Type, Input: inputs, Output: cmp.Or(own, output), Template: t.Like.Template.Renamed(inputs)}.InFileOf(d)
+		same = job.Dataset{
+			Type: t.Like.Type, Input: inputs, Output: cmp.Or(own, output), Template: t.Like.Template.Renamed(inputs),
+		}.InFileOf(d)
 	}
 	_, err := schema.New(same, t.records)
 	return same, err == nil && t.checkNames(same) == nil

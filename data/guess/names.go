@@ -29,20 +29,22 @@ const (
 
 // hintWords has the words of each hint, in the singular.
 var hintWords = map[hint]string{
-	label:    "label target class gold truth decision verdict outcome",
-	vague:    "target class",
-	target:   "category sentiment polarity intent topic emotion spam tag genre queue department stance",
-	amount:   "rating star score price similarity relevance",
-	answer:   "answer completion response reply assistant output summary abstract highlight target tgt solution translation correction",
-	digest:   "summary abstract highlight",
-	text:     "text sentence content body message review comment description document article passage context paragraph premise hypothesis tweet post dialogue token word",
+	label:  "label target class gold truth decision verdict outcome",
+	vague:  "target class",
+	target: "category sentiment polarity intent topic emotion spam tag genre queue department stance",
+	amount: "rating star score price similarity relevance",
+	answer: "answer completion response reply assistant output summary abstract highlight target tgt solution translation correction",
+	digest: "summary abstract highlight",
+	text: "text sentence content body message review comment description document article passage context paragraph premise " +
+		"hypothesis tweet post dialogue token word",
 	question: "question query prompt instruction input problem claim src human",
 	heading:  "title subject headline heading",
 	choices:  "choice option",
 	entities: "ner entity",
 	key:      "id idx index uid uuid guid unnamed",
 	moment:   "date time timestamp datetime year created published",
-	aside:    "url link path file author user username name annotator source split fold lang language location timezone license version count length confidence",
+	aside: "url link path file author user username name annotator source split fold lang language location timezone license version " +
+		"count length confidence",
 }
 
 // wordOfName matches the words of snake_case, camelCase and "Two words", and numbers.
@@ -74,7 +76,8 @@ func hintsOf(name string) (last hint) {
 		return label
 	case len(words) > 1 && (words[0] == "is" || words[0] == "has"):
 		return target
-	case first&(label|entities|answer) != 0 && last&(text|target|label) != 0, first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name")):
+	case first&(label|entities|answer) != 0 && last&(text|target|label) != 0,
+		first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name")):
 		return first | last&(label|target)&^vague
 	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1: // target_audience may be anything
 		return target

@@ -72,8 +72,10 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case len(targets) == 0 || t.Task.Output() == job.NextTokens:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
-	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels && slices.ContainsFunc(free.texts(), said(answer)):
-		return "", t.undecided("the records seem to have a text to write, which an encoder cannot do; take a base model that writes, or predict another column", outputs(targets)...)
+	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels &&
+		slices.ContainsFunc(free.texts(), said(answer)):
+		return "", t.undecided("the records seem to have a text to write, which an encoder cannot do; "+
+			"take a base model that writes, or predict another column", outputs(targets)...)
 	default:
 		return t.chooseTarget(targets)
 	}
@@ -83,7 +85,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case len(answers) > 1:
 		return "", t.askWhatToLearn(answers, free)
 	case slices.Contains(slices.Collect(maps.Values(typeByKind)), typ) && len(free) > 1:
-		return "", t.undecided("no column has the values that type "+typ+" predicts", outputs(free.where(func(c *Column) bool { return c.Kind != LongText }))...)
+		return "", t.undecided("no column has the values that type "+typ+" predicts",
+			outputs(free.where(func(c *Column) bool { return c.Kind != LongText }))...)
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == EncoderDecoder:
@@ -138,7 +141,8 @@ func (t *table) targets(free columns, typ string) columns {
 	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != Encoder && typ == "" {
 		all = described
 	}
-	return all.prefer(said(label | target | answer)).prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) }).prefer((*Column).hasPlainName)
+	return all.prefer(said(label | target | answer)).prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) }).prefer(
+		(*Column).hasPlainName)
 }
 
 // minFlags is how many columns of 0 and 1 are taken for the labels of one task.

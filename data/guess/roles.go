@@ -58,8 +58,11 @@ func (t *table) giveaways() (warnings []string) {
 		if c.Role == Output || !t.determines(c, outputs[0]) && !t.spellsOut(c, outputs[0]) {
 			continue
 		}
-		if c.Note = "gives the answer away"; c.Role == Input {
-			warnings = append(warnings, fmt.Sprintf("the input %q gives the output %q away: the scores say nothing about new records, unless these have it too", c.Name, outputs[0].Name))
+		c.Note = "gives the answer away"
+		if c.Role == Input {
+			warnings = append(warnings,
+				fmt.Sprintf("the input %q gives the output %q away: the scores say nothing about new records, unless these have it too",
+					c.Name, outputs[0].Name))
 		}
 	}
 	return warnings
@@ -111,7 +114,8 @@ func (t *table) allPairs(a, b *Column, agree func(x, y string) bool) bool {
 	allowed := min(a.filled, b.filled) / 50
 	for _, r := range t.records {
 		if x, y := a.cell(r), b.cell(r); x != "" && y != "" && !agree(x, y) {
-			if allowed--; allowed < 0 {
+			allowed--
+			if allowed < 0 {
 				return false
 			}
 		}
@@ -138,13 +142,15 @@ func Table(all []*Column) string {
 	w, unused := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0), 0
 	for _, c := range all {
 		if c.Role == NotUsed || c.Role == "" {
-			if unused++; unused > maxRows {
+			unused++
+			if unused > maxRows {
 				continue
 			}
 		}
 		fmt.Fprintf(w, "  %q\t%s\t%s\n", c.Name, c.describe(), strings.TrimSuffix(string(c.Role)+"; "+c.Note, "; "))
 	}
-	if w.Flush(); unused > maxRows {
+	w.Flush()
+	if unused > maxRows {
 		fmt.Fprintf(&b, "  %d more columns are not used\n", unused-maxRows)
 	}
 	return strings.TrimSuffix(trailingSpace.ReplaceAllString(b.String(), "\n"), "\n")

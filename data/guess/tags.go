@@ -52,8 +52,10 @@ func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 	allowed, tags := int((1-mostly)*float64(c.filled)), 0
 	for _, r := range rows {
 		n := c.length(r, schema.SplitTags)
-		if tags += n; n > 0 && n != words.length(r, strings.Fields) {
-			if allowed--; allowed < 0 {
+		tags += n
+		if n > 0 && n != words.length(r, strings.Fields) {
+			allowed--
+			if allowed < 0 {
 				return false
 			}
 		}
@@ -70,7 +72,8 @@ func (c *Column) length(r records.Record, split func(string) []string) int {
 	return len(split(c.cell(r)))
 }
 
-const wantTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
+const wantTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ` +
+	`["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
 
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {
@@ -85,9 +88,11 @@ func (t *table) checkEntities(d job.Dataset) error {
 		switch {
 		case output != c.Name && (output != "" || hasOther):
 		case c.hasEntityTags():
-			return fmt.Errorf("column %q has the labels of named entities, but each record has only one: %s (type: %s classifies each word without its sentence)", c.Name, wantTaggedWords, schema.TypeClassification)
+			return fmt.Errorf("column %q has the labels of named entities, but each record has only one: %s (type: "+
+				"%s classifies each word without its sentence)", c.Name, wantTaggedWords, schema.TypeClassification)
 		case c.spans && (c.says(label|entities) || c.Name == "spans" || c.Name == output):
-			return fmt.Errorf("column %q has the starts and ends of named entities, as doccano and spaCy write them: %s (set type to learn something else)", c.Name, wantTaggedWords)
+			return fmt.Errorf("column %q has the starts and ends of named entities, as doccano and spaCy write them: "+
+				"%s (set type to learn something else)", c.Name, wantTaggedWords)
 		}
 	}
 	return nil

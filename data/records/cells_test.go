@@ -10,7 +10,10 @@ import (
 )
 
 func TestMissing(t *testing.T) {
-	for value, want := range map[any]bool{nil: true, "": true, " NA ": true, "#N/A": true, "nan": true, "None": false, "na": false, "0": false, json.Number("0"): false, false: false} {
+	for value, want := range map[any]bool{
+		nil: true, "": true, " NA ": true, "#N/A": true, "nan": true, "None": false, "na": false, "0": false, json.Number("0"): false,
+		false: false,
+	} {
 		if Missing(value) != want {
 			t.Errorf("%#v: missing is %v", value, !want)
 		}

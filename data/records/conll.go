@@ -29,10 +29,12 @@ func orCoNLL(other textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		start, _ := r.Peek(bufferSize)
 		width := conllWidth(string(start))
-		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.Type != "" && d.Type != "token_cls" {
+		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil ||
+			d.Type != "" && d.Type != "token_cls" {
 			return other(f, r, d)
 		}
-		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type sets another format)")
+		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type " +
+			"sets another format)")
 		return &conllReader{lineReader{name: f.Name, r: r}, width}, nil
 	}
 }
@@ -77,7 +79,8 @@ func (c *conllReader) next() (Record, error) {
 		case err != nil && err != io.EOF:
 			return Record{}, err
 		case len(cells) == c.width:
-			if words, tags = append(words, cells[0]), append(tags, cells[c.width-1]); from == "" {
+			words, tags = append(words, cells[0]), append(tags, cells[c.width-1])
+			if from == "" {
 				from = c.from()
 			}
 		case len(cells) > 0:
@@ -85,7 +88,9 @@ func (c *conllReader) next() (Record, error) {
 		case bad != nil:
 			return Record{}, bad
 		case words != nil:
-			return Record{Fields: map[string]any{"tokens": words, "ner_tags": tags}, Columns: []string{"tokens", "ner_tags"}, From: from}, nil
+			return Record{
+				Fields: map[string]any{"tokens": words, "ner_tags": tags}, Columns: []string{"tokens", "ner_tags"}, From: from,
+			}, nil
 		case err == io.EOF:
 			return Record{}, err
 		}

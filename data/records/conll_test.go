@@ -18,7 +18,8 @@ func TestCoNLL(t *testing.T) {
 		for _, r := range rows {
 			got = append(got, r.From, r.Fields)
 		}
-		if want := fmt.Sprintf(`[%s:3 map[ner_tags:[O B-PER] tokens:[Ask Mira]] %[1]s:7 map[ner_tags:[O] tokens:["]]]`, name); errs != nil || fmt.Sprint(got) != want {
+		if want := fmt.Sprintf(`[%s:3 map[ner_tags:[O B-PER] tokens:[Ask Mira]] %[1]s:7 map[ner_tags:[O] tokens:["]]]`,
+			name); errs != nil || fmt.Sprint(got) != want {
 			t.Errorf("%v, errors %v; want %s", got, errs, want)
 		}
 	}

@@ -111,7 +111,8 @@ func tsvRows(f *File, text string) []row {
 func splitRows(text, delimiter string) (rows []row) {
 	n := 0
 	for line := range strings.SplitSeq(text, "\n") {
-		if n++; line != "" {
+		n++
+		if line != "" {
 			rows = append(rows, row{n, strings.Split(line, delimiter)})
 		}
 	}
@@ -147,7 +148,10 @@ func explainCSV(name, delimiter string, err error) error {
 	case !errors.As(err, &p):
 		return fmt.Errorf("%s: delimiter %q: expected neither a quote nor a line break", name, delimiter)
 	case p.StartLine != p.Line:
-		return fmt.Errorf("%s:%d: an unclosed or misplaced quote in the record that starts on line %d, at column %d", name, p.Line, p.StartLine, p.Column)
+		return fmt.Errorf("%s:%d: an unclosed or misplaced quote in the record that starts on line %d, at column %d",
+			name, p.Line, p.StartLine, p.Column)
 	}
-	return fmt.Errorf("%s:%d: a stray quote at column %d: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv", name, p.Line, p.Column)
+	return fmt.Errorf(
+		"%s:%d: a stray quote at column %d: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv",
+		name, p.Line, p.Column)
 }

@@ -68,7 +68,8 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 	case compression == "" && found == "":
 		return io.NopCloser(r), nil
 	case compression == "":
-		return nil, fmt.Errorf("%s: compressed with %s: expected a name with that extension, %s", name, found, name+compressionExtension(found))
+		return nil, fmt.Errorf("%s: compressed with %s: expected a name with that extension, %s",
+			name, found, name+compressionExtension(found))
 	case len(start) == 0:
 		return nil, fmt.Errorf("%s: empty: expected a %s file", name, compression)
 	case compression != found:
@@ -115,7 +116,9 @@ func newDecompressor(name, compression string, in io.Reader, size *countingReade
 func (d *decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
 	if d.content += int64(n); tooExpanded(d.content, d.size.n) {
-		return 0, fmt.Errorf("%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first", d.name, maxExpansion)
+		return 0, fmt.Errorf(
+			"%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first",
+			d.name, maxExpansion)
 	}
 	return n, d.explain(err)
 }

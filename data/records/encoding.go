@@ -83,7 +83,8 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	}
 	at := indexInvalidUTF8(data)
 	if !isWestern(data) {
-		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding, such as encoding: windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
+		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding, such as encoding: "+
+			"windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
 	}
 	text, err := decodeAs(f, data, "windows-1252")
 	if err == nil {
@@ -97,7 +98,8 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	e, err := htmlindex.Get(name)
 	if err != nil {
-		return nil, fmt.Errorf("%s: encoding %q is unknown: expected a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis", f.Name, name)
+		return nil, fmt.Errorf("%s: encoding %q is unknown: expected a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis",
+			f.Name, name)
 	}
 	text, err := e.NewDecoder().Bytes(data)
 	if err != nil {
@@ -105,7 +107,8 @@ func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	}
 	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 { // what decoders put for bad bytes; the file may have it, too
 		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
-			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding", f.Name, lineAt(text, at), name)
+			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding",
+				f.Name, lineAt(text, at), name)
 		}
 	}
 	return text, nil

@@ -38,24 +38,55 @@ func TestFileErrors(t *testing.T) {
 		{"x.txt", "\xEF\xBB\xBF", false, "x.txt: empty"},
 		{"x.txt", "", false, "x.txt: empty"},
 
-		{"x.jsonl", strings.Repeat(fine, 48212) + `{"a":"b"` + "\n" + fine, true, `x.jsonl:48213: broken JSON: it stops in the middle, after byte 8: expected one JSON object per line`},
-		{"x.jsonl", `{"a":b}` + "\n" + fine, true, `x.jsonl:1: broken JSON at byte 6: invalid character 'b' looking for beginning of value: expected one JSON object per line`},
-		{"x.jsonl", `{"a":1}{"a":2}` + "\n" + fine, true, `x.jsonl:1: '{' after the end of the object, at byte 8: expected one JSON object per line`},
+		{
+			"x.jsonl", strings.Repeat(fine, 48212) + `{"a":"b"` + "\n" + fine, true,
+			`x.jsonl:48213: broken JSON: it stops in the middle, after byte 8: expected one JSON object per line`,
+		},
+		{
+			"x.jsonl", `{"a":b}` + "\n" + fine, true,
+			`x.jsonl:1: broken JSON at byte 6: invalid character 'b' looking for beginning of value: expected one JSON object per line`,
+		},
+		{
+			"x.jsonl", `{"a":1}{"a":2}` + "\n" + fine, true,
+			`x.jsonl:1: '{' after the end of the object, at byte 8: expected one JSON object per line`,
+		},
 		{"x.jsonl", `[1]` + "\n" + fine, true, `x.jsonl:1: a list instead of an object: expected one JSON object per line`},
 		{"x.jsonl", `null` + "\n" + fine, true, `x.jsonl:1: null instead of an object: expected one JSON object per line`},
 		{"x.jsonl", "{\"a\":\"\xff\"}\n" + fine, true, `x.jsonl:1: not UTF-8 at byte 7 of the line: expected UTF-8`},
-		{"x.jsonl", `{"a":"\\\ud83dx"}` + "\n" + fine, true, `x.jsonl:1: a lone surrogate, \ud83d, at byte 9: expected one JSON object per line`},
-		{"x.jsonl", `{"a":"\ude42\ud83d"}` + "\n" + fine, true, `x.jsonl:1: a lone surrogate, \ude42, at byte 7: expected one JSON object per line`},
+		{
+			"x.jsonl", `{"a":"\\\ud83dx"}` + "\n" + fine, true,
+			`x.jsonl:1: a lone surrogate, \ud83d, at byte 9: expected one JSON object per line`,
+		},
+		{
+			"x.jsonl", `{"a":"\ude42\ud83d"}` + "\n" + fine, true,
+			`x.jsonl:1: a lone surrogate, \ude42, at byte 7: expected one JSON object per line`,
+		},
 		{"x.jsonl", "\xff\xfe\x00\x00{\x00\x00\x00", false, `x.jsonl:1: zero bytes (UTF-32, or not text): expected UTF-8`},
 		{"x.csv", "\xfe\xff\x00a\x00\n\xd8\x00\x00b", false, `x.csv:2: bytes that are not utf-16be: expected UTF-8`},
-		{"x.csv", "text\n\xcf\xf0\xe8\xe2\xe5\xf2\n", false, `x.csv:2: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding`},
+		{
+			"x.csv", "text\n\xcf\xf0\xe8\xe2\xe5\xf2\n", false,
+			`x.csv:2: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding`,
+		},
 		{"x.png", "\x89PNG\r\n\x1a\n\x00\x00", false, `x.png:1: neither UTF-8 nor Windows-1252`},
 		{"x.csv", zipMagic, false, `x.csv:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx`},
 
-		{"x.json", "{\n\"a\":1}", true, `x.json:1: broken JSON: it stops in the middle, after byte 1: expected an array of objects, or one object per line`},
-		{"x.json", "[\n{\"a\":1},\n{\"a\":\n2,},\n{\"a\":3}]", true, `x.json, element 2 (line 3): broken JSON at byte 9: invalid character '}' looking for beginning of object key string: expected an array of objects`},
-		{"x.json", `[{"a":1},"b,]",{"a":3}]`, true, `x.json, element 2 (line 1): a string instead of an object: expected an array of objects`},
-		{"x.json", `[{"a":1},12,{"a":3}]`, true, `x.json, element 2 (line 1): the number 12 instead of an object: expected an array of objects`},
+		{
+			"x.json", "{\n\"a\":1}", true,
+			`x.json:1: broken JSON: it stops in the middle, after byte 1: expected an array of objects, or one object per line`,
+		},
+		{
+			"x.json", "[\n{\"a\":1},\n{\"a\":\n2,},\n{\"a\":3}]", true,
+			`x.json, element 2 (line 3): broken JSON at byte 9: invalid character '}' looking for beginning of object key string: ` +
+				`expected an array of objects`,
+		},
+		{
+			"x.json", `[{"a":1},"b,]",{"a":3}]`, true,
+			`x.json, element 2 (line 1): a string instead of an object: expected an array of objects`,
+		},
+		{
+			"x.json", `[{"a":1},12,{"a":3}]`, true,
+			`x.json, element 2 (line 1): the number 12 instead of an object: expected an array of objects`,
+		},
 		{"x.json", "[{\"a\":\"\n\xff\"},{\"a\":3}]", true, `x.json, element 1 (line 1): not UTF-8 on line 2: expected UTF-8`},
 		{"x.json", "[{\"a\":1}\n{\"a\":2}]", false, `x.json:2: broken JSON: '{' after element 1: expected a comma or the end of the array`},
 		{"x.json", `[{"a":1},]`, false, `x.json:1: broken JSON: ']' after a comma: expected an object`},
@@ -63,12 +94,24 @@ func TestFileErrors(t *testing.T) {
 		{"x.json", "[{\"a\":1}\n", false, `x.json:2: incomplete: the file ends inside the array, after element 1`},
 		{"x.json", `[{"a":1}] {"a":2}`, false, `x.json:1: '{' after the end of the array`},
 
-		{"x.csv", "a,b\n1,2\n\"3\"x,4\n", false, `x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`},
-		{"x.csv", "a,b\n1 \"x\",2\n\"3\"x,4\n", false, `x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`},
-		{"x.csv", "a,b\n1,\"2\n3,4\n5,6\n", false, `x.csv:4: an unclosed or misplaced quote in the record that starts on line 2, at column 5`},
+		{
+			"x.csv", "a,b\n1,2\n\"3\"x,4\n", false,
+			`x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`,
+		},
+		{
+			"x.csv", "a,b\n1 \"x\",2\n\"3\"x,4\n", false,
+			`x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`,
+		},
+		{
+			"x.csv", "a,b\n1,\"2\n3,4\n5,6\n", false,
+			`x.csv:4: an unclosed or misplaced quote in the record that starts on line 2, at column 5`,
+		},
 		{"x.csv", "a,b\n1\n3,4\n", true, `x.csv:2: 1 cell, expected 2 (a, b)`},
 		{"x.csv", "a,b\n1,2,3\n3,4\n", true, `x.csv:2: 3 cells, expected 2 (a, b)`},
-		{"x.csv", "a,b\n1,2\na,b\n3,4\n", true, `x.csv:3: the column names again; expected a record (set columns only for files without a header line)`},
+		{
+			"x.csv", "a,b\n1,2\na,b\n3,4\n", true,
+			`x.csv:3: the column names again; expected a record (set columns only for files without a header line)`,
+		},
 		{"x.csv", "a,b\n1,\"\n\xff\"\n3,é\n", true, `x.csv:2: not UTF-8 in column 2: expected UTF-8`},
 		{"x.csv", "a,b,a\n", false, `x.csv:1: columns 1 and 3 are both named "a": expected different names`},
 		{"x.csv", "\xff,é\n1,2", false, `x.csv:1: header line: not UTF-8 in column 1: expected UTF-8`},
@@ -84,9 +127,18 @@ func TestFileErrors(t *testing.T) {
 		{"x.csv", parquet, false, `x.csv:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet`},
 
 		{"x.jsonl.gz", fine, false, `x.jsonl.gz: not compressed with gzip, as its extension says: it starts with 7b 22 61 22`},
-		{"x.jsonl.zst", string(compress(t, "x.gz", []byte(fine))), false, `x.jsonl.zst: not compressed with zstd, as its extension says: it starts with 1f 8b 08 00`},
-		{"x.jsonl", string(compress(t, "x.gz", []byte(fine))), false, `x.jsonl: compressed with gzip: expected a name with that extension, x.jsonl.gz`},
-		{"x.txt", string(compress(t, "x.zst", []byte(fine))), false, `x.txt: compressed with zstd: expected a name with that extension, x.txt.zst`},
+		{
+			"x.jsonl.zst", string(compress(t, "x.gz", []byte(fine))), false,
+			`x.jsonl.zst: not compressed with zstd, as its extension says: it starts with 1f 8b 08 00`,
+		},
+		{
+			"x.jsonl", string(compress(t, "x.gz", []byte(fine))), false,
+			`x.jsonl: compressed with gzip: expected a name with that extension, x.jsonl.gz`,
+		},
+		{
+			"x.txt", string(compress(t, "x.zst", []byte(fine))), false,
+			`x.txt: compressed with zstd: expected a name with that extension, x.txt.zst`,
+		},
 		{"x.jsonl.gz", "", false, `x.jsonl.gz: empty: expected a gzip file`},
 		{"x.jsonl.gz", string(compress(t, "x.gz", nil)), false, `x.jsonl.gz: empty`},
 		{"x.jsonl.gz", incomplete("x.gz", fine), false, `x.jsonl.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`},
@@ -94,11 +146,18 @@ func TestFileErrors(t *testing.T) {
 		{"x.json.gz", incomplete("x.gz", "[{}]"), false, `x.json.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`},
 		{"x.tsv.gz", incomplete("x.gz", "a\n1\n"), false, `x.tsv.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`},
 		{"x.txt.zst", incomplete("x.zst", "a\n1\n"), false, `x.txt.zst: incomplete: the zstd data stops in the middle (unexpected EOF)`},
-		{"x.parquet.gz", incomplete("x.gz", parquet), false, `x.parquet.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`},
+		{
+			"x.parquet.gz", incomplete("x.gz", parquet), false,
+			`x.parquet.gz: incomplete: the gzip data stops in the middle (unexpected EOF)`,
+		},
 		{"x.jsonl.gz", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff\xff", false, `x.jsonl.gz: broken gzip data: flate: `},
 
 		{"x.xlsx", "PK", false, `x.xlsx: not an Excel file that can be read`},
-		{"x.xls", "PK", false, `x.xls: .xls files are not supported: expected .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, .xlsx, also with .gz or .zst; or set ds_type`},
+		{
+			"x.xls", "PK", false,
+			`x.xls: .xls files are not supported: expected .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, .xlsx, ` +
+				`also with .gz or .zst; or set ds_type`,
+		},
 		{"x.tar.gz", "\x1f\x8b", false, `x.tar.gz: .tar files are not supported`},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, tt.name, tt.text)})
@@ -146,7 +205,10 @@ func TestRecordsThatAreTooLong(t *testing.T) {
 		records                   int
 	}{
 		{"x.jsonl.zst", `{"text":"`, "\"}\n{\"text\":\"b\"}\n", "x.jsonl.zst:1: the line is longer than 2 MiB, the limit", 1},
-		{"x.json.zst", "[\n{\"text\":\"", `"},{"text":"b"}]`, "x.json.zst, element 1 (line 2): the element is longer than 2 MiB, the limit", 1},
+		{
+			"x.json.zst", "[\n{\"text\":\"", `"},{"text":"b"}]`,
+			"x.json.zst, element 1 (line 2): the element is longer than 2 MiB, the limit", 1,
+		},
 		{"x.txt.zst", "text\n\n", "\nb\n", "x.txt.zst:3: the line is longer than 2 MiB, the limit", 1},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: bigFile(t, tt.name, tt.before, tt.after)})
@@ -192,7 +254,8 @@ func TestReadRowsStopsWithContext(t *testing.T) {
 	path := file(t, "x.jsonl", strings.Repeat("{}\n", 10))
 	n := 0
 	for _, err := range Read(ctx, hub.New(io.Discard), job.Dataset{Path: path}) {
-		if n++; n == 3 {
+		n++
+		if n == 3 {
 			cancel()
 		}
 		if n > 4 || n == 4 && !errors.Is(err, context.Canceled) {

@@ -38,7 +38,10 @@ var formats = []fileFormat{
 
 // checkKeys returns an error if a dataset has a key about files that is not among these.
 func checkKeys(name, format, keys string, d job.Dataset) error {
-	set := map[string]bool{"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "", "sheet": d.Sheet != ""}
+	set := map[string]bool{
+		"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "",
+		"sheet": d.Sheet != "",
+	}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		if set[key] && !slices.Contains(strings.Fields(keys), key) {
 			return fmt.Errorf("%s: %s has no effect on a file of the format %s: leave it out, or set ds_type", name, key, format)
@@ -54,7 +57,10 @@ func init() {
 }
 
 // unsupportedExtensions are extensions of files that are certainly not text.
-var unsupportedExtensions = []string{".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".ods", ".db", ".pt", ".bin", ".safetensors", ".npy", ".npz", ".pkl", ".pdf"}
+var unsupportedExtensions = []string{
+	".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".ods", ".db", ".pt", ".bin",
+	".safetensors", ".npy", ".npz", ".pkl", ".pdf",
+}
 
 // compressionByExtension maps file extensions to compressions.
 var compressionByExtension = map[string]string{".gz": "gzip", ".zst": "zstd"}
@@ -82,7 +88,8 @@ func IsFileName(name string) bool { return slices.Contains(extensions(""), exten
 func formatOf(name, dsType string) (fileFormat, error) {
 	ext := extension(name)
 	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
-		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type", name, ext, strings.Join(extensions(""), ", "))
+		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type",
+			name, ext, strings.Join(extensions(""), ", "))
 	}
 	for _, f := range formats {
 		if f.name == dsType || dsType == "" && slices.Contains(f.extensions, ext) {

@@ -68,7 +68,8 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			return &jsonArrayReader{name: name, r: r, line: line}, nil
 		default:
 			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{lineReader: l, want: "expected an array of objects, or one object per line; " + pandasHint}, r.UnreadByte()
+			return &jsonLinesReader{lineReader: l, want: "expected an array of objects, or one object per line; " + pandasHint},
+				r.UnreadByte()
 		}
 	}
 }

@@ -151,7 +151,8 @@ func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
 		case b == '{' || b == '[':
 			s.depth++
 		case s.depth > 0 && (b == '}' || b == ']'):
-			if s.depth--; s.depth == 0 {
+			s.depth--
+			if s.depth == 0 {
 				return i + 1, true
 			}
 		case s.depth == 0 && bytes.IndexByte([]byte(" \n\t\r,]}"), b) >= 0:

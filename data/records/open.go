@@ -35,7 +35,8 @@ var schemeHints = map[string]string{
 // pattern. An existing file is never taken for a pattern.
 func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
 	if scheme, _, found := strings.Cut(d.Path, "://"); found {
-		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, cmp.Or(schemeHints[scheme], "expected a file, a folder or a pattern such as data/*.jsonl"))
+		return nil, fmt.Errorf("%s:// is not supported: %s",
+			scheme, cmp.Or(schemeHints[scheme], "expected a file, a folder or a pattern such as data/*.jsonl"))
 	}
 	info, err := os.Stat(d.Path)
 	isLocal := err == nil || strings.ContainsAny(d.Path, "*?[")
@@ -130,11 +131,15 @@ func folderFiles(d job.Dataset) ([]dataFile, error) {
 	train, other := trainAndOther(names)
 	switch {
 	case len(names) == 0:
-		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst", strings.Join(extensions(d.DsType), ", "))
+		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst",
+			strings.Join(extensions(d.DsType), ", "))
 	case len(formats) > 1 && d.DsType == "":
-		return nil, fmt.Errorf("a folder with files of several formats, %s: set ds_type, or give a pattern such as %s", strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
+		return nil, fmt.Errorf("a folder with files of several formats, %s: set ds_type, or give a pattern such as %s",
+			strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
 	case train != "" && other != "":
-		return nil, fmt.Errorf("a folder with files for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets", train, other)
+		return nil, fmt.Errorf(
+			"a folder with files for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets",
+			train, other)
 	}
 	files := make([]dataFile, len(names))
 	for i, name := range names {

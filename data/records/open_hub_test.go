@@ -15,8 +15,14 @@ func TestDataSetsOfTheHub(t *testing.T) {
 	s := hubtest.Start(t)
 	file := func(text string) []byte { return []byte(`{"text":"` + text + `"}`) }
 	s.Add("datasets/me/plain", map[string][]byte{"a.jsonl": file("a"), "b.jsonl": file("b"), "README.md": []byte("# Data")})
-	s.Add("datasets/me/named", map[string][]byte{"data/train-00000-of-00002.jsonl": file("a"), "data/train-00001-of-00002.jsonl": file("b"), "data/test-00000-of-00001.jsonl": file("c")})
-	s.Add("datasets/me/folders", map[string][]byte{"en/train.jsonl": file("en"), "de/train.jsonl": file("de"), "de/validation.jsonl": file("de held out"), "dataset_infos.json": []byte("{}")})
+	s.Add("datasets/me/named", map[string][]byte{
+		"data/train-00000-of-00002.jsonl": file("a"), "data/train-00001-of-00002.jsonl": file("b"),
+		"data/test-00000-of-00001.jsonl": file("c"),
+	})
+	s.Add("datasets/me/folders", map[string][]byte{
+		"en/train.jsonl": file("en"), "de/train.jsonl": file("de"), "de/validation.jsonl": file("de held out"),
+		"dataset_infos.json": []byte("{}"),
+	})
 	s.Add("datasets/me/card", map[string][]byte{"x/1.jsonl": file("1"), "x/2.jsonl": file("2"), "y/3.jsonl": file("3"), "README.md": []byte(`---
 configs:
 - config_name: small
@@ -26,7 +32,10 @@ configs:
   data_files: [{split: train, path: ["x/*.jsonl", "y/**"]}]
 ---
 # Data`)})
-	s.Add("datasets/me/busy", map[string][]byte{"clean.jsonl": file("clean"), "raw-train.jsonl": file("raw"), "README.md": []byte("---\nconfigs: [{config_name: default, data_files: [{split: train, path: clean.jsonl}]}]\n---\n")})
+	s.Add("datasets/me/busy", map[string][]byte{
+		"clean.jsonl": file("clean"), "raw-train.jsonl": file("raw"),
+		"README.md": []byte("---\nconfigs: [{config_name: default, data_files: [{split: train, path: clean.jsonl}]}]\n---\n"),
+	})
 	s.AnswerFiles(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "me/busy") && strings.HasSuffix(r.URL.Path, "README.md") {
 			w.WriteHeader(http.StatusServiceUnavailable)

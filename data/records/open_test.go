@@ -30,7 +30,8 @@ func folder(t *testing.T, names ...string) string {
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
 	_, err := job.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
-	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil || err.Error() != want {
+	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil ||
+		err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -52,13 +53,23 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"x/a.jsonl", "b.jsonl"}, "*", "", "", "which is a folder: expected one that matches only files"},
 
 		{[]string{"b.jsonl", "a.ndjson.gz", "sub/c.jsonl", ".d.jsonl", "README.md", "LICENSE"}, "", "", "a.ndjson.gz b.jsonl", ""},
-		{[]string{"a.jsonl", "b.csv"}, "", "", "", "a folder with files of several formats, jsonl, csv: set ds_type, or give a pattern such as "},
+		{
+			[]string{"a.jsonl", "b.csv"}, "", "", "",
+			"a folder with files of several formats, jsonl, csv: set ds_type, or give a pattern such as ",
+		},
 		{[]string{"a.jsonl", "b.csv"}, "", "jsonl", "a.jsonl", ""},
 		{[]string{"a.jsonl", "b.json", "c.csv"}, "", "json", "a.jsonl b.json", ""},
 		{[]string{"a.jsonl"}, "", "csv", "", "a folder without data files: expected files that end in .csv, also .gz or .zst"},
 		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a folder without data files: expected files that end in .csv, .json, "},
-		{[]string{"train.jsonl", "dev.jsonl"}, "", "", "", "a folder with files for training and for evaluation, such as train.jsonl and dev.jsonl: list them in datasets and in test_datasets"},
-		{[]string{"train-00000-of-00002.jsonl", "train-00001-of-00002.jsonl"}, "", "", "train-00000-of-00002.jsonl train-00001-of-00002.jsonl", ""},
+		{
+			[]string{"train.jsonl", "dev.jsonl"}, "", "", "",
+			"a folder with files for training and for evaluation, such as train.jsonl and dev.jsonl: " +
+				"list them in datasets and in test_datasets",
+		},
+		{
+			[]string{"train-00000-of-00002.jsonl", "train-00001-of-00002.jsonl"}, "", "",
+			"train-00000-of-00002.jsonl train-00001-of-00002.jsonl", "",
+		},
 		{[]string{"train-00000-of-00001.jsonl", "validation-00000-of-00001.jsonl"}, "", "", "", "test_datasets"},
 		{[]string{"test.jsonl", "test_2.jsonl"}, "", "", "test.jsonl test_2.jsonl", ""},
 		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": expected json, jsonl, csv, tsv, xlsx, parquet, text`},

@@ -94,7 +94,9 @@ func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
 		return nil, 0, err
 	}
 	if len(data) > maxDecompressed {
-		return nil, 0, fmt.Errorf("%s: longer than %d MiB without its compression, the limit: decompress the file first (it is compressed inside)", name, maxDecompressed>>20)
+		return nil, 0, fmt.Errorf(
+			"%s: longer than %d MiB without its compression, the limit: decompress the file first (it is compressed inside)",
+			name, maxDecompressed>>20)
 	}
 	return bytes.NewReader(data), int64(len(data)), nil
 }
@@ -149,7 +151,9 @@ func (p *parquetReader) next() (r Record, err error) {
 		}
 	}
 	if tooExpanded(p.content, p.size) {
-		return Record{}, fmt.Errorf("%s: the rows have more than %d times the size of the file, the limit: if that is right, convert it to JSON Lines", p.name, maxExpansion)
+		return Record{}, fmt.Errorf(
+			"%s: the rows have more than %d times the size of the file, the limit: if that is right, convert it to JSON Lines",
+			p.name, maxExpansion)
 	}
 	from := fmt.Sprintf("%s, row %d", p.name, p.n)
 	fields, err := assembleRow(p.root, values, from)

@@ -189,7 +189,10 @@ func TestParquetTimes(t *testing.T) {
 		Spark deprecated.Int96 `parquet:"spark"`
 	}
 	got, errs := fromParquet(t, []times{{-1500, 1704164645000000, 1704164645000000001, 3723000, deprecated.Int96{1e9, 0, 2460312}}})
-	want := map[string]any{"milli": "1969-12-31 23:59:58.5", "micro": "2024-01-02 03:04:05", "nano": "2024-01-02 03:04:05.000000001", "time": "01:02:03", "spark": "2024-01-02 00:00:01"}
+	want := map[string]any{
+		"milli": "1969-12-31 23:59:58.5", "micro": "2024-01-02 03:04:05", "nano": "2024-01-02 03:04:05.000000001", "time": "01:02:03",
+		"spark": "2024-01-02 00:00:01",
+	}
 	if errs != nil || len(got) != 1 || !reflect.DeepEqual(got[0].Fields, want) {
 		t.Errorf("got %v, errors %v; want %v", allFields(got), errs, want)
 	}
@@ -204,7 +207,8 @@ func TestParquetNamesOfClasses(t *testing.T) {
 	}
 	const tags = `{"_type": "ClassLabel", "names": ["O", "B-PER"]}`
 	got, errs := fromParquet(t, []labelled{{1, []int{1, 0}, []int{1}, 7}, {-1, nil, nil, 9}}, parquet.KeyValueMetadata("huggingface",
-		`{"info": {"features": {"label": {"_type": "ClassLabel", "names": ["pos", "neg"]}, "tags": {"_type": "List", "feature": `+tags+`}, "old": [`+tags+`]}}}`))
+		`{"info": {"features": {"label": {"_type": "ClassLabel", "names": ["pos", "neg"]}, "tags": {"_type": "List", "feature": `+tags+
+			`}, "old": [`+tags+`]}}}`))
 	want := []map[string]any{
 		{"label": "neg", "tags": []any{"B-PER", "O"}, "old": []any{"B-PER"}, "index": json.Number("7")},
 		{"label": nil, "tags": []any{}, "old": []any{}, "index": json.Number("9")},
@@ -212,7 +216,8 @@ func TestParquetNamesOfClasses(t *testing.T) {
 	if errs != nil || !reflect.DeepEqual(allFields(got), want) {
 		t.Fatalf("got %v, errors %v; want %v", allFields(got), errs, want)
 	}
-	if !reflect.DeepEqual(got[0].Classes("label"), []string{"pos", "neg"}) || !reflect.DeepEqual(fieldNames(got), []string{"label", "tags", "old", "index"}) || len(Notes(got)) != 4 {
+	if !reflect.DeepEqual(got[0].Classes("label"), []string{"pos", "neg"}) ||
+		!reflect.DeepEqual(fieldNames(got), []string{"label", "tags", "old", "index"}) || len(Notes(got)) != 4 {
 		t.Errorf("classes %q, columns %q, notes %q", got[0].Classes("label"), fieldNames(got), Notes(got))
 	}
 }
@@ -244,8 +249,11 @@ func TestParquetFromOtherPrograms(t *testing.T) {
 			"price": number("1.25"), "big": "xxxxx", "cat": "p", "map": map[string]any{"k": "v"}},
 		{"messages": []any{}, "label": nil, "score": nil, "tags": []any{}, "meta": nil, "when": nil,
 			"price": nil, "big": nil, "cat": "q", "map": map[string]any{}},
-		{"messages": nil, "label": number("-2"), "score": number("0.1"), "tags": nil, "meta": map[string]any{"lang": nil, "n": nil}, "when": "2024-01-02",
-			"price": number("-3.00"), "big": "y", "cat": "p", "map": nil},
+		{
+			"messages": nil, "label": number("-2"), "score": number("0.1"), "tags": nil, "meta": map[string]any{"lang": nil, "n": nil},
+			"when":  "2024-01-02",
+			"price": number("-3.00"), "big": "y", "cat": "p", "map": nil,
+		},
 	}
 	for _, name := range []string{"arrow", "arrow-old", "arrow-delta", "duckdb", "polars"} {
 		got, errs := readRecords(t, job.Dataset{Path: filepath.Join("testdata", "parquet", name+".parquet")})

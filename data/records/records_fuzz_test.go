@@ -79,7 +79,8 @@ func fuzzFormat(f *testing.F, name string, seeds ...string) {
 }
 
 func FuzzJSONLines(f *testing.F) {
-	fuzzFormat(f, "x.jsonl", string(inFormat(f, ".jsonl", tenRecords)), "{\"a\":[1,null]}\r\n\n{", "[]", `{"a":"\ud83d\ude42\udc00"}`, "\xEF\xBB\xBF{}\xff")
+	fuzzFormat(f, "x.jsonl", string(inFormat(f, ".jsonl", tenRecords)), "{\"a\":[1,null]}\r\n\n{", "[]", `{"a":"\ud83d\ude42\udc00"}`,
+		"\xEF\xBB\xBF{}\xff")
 }
 
 func FuzzJSONArray(f *testing.F) {
@@ -87,7 +88,8 @@ func FuzzJSONArray(f *testing.F) {
 }
 
 func FuzzCSV(f *testing.F) {
-	fuzzFormat(f, "x.csv", string(inFormat(f, ".csv", tenRecords)), "a,b\n\"1\r\n\"\"\",2\n3", "a\n\"", "a,a", "\xEF\xBB\xBF\"a\"\n\xff", "sep=;\n;a;;\n0;1,5;;\n;;;", "\xff\xfea\x00,\x00b\x00")
+	fuzzFormat(f, "x.csv", string(inFormat(f, ".csv", tenRecords)), "a,b\n\"1\r\n\"\"\",2\n3", "a\n\"", "a,a", "\xEF\xBB\xBF\"a\"\n\xff",
+		"sep=;\n;a;;\n0;1,5;;\n;;;", "\xff\xfea\x00,\x00b\x00")
 }
 
 func FuzzTSV(f *testing.F) {
@@ -99,7 +101,8 @@ func FuzzFileWithoutExtension(f *testing.F) {
 }
 
 func FuzzXLSX(f *testing.F) {
-	f.Add(`<row r="1"><c r="A1" t="inlineStr"><is><t>a</t></is></c></row><row r="3"><c r="B3" s="1"><v>4.5</v></c><c t="b"><v>1</v></c></row>`)
+	f.Add(`<row r="1"><c r="A1" t="inlineStr"><is><t>a</t></is></c></row><row r="3"><c r="B3" s="1"><v>4.5</v></c><c ` +
+		`t="b"><v>1</v></c></row>`)
 	f.Add(`<row r="9999999999"><c r="XFD1" t="s"><v>-1</v></c></row>`)
 	f.Fuzz(func(t *testing.T, rows string) {
 		for _, r := range fuzzRecords(t, "x.xlsx", workbookWithXML(t, rows), job.Dataset{}) {

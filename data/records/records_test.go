@@ -199,7 +199,10 @@ func TestValuesOfRecords(t *testing.T) {
 		want       map[string]any
 	}{
 		{"x.jsonl", `{"n":1.50,"big":12345678901234567890,"b":true,"z":null,"l":[1,{"a":"b"}],"s":"\ud83d\ude42\\ud83d"}`, job.Dataset{},
-			map[string]any{"n": number("1.50"), "big": number("12345678901234567890"), "b": true, "z": nil, "l": []any{number("1"), map[string]any{"a": "b"}}, "s": `🙂\ud83d`}},
+			map[string]any{
+				"n": number("1.50"), "big": number("12345678901234567890"), "b": true, "z": nil,
+				"l": []any{number("1"), map[string]any{"a": "b"}}, "s": `🙂\ud83d`,
+			}},
 		{"x.json", `[{"a":"]}\"{[","b":[[],{}]}]`, job.Dataset{}, map[string]any{"a": `]}"{[`, "b": []any{[]any{}, map[string]any{}}}},
 		{"x.csv", "a,b\n\"1,\n\"\"2\"\"\",\n", job.Dataset{}, map[string]any{"a": "1,\n\"2\"", "b": ""}},
 		{"x.csv", "1,2\n", job.Dataset{Columns: []string{"a", "b"}}, map[string]any{"a": "1", "b": "2"}},
@@ -243,7 +246,8 @@ func TestTextChunks(t *testing.T) {
 		}
 		for i, r := range got {
 			if r.Fields["text"] != want[i] || r.Continued != (i < len(want)-1) || r.From != fmt.Sprintf("%s, chunk %d", name, i+1) {
-				t.Errorf("%s: chunk %d is %d bytes long, continued %v, from %q; want %d bytes", name, i, len(r.Fields["text"].(string)), r.Continued, r.From, len(want[i]))
+				t.Errorf("%s: chunk %d is %d bytes long, continued %v, from %q; want %d bytes",
+					name, i, len(r.Fields["text"].(string)), r.Continued, r.From, len(want[i]))
 			}
 		}
 	}

@@ -24,7 +24,8 @@ type table struct {
 
 func newTable(f *File, rows []row, d job.Dataset) (*table, error) {
 	t := &table{file: f, rows: rows}
-	if t.dropEmptyRows(); len(t.rows) == 0 {
+	t.dropEmptyRows()
+	if len(t.rows) == 0 {
 		return nil, fmt.Errorf("%s: empty", f.Name)
 	}
 	if d.Header == nil && len(d.Columns) == 0 {
@@ -52,7 +53,8 @@ func (t *table) dropEmptyRows() {
 // dropTitle drops the rows above the header.
 func (t *table) dropTitle() {
 	if n := titleRows(t.rows); n > 0 {
-		t.file.note("the header is line %d; %s above it left out as a title (header: true takes the first line)", t.rows[n].line, plural(n, "row"))
+		t.file.note("the header is line %d; %s above it left out as a title (header: true takes the first line)",
+			t.rows[n].line, plural(n, "row"))
 		t.rows = t.rows[n:]
 	}
 }
@@ -62,7 +64,8 @@ func (t *table) findHeader(d job.Dataset) error {
 	first, named := t.rows[0], d.Header != nil && *d.Header
 	if d.Header == nil && len(d.Columns) == 0 {
 		if named = hasHeader(t.rows); !named {
-			t.file.note("no header: the first line is a record, and the columns are called column1, column2, ... (header: true or columns say otherwise)")
+			t.file.note("no header: the first line is a record, and the columns are called column1, column2, ... " +
+				"(header: true or columns say otherwise)")
 		}
 	}
 	if named {
@@ -71,7 +74,8 @@ func (t *table) findHeader(d job.Dataset) error {
 	if len(d.Columns) > 0 {
 		t.header = d.Columns
 	}
-	if t.width = len(t.header); t.header == nil {
+	t.width = len(t.header)
+	if t.header == nil {
 		t.width = len(first.cells)
 	}
 	if i := slices.IndexFunc(t.header, notUTF8); i >= 0 {

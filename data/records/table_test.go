@@ -45,7 +45,10 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		notes      []string
 	}{
 		{"plain.csv", "b, a\nx;y,1\n", job.Dataset{}, "b|a / x;y|1", nil},
-		{"semicolons.csv", "a;b\nx, y;3,5\n", job.Dataset{}, "a|b / x, y|3,5", []string{"semicolons.csv: the columns are separated by semicolons"}},
+		{
+			"semicolons.csv", "a;b\nx, y;3,5\n", job.Dataset{}, "a|b / x, y|3,5",
+			[]string{"semicolons.csv: the columns are separated by semicolons"},
+		},
 		{"quoted.csv", "\"a\";\"b\"\n\"x;y\";\"z\"\n", job.Dataset{}, "a|b / x;y|z", []string{"semicolons"}},
 		{"tabs.csv", "a\tb\nx,y\tz\n", job.Dataset{}, "a|b / x,y|z", []string{"tabs"}},
 		{"sep.csv", "sep=:\r\na:b\r\nx:y\r\n", job.Dataset{}, "a|b / x|y", nil},
@@ -53,21 +56,33 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"mac.csv", "a,b\rx,y\r", job.Dataset{}, "a|b / x|y", nil},
 		{"inches.csv", "a,b\n\"x,y\",5\" wide\n", job.Dataset{}, `a|b / x,y|5" wide`, []string{"read as text, in 1 record"}},
 
-		{"pandas.tsv", "a\tb\n\"5\"\" wide\nand tall\"\tx\n", job.Dataset{}, "a|b / 5\" wide\nand tall|x", []string{"quotes around cells are removed"}},
+		{
+			"pandas.tsv", "a\tb\n\"5\"\" wide\nand tall\"\tx\n", job.Dataset{}, "a|b / 5\" wide\nand tall|x",
+			[]string{"quotes around cells are removed"},
+		},
 		{"stray.tsv", "a\tb\n\"Hi\" he said\tx\n", job.Dataset{}, `a|b / "Hi" he said|x`, []string{"quotes are read as text"}},
 		{"joining.tsv", "a\tb\nx\t\"open\ny\tclose\"\n", job.Dataset{}, `a|b / x|"open / y|close"`, []string{"quotes are read as text"}},
 
-		{"1252.csv", "a\nx\nun caf\xe9 \x805\n", job.Dataset{}, "a / x / un café €5", []string{`Windows-1252, which gives "café" in line 3`}},
+		{
+			"1252.csv", "a\nx\nun caf\xe9 \x805\n", job.Dataset{}, "a / x / un café €5",
+			[]string{`Windows-1252, which gives "café" in line 3`},
+		},
 		{"1251.csv", "a\n\xe4\xe0\n", job.Dataset{Encoding: "windows-1251"}, "a / да", nil},
 		{"16.jsonl", "\xff\xfe{\x00\"\x00a\x00\"\x00:\x001\x00}\x00", job.Dataset{}, "a / 1", []string{"UTF-16"}},
 		{"unmarked.csv", "\x00a\x00\n\xff\xfd", job.Dataset{}, "a / \uFFFD", []string{"UTF-16"}},
 
-		{"gaps.csv", "a,,b,,\nx,,,,\n,,,,\ny,,z\n,,,,\n", job.Dataset{}, "a|b / x| / y|z", []string{"2 empty rows left out", "3 empty columns without a name left out"}},
+		{
+			"gaps.csv", "a,,b,,\nx,,,,\n,,,,\ny,,z\n,,,,\n", job.Dataset{}, "a|b / x| / y|z",
+			[]string{"2 empty rows left out", "3 empty columns without a name left out"},
+		},
 		{"spill.csv", "a,\nx,\ny,z\n", job.Dataset{}, "a|column2 / x| / y|z", []string{"column 2 has no name"}},
 		{"index.csv", ",a\n7,x\n3,y\n", job.Dataset{}, "index|a / 7|x / 3|y", []string{"row numbers"}},
 		{"again.csv", "Unnamed: 0,index\n0,x\n", job.Dataset{}, "index_|index / 0|x", []string{"is called index_"}},
 
-		{"title.csv", "Report,\ntext,n\nx y z w,1\nw x y z,2\n", job.Dataset{}, "text|n / x y z w|1 / w x y z|2", []string{"header is line 2"}},
+		{
+			"title.csv", "Report,\ntext,n\nx y z w,1\nw x y z,2\n", job.Dataset{}, "text|n / x y z w|1 / w x y z|2",
+			[]string{"header is line 2"},
+		},
 		{"unnamed.csv", "a,\nx,u\ny,v\nz,w\n", job.Dataset{}, "a|column2 / x|u / y|v / z|w", []string{"column 2 has no name"}},
 
 		{"headless.csv", "x,1\ny,2\n", job.Dataset{}, "column1|column2 / x|1 / y|2", []string{"no header"}},
@@ -75,9 +90,18 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"words.csv", "cat,Katze\n", job.Dataset{Header: new(false)}, "column1|column2 / cat|Katze", nil},
 		{"renamed.csv", "a,b\nx,y\n", job.Dataset{Header: new(true), Columns: []string{"c", "d"}}, "c|d / x|y", nil},
 
-		{"Messages", "ham\t\"Hi\nham\tBye\n", job.Dataset{}, `column1|column2 / ham|"Hi / ham|Bye`, []string{"separated by tabs", "quotes are read as text", "no header"}},
-		{"pairs.txt", five("a | b||c, d\n"), job.Dataset{Header: new(false)}, "column1|column2" + five(" / a | b|c, d"), []string{`separated by "||"`}},
-		{"moods.txt", "text;mood\n" + five("so, so;joy\n"), job.Dataset{Type: "text"}, "text|mood" + five(" / so, so|joy"), []string{"semicolons"}},
+		{
+			"Messages", "ham\t\"Hi\nham\tBye\n", job.Dataset{}, `column1|column2 / ham|"Hi / ham|Bye`,
+			[]string{"separated by tabs", "quotes are read as text", "no header"},
+		},
+		{
+			"pairs.txt", five("a | b||c, d\n"), job.Dataset{Header: new(false)}, "column1|column2" + five(" / a | b|c, d"),
+			[]string{`separated by "||"`},
+		},
+		{
+			"moods.txt", "text;mood\n" + five("so, so;joy\n"), job.Dataset{Type: "text"}, "text|mood" + five(" / so, so|joy"),
+			[]string{"semicolons"},
+		},
 		{"prose.txt", five("Yes, she said.\n"), job.Dataset{}, "text / " + five("Yes, she said.\n"), nil},
 		{"code", five("\tx++;\n"), job.Dataset{}, "text / " + five("\tx++;\n"), nil},
 		{"said.txt", five("a\tb\n"), job.Dataset{DsType: "text"}, "text / " + five("a\tb\n"), nil},

@@ -54,7 +54,8 @@ func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
 
 func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if d.Type != "" && !isPlain(d.Type) {
-		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, or a file in another format (ds_type)", f.Name, d.Type)
+		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, or a file in another format (ds_type)",
+			f.Name, d.Type)
 	}
 	f.plainText = true
 	return &textReader{name: f.Name, field: cmp.Or(d.FieldText, "text"), r: r}, checkKeys(f.Name, "text", "encoding", d)
@@ -71,7 +72,10 @@ func Lines(rows []Record) (all []Record) {
 		for field, text := range r.Fields { // there is one
 			for line := range strings.Lines(text.(string)) {
 				lines[r.File]++
-				all = append(all, Record{Fields: map[string]any{field: strings.TrimSpace(line)}, From: fmt.Sprintf("%s:%d", r.File.Name, lines[r.File]), File: r.File})
+				all = append(all, Record{
+					Fields: map[string]any{field: strings.TrimSpace(line)}, From: fmt.Sprintf("%s:%d", r.File.Name, lines[r.File]),
+					File: r.File,
+				})
 			}
 		}
 	}

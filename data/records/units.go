@@ -36,7 +36,8 @@ func commonUnit(cells []string) (common string, numbers []string) {
 	counts := map[string]int{}
 	for _, cell := range cells {
 		number, unit := cutUnit(strings.TrimSpace(cell))
-		if numbers = append(numbers, number); startsLikeNumber(number) {
+		numbers = append(numbers, number)
+		if startsLikeNumber(number) {
 			counts[unit]++
 		}
 	}

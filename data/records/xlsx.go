@@ -106,7 +106,8 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 	for line := 1; it.Next(); line++ {
 		cells, err := it.Columns(o)
 		if width = max(width, len(cells)); line > excelize.TotalRows || tooExpanded(cellBytes*int64(width)*int64(len(rows)), b.size) {
-			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV", maxExpansion)
+			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV",
+				maxExpansion)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("sheet %q, row %d: %w", sheet, line, err)

@@ -42,7 +42,8 @@ func TestXLSX(t *testing.T) {
 	if got, _ := readRecords(t, job.Dataset{Path: path}); got[1].From != "x.xlsx:5" {
 		t.Errorf("the second record is from %s; want row 5", got[1].From)
 	}
-	if _, errs := readRecords(t, job.Dataset{Path: path, Sheet: "Less"}); fmt.Sprint(errs) != `[x.xlsx: no sheet "Less": expected one of ["Sheet1" "More"]]` {
+	if _, errs := readRecords(t, job.Dataset{Path: path, Sheet: "Less"}); fmt.Sprint(errs) != `[x.xlsx: no sheet "Less": `+
+		`expected one of ["Sheet1" "More"]]` {
 		t.Errorf("errors %v", errs)
 	}
 }

@@ -54,7 +54,9 @@ func (p *rowParser) instruction(x *Example) {
 			p.fail("field %q: expected a list of pairs of question and answer", "history")
 			return
 		}
-		x.Messages = append(x.Messages, chat.Message{Role: "user", Content: pair[0].(string)}, chat.Message{Role: "assistant", Content: pair[1].(string)})
+		x.Messages = append(x.Messages, chat.Message{Role: "user", Content: pair[0].(string)}, chat.Message{
+			Role: "assistant", Content: pair[1].(string),
+		})
 	}
 	x.Type, x.Messages = TypeMessages, p.addSystem(x.Messages)
 	p.finishConversation(x)

@@ -109,7 +109,8 @@ func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Mess
 	if f.Dataset != nil && f.InputField == "" && f.Dataset.FieldInstruction != "" { // it was trained without one
 		input = ""
 	}
-	switch text = in.Text; f.Template {
+	text = in.Text
+	switch f.Template {
 	case "":
 		return text, nil
 	case job.AlpacaPrompt:

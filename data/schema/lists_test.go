@@ -18,7 +18,10 @@ func splitAlone(cell any) ([]string, bool) {
 
 func TestSplitLabels(t *testing.T) {
 	for want, cells := range map[string][]any{
-		"a+b":     {"a, b", "b|a", "a;b;", " a ,b,a", "['a','b']", `["b", "a"]`, "['a' 'b']", "{'a', 'b'}", "('a', 'b')", "[a, b]", "<a><b>", `[np.str_('a'), np.str_("b")]`, []any{"b", " a"}},
+		"a+b": {
+			"a, b", "b|a", "a;b;", " a ,b,a", "['a','b']", `["b", "a"]`, "['a' 'b']", "{'a', 'b'}", "('a', 'b')", "[a, b]", "<a><b>",
+			`[np.str_('a'), np.str_("b")]`, []any{"b", " a"},
+		},
 		"":        {"", " ", "[]", "[ ]", "set()", nil, []any{}},
 		"0+3":     {"[0, 3]", "[0 3]", "[np.int64(0), np.int64(3)]", "[0. 3.]", "0,3.0", []any{json.Number("3"), json.Number("0")}},
 		"3":       {json.Number("3")},
@@ -51,7 +54,8 @@ func FuzzSplitLabels(f *testing.F) {
 }
 
 func TestRecordsWithListsOfLabels(t *testing.T) {
-	sets, columns, words := job.Dataset{Type: TypeMultiLabel}, job.Dataset{Type: TypeMultiLabel, FieldLabel: "b, a"}, job.Dataset{Type: TypeTokenCls}
+	sets, columns, words := job.Dataset{Type: TypeMultiLabel}, job.Dataset{Type: TypeMultiLabel, FieldLabel: "b, a"},
+		job.Dataset{Type: TypeTokenCls}
 	for _, tt := range []struct {
 		d    job.Dataset
 		rows string // the last one is read

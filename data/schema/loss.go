@@ -33,7 +33,8 @@ func mayMarkLoss(name string) bool {
 
 // marksLoss reports whether a message's field is about its loss, not for the chat template.
 func (p *rowParser) marksLoss(name string) bool {
-	return name == p.fields[keyTraining] || name == p.fields[keyTrainingDetail] || slices.Contains(lossFields, name) || slices.Contains(detailFields, name)
+	return name == p.fields[keyTraining] || name == p.fields[keyTrainingDetail] || slices.Contains(lossFields, name) ||
+		slices.Contains(detailFields, name)
 }
 
 // markLoss sets which part of a message has a loss, from roles_to_train and its own fields. A

@@ -36,7 +36,8 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	}
 	for _, key := range []string{keyPrompt, keyCompletion} {
 		if _, ok := p.value(key).([]any); !ok {
-			p.fail("field %q is %s, but the other one is a list: expected two strings or two lists of messages", p.fields[key], records.Describe(p.value(key)))
+			p.fail("field %q is %s, but the other one is a list: expected two strings or two lists of messages",
+				p.fields[key], records.Describe(p.value(key)))
 		}
 	}
 	x.Type = TypeMessages
@@ -52,7 +53,8 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
 	if p.err == nil && !slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }) {
-		p.fail("field %q: no answer of the assistant to train on", cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
+		p.fail("field %q: no answer of the assistant to train on",
+			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}
 }
 
@@ -98,7 +100,8 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	role, known := job.Roles[name]
 	switch {
 	case !ok:
-		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
+		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s",
+			roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
 	case !isString:
 		return chat.Message{}, fmt.Errorf("field %q is %s, expected a string", roleField, records.Describe(value))
 	case !known:
@@ -159,7 +162,8 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 		return v, nil
 	case nil:
 		if !ok && !isCall {
-			return "", fmt.Errorf("no field %q; the fields are %s", name, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), name))
+			return "", fmt.Errorf("no field %q; the fields are %s",
+				name, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), name))
 		}
 		return "", nil
 	case []any:

@@ -131,7 +131,8 @@ func (p *rowParser) multiLabel(x *Example) {
 func (p *rowParser) cell(name string) any {
 	value, ok := records.LookUp(p.row.Fields, name)
 	if !ok {
-		p.fail("no field %q, which type %s needs; the fields are %s", name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
+		p.fail("no field %q, which type %s needs; the fields are %s",
+			name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
 	}
 	return value
 }
@@ -173,7 +174,8 @@ func (p *rowParser) flagValues() (values []any) {
 	}
 	field := p.fields[keyLabel]
 	if values, _ = ListIn(p.cell(field)); len(values) != len(p.flags.names) {
-		p.fail("field %q has %d items; expected a 0 or a 1 for each of %d labels, as in the first records", field, len(values), len(p.flags.names))
+		p.fail("field %q has %d items; expected a 0 or a 1 for each of %d labels, as in the first records",
+			field, len(values), len(p.flags.names))
 		return nil
 	}
 	return values

@@ -28,30 +28,70 @@ func TestSchemas(t *testing.T) {
 	}{
 		{"completion", `{"text":"a\nb","meta":{}}`, Example{Type: TypeText, Text: "a\nb"}},
 		{"text", `{"content":"a"}`, Example{Type: TypeText, Text: "a"}},
-		{"prompt_completion", `{"prompt":"a","completion":"b","text":3}`, Example{Type: TypePromptCompletion, Prompt: "a", Completion: "b"}},
+		{
+			"prompt_completion", `{"prompt":"a","completion":"b","text":3}`,
+			Example{Type: TypePromptCompletion, Prompt: "a", Completion: "b"},
+		},
 		{"prompt_completion", `{"prompt":"","response":"b"}`, Example{Type: TypePromptCompletion, Completion: "b"}},
 		{"alpaca", `{"instruction":"Do.","input":"this","output":"Done."}`,
-			Example{Type: TypeAlpaca, Prompt: AlpacaWithInput + "\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n", Completion: "Done."}},
+			Example{
+				Type: TypeAlpaca, Prompt: AlpacaWithInput + "\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n",
+				Completion: "Done.",
+			}},
 		{"alpaca", `{"instruction":"Do.","input":"","output":"Done.","text":"all of it","history":[]}`,
 			Example{Type: TypeAlpaca, Prompt: AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
 		{"alpaca", `{"instruction":"Do.","context":null,"response":"Done."}`,
 			Example{Type: TypeAlpaca, Prompt: AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
 		{"alpaca", `{"instruction":"Do.","input":"this","output":"Done.","system":"Be brief."}`,
-			Example{Type: TypeAlpaca, Prompt: "Be brief.\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n", Completion: "Done."}},
-		{"sharegpt", `{"conversations":[{"from":"human","value":"hi"},{"from":"gpt","value":"yes"}],"tools":"[]"}`, Example{Type: TypeShareGPT, Messages: hi}},
-		{"sharegpt", `{"system":"s","conversations":[{"from":"user","value":"hi"},{"from":"function_call","value":"f()"},{"from":"observation","value":"3"}]}`,
-			Example{Type: TypeShareGPT, Messages: []chat.Message{{Role: "system", Content: "s"}, {Role: "user", Content: "hi"}, {Role: "assistant", Content: "f()"}, {Role: "tool", Content: "3"}}}},
-		{"messages", `{"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":"yes","tool_calls":[]}],"prompt":"hi"}`, Example{Type: TypeMessages, Messages: hi}},
-		{"chat_template", `{"conversations":[{"role":"user","content":"hi"},{"role":"assistant","content":"yes"}]}`, Example{Type: TypeMessages, Messages: hi}},
-		{"messages", `{"messages":[{"role":"user","content":[{"type":"text","text":"h"},"i"]},{"role":"assistant","content":null},{"role":"assistant","content":"yes"}]}`,
-			Example{Type: TypeMessages, Messages: []chat.Message{{Role: "user", Content: "hi"}, {Role: "assistant", Content: ""}, {Role: "assistant", Content: "yes"}}}},
+			Example{
+				Type: TypeAlpaca, Prompt: "Be brief.\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n", Completion: "Done.",
+			}},
+		{
+			"sharegpt", `{"conversations":[{"from":"human","value":"hi"},{"from":"gpt","value":"yes"}],"tools":"[]"}`,
+			Example{Type: TypeShareGPT, Messages: hi},
+		},
+		{
+			"sharegpt", `{"system":"s","conversations":[{"from":"user","value":"hi"},{"from":"function_call","value":"f()"},` +
+				`{"from":"observation","value":"3"}]}`,
+			Example{
+				Type: TypeShareGPT,
+				Messages: []chat.Message{
+					{Role: "system", Content: "s"}, {Role: "user", Content: "hi"}, {Role: "assistant", Content: "f()"},
+					{Role: "tool", Content: "3"},
+				},
+			},
+		},
+		{
+			"messages", `{"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":"yes","tool_calls":[]}],"prompt":"hi"}`,
+			Example{Type: TypeMessages, Messages: hi},
+		},
+		{
+			"chat_template", `{"conversations":[{"role":"user","content":"hi"},{"role":"assistant","content":"yes"}]}`,
+			Example{Type: TypeMessages, Messages: hi},
+		},
+		{
+			"messages", `{"messages":[{"role":"user","content":[{"type":"text","text":"h"},"i"]},{"role":"assistant","content":null},` +
+				`{"role":"assistant","content":"yes"}]}`,
+			Example{
+				Type: TypeMessages,
+				Messages: []chat.Message{
+					{Role: "user", Content: "hi"}, {Role: "assistant", Content: ""}, {Role: "assistant", Content: "yes"},
+				},
+			},
+		},
 		{"classification", `{"text":"a","label":"good"}`, Example{Type: TypeClassification, Text: "a", Label: "good"}},
 		{"classification", `{"sentence":"a","label":1,"idx":0}`, Example{Type: TypeClassification, Text: "a", Label: "1"}},
 		{"classification", `{"text":"a","target":2.0}`, Example{Type: TypeClassification, Text: "a", Label: "2"}},
 		{"classification", `{"review":"a","label":true}`, Example{Type: TypeClassification, Text: "a", Label: "true"}},
 		{"classification", `{"text":"a","label":"1"}`, Example{Type: TypeClassification, Text: "a", Label: "1"}},
-		{"classification", `{"question":"a","sentence":"b","label":"x"}`, Example{Type: TypeClassification, Text: "a", Text2: "b", Label: "x"}},
-		{"classification", `{"premise":"a","hypothesis":"b","label":-1}`, Example{Type: TypeClassification, Text: "a", Text2: "b", Label: "-1"}},
+		{
+			"classification", `{"question":"a","sentence":"b","label":"x"}`,
+			Example{Type: TypeClassification, Text: "a", Text2: "b", Label: "x"},
+		},
+		{
+			"classification", `{"premise":"a","hypothesis":"b","label":-1}`,
+			Example{Type: TypeClassification, Text: "a", Text2: "b", Label: "-1"},
+		},
 		{"classification", `{"text":"a","text2":"b","label":1e1}`, Example{Type: TypeClassification, Text: "a", Text2: "b", Label: "10"}},
 		{"regression", `{"sentence1":"a","sentence2":"b","label":3.8}`, Example{Type: TypeRegression, Text: "a", Text2: "b", Value: 3.8}},
 		{"regression", `{"text":"a","score":300}`, Example{Type: TypeRegression, Text: "a", Value: 300}},
@@ -82,17 +122,44 @@ func TestSchemaWithNamedFields(t *testing.T) {
 		row  string
 		want Example
 	}{
-		{job.Dataset{FieldPrompt: "q", FieldCompletion: "a"}, `{"q":"x","a":"y"}`, Example{Type: TypePromptCompletion, Prompt: "x", Completion: "y"}},
-		{job.Dataset{FieldSource: "translation.en", FieldTarget: "translation.de"}, `{"translation":{"en":"x","de":"y"}}`, Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"}},
-		{job.Dataset{FieldSource: "a.b", FieldTarget: "c"}, `{"a.b":"x","c":"y"}`, Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"}},
-		{job.Dataset{Type: "seq2seq", FieldSource: "text"}, `{"text":"x","target":"y"}`, Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"}},
-		{job.Dataset{FieldMessages: "turns", FieldRole: "who", FieldContent: "says"}, `{"turns":[{"who":"user","says":"x"},{"who":"bot","says":"y"}]}`,
-			Example{Type: TypeMessages, Messages: []chat.Message{{Role: "user", Content: "x"}, {Role: "assistant", Content: "y"}}}},
-		{job.Dataset{FieldText: "body", FieldLabel: "target"}, `{"body":"x","target":"good"}`, Example{Type: TypeClassification, Text: "x", Label: "good"}},
-		{job.Dataset{FieldText: "sentence1"}, `{"sentence1":"x","sentence2":"y","label":1}`, Example{Type: TypeClassification, Text: "x", Label: "1"}},
-		{job.Dataset{FieldText2: "title"}, `{"text":"x","title":"y","label":0.5}`, Example{Type: TypeRegression, Text: "x", Text2: "y", Value: 0.5}},
+		{
+			job.Dataset{FieldPrompt: "q", FieldCompletion: "a"}, `{"q":"x","a":"y"}`,
+			Example{Type: TypePromptCompletion, Prompt: "x", Completion: "y"},
+		},
+		{
+			job.Dataset{FieldSource: "translation.en", FieldTarget: "translation.de"}, `{"translation":{"en":"x","de":"y"}}`,
+			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
+		},
+		{
+			job.Dataset{FieldSource: "a.b", FieldTarget: "c"}, `{"a.b":"x","c":"y"}`,
+			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
+		},
+		{
+			job.Dataset{Type: "seq2seq", FieldSource: "text"}, `{"text":"x","target":"y"}`,
+			Example{Type: TypeSeq2Seq, Prompt: "x", Completion: "y"},
+		},
+		{
+			job.Dataset{FieldMessages: "turns", FieldRole: "who", FieldContent: "says"},
+			`{"turns":[{"who":"user","says":"x"},{"who":"bot","says":"y"}]}`,
+			Example{Type: TypeMessages, Messages: []chat.Message{{Role: "user", Content: "x"}, {Role: "assistant", Content: "y"}}},
+		},
+		{
+			job.Dataset{FieldText: "body", FieldLabel: "target"}, `{"body":"x","target":"good"}`,
+			Example{Type: TypeClassification, Text: "x", Label: "good"},
+		},
+		{
+			job.Dataset{FieldText: "sentence1"}, `{"sentence1":"x","sentence2":"y","label":1}`,
+			Example{Type: TypeClassification, Text: "x", Label: "1"},
+		},
+		{
+			job.Dataset{FieldText2: "title"}, `{"text":"x","title":"y","label":0.5}`,
+			Example{Type: TypeRegression, Text: "x", Text2: "y", Value: 0.5},
+		},
 		{job.Dataset{FieldText: "body"}, `{"body":"x","label":null}`, Example{Type: TypeText, Text: "x"}},
-		{job.Dataset{Type: "classification", FieldLabel: "v"}, `{"text":"x","v":"1.5"}`, Example{Type: TypeClassification, Text: "x", Label: "1.5"}},
+		{
+			job.Dataset{Type: "classification", FieldLabel: "v"}, `{"text":"x","v":"1.5"}`,
+			Example{Type: TypeClassification, Text: "x", Label: "1.5"},
+		},
 	} {
 		if tt.want.Type == TypeText {
 			tt.d.Type = TypeText
@@ -122,16 +189,37 @@ func TestSchemaErrors(t *testing.T) {
 		{job.Dataset{}, []string{`{"segments":[]}`}, `records with the field "segments" are not supported (segments with separate masks)`},
 		{job.Dataset{}, []string{`{"input_ids":[1],"labels":[1]}`}, `"input_ids" are not supported (token ids`},
 		{job.Dataset{}, []string{`{"prompt":"a","chosen":"b","rejected":"c"}`}, `"chosen" are not supported (preferences`},
-		{job.Dataset{}, []string{`{"messages":[{"role":"user","content":"x"}],"prompt":"a","completion":"b"}`}, `may be of type prompt_completion or messages`},
-		{job.Dataset{}, []string{`{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":"b"}`, `{"messages":[{"role":"user","content":"x"}]}`},
-			`records of several types: prompt_completion at x.jsonl:1, messages at x.jsonl:3; expected one type per dataset`},
+		{
+			job.Dataset{}, []string{`{"messages":[{"role":"user","content":"x"}],"prompt":"a","completion":"b"}`},
+			`may be of type prompt_completion or messages`,
+		},
+		{
+			job.Dataset{},
+			[]string{`{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":"b"}`, `{"messages":[{"role":"user","content":"x"}]}`},
+			`records of several types: prompt_completion at x.jsonl:1, messages at x.jsonl:3; expected one type per dataset`,
+		},
 		{job.Dataset{Type: "input_output"}, []string{`{"text":"a"}`}, `type "input_output" is not supported (segments`},
 		{job.Dataset{Type: "pygmalion"}, []string{`{"text":"a"}`}, `type "pygmalion" is not supported`},
-		{job.Dataset{Type: "alpacca"}, []string{`{"text":"a"}`}, `type "alpacca" is unknown: expected one of text (completion), prompt_completion, alpaca, instruction, sharegpt`},
-		{job.Dataset{Type: "alpaca"}, []string{`{"text":"a"}`}, `no field "instruction", which type alpaca needs; the fields are "text" (field_instruction sets another name)`},
-		{job.Dataset{Type: "sharegpt"}, []string{`{"conversations":[{"role":"user","content":"x"}]}`}, `no field "from", which type sharegpt needs; the fields are "role", "content" (message_field_role sets another name)`},
-		{job.Dataset{Type: "text", FieldPrompt: "p"}, []string{`{"text":"a","p":"b"}`}, "field_prompt: type text does not use it, only field_text"},
-		{job.Dataset{FieldPrompt: "promt"}, []string{`{"a":1,"zzzzzzzz":2,"prompt":"x"}`}, `field_prompt: no field "promt"; the fields are "prompt", "a", "zzzzzzzz"`},
+		{
+			job.Dataset{Type: "alpacca"}, []string{`{"text":"a"}`},
+			`type "alpacca" is unknown: expected one of text (completion), prompt_completion, alpaca, instruction, sharegpt`,
+		},
+		{
+			job.Dataset{Type: "alpaca"}, []string{`{"text":"a"}`},
+			`no field "instruction", which type alpaca needs; the fields are "text" (field_instruction sets another name)`,
+		},
+		{
+			job.Dataset{Type: "sharegpt"}, []string{`{"conversations":[{"role":"user","content":"x"}]}`},
+			`no field "from", which type sharegpt needs; the fields are "role", "content" (message_field_role sets another name)`,
+		},
+		{
+			job.Dataset{Type: "text", FieldPrompt: "p"}, []string{`{"text":"a","p":"b"}`},
+			"field_prompt: type text does not use it, only field_text",
+		},
+		{
+			job.Dataset{FieldPrompt: "promt"}, []string{`{"a":1,"zzzzzzzz":2,"prompt":"x"}`},
+			`field_prompt: no field "promt"; the fields are "prompt", "a", "zzzzzzzz"`,
+		},
 		{job.Dataset{FieldSource: "t.en", FieldTarget: "t.fr"}, []string{`{"t":{"en":"x","de":"y"}}`}, `field_target: no field "t.fr"`},
 	} {
 		_, err := read(tt.d, RowsFrom(t, tt.rows...))
@@ -145,11 +233,17 @@ func TestSchemaErrors(t *testing.T) {
 func TestBadRows(t *testing.T) {
 	chat := func(turns string) string { return `{"messages":[` + turns + `]}` }
 	for _, tt := range []struct{ kind, good, bad, want string }{
-		{"", `{"prompt":"a","completion":"b"}`, `{"prompt":"a"}`, `no field "completion", which type prompt_completion needs; the fields are "prompt"`},
+		{
+			"", `{"prompt":"a","completion":"b"}`, `{"prompt":"a"}`,
+			`no field "completion", which type prompt_completion needs; the fields are "prompt"`,
+		},
 		{"", `{"prompt":"a","completion":"b"}`, `{"text":"a"}`, `no field "prompt"`},
 		{"", `{"prompt":"a","completion":"b"}`, `{"prompt":null,"completion":"b"}`, `field "prompt" is null, expected a string`},
 		{"", `{"prompt":"a","completion":"b"}`, `{"prompt":3,"completion":"b"}`, `field "prompt" is the number 3, expected a string`},
-		{"", `{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":["b"]}`, `field "prompt" is a string, but the other one is a list`},
+		{
+			"", `{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":["b"]}`,
+			`field "prompt" is a string, but the other one is a list`,
+		},
 		{"", `{"prompt":"a","completion":"b"}`, `{"prompt":"a","completion":""}`, `field "completion" is empty: expected text`},
 		{"", `{"text":"a"}`, `{"text":{}}`, `field "text" is an object`},
 		{"", `{"text":"a"}`, `{"text":true}`, `field "text" is the boolean true`},
@@ -163,15 +257,37 @@ func TestBadRows(t *testing.T) {
 		{"", chat(`{"role":"user","content":"x"}`), chat(`3`), `message 1: the number 3, expected an object`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"content":"x"}`), `message 1: no field "role"; the fields are "content"`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":1,"content":"x"}`), `message 1: field "role" is the number 1`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"critic","content":"x"}`), `message 1: field "role" is "critic", expected one of assistant,`},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"critic","content":"x"}`),
+			`message 1: field "role" is "critic", expected one of assistant,`,
+		},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user"}`), `message 1: no field "content"; the fields are "role"`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":{}}`), `field "content" is an object, expected a string, null or a list of parts`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"image_url"}]}`), `message 1: field "content", part 1 is of type "image_url", expected text`},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":{}}`),
+			`field "content" is an object, expected a string, null or a list of parts`,
+		},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"image_url"}]}`),
+			`message 1: field "content", part 1 is of type "image_url", expected text`,
+		},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"text"}]}`), `part 1 has no text`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0}`), "no answer of the assistant to train on"},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0.5}`), `field "weight": 0.5; expected true or false, or 1 or 0`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","loss_mask":1}`), `field "loss_mask": it may say what to train on`},
-		{"", `{"messages":[{"role":"user","content":"x"}],"system":"s"}`, `{"messages":[{"role":"system","content":"x"},{"role":"assistant","content":"x"}],"system":"s"}`, `the first message is a system message too`},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0}`),
+			"no answer of the assistant to train on",
+		},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0.5}`),
+			`field "weight": 0.5; expected true or false, or 1 or 0`,
+		},
+		{
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","loss_mask":1}`),
+			`field "loss_mask": it may say what to train on`,
+		},
+		{
+			"", `{"messages":[{"role":"user","content":"x"}],"system":"s"}`,
+			`{"messages":[{"role":"system","content":"x"},{"role":"assistant","content":"x"}],"system":"s"}`,
+			`the first message is a system message too`,
+		},
 		{"", `{"text":"a","label":1}`, `{"text":"a"}`, `no field "label"`},
 		{"", `{"text":"a","label":1}`, `{"text":"","label":1}`, `field "text" is empty`},
 		{"", `{"text":"a","label":1}`, `{"text":"a","label":null}`, `field "label" is null, expected the name or the number of a class`},
@@ -204,7 +320,8 @@ func FuzzSchema(f *testing.F) {
 	for _, text := range []string{
 		`{"text":"a"}`, `{"prompt":"a","completion":"b"}`, `{"instruction":"a","output":"b","history":[[]]}`,
 		`{"messages":[{"role":"assistant","content":[{"type":"text","text":"x"}]}],"system":"s"}`,
-		`{"conversations":[{"from":"gpt","value":null}]}`, `{"text":"a","label":1e400}`, `{"a":{"b":{"c":1}}}`, `{"source":"a","target":"b"}`,
+		`{"conversations":[{"from":"gpt","value":null}]}`, `{"text":"a","label":1e400}`, `{"a":{"b":{"c":1}}}`,
+		`{"source":"a","target":"b"}`,
 	} {
 		f.Add(text, text, "", "a.b.c")
 		f.Add(text, `{}`, "messages", "")

@@ -91,8 +91,10 @@ func (p *rowParser) filledTemplate() string {
 	text := p.template.Fill(func(column string) string {
 		value, ok := records.LookUp(p.row.Fields, column)
 		text, isText := templateText(value)
-		if filled = filled || text != ""; !ok {
-			p.fail("no field %q, which the template needs; the fields are %s", column, records.ListNames(records.FieldNames([]records.Record{p.row}), column))
+		filled = filled || text != ""
+		if !ok {
+			p.fail("no field %q, which the template needs; the fields are %s",
+				column, records.ListNames(records.FieldNames([]records.Record{p.row}), column))
 		} else if !isText {
 			p.fail("field %q is %s; the template wants a text, a number or a list of these", column, records.Describe(value))
 		}
@@ -133,7 +135,8 @@ func OutputColumns(output string, all []records.Record) []string { return labelC
 // the right kind.
 func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	p := rowParser{Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}}, row: x.Record}
-	switch other = x; x.Type {
+	other = x
+	switch x.Type {
 	case TypeClassification:
 		other.Label = p.class()
 	case TypeRegression:

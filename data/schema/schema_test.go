@@ -27,7 +27,9 @@ func rowsFrom(t testing.TB, objects ...string) []records.Record {
 // In a Parquet file all objects of a column have the same fields, null if they lack them.
 func TestToolsInParquet(t *testing.T) {
 	object := func(city any) jinja.Dict {
-		return jinja.Dict{{Key: "name", Value: "now"}, {Key: "arguments", Value: jinja.Dict{{Key: "city", Value: city}, {Key: "zone", Value: nil}}}}
+		return jinja.Dict{
+			{Key: "name", Value: "now"}, {Key: "arguments", Value: jinja.Dict{{Key: "city", Value: city}, {Key: "zone", Value: nil}}},
+		}
 	}
 	for _, allFields := range []bool{true, false} {
 		p := rowParser{row: records.Record{AllFields: allFields}}

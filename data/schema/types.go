@@ -188,7 +188,8 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 		case i >= 0:
 			s.fields[p.key] = p.names[i]
 		case !p.optional:
-			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)", p.names[0], t.name, records.ListNames(present, p.names[0]), p.key)
+			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)",
+				p.names[0], t.name, records.ListNames(present, p.names[0]), p.key)
 		}
 	}
 	return s, nil

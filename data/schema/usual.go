@@ -42,7 +42,8 @@ func checkSupported(d job.Dataset, all []records.Record) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(records.FieldNames(all))) {
 		if what, ok := unsupportedTypes[name]; ok {
-			return fmt.Errorf("records with the field %q are not supported (%s): name input and output to train on them as one of %s", name, what, typeNames())
+			return fmt.Errorf("records with the field %q are not supported (%s): name input and output to train on them as one of %s",
+				name, what, typeNames())
 		}
 	}
 	return nil
@@ -50,13 +51,15 @@ func checkSupported(d job.Dataset, all []records.Record) error {
 
 func severalTypesError(fits []Schema, all []records.Record) error {
 	if at := severalTypes(fits, all); at != "" {
-		return fmt.Errorf("records of several types: %s; expected one type per dataset: use separate files, or set type, and on_bad_row: skip to drop the others", at)
+		return fmt.Errorf("records of several types: %s; expected one type per dataset: "+
+			"use separate files, or set type, and on_bad_row: skip to drop the others", at)
 	}
 	var types []string
 	for _, s := range fits {
 		types = append(types, s.typ)
 	}
-	return fmt.Errorf("records with the fields %s may be of type %s: set the dataset's type", records.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
+	return fmt.Errorf("records with the fields %s may be of type %s: set the dataset's type",
+		records.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
 }
 
 // withoutType removes the schema of a type, if there are others.

@@ -11,8 +11,10 @@ import (
 // taggedWords reads words and a label for each.
 func (p *rowParser) taggedWords(x *Example) {
 	x.Words, x.Labels = p.words(), p.tags()
-	if x.Text = strings.Join(x.Words, " "); len(x.Words) != len(x.Labels) {
-		p.fail("field %q has %d labels for the %d words in %q; expected one for each", p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
+	x.Text = strings.Join(x.Words, " ")
+	if len(x.Words) != len(x.Labels) {
+		p.fail("field %q has %d labels for the %d words in %q; expected one for each",
+			p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
 	}
 }
 

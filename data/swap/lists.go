@@ -79,7 +79,8 @@ func (l *Lists) add(line string) error {
 			}
 		}
 	}
-	if l.lists = append(l.lists, list); !used {
+	l.lists = append(l.lists, list)
+	if !used {
 		return errors.New("earlier lists have all its words; expected each group of words on one line")
 	}
 	return nil

@@ -29,7 +29,8 @@ func Check(x schema.Example) error {
 func (l *Lists) Copies(x schema.Example) (all []Copy) {
 	for shift := 1; ; shift++ {
 		s := swapper{Lists: l, shift: shift}
-		if s.Example = x.WithTexts(s.text); shift >= s.longest {
+		s.Example = x.WithTexts(s.text)
+		if shift >= s.longest {
 			return all
 		}
 		s.From, s.Continued, s.Copied = x.From+" (swapped)", false, true
@@ -64,7 +65,8 @@ func (s *swapper) text(text string) string {
 // replace returns the word that takes the place of found.
 func (s *swapper) replace(n *node, found, before string) string {
 	old, word := n.list[n.place], n.list[(n.place+s.shift)%len(n.list)]
-	if s.longest = max(s.longest, len(n.list)); word == old {
+	s.longest = max(s.longest, len(n.list))
+	if word == old {
 		return found
 	}
 	if s.Old == "" {
@@ -102,7 +104,9 @@ func fold(r rune) rune {
 }
 
 // unspaced are the scripts without spaces between words. A word may end after any of their letters.
-var unspaced = []*unicode.RangeTable{unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar}
+var unspaced = []*unicode.RangeTable{
+	unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar,
+}
 
 // isBoundary reports whether a word can begin or end at a byte of a text.
 func isBoundary(text string, at int) bool {

@@ -10,7 +10,8 @@ import (
 	"carillon/data/schema"
 )
 
-const lists = "\ufeff# comment\r\nhe, she\r\n\nhim, her\nhis, her\nold  people, Danes, the young\nold, new\nон, она\n彼，彼女\nJosé, Zoë\nवह, वे"
+const lists = "\ufeff# comment\r\nhe, she\r\n\nhim, her\nhis, her\nold  people, Danes, the young\nold, new\nон, она\n彼，彼女\n" +
+	"José, Zoë\nवह, वे"
 
 func TestCopies(t *testing.T) {
 	l, err := Open(lists)
@@ -50,7 +51,8 @@ func TestCopiesOfAConversationKeepWhatHasNoLoss(t *testing.T) {
 
 func TestBadLists(t *testing.T) {
 	for text, want := range map[string]string{
-		"# only\n": "f: no list", "a, b\nc d": `f:2: "c d": expected two words`, "a,,b": "is empty", "a, A": `"A" twice`, "a,b\nb,a": "earlier lists", "a,\xff": "UTF-8",
+		"# only\n": "f: no list", "a, b\nc d": `f:2: "c d": expected two words`, "a,,b": "is empty", "a, A": `"A" twice`,
+		"a,b\nb,a": "earlier lists", "a,\xff": "UTF-8",
 	} {
 		if _, err := Parse("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %s", text, err, want)

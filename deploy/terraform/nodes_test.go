@@ -46,7 +46,8 @@ func nodeStatements(t *testing.T) (all []statement) {
 	}
 	blocks := f.Body.(*hclsyntax.Body).Blocks
 	for _, policy := range blocks {
-		if policy.Type != "resource" || policy.Labels[0] != "aws_iam_role_policy" || !refersTo(policy.Body.Attributes["role"], "aws_iam_role.node") {
+		if policy.Type != "resource" || policy.Labels[0] != "aws_iam_role_policy" ||
+			!refersTo(policy.Body.Attributes["role"], "aws_iam_role.node") {
 			continue
 		}
 		for _, b := range blocks {
@@ -112,7 +113,10 @@ func TestNodesOnlyReadAndStoreChunks(t *testing.T) {
 	manifest := chunk[:strings.LastIndexByte(chunk, '/')] + "/manifest-00.json"
 	all := nodeStatements(t)
 	report := inputs.ReportKey(checkpoint.ModelPieceKey("00"))
-	for _, key := range []string{chunk, report, manifest, "my-0000000100/holds/A", "_prune/A", checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"), checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00")} {
+	for _, key := range []string{
+		chunk, report, manifest, "my-0000000100/holds/A", "_prune/A", checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"),
+		checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00"),
+	} {
 		object := "STORE/jobs/" + key
 		if !allows(all, "s3:GetObject", object) {
 			t.Errorf("nodes cannot read %s", key)

@@ -48,7 +48,8 @@ func checkPolicy(m module) []string {
 			p.resource(b)
 		}
 		if b.Type == "variable" && b.Labels[0] == "user_cidrs" {
-			p.need(strings.Contains(m[b.Body.SrcRange.Filename], `!contains(var.user_cidrs, "0.0.0.0/0")`), "user_cidrs may be the whole world")
+			p.need(strings.Contains(m[b.Body.SrcRange.Filename], `!contains(var.user_cidrs, "0.0.0.0/0")`),
+				"user_cidrs may be the whole world")
 		}
 	}
 	p.checkModule()
@@ -159,7 +160,9 @@ func (p *policy) resource(b *hclsyntax.Block) {
 		p.bucket(b.Labels[0], name, body)
 	case "aws_autoscaling_group":
 		inside(body, "instances_distribution", func(d *hclsyntax.Body) {
-			p.need(p.text(d, "on_demand_percentage_above_base_capacity") == "0" && strings.Contains(p.text(d, "spot_allocation_strategy"), "capacity-optimized"), "%s is not of spot machines, taken where there is room", name)
+			p.need(p.text(d, "on_demand_percentage_above_base_capacity") == "0" &&
+				strings.Contains(p.text(d, "spot_allocation_strategy"), "capacity-optimized"),
+				"%s is not of spot machines, taken where there is room", name)
 		})
 	case "google_compute_region_instance_template":
 		inside(body, "scheduling", func(s *hclsyntax.Body) {
@@ -185,7 +188,8 @@ func (p *policy) machine(name string, body *hclsyntax.Body) {
 	tokens, disks := 0, 0
 	inside(body, "metadata_options", func(o *hclsyntax.Body) {
 		tokens++
-		p.need(p.text(o, "http_tokens") == "required" && p.text(o, "http_put_response_hop_limit") == "1", "%s allows IMDSv1, or access from containers", name)
+		p.need(p.text(o, "http_tokens") == "required" && p.text(o, "http_put_response_hop_limit") == "1",
+			"%s allows IMDSv1, or access from containers", name)
 	})
 	for _, kind := range []string{"root_block_device", "ebs"} {
 		inside(body, kind, func(d *hclsyntax.Body) {
@@ -223,11 +227,17 @@ func (p *policy) bucket(kind, name string, body *hclsyntax.Body) {
 // those on which the program listens.
 func (p *policy) checkModule() {
 	if p.seen["aws_s3_bucket"] > 0 {
-		for _, kind := range []string{"aws_s3_bucket_versioning", "aws_s3_bucket_server_side_encryption_configuration", "aws_s3_bucket_lifecycle_configuration", "aws_s3_bucket_public_access_block"} {
+		for _, kind := range []string{
+			"aws_s3_bucket_versioning", "aws_s3_bucket_server_side_encryption_configuration", "aws_s3_bucket_lifecycle_configuration",
+			"aws_s3_bucket_public_access_block",
+		} {
 			p.need(p.seen[kind] == p.seen["aws_s3_bucket"], "%d buckets, %d of %s", p.seen["aws_s3_bucket"], p.seen[kind], kind)
 		}
 	}
-	want := []string{fmt.Sprintf("%d-%d", wire.HubPort, wire.HubPort), fmt.Sprintf("%d-%d", wire.RaftPort, wire.RaftPort), fmt.Sprintf("%d-%d", wire.NodePort, wire.NodePort+maxDevices-1)}
+	want := []string{
+		fmt.Sprintf("%d-%d", wire.HubPort, wire.HubPort), fmt.Sprintf("%d-%d", wire.RaftPort, wire.RaftPort),
+		fmt.Sprintf("%d-%d", wire.NodePort, wire.NodePort+maxDevices-1),
+	}
 	if got := slices.Sorted(maps.Keys(p.ports)); !slices.Equal(got, want) {
 		p.need(false, "open are the ports %v, the program listens on %v", got, want)
 	}
@@ -255,10 +265,16 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		{"aws", `to_port                      = local.raft_port`, `to_port = 65535`, "the program listens on"},
 		{"aws", `block_public_acls       = true`, `block_public_acls = false`, "block_public_acls"},
 		{"aws", `status = "Enabled"`, `status = "Suspended"`, "is off"},
-		{"aws", `resource "aws_s3_bucket_server_side_encryption_configuration"`, `resource "aws_s3_other"`, "0 of aws_s3_bucket_server_side_encryption_configuration"},
+		{
+			"aws", `resource "aws_s3_bucket_server_side_encryption_configuration"`, `resource "aws_s3_other"`,
+			"0 of aws_s3_bucket_server_side_encryption_configuration",
+		},
 		{"aws", `on_demand_percentage_above_base_capacity = 0`, `on_demand_percentage_above_base_capacity = 100`, "not of spot machines"},
 		{"aws", `  count                = 3`, `  count = 2`, "are not three"},
-		{"aws", "  primary_network_interface {", "  instance_market_options {\n    market_type = \"spot\"\n  }\n  primary_network_interface {", "may be spot machines"},
+		{
+			"aws", "  primary_network_interface {",
+			"  instance_market_options {\n    market_type = \"spot\"\n  }\n  primary_network_interface {", "may be spot machines",
+		},
 		{"aws", `data "aws_secretsmanager_secret" "token"`, `data "aws_secretsmanager_secret_version" "token"`, "into Terraform's state"},
 		{"gcp", `roles/storage.objectViewer`, `roles/storage.admin`, "gives the role roles/storage.admin"},
 		{"gcp", `  service_account {`, "  network_interface {\n    access_config {}\n  }\n  service_account {", "has an address outside"},

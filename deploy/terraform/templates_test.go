@@ -34,7 +34,8 @@ func templateArgs(t *testing.T, dir, template string) (names []string) {
 		}
 		_ = hclsyntax.VisitAll(f.Body.(*hclsyntax.Body), func(n hclsyntax.Node) hcl.Diagnostics {
 			call, ok := n.(*hclsyntax.FunctionCallExpr)
-			if !ok || call.Name != "templatefile" || !strings.Contains(text[call.Args[0].Range().Start.Byte:call.Args[0].Range().End.Byte], template) {
+			if !ok || call.Name != "templatefile" ||
+				!strings.Contains(text[call.Args[0].Range().Start.Byte:call.Args[0].Range().End.Byte], template) {
 				return nil
 			}
 			for _, item := range call.Args[1].(*hclsyntax.ObjectConsExpr).Items {
@@ -83,8 +84,11 @@ func render(t *testing.T, dir, name string) (text string) {
 func TestMachineConfigs(t *testing.T) {
 	for _, dir := range []string{"aws", "gcp"} {
 		for role, wants := range map[string][]string{
-			"coordinator": {"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET", "THE-SHA256"},
-			"node":        {"--token-file /etc/carillon/token", "--devices THE-DEVICES", "--spot " + dir, "THE-SECRET", "THE-SHA256"},
+			"coordinator": {
+				"--name THE-NAME", "--advertise THE-ADDRESS", "--join THE-JOIN", "'THE-STORE'", "/etc/carillon/tls", "THE-SECRET",
+				"THE-SHA256",
+			},
+			"node": {"--token-file /etc/carillon/token", "--devices THE-DEVICES", "--spot " + dir, "THE-SECRET", "THE-SHA256"},
 		} {
 			text := render(t, dir, role+".yaml.tftpl")
 			var c cloudConfig
@@ -122,7 +126,8 @@ func checkFiles(t *testing.T, what string, c cloudConfig) {
 		}
 		cmd := testtool.Command(t, "sh", "-n")
 		cmd.Stdin = strings.NewReader(f.Content)
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(f.Content, "sha256sum -c") || !strings.Contains(f.Content, "umask 077") {
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(f.Content, "sha256sum -c") ||
+			!strings.Contains(f.Content, "umask 077") {
 			t.Errorf("%s: %s: %v %s", what, f.Path, err, out)
 		}
 	}
@@ -147,7 +152,8 @@ func checkUnit(t *testing.T, what, name, text string) {
 	if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), path) {
+	if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil ||
+		strings.Contains(string(out), path) {
 		t.Errorf("%s: %v\n%s", what, err, out)
 	}
 }

@@ -33,14 +33,18 @@ type Model struct {
 
 func (m Model) traits() nn.Traits {
 	f := m.family
-	words := nn.Tokens{Table: f.root + ".embeddings.word_embeddings", LMHead: f.decoder, Vocab: m.VocabSize, Width: m.HiddenSize, Std: m.InitializerRange, Tied: m.TieWordEmbeddings}
+	words := nn.Tokens{
+		Table: f.root + ".embeddings.word_embeddings", LMHead: f.decoder, Vocab: m.VocabSize, Width: m.HiddenSize, Std: m.InitializerRange,
+		Tied: m.TieWordEmbeddings,
+	}
 	names := nn.Names{Root: f.root, Below: []string{"embeddings", "encoder", "transformer", "pooler"}, Unused: f.unused}
 	if f.decoder != f.decoderBias {
 		names.Copies = map[string]string{f.decoder + ".bias": f.decoderBias + ".bias"}
 	}
 	return nn.Traits{
 		Context: m.MaxPositionEmbeddings - m.firstPosition(), Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads,
-		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), TokenHead: "classifier", Pooler: f.pooler, Tokens: words, Names: names,
+		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), TokenHead: "classifier", Pooler: f.pooler,
+		Tokens: words, Names: names,
 	}
 }
 

@@ -62,15 +62,22 @@ func TestConfigDefaultsEqualTransformers(t *testing.T) {
 		{"roberta", `"type_vocab_size": 1, "architectures": ["RobertaForMaskedLM"]`, 5, 2, 1, false, nil},
 		{"roberta", `"pad_token_id": 0, "architectures": ["RobertaModel"]`, 6, 1, 2, true, nil},
 		{"distilbert", `"architectures": ["DistilBertForSequenceClassification"]`, 7, 0, 0, false, []string{"LABEL_0", "LABEL_1"}},
-		{"bert", `"architectures": ["BertForSequenceClassification"], "id2label": {"0": "bad", "1": "good", "2": "odd"}`, 7, 0, 2, false, []string{"bad", "good", "odd"}},
-		{"bert", `"architectures": ["BertForSequenceClassification"], "num_labels": 1, "problem_type": "regression"`, 7, 0, 2, false, []string{"LABEL_0"}},
+		{
+			"bert", `"architectures": ["BertForSequenceClassification"], "id2label": {"0": "bad", "1": "good", "2": "odd"}`, 7, 0, 2,
+			false, []string{"bad", "good", "odd"},
+		},
+		{
+			"bert", `"architectures": ["BertForSequenceClassification"], "num_labels": 1, "problem_type": "regression"`, 7, 0, 2, false,
+			[]string{"LABEL_0"},
+		},
 	} {
 		m, err := parse(tt.kind, tt.more)
 		if err != nil {
 			t.Errorf("%s with %s: %v", tt.kind, tt.more, err)
 			continue
 		}
-		if m.Context != tt.context || m.firstPosition() != tt.first || m.TypeVocabSize != tt.types || m.Bare != tt.bare || !slices.Equal(m.Classes(), tt.classes) {
+		if m.Context != tt.context || m.firstPosition() != tt.first || m.TypeVocabSize != tt.types || m.Bare != tt.bare ||
+			!slices.Equal(m.Classes(), tt.classes) {
 			t.Errorf("%s with %s: context %d, positions from %d, %d types, bare %v, classes %q; want %+v",
 				tt.kind, tt.more, m.Context, m.firstPosition(), m.TypeVocabSize, m.Bare, m.Classes(), tt)
 		}
@@ -104,8 +111,10 @@ func TestNamesInFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		unused := m.UnusedReason(tt.tensor)
-		if m.ParamName(tt.tensor) != tt.name || m.TiedTo(tt.tensor) != tt.tied || !strings.Contains(unused, tt.unused) || (unused == "") != (tt.unused == "") {
-			t.Errorf("%s of %s: name %q, tied %q, unused %q; want %+v", tt.tensor, tt.kind, m.ParamName(tt.tensor), m.TiedTo(tt.tensor), unused, tt)
+		if m.ParamName(tt.tensor) != tt.name || m.TiedTo(tt.tensor) != tt.tied || !strings.Contains(unused, tt.unused) ||
+			(unused == "") != (tt.unused == "") {
+			t.Errorf("%s of %s: name %q, tied %q, unused %q; want %+v",
+				tt.tensor, tt.kind, m.ParamName(tt.tensor), m.TiedTo(tt.tensor), unused, tt)
 		}
 	}
 	m, err := parse("bert", `"tie_word_embeddings": false`)
@@ -116,8 +125,10 @@ func TestNamesInFiles(t *testing.T) {
 
 // Each config.json is refused or describes a valid model.
 func FuzzParseConfig(f *testing.F) {
-	f.Add([]byte(`{"model_type": "bert", "vocab_size": 10, "max_position_embeddings": 7, "hidden_size": 8, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16}`))
-	f.Add([]byte(`{"model_type": "roberta", "architectures": ["RobertaForSequenceClassification"], "pad_token_id": null, "id2label": {"0": 1}}`))
+	f.Add([]byte(`{"model_type": "bert", "vocab_size": 10, "max_position_embeddings": 7, "hidden_size": 8, "num_hidden_layers": ` +
+		`1, "num_attention_heads": 2, "intermediate_size": 16}`))
+	f.Add([]byte(`{"model_type": "roberta", "architectures": ["RobertaForSequenceClassification"], "pad_token_id": null, "id2label": ` +
+		`{"0": 1}}`))
 	f.Add([]byte(`{"model_type": "distilbert", "dim": null, "n_heads": 1e3, "pruned_heads": {"0": [1]}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m, err := ParseConfig(data)

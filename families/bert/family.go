@@ -33,7 +33,9 @@ type family struct {
 }
 
 // positionIDs are the numbers 0, 1, … in old files.
-var positionIDs = nn.UnusedTensors{Names: regexp.MustCompile(`(^|\.)embeddings\.position_ids$`), Reason: "a buffer of the numbers 0, 1, …: positions are computed"}
+var positionIDs = nn.UnusedTensors{
+	Names: regexp.MustCompile(`(^|\.)embeddings\.position_ids$`), Reason: "a buffer of the numbers 0, 1, …: positions are computed",
+}
 
 // families by their model_type. XLM-RoBERTa is RoBERTa trained on a hundred languages.
 var families = map[string]family{"bert": bert, "roberta": roberta, "xlm-roberta": roberta, "distilbert": distilbert}
@@ -50,7 +52,8 @@ var bert = family{
 	transform: "cls.predictions.transform.dense", transformNorm: "cls.predictions.transform.LayerNorm",
 	decoder: "cls.predictions.decoder", decoderBias: "cls.predictions",
 	unused: []nn.UnusedTensors{positionIDs, {
-		Names: regexp.MustCompile(`^cls\.seq_relationship\.`), Reason: "the head for next-sentence prediction, which only pretraining needs",
+		Names:  regexp.MustCompile(`^cls\.seq_relationship\.`),
+		Reason: "the head for next-sentence prediction, which only pretraining needs",
 	}},
 }
 

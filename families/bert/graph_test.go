@@ -54,8 +54,14 @@ func TestHiddenStatesMatchTheReference(t *testing.T) {
 // The masked-LM heads equal their formulas, computed here in loops.
 func TestMaskedLMLogits(t *testing.T) {
 	for _, tt := range []struct{ kind, more, dense, norm, table, bias string }{
-		{"bert", `"hidden_act": "relu", "layer_norm_eps": 0.01`, "cls.predictions.transform.dense", "cls.predictions.transform.LayerNorm", "bert.embeddings.word_embeddings", "cls.predictions.bias"},
-		{"bert", `"tie_word_embeddings": false`, "cls.predictions.transform.dense", "cls.predictions.transform.LayerNorm", "cls.predictions.decoder", "cls.predictions.bias"},
+		{
+			"bert", `"hidden_act": "relu", "layer_norm_eps": 0.01`, "cls.predictions.transform.dense",
+			"cls.predictions.transform.LayerNorm", "bert.embeddings.word_embeddings", "cls.predictions.bias",
+		},
+		{
+			"bert", `"tie_word_embeddings": false`, "cls.predictions.transform.dense", "cls.predictions.transform.LayerNorm",
+			"cls.predictions.decoder", "cls.predictions.bias",
+		},
 		{"roberta", `"hidden_act": "relu"`, "lm_head.dense", "lm_head.layer_norm", "roberta.embeddings.word_embeddings", "lm_head.bias"},
 		{"distilbert", "", "vocab_transform", "vocab_layer_norm", "distilbert.embeddings.word_embeddings", "vocab_projector.bias"},
 	} {

@@ -19,8 +19,12 @@ var maskBuffer = regexp.MustCompile(`^transformer\.h\.\d+\.attn\.(bias|masked_bi
 
 func newModel(c Config) Model {
 	return Model{c, nn.Traits{
-		Context: c.NPositions, Depth: c.NLayer, Heads: c.NHead, Causal: true, Bare: c.Head.Bare(), OtherHead: c.Head.Other(), TokenHead: "classifier",
-		Tokens: nn.Tokens{Table: "transformer.wte", LMHead: "lm_head", Vocab: c.VocabSize, Width: c.NEmbd, Std: c.InitializerRange, Tied: c.TieWordEmbeddings},
+		Context: c.NPositions, Depth: c.NLayer, Heads: c.NHead, Causal: true, Bare: c.Head.Bare(), OtherHead: c.Head.Other(),
+		TokenHead: "classifier",
+		Tokens: nn.Tokens{
+			Table: "transformer.wte", LMHead: "lm_head", Vocab: c.VocabSize, Width: c.NEmbd, Std: c.InitializerRange,
+			Tied: c.TieWordEmbeddings,
+		},
 		Names: nn.Names{
 			Root: "transformer", Below: []string{"wte", "wpe", "h", "ln_f"},
 			Unused: []nn.UnusedTensors{{Names: maskBuffer, Reason: "a causal mask, which the graph makes itself"}},

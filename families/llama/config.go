@@ -102,7 +102,8 @@ func nilIfZero(n int) *int {
 func newModel(c Config, v variant) (m Model, err error) {
 	m = Model{
 		Config: c, Traits: c.traits(), kvHeads: c.NumAttentionHeads, headDim: c.HiddenSize / c.NumAttentionHeads, qkNorm: v.qkNorm,
-		qkvBias: v.qkvBias || v.hasBiasKeys && c.AttentionBias, outBias: v.hasBiasKeys && c.AttentionBias, mlpBias: c.ModelType == "llama" && c.MLPBias,
+		qkvBias: v.qkvBias || v.hasBiasKeys && c.AttentionBias, outBias: v.hasBiasKeys && c.AttentionBias,
+		mlpBias: c.ModelType == "llama" && c.MLPBias,
 	}
 	if c.NumKeyValueHeads != nil {
 		m.kvHeads = *c.NumKeyValueHeads
@@ -124,7 +125,8 @@ func (m Model) checkHeads() error {
 	var wrong nn.ConfigCheck
 	wrong.Size("num_key_value_heads", m.kvHeads, 1, m.NumAttentionHeads)
 	wrong.Multiple("num_attention_heads", m.NumAttentionHeads, "num_key_value_heads", m.kvHeads)
-	wrong.Refuse(m.headDim < 2 || m.headDim%2 != 0 || m.headDim > 1<<16, "head_dim is %d; it must be an even number between 2 and %d", m.headDim, 1<<16)
+	wrong.Refuse(m.headDim < 2 || m.headDim%2 != 0 || m.headDim > 1<<16, "head_dim is %d; it must be an even number between 2 and %d",
+		m.headDim, 1<<16)
 	if m.HeadDim == nil {
 		wrong.Multiple("hidden_size", m.HiddenSize, "num_attention_heads", m.NumAttentionHeads)
 	}

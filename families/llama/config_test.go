@@ -51,15 +51,27 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 		{fields{"rope_scaling": fields{"rope_type": "yarn", "factor": 2}}, `rope_type "yarn"`},
 		{fields{"rope_scaling": fields{"rope_type": "default", "mrope_section": []int{1, 2}}}, "mrope_section"},
 		{fields{"rope_scaling": fields{"type": "linear"}}, "factor of rope_type linear is 0"},
-		{fields{"rope_scaling": fields{"rope_type": "llama3", "factor": 8, "low_freq_factor": 4, "high_freq_factor": 1, "original_max_position_embeddings": 64}}, "low_freq_factor 4"},
+		{
+			fields{
+				"rope_scaling": fields{
+					"rope_type": "llama3", "factor": 8, "low_freq_factor": 4, "high_freq_factor": 1, "original_max_position_embeddings": 64,
+				},
+			}, "low_freq_factor 4",
+		},
 		{fields{"rope_parameters": fields{"full_attention": fields{}}}, "full_attention"},
 		{fields{"rope_parameters": fields{"rope_theta": 1e4, "partial_rotary_factor": 0.5}}, "partial_rotary_factor is 0.5"},
 		{fields{"rope_parameters": fields{"rope_theta": 1e4}, "rope_scaling": fields{"type": "linear", "factor": 2}}, "both"},
 		{fields{"sliding_window": 8}, "sliding_window is 8; llama has no sliding window"},
 		{fields{"model_type": "mistral", "num_key_value_heads": 2, "sliding_window": 0}, "sliding_window is 0"},
 		{fields{"model_type": "qwen2", "num_key_value_heads": nil, "layer_types": []string{"full_attention"}}, "layer_types has 1"},
-		{fields{"model_type": "qwen2", "num_key_value_heads": nil, "layer_types": slices.Repeat([]string{"sliding_attention"}, 4)}, "there is no sliding_window"},
-		{fields{"model_type": "qwen3", "num_key_value_heads": nil, "layer_types": slices.Repeat([]string{"linear_attention"}, 4)}, "linear_attention"},
+		{
+			fields{"model_type": "qwen2", "num_key_value_heads": nil, "layer_types": slices.Repeat([]string{"sliding_attention"}, 4)},
+			"there is no sliding_window",
+		},
+		{
+			fields{"model_type": "qwen3", "num_key_value_heads": nil, "layer_types": slices.Repeat([]string{"linear_attention"}, 4)},
+			"linear_attention",
+		},
 	} {
 		if _, err := parse(t, tt.changes); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: error %v, want one with %q", tt.changes, err, tt.want)
@@ -75,29 +87,54 @@ func TestConfigDefaults(t *testing.T) {
 		windows                   []int
 	}{
 		{fields{}, 4, 8, false, false, false, false, []int{0, 0, 0, 0}},
-		{fields{"num_key_value_heads": nil, "head_dim": nil, "attention_bias": true, "mlp_bias": true}, 4, 8, true, true, true, false, []int{0, 0, 0, 0}},
-		{fields{"head_dim": 16, "pretraining_tp": 1, "rope_scaling": nil, "attention_dropout": 0.5}, 4, 16, false, false, false, false, []int{0, 0, 0, 0}},
+		{
+			fields{"num_key_value_heads": nil, "head_dim": nil, "attention_bias": true, "mlp_bias": true}, 4, 8, true, true, true, false,
+			[]int{0, 0, 0, 0},
+		},
+		{
+			fields{"head_dim": 16, "pretraining_tp": 1, "rope_scaling": nil, "attention_dropout": 0.5}, 4, 16, false, false, false, false,
+			[]int{0, 0, 0, 0},
+		},
 		{fields{"model_type": "mistral", "num_attention_heads": 16}, 8, 2, false, false, false, false, []int{4096, 4096, 4096, 4096}},
-		{fields{"model_type": "mistral", "num_key_value_heads": 2, "sliding_window": nil}, 2, 8, false, false, false, false, []int{0, 0, 0, 0}},
-		{fields{"model_type": "qwen2", "num_key_value_heads": 2, "sliding_window": 8, "max_window_layers": 0}, 2, 8, true, false, false, false, []int{0, 0, 0, 0}},
-		{fields{"model_type": "qwen2", "num_key_value_heads": 2, "use_sliding_window": true, "sliding_window": 8, "max_window_layers": 3}, 2, 8, true, false, false, false, []int{0, 0, 0, 8}},
+		{
+			fields{"model_type": "mistral", "num_key_value_heads": 2, "sliding_window": nil}, 2, 8, false, false, false, false,
+			[]int{0, 0, 0, 0},
+		},
+		{
+			fields{"model_type": "qwen2", "num_key_value_heads": 2, "sliding_window": 8, "max_window_layers": 0}, 2, 8, true, false, false,
+			false, []int{0, 0, 0, 0},
+		},
+		{
+			fields{
+				"model_type": "qwen2", "num_key_value_heads": 2, "use_sliding_window": true, "sliding_window": 8, "max_window_layers": 3,
+			}, 2, 8, true, false, false, false, []int{0, 0, 0, 8},
+		},
 		{fields{"model_type": "qwen3", "num_key_value_heads": 2}, 2, 128, false, false, false, true, []int{0, 0, 0, 0}},
-		{fields{"model_type": "qwen3", "num_key_value_heads": 2, "attention_bias": true, "use_sliding_window": true, "layer_types": []string{"full_attention", "sliding_attention", "full_attention", "full_attention"}},
-			2, 128, true, true, false, true, []int{0, 4096, 0, 0}},
+		{
+			fields{
+				"model_type": "qwen3", "num_key_value_heads": 2, "attention_bias": true, "use_sliding_window": true,
+				"layer_types": []string{"full_attention", "sliding_attention", "full_attention", "full_attention"},
+			},
+			2, 128, true, true, false, true, []int{0, 4096, 0, 0},
+		},
 	} {
 		m, err := parse(t, tt.changes)
 		if err != nil {
 			t.Errorf("%v: %v", tt.changes, err)
 			continue
 		}
-		if m.kvHeads != tt.kvHeads || m.headDim != tt.headDim || m.qkvBias != tt.qkv || m.outBias != tt.out || m.mlpBias != tt.mlpBias || m.qkNorm != tt.qkNorm || !slices.Equal(m.windows, tt.windows) {
-			t.Errorf("%v: %d kv heads of %d, biases %v %v %v, norms %v, windows %v", tt.changes, m.kvHeads, m.headDim, m.qkvBias, m.outBias, m.mlpBias, m.qkNorm, m.windows)
+		if m.kvHeads != tt.kvHeads || m.headDim != tt.headDim || m.qkvBias != tt.qkv || m.outBias != tt.out || m.mlpBias != tt.mlpBias ||
+			m.qkNorm != tt.qkNorm || !slices.Equal(m.windows, tt.windows) {
+			t.Errorf("%v: %d kv heads of %d, biases %v %v %v, norms %v, windows %v",
+				tt.changes, m.kvHeads, m.headDim, m.qkvBias, m.outBias, m.mlpBias, m.qkNorm, m.windows)
 		}
 	}
 }
 
 func TestInverseFrequencies(t *testing.T) {
-	llama3 := fields{"factor": 8.0, "low_freq_factor": 1.0, "high_freq_factor": 4.0, "original_max_position_embeddings": 256, "rope_type": "llama3"}
+	llama3 := fields{
+		"factor": 8.0, "low_freq_factor": 1.0, "high_freq_factor": 4.0, "original_max_position_embeddings": 256, "rope_type": "llama3",
+	}
 	for _, tt := range []struct {
 		changes fields
 		want    []float64
@@ -108,7 +145,10 @@ func TestInverseFrequencies(t *testing.T) {
 		// 256 tokens are 40.7, 4.07, 0.407 and 0.0407 waves: only the last two are scaled.
 		{fields{"rope_scaling": llama3}, []float64{1, 0.1, 0.01 / 8, 0.001 / 8}},
 		// At theta 1e5 the second is 2.29 waves: (2.29-1)/3 of it is unscaled.
-		{fields{"rope_scaling": llama3, "rope_theta": 1e5}, []float64{1, 0.05623413 * (0.43039 + 0.56961/8), 0.00316228 / 8, 0.000177828 / 8}},
+		{
+			fields{"rope_scaling": llama3, "rope_theta": 1e5},
+			[]float64{1, 0.05623413 * (0.43039 + 0.56961/8), 0.00316228 / 8, 0.000177828 / 8},
+		},
 	} {
 		m, err := parse(t, tt.changes)
 		if err != nil {
@@ -146,11 +186,13 @@ func TestNamesInFiles(t *testing.T) {
 }
 
 func FuzzParseConfig(f *testing.F) {
-	f.Add(`{"model_type":"llama","vocab_size":256,"hidden_size":32,"intermediate_size":72,"num_hidden_layers":2,"num_attention_heads":4,"max_position_embeddings":128}`)
+	f.Add(`{"model_type":"llama","vocab_size":256,"hidden_size":32,"intermediate_size":72,"num_hidden_layers":2,"num_attention_heads":4,` +
+		`"max_position_embeddings":128}`)
 	f.Add(`{"model_type":"qwen3","rope_scaling":{"type":"llama3"},"head_dim":null}`)
 	f.Fuzz(func(t *testing.T, config string) {
 		m, err := ParseConfig([]byte(config))
-		if err == nil && (m.NumAttentionHeads%m.kvHeads != 0 || len(m.rope.Frequencies) != m.headDim/2 || len(m.windows) != m.NumHiddenLayers) {
+		if err == nil &&
+			(m.NumAttentionHeads%m.kvHeads != 0 || len(m.rope.Frequencies) != m.headDim/2 || len(m.windows) != m.NumHiddenLayers) {
 			t.Errorf("%s was read as %+v", config, m)
 		}
 	})

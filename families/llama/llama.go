@@ -25,8 +25,12 @@ var invFreqBuffer = regexp.MustCompile(`^model\.layers\.\d+\.self_attn\.rotary_e
 
 func (c Config) traits() nn.Traits {
 	return nn.Traits{
-		Context: c.MaxPositionEmbeddings, Depth: c.NumHiddenLayers, Heads: c.NumAttentionHeads, Causal: true, Bare: c.Head.Bare(), OtherHead: c.Head.Other(), TokenHead: "score",
-		Tokens: nn.Tokens{Table: "model.embed_tokens", LMHead: "lm_head", Vocab: c.VocabSize, Width: c.HiddenSize, Std: c.InitializerRange, Tied: c.TieWordEmbeddings},
+		Context: c.MaxPositionEmbeddings, Depth: c.NumHiddenLayers, Heads: c.NumAttentionHeads, Causal: true, Bare: c.Head.Bare(),
+		OtherHead: c.Head.Other(), TokenHead: "score",
+		Tokens: nn.Tokens{
+			Table: "model.embed_tokens", LMHead: "lm_head", Vocab: c.VocabSize, Width: c.HiddenSize, Std: c.InitializerRange,
+			Tied: c.TieWordEmbeddings,
+		},
 		Names: nn.Names{
 			Root: "model", OtherRoot: "transformer", Below: []string{"embed_tokens", "layers", "norm"},
 			Unused: []nn.UnusedTensors{{Names: invFreqBuffer, Reason: "a buffer: the angles of rotary positions follow from config.json"}},

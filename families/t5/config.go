@@ -74,15 +74,19 @@ func (c Config) check(data []byte) error {
 	wrong.Refuse(c.Buckets%4 != 0, "relative_attention_num_buckets is %d; it must be a multiple of 4", c.Buckets)
 	wrong.Size("relative_attention_max_distance", c.MaxDistance, c.Buckets/2+1, nn.MaxSize)
 	wrong.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
-	wrong.Refuse(c.startTokenID() < 0 || c.startTokenID() >= c.VocabSize, "decoder_start_token_id (or else pad_token_id) is %d; it must be at least 0 and below vocab_size %d", c.startTokenID(), c.VocabSize)
+	wrong.Refuse(c.startTokenID() < 0 || c.startTokenID() >= c.VocabSize,
+		"decoder_start_token_id (or else pad_token_id) is %d; it must be at least 0 and below vocab_size %d", c.startTokenID(), c.VocabSize)
 	wrong.Refuse(!c.IsEncoderDecoder, "is_encoder_decoder is false; expected true")
 	for _, class := range c.Architectures {
-		wrong.Refuse(class == "T5EncoderModel" || class == "T5ForTokenClassification", "architecture %s has no decoder; expected a T5 with one", class)
+		wrong.Refuse(class == "T5EncoderModel" || class == "T5ForTokenClassification",
+			"architecture %s has no decoder; expected a T5 with one", class)
 	}
 	c.Head.Check(&wrong)
 	wrong.Activation("feed_forward_proj", c.activation)
-	wrong.Refuse(c.DenseActFn != "" && c.DenseActFn != c.activation, "dense_act_fn is %q, but feed_forward_proj %q means %q", c.DenseActFn, c.FeedForwardProj, c.activation)
-	wrong.Refuse(c.IsGatedAct != nil && *c.IsGatedAct != c.gated, "is_gated_act is not %v, but feed_forward_proj is %q", c.gated, c.FeedForwardProj)
+	wrong.Refuse(c.DenseActFn != "" && c.DenseActFn != c.activation, "dense_act_fn is %q, but feed_forward_proj %q means %q",
+		c.DenseActFn, c.FeedForwardProj, c.activation)
+	wrong.Refuse(c.IsGatedAct != nil && *c.IsGatedAct != c.gated, "is_gated_act is not %v, but feed_forward_proj is %q",
+		c.gated, c.FeedForwardProj)
 	wrong.Unsupported(data, unsupported)
 	return wrong.Err()
 }

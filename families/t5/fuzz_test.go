@@ -12,7 +12,8 @@ func FuzzParseConfig(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if m.DModel < 1 || m.DKV < 1 || m.NumHeads < 1 || m.NumDecoderLayers < 1 || m.Buckets%4 != 0 || m.MaxDistance <= m.Buckets/2 || m.activation == "" || m.DecoderStart < 0 || int(m.DecoderStart) >= m.VocabSize {
+		if m.DModel < 1 || m.DKV < 1 || m.NumHeads < 1 || m.NumDecoderLayers < 1 || m.Buckets%4 != 0 || m.MaxDistance <= m.Buckets/2 ||
+			m.activation == "" || m.DecoderStart < 0 || int(m.DecoderStart) >= m.VocabSize {
 			t.Errorf("%s was read as %+v", config, m)
 		}
 	})

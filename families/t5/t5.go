@@ -19,12 +19,20 @@ func newModel(c Config) Model {
 	const table = "shared"
 	return Model{c, nn.Traits{
 		Context: 1 << 20, // T5 has no limit; this is far above what fits in memory
-		Depth:   c.NumLayers + c.NumDecoderLayers, Heads: c.NumHeads, Bare: c.Head.Bare(), OtherHead: c.otherHead(), DecoderStart: int32(c.startTokenID()),
-		Tokens: nn.Tokens{Table: table, LMHead: "lm_head", Vocab: c.VocabSize, Width: c.DModel, Std: c.InitializerFactor, Tied: c.TieWordEmbeddings, TiedScale: 1 / math.Sqrt(float64(c.DModel))},
+		Depth:   c.NumLayers + c.NumDecoderLayers, Heads: c.NumHeads, Bare: c.Head.Bare(), OtherHead: c.otherHead(),
+		DecoderStart: int32(c.startTokenID()),
+		Tokens: nn.Tokens{
+			Table: table, LMHead: "lm_head", Vocab: c.VocabSize, Width: c.DModel, Std: c.InitializerFactor, Tied: c.TieWordEmbeddings,
+			TiedScale: 1 / math.Sqrt(float64(c.DModel)),
+		},
 		Names: nn.Names{
 			OtherRoot: "transformer",
-			Copies:    map[string]string{"encoder.embed_tokens.weight": table + ".weight", "decoder.embed_tokens.weight": table + ".weight"},
-			Unused:    []nn.UnusedTensors{{Names: strayBias, Reason: "written by an old transformers: cross-attention has no position bias"}},
+			Copies: map[string]string{
+				"encoder.embed_tokens.weight": table + ".weight", "decoder.embed_tokens.weight": table + ".weight",
+			},
+			Unused: []nn.UnusedTensors{
+				{Names: strayBias, Reason: "written by an old transformers: cross-attention has no position bias"},
+			},
 		},
 	}}
 }

@@ -18,14 +18,21 @@ const mb = 1 << 20
 func filled(t *testing.T) (c Cache, paths map[string]string) {
 	t.Helper()
 	root := t.TempDir()
-	c = Cache{filepath.Join(root, "cache"), []string{filepath.Join(root, "cache", "models"), filepath.Join(root, "weights"), filepath.Join(root, "none")}}
-	paths = map[string]string{"a": filepath.Join(c.Dir, "a"), "b": filepath.Join(c.More[0], "b"), "c": filepath.Join(c.More[1], "c"), "d": filepath.Join(c.Dir, "d")}
+	c = Cache{
+		filepath.Join(root, "cache"),
+		[]string{filepath.Join(root, "cache", "models"), filepath.Join(root, "weights"), filepath.Join(root, "none")},
+	}
+	paths = map[string]string{
+		"a": filepath.Join(c.Dir, "a"), "b": filepath.Join(c.More[0], "b"), "c": filepath.Join(c.More[1], "c"),
+		"d": filepath.Join(c.Dir, "d"),
+	}
 	for i, name := range []string{"a", "b", "c", "d"} {
 		file, used := paths[name], time.Now().Add(-time.Duration(i+1)*time.Hour)
 		if name == "b" {
 			file = filepath.Join(file, "weights")
 		}
-		must(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, make([]byte, mb), 0o644), os.Chtimes(paths[name], used, used)))
+		must(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, make([]byte, mb), 0o644),
+			os.Chtimes(paths[name], used, used)))
 	}
 	return c, paths
 }
@@ -81,12 +88,14 @@ func TestNothingGoesWhileTheCacheIsUsed(t *testing.T) {
 	second, err := c.Use(t.Context())
 	must(t, err)
 	for _, release := range []func(){first, second} {
-		if must(t, c.Trim(Limit{})); left(paths) != "abcd" {
+		must(t, c.Trim(Limit{}))
+		if left(paths) != "abcd" {
 			t.Errorf("only %q are left", left(paths))
 		}
 		release()
 	}
-	if must(t, c.Trim(Limit{})); left(paths) != "" {
+	must(t, c.Trim(Limit{}))
+	if left(paths) != "" {
 		t.Errorf("%q are left after the last use", left(paths))
 	}
 }

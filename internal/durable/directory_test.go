@@ -21,7 +21,8 @@ func TestReplaceDir(t *testing.T) {
 		err  error
 		want string
 	}{{"first", nil, "first"}, {"second", nil, "second"}, {"third", failed, "second"}} {
-		if err := ReplaceDir(out+"/", fill(tt.name, tt.err)); !errors.Is(err, tt.err) || !slices.Equal(testtool.NamesIn(t, out), []string{tt.want}) {
+		if err := ReplaceDir(out+"/", fill(tt.name, tt.err)); !errors.Is(err, tt.err) ||
+			!slices.Equal(testtool.NamesIn(t, out), []string{tt.want}) {
 			t.Errorf("%s: %v; there is %q, want %q", tt.name, err, testtool.NamesIn(t, out), tt.want)
 		}
 	}
@@ -44,7 +45,8 @@ func TestExchangeByAThirdName(t *testing.T) {
 	if got := append(testtool.NamesIn(t, a), testtool.NamesIn(t, b)...); !slices.Equal(got, []string{"was-b", "was-a"}) {
 		t.Errorf("a and b hold %q", got)
 	}
-	if err := exchangeSlowly(filepath.Join(dir, "none"), b); !errors.Is(err, os.ErrNotExist) || !slices.Equal(testtool.NamesIn(t, b), []string{"was-a"}) {
+	if err := exchangeSlowly(filepath.Join(dir, "none"), b); !errors.Is(err, os.ErrNotExist) ||
+		!slices.Equal(testtool.NamesIn(t, b), []string{"was-a"}) {
 		t.Errorf("an exchange with nothing: %v; b holds %q, want it as it was", err, testtool.NamesIn(t, b))
 	}
 }

@@ -22,7 +22,8 @@ func TestNumbersAreLittleEndian(t *testing.T) {
 		t.Errorf("Of returned %x, want %x", got, want)
 	}
 	back := make([]float32, len(floats))
-	if Get(back, want); !bytes.Equal(Of(back), want) || !bytes.Equal(Of(Numbers[float32](want)), want) {
+	Get(back, want)
+	if !bytes.Equal(Of(back), want) || !bytes.Equal(Of(Numbers[float32](want)), want) {
 		t.Errorf("Get gave %x, Numbers %x, want %x", Of(back), Of(Numbers[float32](want)), want)
 	}
 }

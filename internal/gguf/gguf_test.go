@@ -66,7 +66,12 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 	m["vocab"], m["merges"] = vocab, []string{}
 	f["added_tokens"] = []object{{"id": 254, "content": "<s>", "special": true}, {"id": 255, "content": " </s>\n", "special": true}}
 	f["post_processor"] = nil
-	for name, value := range map[string]any{"config.json": config, "tokenizer.json": f, "tokenizer_config.json": object{"bos_token": "<s>", "eos_token": object{"content": " </s>\n"}, "chat_template": "\n{{ messages }} "}} {
+	for name, value := range map[string]any{
+		"config.json": config, "tokenizer.json": f,
+		"tokenizer_config.json": object{
+			"bos_token": "<s>", "eos_token": object{"content": " </s>\n"}, "chat_template": "\n{{ messages }} ",
+		},
+	} {
 		if err := writeJSON(dir, name, value); err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +83,9 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 // are in test/system.
 func TestWrite(t *testing.T) {
 	llama3Scaling := func(c map[string]any) {
-		c["rope_scaling"] = map[string]any{"rope_type": "llama3", "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}
+		c["rope_scaling"] = map[string]any{
+			"rope_type": "llama3", "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192,
+		}
 		c["rope_theta"] = 500000
 	}
 	for _, tt := range []struct {
@@ -164,7 +171,10 @@ func TestOtherFamiliesAreRefused(t *testing.T) {
 func TestRopeParameters(t *testing.T) {
 	dir := makeModel(t, "llama", "llama3", func(c map[string]any) {
 		delete(c, "rope_theta")
-		c["rope_parameters"] = map[string]any{"rope_type": "llama3", "rope_theta": 500000.0, "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4, "original_max_position_embeddings": 8192}
+		c["rope_parameters"] = map[string]any{
+			"rope_type": "llama3", "rope_theta": 500000.0, "factor": 32, "low_freq_factor": 1, "high_freq_factor": 4,
+			"original_max_position_embeddings": 8192,
+		}
 	})
 	path := filepath.Join(t.TempDir(), "model.gguf")
 	if _, err := Write(dir, path, Options{Weights: "f16"}); err != nil {
@@ -189,7 +199,8 @@ func TestHostileConfigurationsAreNotWritten(t *testing.T) {
 		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
 	} {
 		dir := makeModel(t, "llama", "llama3", func(c map[string]any) { c[tt.key] = tt.value })
-		if _, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"}); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"}); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %d: error %v; want %q", tt.key, tt.value, err, tt.want)
 		}
 	}
@@ -243,7 +254,10 @@ func TestSpaceBeforeTheFirstWordOnly(t *testing.T) {
 		chat, space, noted bool
 	}{{"always", true, true, false}, {"never", false, false, false}, {"first", false, true, true}, {"first", true, false, true}} {
 		dir, path := makeModel(t, "llama", "llama3", nil), filepath.Join(t.TempDir(), "m.gguf")
-		must(0, writeJSON(dir, "tokenizer.json", object{"pre_tokenizer": object{"type": "Metaspace", "prepend_scheme": tt.scheme}, "model": object{"type": "BPE", "byte_fallback": true}}))
+		must(0, writeJSON(dir, "tokenizer.json", object{
+			"pre_tokenizer": object{"type": "Metaspace", "prepend_scheme": tt.scheme},
+			"model":         object{"type": "BPE", "byte_fallback": true},
+		}))
 		note := must(Write(dir, path, Options{Weights: "f16", Chat: tt.chat}))
 		f := open(path)
 		if space := f.values["tokenizer.ggml.add_space_prefix"]; space != tt.space || (note != "") != tt.noted {

@@ -35,7 +35,8 @@ func byteLevel(split bool) object {
 func sequence(parts ...object) object { return object{"type": "Sequence", "pretokenizers": parts} }
 
 func splitBy(expression string) object {
-	return sequence(object{"type": "Split", "pattern": object{"Regex": expression}, "behavior": "Isolated", "invert": false}, byteLevel(false))
+	return sequence(object{"type": "Split", "pattern": object{"Regex": expression}, "behavior": "Isolated", "invert": false},
+		byteLevel(false))
 }
 
 // preTokenizers are the values of tokenizer.ggml.pre, and what they mean in a tokenizer.json.
@@ -133,9 +134,12 @@ func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	space := strings.Contains(string(f.Normalizer), `"Prepend"`) || has("Metaspace") && !has("never")
 	switch onlyFirst := has("Metaspace") && has("first"); {
 	case onlyFirst && chat:
-		space, m.note = false, "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it adds none, which is right after the special tokens of a conversation"
+		space, m.note = false,
+			"llama.cpp cannot add a space only before a text's first word, as this tokenizer does; "+
+				"it adds none, which is right after the special tokens of a conversation"
 	case onlyFirst:
-		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; it also adds one after each special token in a text"
+		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
+			"it also adds one after each special token in a text"
 	}
 	m.add("tokenizer.ggml.add_space_prefix", space)
 }
@@ -218,7 +222,9 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 			m.add("tokenizer.ggml."+role[1]+"_token_id", id)
 		}
 	}
-	m.add("tokenizer.ggml.add_bos_token", string(config["add_bos_token"]) == "true" || config["add_bos_token"] == nil && text("bos_token") != "" && strings.Contains(string(f.Post), `"`+text("bos_token")+`"`))
+	m.add("tokenizer.ggml.add_bos_token",
+		string(config["add_bos_token"]) == "true" ||
+			config["add_bos_token"] == nil && text("bos_token") != "" && strings.Contains(string(f.Post), `"`+text("bos_token")+`"`))
 	templates, err := readTemplates(dir, config["chat_template"])
 	return errors.Join(err, describeTemplates(m, templates))
 }

@@ -146,7 +146,8 @@ func describeModel(dir string) (c modelConfig, arch string, err error) {
 	}
 	arch = architectures[c.ModelType]
 	if arch == "" {
-		return c, arch, fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s", dir, c.ModelType)
+		return c, arch, fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s",
+			dir, c.ModelType)
 	}
 	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
 }

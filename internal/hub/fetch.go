@@ -84,8 +84,11 @@ func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) 
 	var all []download.File
 	for _, f := range missing {
 		sum, h := f.sum()
-		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" + (&url.URL{Path: f.Path}).EscapedPath()
-		all = append(all, download.File{URL: address, Header: c.header(address), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum})
+		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" +
+			(&url.URL{Path: f.Path}).EscapedPath()
+		all = append(all, download.File{
+			URL: address, Header: c.header(address), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum,
+		})
 		size = diskspace.Sum(size, f.Size)
 	}
 	if len(all) == 0 {

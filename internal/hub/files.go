@@ -79,7 +79,8 @@ func limitOf(kind Kind, file string) int64 {
 func checkSizes(kind Kind, files []file) error {
 	for _, f := range files {
 		if limit := limitOf(kind, f.Path); limit > 0 && f.Size > limit {
-			return fmt.Errorf("%s has %s; the limit for such a file is %s", f.Path, humanize.IBytes(uint64(f.Size)), humanize.IBytes(uint64(limit)))
+			return fmt.Errorf("%s has %s; the limit for such a file is %s",
+				f.Path, humanize.IBytes(uint64(f.Size)), humanize.IBytes(uint64(limit)))
 		}
 	}
 	return nil

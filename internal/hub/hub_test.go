@@ -21,7 +21,8 @@ import (
 func model() map[string][]byte {
 	return map[string][]byte{
 		"config.json": []byte(`{"model_type": "gpt2"}`), "tokenizer.json": bytes.Repeat([]byte("t"), 3000), "README.md": []byte("a model"),
-		"model.safetensors": bytes.Repeat([]byte("weights "), 20000), "pytorch_model.bin": bytes.Repeat([]byte("x"), 2000), "onnx/model.safetensors": []byte("other"),
+		"model.safetensors": bytes.Repeat([]byte("weights "), 20000), "pytorch_model.bin": bytes.Repeat([]byte("x"), 2000),
+		"onnx/model.safetensors": []byte("other"),
 	}
 }
 
@@ -66,7 +67,8 @@ func TestAModelIsFetchedOnce(t *testing.T) {
 		t.Errorf("the folder is %q by name", got)
 	}
 	s.Requests()
-	if again := locate(t, "me/bell"); again != dir || slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+	if again := locate(t, "me/bell"); again != dir ||
+		slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
 		t.Errorf("a file was fetched twice, or %s is not %s", again, dir)
 	}
 	s.Close()
@@ -136,7 +138,9 @@ func TestWhatTheHubRefuses(t *testing.T) {
 	t.Setenv("HF_TOKEN", hubtest.Token)
 	locate(t, "me/gated")
 	s.Close()
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/other"); err == nil || !strings.Contains(err.Error(), "me/other cannot be fetched") || !strings.Contains(err.Error(), "fetch it where there is a network") {
+	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/other"); err == nil ||
+		!strings.Contains(err.Error(), "me/other cannot be fetched") ||
+		!strings.Contains(err.Error(), "fetch it where there is a network") {
 		t.Errorf("without a network: %v", err)
 	}
 }
@@ -149,7 +153,8 @@ func TestTheHubIsBusy(t *testing.T) {
 		w.Header().Set("X-Error-Code", "GatedRepo")
 		http.Error(w, "restricted", http.StatusUnauthorized)
 	})
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil || !strings.Contains(err.Error(), "me/bell is gated: accept its conditions") {
+	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil ||
+		!strings.Contains(err.Error(), "me/bell is gated: accept its conditions") {
 		t.Errorf("gated: %v", err)
 	}
 	s.AnswerFiles(nil)
@@ -175,7 +180,9 @@ func TestTheHubIsBusy(t *testing.T) {
 
 // A path may have an @.
 func TestSplitRevision(t *testing.T) {
-	for name, want := range map[string]string{"me/bell@v1": "me/bell|v1", "me/bell": "me/bell|", "/Drive-joe@mail.com/bell": "/Drive-joe@mail.com/bell|"} {
+	for name, want := range map[string]string{
+		"me/bell@v1": "me/bell|v1", "me/bell": "me/bell|", "/Drive-joe@mail.com/bell": "/Drive-joe@mail.com/bell|",
+	} {
 		if id, revision := hub.SplitRevision(name); id+"|"+revision != want {
 			t.Errorf("%s: %s, %s", name, id, revision)
 		}
@@ -236,12 +243,14 @@ func TestPythonSharesTheCache(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	s.Requests()
-	if got := run("print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))"); got != filepath.Join(dir, "model.safetensors") || len(s.Requests()) > 0 {
+	if got := run("print(h.hf_hub_download('me/bell', 'model.safetensors', local_files_only=True))"); got != filepath.Join(dir,
+		"model.safetensors") || len(s.Requests()) > 0 {
 		t.Errorf("Python finds %s", got)
 	}
 	theirs := run("print(h.snapshot_download('me/other', allow_patterns=['*.json', 'model.safetensors']))")
 	s.Requests()
-	if got := locate(t, "me/other"); got != theirs || slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
+	if got := locate(t, "me/other"); got != theirs ||
+		slices.ContainsFunc(s.Requests(), func(r string) bool { return strings.Contains(r, "/resolve/") }) {
 		t.Errorf("we find %s; Python has it in %s", got, theirs)
 	}
 	run("h.create_repo('me/new'); h.upload_folder(repo_id='me/new', folder_path='" + dir + "')")

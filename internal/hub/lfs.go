@@ -131,7 +131,9 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		}
 		parts = append(parts, part{number, etag})
 	}
-	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}}) // the address itself authorizes
+	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, http.Header{
+		"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {},
+	}) // the address itself authorizes
 }
 
 // put sends n bytes to an address that needs no authentication.

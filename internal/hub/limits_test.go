@@ -17,9 +17,11 @@ import (
 
 // sharded is a model whose weights have an index, with files that nothing reads. used names the others.
 func sharded() (files map[string][]byte, used []string) {
-	used = append(slices.Clone(carillonmodel.TokenizerFiles), "config.json", "first.safetensors", "model.safetensors.index.json", "second.safetensors")
+	used = append(slices.Clone(carillonmodel.TokenizerFiles), "config.json", "first.safetensors", "model.safetensors.index.json",
+		"second.safetensors")
 	files = map[string][]byte{}
-	for _, name := range append([]string{"notes.txt", "train.json", "other.model", "model.safetensors", "model.fp16.safetensors"}, used...) {
+	for _, name := range append([]string{"notes.txt", "train.json", "other.model", "model.safetensors", "model.fp16.safetensors"},
+		used...) {
 		files[name] = []byte(name)
 	}
 	files["model.safetensors.index.json"] = []byte(`{"weight_map": {"a": "first.safetensors", "b": "second.safetensors"}}`)
@@ -89,7 +91,8 @@ func TestAListOfFilesWithoutEndIsRefused(t *testing.T) {
 			fmt.Fprint(w, "[]")
 		}
 	})
-	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil || !strings.Contains(err.Error(), "the list of files does not end") {
+	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/bell"); err == nil ||
+		!strings.Contains(err.Error(), "the list of files does not end") {
 		t.Error(err)
 	}
 }

@@ -33,7 +33,9 @@ type upload struct {
 //
 // It returns the repository's address. more has the content of further files, by name. Large files are sent first, by git LFS
 // (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md), and those that the hub has already are not sent.
-func (c Client) Push(ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string) (address string, err error) {
+func (c Client) Push(
+	ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string,
+) (address string, err error) {
 	if c.Token == "" {
 		return "", fmt.Errorf("publishing needs an account: set HF_TOKEN to a token that may write, from %s/settings/tokens", c.Endpoint)
 	}
@@ -94,7 +96,8 @@ func (c Client) create(ctx context.Context, r Repo, private bool) error {
 	if !found {
 		return fmt.Errorf("%s: expected the name of a repository with its owner, USER/NAME", r.ID)
 	}
-	err := c.post(ctx, c.Endpoint+"/api/repos/create", map[string]any{"name": name, "organization": owner, "type": "model", "private": private}, nil, nil)
+	err := c.post(ctx, c.Endpoint+"/api/repos/create",
+		map[string]any{"name": name, "organization": owner, "type": "model", "private": private}, nil, nil)
 	if err == nil {
 		return nil
 	}
@@ -164,7 +167,8 @@ func (c Client) chooseWays(ctx context.Context, r Repo, files []*upload) error {
 			UploadMode string `json:"uploadMode"`
 		} `json:"files"`
 	}
-	if err := c.post(ctx, fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, r.Revision), map[string]any{"files": all}, &answer, nil); err != nil {
+	if err := c.post(ctx, fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, r.Revision), map[string]any{"files": all},
+		&answer, nil); err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}
 	for _, f := range files {
@@ -203,12 +207,14 @@ func (c Client) commit(ctx context.Context, r Repo, files []*upload, message str
 			content, readErr = os.ReadFile(f.path)
 			err = errors.Join(err, readErr)
 		}
-		err = errors.Join(err, add("file", map[string]any{"path": f.name, "encoding": "base64", "content": base64.StdEncoding.EncodeToString(content)}))
+		err = errors.Join(err,
+			add("file", map[string]any{"path": f.name, "encoding": "base64", "content": base64.StdEncoding.EncodeToString(content)}))
 	}
 	if err != nil {
 		return err
 	}
-	resp, err := c.do(ctx, http.MethodPost, fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision), body.Bytes(), http.Header{"Content-Type": {"application/x-ndjson"}})
+	resp, err := c.do(ctx, http.MethodPost, fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision), body.Bytes(),
+		http.Header{"Content-Type": {"application/x-ndjson"}})
 	if err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}

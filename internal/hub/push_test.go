@@ -51,7 +51,8 @@ func TestPushSendsAModelsFilesAndNoOthers(t *testing.T) {
 			t.Errorf("%q were sent, %v; want %q", got, err, own)
 		}
 		sent, leftOut, _ := strings.Cut(said.String(), "left out")
-		if slices.ContainsFunc(own, func(name string) bool { return !strings.Contains(sent, name) }) || !strings.Contains(leftOut, strings.Join(others, ", ")) {
+		if slices.ContainsFunc(own, func(name string) bool { return !strings.Contains(sent, name) }) ||
+			!strings.Contains(leftOut, strings.Join(others, ", ")) {
 			t.Errorf("the messages do not list the files:\n%s", &said)
 		}
 	}

@@ -66,7 +66,8 @@ func (r Repo) explain(endpoint string, err error) error {
 	what := strings.TrimSuffix(string(r.Kind), "s")
 	switch code := refused.Header.Get("X-Error-Code"); {
 	case code == "GatedRepo":
-		return fmt.Errorf("%s is gated: accept its conditions at %s/%[1]s, and set HF_TOKEN to a token of your account (%[3]w)", r.ID, endpoint, err)
+		return fmt.Errorf("%s is gated: accept its conditions at %s/%[1]s, and set HF_TOKEN to a token of your account (%[3]w)",
+			r.ID, endpoint, err)
 	case code == "RevisionNotFound":
 		return fmt.Errorf("%s has %w %s: expected a branch, a tag or a commit (%w)", r.ID, ErrNoRevision, r.Revision, err)
 	case code == "RepoNotFound" || refused.Code == http.StatusNotFound || refused.Code == http.StatusUnauthorized:

@@ -8,9 +8,10 @@ import (
 // owners has the names from the time before each model had an owner, by their owner today. Tutorials and old adapters
 // use them. No new ones arise, so any other name without an owner is a folder.
 var owners = map[string]*regexp.Regexp{
-	"google-bert":      regexp.MustCompile(`^bert-(base|large)-(cased|uncased|chinese|german|multilingual)[a-z-]*$`),
-	"distilbert":       regexp.MustCompile(`^(distilbert-base-(cased|uncased|german|multilingual)[a-z2-]*|distilgpt2|distilroberta-base)$`),
-	"FacebookAI":       regexp.MustCompile(`^(roberta-(base|large|large-mnli)|xlm-roberta-(base|large|large-finetuned-conll0[23]-[a-z]+))$`),
+	"google-bert": regexp.MustCompile(`^bert-(base|large)-(cased|uncased|chinese|german|multilingual)[a-z-]*$`),
+	"distilbert":  regexp.MustCompile(`^(distilbert-base-(cased|uncased|german|multilingual)[a-z2-]*|distilgpt2|distilroberta-base)$`),
+	"FacebookAI": regexp.MustCompile(
+		`^(roberta-(base|large|large-mnli)|xlm-roberta-(base|large|large-finetuned-conll0[23]-[a-z]+))$`),
 	"openai-community": regexp.MustCompile(`^(gpt2(-medium|-large|-xl)?|roberta-(base|large)-openai-detector)$`),
 	"google-t5":        regexp.MustCompile(`^t5-(small|base|large|3b|11b)$`),
 }

@@ -110,7 +110,8 @@ func (c Client) cached(r Repo, why error, want func(path string) bool) (dir stri
 	}
 	dir = filepath.Join(c.folder(r), "snapshots", commit)
 	if _, err := os.Stat(dir); err != nil {
-		return "", fmt.Errorf("%s cannot be fetched (%w), and is not in the cache %s; fetch it where there is a network, and copy its folder %s into this cache", r.ID, why, c.Cache, filepath.Base(c.folder(r)))
+		return "", fmt.Errorf("%s cannot be fetched (%w), and is not in the cache %s; "+
+			"fetch it where there is a network, and copy its folder %s into this cache", r.ID, why, c.Cache, filepath.Base(c.folder(r)))
 	}
 	err = filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {

@@ -27,7 +27,8 @@ func otherServer(t *testing.T, answer http.HandlerFunc) (address string) {
 		answer(w, r)
 	}))
 	t.Cleanup(func() {
-		if server.Close(); !asked.Load() {
+		server.Close()
+		if !asked.Load() {
 			t.Error("the other server was not asked")
 		}
 	})
@@ -70,7 +71,9 @@ func TestLFSOnAnotherServerGetsNoToken(t *testing.T) {
 	})
 	s.Answer(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
-			fmt.Fprintf(w, `{"objects": [{"oid": %q, "actions": {"upload": {"href": %q}, "verify": {"href": %q, "header": {"Authorization": "Basic once"}}}}]}`,
+			fmt.Fprintf(w,
+				`{"objects": [{"oid": %q, "actions": {"upload": {"href": %q}, "verify": {"href": %q, "header": {"Authorization": `+
+					`"Basic once"}}}}]}`,
 				objstore.SHA256(model()["model.safetensors"]), other+"/upload", other+"/verify")
 		}
 	})

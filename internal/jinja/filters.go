@@ -190,7 +190,9 @@ func dictSorted(s *state, v any, a args) any {
 	}
 	which := map[string]int{"key": 0, "value": 1}[by]
 	key := s.keyOf(missing{}, g[0])
-	return &list{items: s.sortItems(s.pairs(d).items, g[2] != (missing{}) && truth(g[2]), func(v any) any { return key(v.(*list).items[which]) })}
+	return &list{
+		items: s.sortItems(s.pairs(d).items, g[2] != (missing{}) && truth(g[2]), func(v any) any { return key(v.(*list).items[which]) }),
+	}
 }
 
 func unique(s *state, v any, a args) any {
@@ -234,7 +236,8 @@ func sum(s *state, v any, a args) any {
 		if g[0] != (missing{}) && g[0] != nil {
 			item = s.attribute(item, g[0])
 		}
-		if total = s.arithmetic("+", total, item); !s.countSteps(1) {
+		total = s.arithmetic("+", total, item)
+		if !s.countSteps(1) {
 			return nil
 		}
 	}

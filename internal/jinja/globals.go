@@ -67,7 +67,8 @@ func raise(s *state, a args) any {
 
 // strftime maps the directives of strftime to the layouts of package time.
 var strftime = map[byte]string{
-	'a': "Mon", 'A': "Monday", 'b': "Jan", 'B': "January", 'd': "02", 'm': "01", 'y': "06", 'Y': "2006", 'H': "15", 'I': "03", 'M': "04", 'S': "05", 'p': "PM", 'j': "002",
+	'a': "Mon", 'A': "Monday", 'b': "Jan", 'B': "January", 'd': "02", 'm': "01", 'y': "06", 'Y': "2006", 'H': "15", 'I': "03", 'M': "04",
+	'S': "05", 'p': "PM", 'j': "002",
 }
 
 func strftimeNow(s *state, a args) any {

@@ -16,7 +16,9 @@ import (
 func values() map[string]any {
 	message := func(role, content string) Dict { return Dict{{"role", role}, {"content", content}} }
 	return map[string]any{
-		"messages":  []any{message("system", " Sys \n"), message("user", `Hi <b>"q" é`), message("assistant", "Hello!"), message("user", "Bye")},
+		"messages": []any{
+			message("system", " Sys \n"), message("user", `Hi <b>"q" é`), message("assistant", "Hello!"), message("user", "Bye"),
+		},
 		"bos_token": "<s>", "eos_token": "</s>", "add_generation_prompt": true,
 	}
 }
@@ -104,36 +106,42 @@ func TestLimits(t *testing.T) {
 		"two recursive macros":   "{% macro f() %}{{ g() }}{% endmacro %}{% macro g() %}{{ f() }}{% endmacro %}{{ f() }}",
 		"a macro that calls two": "{% macro f(n) %}{% if n > 0 %}{{ f(n-1) }}{{ f(n-1) }}{% endif %}{% endmacro %}{{ f(90) }}",
 		"doubled text":           "{% set n = namespace(x='ab') %}{% for i in range(100) %}{% set n.x = n.x ~ n.x %}{% endfor %}",
-		"doubled by replace":     "{% set n = namespace(x='ab') %}{% for i in range(100) %}{% set n.x = n.x | replace('', n.x) %}{% endfor %}",
-		"doubled list":           "{% set n = namespace(x=[1]) %}{% for i in range(100) %}{% set n.x = n.x + n.x %}{% endfor %}",
-		"doubled by format":      "{% set n = namespace(x='ab') %}{% for i in range(100) %}{% set n.x = '%s%s' % (n.x, n.x) %}{% endfor %}",
-		"doubled by a list":      "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, n.x] %}{% endfor %}{{ n.x }}",
-		"doubled JSON":           "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, n.x] %}{% endfor %}{{ n.x | tojson }}",
-		"compared lists":         "{% set n = namespace(x=[1], y=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, n.x] %}{% set n.y = [n.y, n.y] %}{% endfor %}{{ n.x == n.y }}",
-		"ordered lists":          nested + "{{ n.x < n.x }}",
-		"loops over a list":      "{% set l = range(10000) %}{% for a in l %}{% for b in l %}{% endfor %}{% endfor %}",
-		"a long condition":       "{% for i in range(10000) %}{% if 0" + strings.Repeat(" or 0", 100000) + " %}{% endif %}{% endfor %}",
-		"a long chain":           "{{ 1" + strings.Repeat("+1", 100000) + " }}",
-		"a macro in a chain":     "{% macro f() %}{{ f()" + strings.Repeat("~1", 5000) + " }}{% endmacro %}{{ f() }}",
-		"compared texts":         "{% set a = 'a' * 9000000 %}{% set b = 'a' * 9000000 %}" + forever + "{% if a == b %}{% endif %}{% endfor %}",
-		"many lines":             "{% set a = '\n' * 10000000 %}{{ a.splitlines() | length }}",
-		"many words":             "{% set a = 'a ' * 5000000 %}{{ a.split() | length }}",
-		"many parts":             "{% set a = 'a ' * 5000000 %}{{ a.split(' ') | length }}",
-		"a wide indentation":     long + "{{ [[[1]]] | tojson(indent=a) }}",
-		"a long comma":           "{% set a = 'a' * 5000000 %}{{ range(1000) | list | tojson(separators=(a, a)) }}",
-		"a long key":             "{% set a = 'a' * 9000000 %}{% set d = {a: 1} %}" + forever + "{% if d[a] %}{% endif %}{% endfor %}",
-		"many parameters":        "{% macro f(" + names(20000, "") + ") %}{% endmacro %}" + forever + "{{ f(" + names(20000, "=1") + ") }}{% endfor %}",
-		"repeated text":          "{{ 'a' * 1000000000000 }}",
-		"repeated list":          "{{ ([0] * 1000000000000) | length }}",
-		"much output":            "{% set x = 'a' * 1000000 %}{% for i in range(1000) %}{{ x }}{% endfor %}",
-		"indented JSON":          "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, n.x] %}{% endfor %}{{ n.x | tojson(indent=1000) }}",
-		"deep brackets":          "{{ " + deep("(", ")") + " }}",
-		"deep lists":             "{{ " + deep("[", "]") + " }}",
-		"deep not":               "{{ " + deep("not ", "") + " }}",
-		"deep signs":             "{{ " + deep("-", "") + " }}",
-		"deep tags":              deep("{% if 1 %}", "{% endif %}"),
-		"a long else if":         "{% if 0 %}" + deep("{% elif 0 %}", "") + "{% endif %}",
-		"a long template":        strings.Repeat("a", maxSource+1),
+		"doubled by replace": "{% set n = namespace(x='ab') %}{% for i in range(100) %}{% set n.x = n.x | replace('', " +
+			"n.x) %}{% endfor %}",
+		"doubled list":      "{% set n = namespace(x=[1]) %}{% for i in range(100) %}{% set n.x = n.x + n.x %}{% endfor %}",
+		"doubled by format": "{% set n = namespace(x='ab') %}{% for i in range(100) %}{% set n.x = '%s%s' % (n.x, n.x) %}{% endfor %}",
+		"doubled by a list": "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, n.x] %}{% endfor %}{{ n.x }}",
+		"doubled JSON": "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, " +
+			"n.x] %}{% endfor %}{{ n.x | tojson }}",
+		"compared lists": "{% set n = namespace(x=[1], y=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, " +
+			"n.x] %}{% set n.y = [n.y, n.y] %}{% endfor %}{{ n.x == n.y }}",
+		"ordered lists":      nested + "{{ n.x < n.x }}",
+		"loops over a list":  "{% set l = range(10000) %}{% for a in l %}{% for b in l %}{% endfor %}{% endfor %}",
+		"a long condition":   "{% for i in range(10000) %}{% if 0" + strings.Repeat(" or 0", 100000) + " %}{% endif %}{% endfor %}",
+		"a long chain":       "{{ 1" + strings.Repeat("+1", 100000) + " }}",
+		"a macro in a chain": "{% macro f() %}{{ f()" + strings.Repeat("~1", 5000) + " }}{% endmacro %}{{ f() }}",
+		"compared texts": "{% set a = 'a' * 9000000 %}{% set b = 'a' * 9000000 %}" + forever +
+			"{% if a == b %}{% endif %}{% endfor %}",
+		"many lines":         "{% set a = '\n' * 10000000 %}{{ a.splitlines() | length }}",
+		"many words":         "{% set a = 'a ' * 5000000 %}{{ a.split() | length }}",
+		"many parts":         "{% set a = 'a ' * 5000000 %}{{ a.split(' ') | length }}",
+		"a wide indentation": long + "{{ [[[1]]] | tojson(indent=a) }}",
+		"a long comma":       "{% set a = 'a' * 5000000 %}{{ range(1000) | list | tojson(separators=(a, a)) }}",
+		"a long key":         "{% set a = 'a' * 9000000 %}{% set d = {a: 1} %}" + forever + "{% if d[a] %}{% endif %}{% endfor %}",
+		"many parameters": "{% macro f(" + names(20000, "") + ") %}{% endmacro %}" + forever + "{{ f(" + names(20000, "=1") +
+			") }}{% endfor %}",
+		"repeated text": "{{ 'a' * 1000000000000 }}",
+		"repeated list": "{{ ([0] * 1000000000000) | length }}",
+		"much output":   "{% set x = 'a' * 1000000 %}{% for i in range(1000) %}{{ x }}{% endfor %}",
+		"indented JSON": "{% set n = namespace(x=[1]) %}{% for i in range(90) %}{% set n.x = [n.x, " +
+			"n.x] %}{% endfor %}{{ n.x | tojson(indent=1000) }}",
+		"deep brackets":   "{{ " + deep("(", ")") + " }}",
+		"deep lists":      "{{ " + deep("[", "]") + " }}",
+		"deep not":        "{{ " + deep("not ", "") + " }}",
+		"deep signs":      "{{ " + deep("-", "") + " }}",
+		"deep tags":       deep("{% if 1 %}", "{% endif %}"),
+		"a long else if":  "{% if 0 %}" + deep("{% elif 0 %}", "") + "{% endif %}",
+		"a long template": strings.Repeat("a", maxSource+1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			parsed, err := Parse(template)
@@ -159,7 +167,9 @@ func names(n int, end string) string {
 // Each operation on a long value is charged for its length. Otherwise a loop around it would
 // take hours within the limits.
 func TestEachOperationCostsWhatItReads(t *testing.T) {
-	operations := []string{"x == y", "x != y", "x < y", "x in y", "x ~ ''", "x + y", "x * 1", "x % 1", "x[1:]", "{x: 1}", "d[x]", "d.get(x)"}
+	operations := []string{
+		"x == y", "x != y", "x < y", "x in y", "x ~ ''", "x + y", "x * 1", "x % 1", "x[1:]", "{x: 1}", "d[x]", "d.get(x)",
+	}
 	for name, m := range stringMethods {
 		texts := slices.Repeat([]string{"y"}, (len(m.params)+1)/2) // the others are numbers
 		operations = append(operations, "x."+name+"("+strings.Join(texts, ", ")+")")
@@ -186,7 +196,8 @@ func TestEachOperationCostsWhatItReads(t *testing.T) {
 }
 
 func TestConcurrentRender(t *testing.T) {
-	template, err := Parse("{% set n = namespace(x=0) %}{% for m in messages %}{% set n.x = n.x + 1 %}{% endfor %}{{ n.x }}{% filter upper %}a{% endfilter %}")
+	template, err := Parse("{% set n = namespace(x=0) %}{% for m in messages %}{% set n.x = n.x + 1 %}{% endfor %}{{ n.x }}{% filter " +
+		"upper %}a{% endfilter %}")
 	if err != nil {
 		t.Fatal(err)
 	}

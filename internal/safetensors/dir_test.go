@@ -42,8 +42,14 @@ func TestDirectoriesThatCannotBeOpenedSayWhy(t *testing.T) {
 		{"PyTorch's, in parts", map[string]any{"pytorch_model.bin.index.json": "{}"}, []string{"save_pretrained"}},
 		{"none", nil, []string{SingleFile, "no such file"}},
 		{"a file is missing", map[string]any{IndexFile: index, first: []Tensor{one("a", 1)}}, []string{second, "no such file"}},
-		{"a tensor is missing", map[string]any{IndexFile: index, first: []Tensor{one("a", 1)}, second: []Tensor{one("c", 1)}}, []string{"tensor b is in " + second}},
-		{"a tensor twice", map[string]any{IndexFile: index, first: []Tensor{one("a", 1), one("b", 1)}, second: []Tensor{one("b", 1)}}, []string{`"b" is in two files`}},
+		{
+			"a tensor is missing", map[string]any{IndexFile: index, first: []Tensor{one("a", 1)}, second: []Tensor{one("c", 1)}},
+			[]string{"tensor b is in " + second},
+		},
+		{
+			"a tensor twice", map[string]any{IndexFile: index, first: []Tensor{one("a", 1), one("b", 1)}, second: []Tensor{one("b", 1)}},
+			[]string{`"b" is in two files`},
+		},
 		{"elsewhere", map[string]any{IndexFile: `{"weight_map":{"a":"../x.safetensors"}}`}, []string{"../x.safetensors", "same directory"}},
 	} {
 		_, err := OpenDir(put(t, tt.files))

@@ -109,7 +109,8 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 	}
 	for tensor, name := range index.WeightMap {
 		if name != filepath.Base(name) || !strings.HasSuffix(name, ".safetensors") {
-			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: expected the name of a .safetensors file in the same directory", path, tensor, name)
+			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: expected the name of a .safetensors file in the same directory",
+				path, tensor, name)
 		}
 		names = append(names, name)
 	}
@@ -133,8 +134,10 @@ func checkNotPickled(dir string) error {
 	}
 	for _, name := range pickleFiles {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return fmt.Errorf("%s holds weights as PyTorch's %s, which is not read: a file of that kind can run any program; convert it with: "+
-				`python3 -c "import sys, transformers as t; d = sys.argv[1]; c = t.AutoConfig.from_pretrained(d); getattr(t, c.architectures[0]).from_pretrained(d, torch_dtype='auto').save_pretrained(d)" %s`, dir, name, dir)
+			return fmt.Errorf("%s holds weights as PyTorch's %s, which is not read: a file of that kind can run any program; "+
+				"convert it with: "+
+				`python3 -c "import sys, transformers as t; d = sys.argv[1]; c = t.AutoConfig.from_pretrained(d); `+
+				`getattr(t, c.architectures[0]).from_pretrained(d, torch_dtype='auto').save_pretrained(d)" %s`, dir, name, dir)
 		}
 	}
 	return nil

@@ -77,7 +77,8 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
 	}
 	if n > uint64(len(b)-8) {
-		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is cut short or not a safetensors file", n, len(b)-8)
+		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is cut short or not a safetensors file",
+			n, len(b)-8)
 	}
 	entries, err := parseHeader(b[8 : 8+n])
 	if err != nil {
@@ -157,7 +158,8 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 	}
 	from, to := e.Offsets[0], e.Offsets[1]
 	if from < 0 || to < from || to > int64(len(data)) {
-		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is cut short or damaged", from, to, len(data))
+		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is cut short or damaged",
+			from, to, len(data))
 	}
 	if to-from != size {
 		return Info{}, fmt.Errorf("data_offsets [%d, %d] hold %d bytes, but %s%v needs %d", from, to, to-from, e.DType, e.Shape, size)

@@ -44,10 +44,13 @@ func TestAdaptersHaveTheSizesThatPEFTPublished(t *testing.T) {
 		for layer := range 28 {
 			for proj, out := range map[string]int{"q": 3072, "v": 1024} {
 				key := fmt.Sprintf("base_model.model.model.layers.%d.self_attn.%s_proj.lora_", layer, proj)
-				tensors = append(tensors, Info{Name: key + "A.weight", DType: F32, Shape: []int{r, 3072}}, Info{Name: key + "B.weight", DType: F32, Shape: []int{out, r}})
+				tensors = append(tensors, Info{Name: key + "A.weight", DType: F32, Shape: []int{r, 3072}}, Info{
+					Name: key + "B.weight", DType: F32, Shape: []int{out, r},
+				})
 			}
 		}
-		slices.SortFunc(tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) }) // as Write does: the header's size depends on the order
+		// as Write does: the header's size depends on the order
+		slices.SortFunc(tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
 		head, err := headerOf(tensors)
 		size := len(head)
 		for _, x := range tensors {

@@ -90,18 +90,30 @@ func TestDamagedFilesAreNamed(t *testing.T) {
 		{"long header", file(`{}`, "")[:9], "cut short"},
 		{"no object", file(`[]`, ""), "JSON object"},
 		{"broken JSON", file(`{"a":{"dtype":"F32",`, ""), "header"},
-		{"cut data", file(`{"a":{"dtype":"F32","shape":[2],"data_offsets":[0,8]}}`, "1234"), `tensor "a": data_offsets [0, 8] lie outside the 4 bytes`},
+		{
+			"cut data", file(`{"a":{"dtype":"F32","shape":[2],"data_offsets":[0,8]}}`, "1234"),
+			`tensor "a": data_offsets [0, 8] lie outside the 4 bytes`,
+		},
 		{"wrong size", file(`{"a":{"dtype":"F32","shape":[3],"data_offsets":[0,8]}}`, "12345678"), "F32[3] needs 12"},
 		{"unknown type", file(`{"a":{"dtype":"F7","shape":[1],"data_offsets":[0,1]}}`, "1"), `dtype "F7"`},
 		{"negative shape", file(`{"a":{"dtype":"U8","shape":[-1],"data_offsets":[0,1]}}`, "1"), "is not valid"},
-		{"huge shape", file(`{"a":{"dtype":"F32","shape":[4611686018427387904,4611686018427387904],"data_offsets":[0,1]}}`, "1"), "is not valid"},
-		{"overlap", file(`{"a":{"dtype":"U8","shape":[2],"data_offsets":[0,2]},"b":{"dtype":"U8","shape":[2],"data_offsets":[1,3]}}`, "123"), "overlap"},
+		{
+			"huge shape", file(`{"a":{"dtype":"F32","shape":[4611686018427387904,4611686018427387904],"data_offsets":[0,1]}}`, "1"),
+			"is not valid",
+		},
+		{
+			"overlap", file(`{"a":{"dtype":"U8","shape":[2],"data_offsets":[0,2]},"b":{"dtype":"U8","shape":[2],"data_offsets":[1,3]}}`,
+				"123"), "overlap",
+		},
 		{"gap", file(`{"a":{"dtype":"U8","shape":[1],"data_offsets":[1,2]}}`, "12"), "gap"},
 		{"rest", file(`{"a":{"dtype":"U8","shape":[1],"data_offsets":[0,1]}}`, "12"), "but there are 2"},
 		{"a long header", file(strings.Repeat(" ", maxHeader+1), ""), "limit"},
 		{"many dimensions", file(`{"a":{"dtype":"U8","shape":[1,1,1,1,1,1,1,1,1],"data_offsets":[0,1]}}`, "x"), "9 dimensions"},
 		{"a long dimension of nothing", file(`{"a":{"dtype":"U8","shape":[0,99999999999],"data_offsets":[0,0]}}`, ""), "not valid"},
-		{"twice", file(`{"a":{"dtype":"U8","shape":[0],"data_offsets":[0,0]},"a":{"dtype":"U8","shape":[0],"data_offsets":[0,0]}}`, ""), "twice"},
+		{
+			"twice", file(`{"a":{"dtype":"U8","shape":[0],"data_offsets":[0,0]},"a":{"dtype":"U8","shape":[0],"data_offsets":[0,0]}}`, ""),
+			"twice",
+		},
 	} {
 		path := filepath.Join(t.TempDir(), "model.safetensors")
 		if err := os.WriteFile(path, tt.data, 0o644); err != nil {

@@ -61,5 +61,7 @@ func (k *Keeper) keep(b []byte) []byte {
 }
 
 func explain(err error) error {
-	return fmt.Errorf("the data is too large for memory, and cannot be kept on disk: %w; make room in %s, or set XDG_CACHE_HOME to another folder", err, folder())
+	return fmt.Errorf(
+		"the data is too large for memory, and cannot be kept on disk: %w; make room in %s, or set XDG_CACHE_HOME to another folder",
+		err, folder())
 }

@@ -28,7 +28,10 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 	case valueOr(f.EndOfWordSuffix, "") != "":
 		return nil, fmt.Errorf(`model option "end_of_word_suffix" %q is not supported with ByteLevel`, *f.EndOfWordSuffix)
 	}
-	m := &byteBPE{ids: make(map[string]int32, len(f.Vocab.ids)), merges: newMergeTable(len(f.Merges)), ignoreMerges: f.IgnoreMerges, unknown: none, fuse: f.FuseUnk}
+	m := &byteBPE{
+		ids: make(map[string]int32, len(f.Vocab.ids)), merges: newMergeTable(len(f.Merges)), ignoreMerges: f.IgnoreMerges, unknown: none,
+		fuse: f.FuseUnk,
+	}
 	for name, id := range f.Vocab.ids {
 		if text, err := fromAlphabet(name); err == nil {
 			m.ids[text] = int32(id)

@@ -50,7 +50,8 @@ func (f *file) size() (int, error) {
 	}
 	for _, a := range f.AddedTokens {
 		if a.ID < 0 || a.ID >= maxVocab || a.Content == "" {
-			return 0, fmt.Errorf("added_tokens: %q with id %d; expected a text that is not empty and an id from 0 to %d", a.Content, a.ID, maxVocab-1)
+			return 0, fmt.Errorf("added_tokens: %q with id %d; expected a text that is not empty and an id from 0 to %d",
+				a.Content, a.ID, maxVocab-1)
 		}
 		if err := checkToken(a.Content); err != nil {
 			return 0, fmt.Errorf("added_tokens: %w", err)
@@ -77,7 +78,8 @@ func (t *Tokenizer) setComponents(f *file) (bytes bool, err error) {
 	}
 	t.keepInvalidUTF8 = bytes || f.Normalizer.mentions(byteLevel) || f.PreTokenizer.mentions(byteLevel)
 	if m := f.Model; m.Type == "BPE" && !t.keepInvalidUTF8 && m.UnkToken == nil && !m.ByteFallback {
-		return false, unsupportedError("pre_tokenizer", f.PreTokenizer.name(), byteLevel+`, or a model with "unk_token" or "byte_fallback" (characters without a token would be lost)`)
+		return false, unsupportedError("pre_tokenizer", f.PreTokenizer.name(),
+			byteLevel+`, or a model with "unk_token" or "byte_fallback" (characters without a token would be lost)`)
 	}
 	return bytes, nil
 }

@@ -69,7 +69,8 @@ func (m *charBPE) setMerges(list []fileMerge) error {
 	for rank, names := range list {
 		second, ok := strings.CutPrefix(names[1], m.continuingPrefix)
 		if !ok {
-			return fmt.Errorf("model.merges: merge %d: %q does not start with continuing_subword_prefix %q", rank, names[1], m.continuingPrefix)
+			return fmt.Errorf("model.merges: merge %d: %q does not start with continuing_subword_prefix %q",
+				rank, names[1], m.continuingPrefix)
 		}
 		var ids [3]int32
 		for i, name := range []string{names[0], names[1], names[0] + second} {
@@ -88,7 +89,8 @@ func (m *charBPE) setMerges(list []fileMerge) error {
 // character gives the same ids: no merge may cross such a place, and no option may depend on
 // the whole word.
 func (m *charBPE) isSplittable(f *fileModel) bool {
-	if _, ok := m.ids[spaceMark]; !ok || m.ignoreMerges || m.continuingPrefix != "" || m.wordSuffix != "" || strings.HasSuffix(valueOr(f.UnkToken, ""), spaceMark) {
+	if _, ok := m.ids[spaceMark]; !ok || m.ignoreMerges || m.continuingPrefix != "" || m.wordSuffix != "" ||
+		strings.HasSuffix(valueOr(f.UnkToken, ""), spaceMark) {
 		return false
 	}
 	return !slices.ContainsFunc(f.Merges, func(names fileMerge) bool {

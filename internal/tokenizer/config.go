@@ -104,7 +104,8 @@ func (c *tokenizerConfig) template(dir string) (string, error) {
 	}
 	var list []struct{ Name, Template string }
 	if json.Unmarshal(c.Chat, &list) != nil {
-		return "", fmt.Errorf("%s: chat_template: expected a string, or a list of {\"name\": …, \"template\": …}", filepath.Join(dir, "tokenizer_config.json"))
+		return "", fmt.Errorf("%s: chat_template: expected a string, or a list of {\"name\": …, \"template\": …}",
+			filepath.Join(dir, "tokenizer_config.json"))
 	}
 	for _, entry := range list {
 		if entry.Name == "default" {
@@ -133,8 +134,11 @@ func (c *config) applyTo(f *file) error {
 		f.Normalizer.set("strip_accents", c.tokens.StripAccents)
 		f.Normalizer.set("handle_chinese_chars", valueOr(c.tokens.Chinese, true))
 	}
-	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" && (f.PreTokenizer.mentions("Metaspace") || f.Normalizer.mentions("Prepend")) {
-		return fmt.Errorf("%s: add_prefix_space: false is not supported, because %s adds a space before a text; expected a %s that does not", c.file, FileName, FileName)
+	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" &&
+		(f.PreTokenizer.mentions("Metaspace") || f.Normalizer.mentions("Prepend")) {
+		return fmt.Errorf(
+			"%s: add_prefix_space: false is not supported, because %s adds a space before a text; expected a %s that does not",
+			c.file, FileName, FileName)
 	}
 	return nil
 }

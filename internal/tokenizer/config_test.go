@@ -33,28 +33,69 @@ func TestTheConfigurationOverridesTokenizerJSON(t *testing.T) {
 		files                   map[string]string
 		text, tokens            string // with special tokens
 	}{
-		{"Llama adds bos_token", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizerFast","bos_token":"<|im_start|>","eos_token":"<|im_end|>"}`},
-			"a", "<|im_start|> a"},
-		{"Llama adds eos_token", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizer","add_bos_token":false,"add_eos_token":true,"bos_token":"<|im_start|>","eos_token":"<|im_end|>"}`},
-			"a", "a <|im_end|>"},
-		{"other classes ignore add_eos_token", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"tokenizer_class":"PreTrainedTokenizerFast","add_eos_token":true,"eos_token":"<|im_end|>"}`},
-			"a", "a"},
-		{"BERT keeps capitals", "bert-uncased", "", "", map[string]string{"tokenizer_config.json": `{"tokenizer_class":"BertTokenizer","do_lower_case":false}`},
-			"the The", "[CLS] the [UNK] [SEP]"},
-		{"BERT converts to lower case by default", "bert-uncased", `"lowercase": true`, `"lowercase": false`, map[string]string{"tokenizer_config.json": `{"tokenizer_class":"BertTokenizerFast"}`},
-			"the The", "[CLS] the the [SEP]"},
-		{"a prefix space", "qwen2", `"pre_tokenizer": {`, `"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":false}, "padding": {`, map[string]string{"tokenizer_config.json": `{"add_prefix_space":true}`},
-			"a", "Ġa"},
-		{"no prefix space by default", "qwen2", `"pre_tokenizer": {`, `"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":true}, "padding": {`, map[string]string{"tokenizer_config.json": `{}`},
-			"a", "a"},
-		{"prefix space of tokenizer.json without a configuration", "qwen2", `"pre_tokenizer": {`, `"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":true}, "padding": {`, nil,
-			"a", "Ġa"},
-		{"another added token", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"added_tokens_decoder":{"2005":{"content":"<x>","special":true}}}`},
-			"a<x>", "a <x>"},
-		{"an added token with other options", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"added_tokens_decoder":{"2003":{"content":"<think>","rstrip":true}}}`},
-			"<think> a", "<think> a"},
-		{"a word of the vocabulary is a special token", "qwen2", "", "", map[string]string{"tokenizer_config.json": `{"additional_special_tokens":["he"]}`},
-			"the", "t he"},
+		{
+			"Llama adds bos_token", "qwen2", "", "",
+			map[string]string{
+				"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizerFast","bos_token":"<|im_start|>","eos_token":"<|im_end|>"}`,
+			},
+			"a", "<|im_start|> a",
+		},
+		{
+			"Llama adds eos_token", "qwen2", "", "",
+			map[string]string{
+				"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizer","add_bos_token":false,"add_eos_token":true,` +
+					`"bos_token":"<|im_start|>","eos_token":"<|im_end|>"}`,
+			},
+			"a", "a <|im_end|>",
+		},
+		{
+			"other classes ignore add_eos_token", "qwen2", "", "",
+			map[string]string{
+				"tokenizer_config.json": `{"tokenizer_class":"PreTrainedTokenizerFast","add_eos_token":true,"eos_token":"<|im_end|>"}`,
+			},
+			"a", "a",
+		},
+		{
+			"BERT keeps capitals", "bert-uncased", "", "",
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"BertTokenizer","do_lower_case":false}`},
+			"the The", "[CLS] the [UNK] [SEP]",
+		},
+		{
+			"BERT converts to lower case by default", "bert-uncased", `"lowercase": true`, `"lowercase": false`,
+			map[string]string{"tokenizer_config.json": `{"tokenizer_class":"BertTokenizerFast"}`},
+			"the The", "[CLS] the the [SEP]",
+		},
+		{
+			"a prefix space", "qwen2", `"pre_tokenizer": {`,
+			`"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":false}, "padding": {`,
+			map[string]string{"tokenizer_config.json": `{"add_prefix_space":true}`},
+			"a", "Ġa",
+		},
+		{
+			"no prefix space by default", "qwen2", `"pre_tokenizer": {`,
+			`"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":true}, "padding": {`, map[string]string{"tokenizer_config.json": `{}`},
+			"a", "a",
+		},
+		{
+			"prefix space of tokenizer.json without a configuration", "qwen2", `"pre_tokenizer": {`,
+			`"pre_tokenizer": {"type":"ByteLevel","add_prefix_space":true}, "padding": {`, nil,
+			"a", "Ġa",
+		},
+		{
+			"another added token", "qwen2", "", "",
+			map[string]string{"tokenizer_config.json": `{"added_tokens_decoder":{"2005":{"content":"<x>","special":true}}}`},
+			"a<x>", "a <x>",
+		},
+		{
+			"an added token with other options", "qwen2", "", "",
+			map[string]string{"tokenizer_config.json": `{"added_tokens_decoder":{"2003":{"content":"<think>","rstrip":true}}}`},
+			"<think> a", "<think> a",
+		},
+		{
+			"a word of the vocabulary is a special token", "qwen2", "", "",
+			map[string]string{"tokenizer_config.json": `{"additional_special_tokens":["he"]}`},
+			"the", "t he",
+		},
 	} {
 		tok, err := openChanged(t, tt.fixture, tt.old, tt.new, tt.files)
 		if err != nil {
@@ -73,19 +114,35 @@ func TestTheConfigurationOverridesTokenizerJSON(t *testing.T) {
 
 func TestInvalidConfigurationsAreRefused(t *testing.T) {
 	for _, tt := range []struct{ fixture, name, content, want string }{
-		{"qwen2", "tokenizer_config.json", `{"tokenizer_class":"LlamaTokenizer"}`, "tokenizer_config.json: add_bos_token is true, but no file has a bos_token"},
+		{
+			"qwen2", "tokenizer_config.json", `{"tokenizer_class":"LlamaTokenizer"}`,
+			"tokenizer_config.json: add_bos_token is true, but no file has a bos_token",
+		},
 		{"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"x":{"content":"y"}}}`, `added_tokens_decoder: "x" is not an id`},
-		{"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"7":{"content":"<think>"}}}`, `"<think>" has id 7 here, but in tokenizer.json id 2003`},
+		{
+			"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"7":{"content":"<think>"}}}`,
+			`"<think>" has id 7 here, but in tokenizer.json id 2003`,
+		},
 		{"qwen2", "tokenizer_config.json", `{"added_tokens_decoder":{"2003":{"content":"<y>"}}}`, `share id 2003`},
 		{"qwen2", "tokenizer_config.json", `{"pad_token":"<pad>"}`, `pad_token "<pad>" is not in tokenizer.json`},
 		{"qwen2", "tokenizer_config.json", `{"chat_template":7}`, `tokenizer_config.json: chat_template: expected a string`},
 		{"qwen2", "tokenizer_config.json", `[]`, "tokenizer_config.json: a JSON array, expected an object"},
-		{"qwen2", "tokenizer_config.json", `{"eos_token":5}`, `tokenizer_config.json: eos_token 5: expected a string, null or {"content": …}`},
-		{"qwen2", "special_tokens_map.json", `{"pad_token":{"id":5}}`, `special_tokens_map.json: pad_token {"id":5}: expected a string, null or {"content": …}`},
-		{"qwen2", "special_tokens_map.json", `{"cls_token":{"content":"<cls>"}}`, `special_tokens_map.json: cls_token "<cls>" is not in tokenizer.json`},
+		{
+			"qwen2", "tokenizer_config.json", `{"eos_token":5}`,
+			`tokenizer_config.json: eos_token 5: expected a string, null or {"content": …}`,
+		},
+		{
+			"qwen2", "special_tokens_map.json", `{"pad_token":{"id":5}}`,
+			`special_tokens_map.json: pad_token {"id":5}: expected a string, null or {"content": …}`,
+		},
+		{
+			"qwen2", "special_tokens_map.json", `{"cls_token":{"content":"<cls>"}}`,
+			`special_tokens_map.json: cls_token "<cls>" is not in tokenizer.json`,
+		},
 		{"qwen2", "config.json", `{"bos_token_id":9999}`, "config.json: bos_token_id 9999: expected an id of the vocabulary, 0 to 2004"},
 	} {
-		if _, err := openChanged(t, tt.fixture, "", "", map[string]string{tt.name: tt.content}); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := openChanged(t, tt.fixture, "", "", map[string]string{tt.name: tt.content}); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: err = %v; want %q", tt.content, err, tt.want)
 		}
 	}
@@ -109,7 +166,8 @@ func TestSpecialTokensByRole(t *testing.T) {
 		t.Fatal(err)
 	}
 	for role, want := range map[string]string{
-		"cls_token": "[CLS]", "sep_token": "[SEP]", "mask_token": "[MASK]", "pad_token": "[PAD]", "unk_token": "[UNK]", "bos_token": "", "eos_token": "",
+		"cls_token": "[CLS]", "sep_token": "[SEP]", "mask_token": "[MASK]", "pad_token": "[PAD]", "unk_token": "[UNK]", "bos_token": "",
+		"eos_token": "",
 	} {
 		id, ok := tok.role(role)
 		if ok != (want != "") || ok && tok.Token(id) != want || tok.SpecialText(role) != want || ok && !tok.IsSpecial(id) {
@@ -123,10 +181,12 @@ func TestSpecialTokensByRole(t *testing.T) {
 
 func TestTheChatTemplateIsFound(t *testing.T) {
 	for want, files := range map[string]map[string]string{
-		"":        {"tokenizer_config.json": `{}`},
-		"text":    {"tokenizer_config.json": `{"chat_template":"text"}`},
-		"default": {"tokenizer_config.json": `{"chat_template":[{"name":"tool_use","template":"x"},{"name":"default","template":"default"}]}`},
-		"file":    {"tokenizer_config.json": `{"chat_template":"text"}`, "chat_template.jinja": "file"},
+		"":     {"tokenizer_config.json": `{}`},
+		"text": {"tokenizer_config.json": `{"chat_template":"text"}`},
+		"default": {
+			"tokenizer_config.json": `{"chat_template":[{"name":"tool_use","template":"x"},{"name":"default","template":"default"}]}`,
+		},
+		"file": {"tokenizer_config.json": `{"chat_template":"text"}`, "chat_template.jinja": "file"},
 	} {
 		tok, err := openChanged(t, "qwen2", "", "", files)
 		if err != nil || tok.ChatTemplate() != want {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-const spacesAndBytes = `{"type":"Sequence","decoders":[{"type":"Replace","pattern":{"String":"▁"},"content":" "},{"type":"ByteFallback"},{"type":"Fuse"},` +
+const spacesAndBytes = `{"type":"Sequence","decoders":[{"type":"Replace","pattern":{"String":"▁"},"content":" ` +
+	`"},{"type":"ByteFallback"},{"type":"Fuse"},` +
 	`{"type":"Strip","content":" ","start":1,"stop":0}]}`
 
 // decoderOf creates a decoder from its JSON, "" for none.

@@ -142,7 +142,8 @@ func newStrip(p *component, fused bool) (startDecoder, error) {
 		return nil, err
 	}
 	if utf8.RuneCountInString(o.Content) != 1 || o.Start < 0 || o.Stop < 0 {
-		return nil, fmt.Errorf(`decoder "Strip": content %q, start %d, stop %d: expected one character and numbers of at least 0`, o.Content, o.Start, o.Stop)
+		return nil, fmt.Errorf(`decoder "Strip": content %q, start %d, stop %d: expected one character and numbers of at least 0`,
+			o.Content, o.Start, o.Stop)
 	}
 	return func(emit func(string)) decodeStep {
 		return &stripStep{emit: emit, content: o.Content, start: o.Start, stop: o.Stop, fused: fused, front: o.Start}

@@ -33,7 +33,9 @@ func expression(expr string) (finder, error) {
 	return func(text string) [][]int {
 		found, err := re.FindAllStringIndex(text, -1)
 		if err != nil {
-			panic(tooMuch{fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text)})
+			panic(tooMuch{
+				fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text),
+			})
 		}
 		return found
 	}, nil
@@ -120,7 +122,8 @@ func (t *translation) escape(rest string) error {
 		t.out.WriteString("[" + wordClass + "]")
 	case c == 'W' && t.depth == 0:
 		t.out.WriteString("[^" + wordClass + "]")
-	case ascii[c&0x7f] != letter && ascii[c&0x7f] != number, strings.IndexByte("dDsSpPrntfvaeux", c) >= 0, strings.IndexByte("bBAz", c) >= 0 && t.depth == 0:
+	case ascii[c&0x7f] != letter && ascii[c&0x7f] != number, strings.IndexByte("dDsSpPrntfvaeux", c) >= 0,
+		strings.IndexByte("bBAz", c) >= 0 && t.depth == 0:
 		t.take(2)
 		return nil
 	default:

@@ -63,26 +63,56 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 		{`normalizer "Sequence": expected a list "normalizers"`, top("normalizer", kind("Sequence"))},
 		{`normalizer "Sequence": the list contains null`, top("normalizer", sequence("normalizers", nil))},
 		{`normalizer "Replace": option "pattern": want {"String"`, top("normalizer", kind("Replace"))},
-		{`normalizer "Replace": option "pattern": expression "(": `, top("normalizer", map[string]any{"type": "Replace", "pattern": map[string]any{"Regex": "("}})},
+		{
+			`normalizer "Replace": option "pattern": expression "(": `,
+			top("normalizer", map[string]any{"type": "Replace", "pattern": map[string]any{"Regex": "("}}),
+		},
 		{`normalizer "Strip": expected the options`, top("normalizer", kind("Strip"))},
-		{`normalizer "Prepend": option "prepend" is a JSON number, expected a string`, top("normalizer", map[string]any{"type": "Prepend", "prepend": 1})},
-		{`normalizer "Precompiled": option "precompiled_charsmap": illegal base64`, top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "?"})},
-		{`normalizer "Precompiled": option "precompiled_charsmap": 3 bytes: cut short`, top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "AAAA"})},
-		{`damaged: a trie of 255 bytes in 2 bytes`, top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "/wAAAAAA"})},
+		{
+			`normalizer "Prepend": option "prepend" is a JSON number, expected a string`,
+			top("normalizer", map[string]any{"type": "Prepend", "prepend": 1}),
+		},
+		{
+			`normalizer "Precompiled": option "precompiled_charsmap": illegal base64`,
+			top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "?"}),
+		},
+		{
+			`normalizer "Precompiled": option "precompiled_charsmap": 3 bytes: cut short`,
+			top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "AAAA"}),
+		},
+		{
+			`damaged: a trie of 255 bytes in 2 bytes`,
+			top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "/wAAAAAA"}),
+		},
 		{`expected an object with a "type"`, top("normalizer", "NFC")},
 		{`pre_tokenizer "UnicodeScripts" is not supported`, top("pre_tokenizer", kind("UnicodeScripts"))},
 		{`pre_tokenizer "null" is not supported: expected ByteLevel, or a model with "unk_token"`, top("pre_tokenizer", nil)},
-		{`pre_tokenizer "ByteLevel": option "regex" is not supported`, top("pre_tokenizer", map[string]any{"type": "ByteLevel", "regex": "x"})},
+		{
+			`pre_tokenizer "ByteLevel": option "regex" is not supported`,
+			top("pre_tokenizer", map[string]any{"type": "ByteLevel", "regex": "x"}),
+		},
 		{`pre_tokenizer "Split": option "behavior" "" is not supported`, top("pre_tokenizer", kind("Split"))},
 		{`pre_tokenizer "Split": option "pattern"`, top("pre_tokenizer", map[string]any{"type": "Split", "behavior": "Isolated"})},
-		{`pre_tokenizer "Punctuation": option "behavior" "x"`, top("pre_tokenizer", map[string]any{"type": "Punctuation", "behavior": "x"})},
+		{
+			`pre_tokenizer "Punctuation": option "behavior" "x"`,
+			top("pre_tokenizer", map[string]any{"type": "Punctuation", "behavior": "x"}),
+		},
 		{`pre_tokenizer "Metaspace": option "replacement" is ""`, top("pre_tokenizer", kind("Metaspace"))},
-		{`pre_tokenizer "Metaspace": option "prepend_scheme" is "x"`, top("pre_tokenizer", map[string]any{"type": "Metaspace", "replacement": "_", "prepend_scheme": "x"})},
+		{
+			`pre_tokenizer "Metaspace": option "prepend_scheme" is "x"`,
+			top("pre_tokenizer", map[string]any{"type": "Metaspace", "replacement": "_", "prepend_scheme": "x"}),
+		},
 		{`post_processor "Other" is not supported`, top("post_processor", kind("Other"))},
 		{`post_processor "TemplateProcessing": option "single": text A occurs 0 times`, top("post_processor", kind("TemplateProcessing"))},
-		{`option "single": special token "[CLS]" is not in "special_tokens"`, top("post_processor", template(slot("SpecialToken", "[CLS]")))},
+		{
+			`option "single": special token "[CLS]" is not in "special_tokens"`,
+			top("post_processor", template(slot("SpecialToken", "[CLS]"))),
+		},
 		{`option "single": place 0: expected "Sequence" A or B`, top("post_processor", template(slot("Sequence", "C")))},
-		{`option "pair": text A occurs 1 times and text B 0 times; expected 1 and 1`, top("post_processor", template(slot("Sequence", "A")))},
+		{
+			`option "pair": text A occurs 1 times and text B 0 times; expected 1 and 1`,
+			top("post_processor", template(slot("Sequence", "A"))),
+		},
 		{`expected ["token", id]`, top("post_processor", map[string]any{"type": "BertProcessing", "sep": "x"})},
 		{`post_processor: special token with id 400; expected 0 to 399`, top("post_processor", bertProcessing(400))},
 		{`post_processor "BertProcessing" is not supported: expected only one component that adds tokens, and BertProcessing already does`,
@@ -99,7 +129,10 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 			object(object(f["model"])["vocab"])["a b"] = 0
 			delete(object(object(f["model"])["vocab"]), "!")
 		}},
-		{`field "model.vocab" is a JSON string, expected a whole number`, func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = "0" }},
+		{
+			`field "model.vocab" is a JSON string, expected a whole number`,
+			func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = "0" },
+		},
 		{`merge 0 needs token "nosuch"`, model("merges", []any{"nosuch e"})},
 		{`merge 0 needs token "!!"`, model("merges", []any{[]any{"!", "!"}})},
 		{`expected two tokens`, model("merges", []any{"a b c"})},
@@ -141,7 +174,8 @@ func TestParseFindsTheTypeOfOlderFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Parse([]byte(old)); err != nil || old == file || !slices.Equal(got.Encode("a ab 日", nil), want.Encode("a ab 日", nil)) {
+		if got, err := Parse([]byte(old)); err != nil || old == file ||
+			!slices.Equal(got.Encode("a ab 日", nil), want.Encode("a ab 日", nil)) {
 			t.Errorf("%s: %v", old, err)
 		}
 	}
@@ -195,10 +229,20 @@ func TestEOSIsFound(t *testing.T) {
 		{"list", map[string]string{"config.json": `{"eos_token_id": [399, 398]}`}, 399, ""},
 		{"null", map[string]string{"config.json": `{"eos_token_id": null}`}, -1, ""},
 		{"string", map[string]string{"tokenizer_config.json": `{"eos_token": "<|pad|>"}`, "config.json": `{"eos_token_id": 1}`}, 399, ""},
-		{"object", map[string]string{"special_tokens_map.json": `{"eos_token": {"content": "<|pad|>"}}`, "config.json": `{"eos_token_id": 1}`}, 399, ""},
-		{"outside", map[string]string{"config.json": `{"eos_token_id": 400}`}, 0, "config.json: eos_token_id 400: expected an id of the vocabulary, 0 to 399"},
+		{
+			"object", map[string]string{
+				"special_tokens_map.json": `{"eos_token": {"content": "<|pad|>"}}`, "config.json": `{"eos_token_id": 1}`,
+			}, 399, "",
+		},
+		{
+			"outside", map[string]string{"config.json": `{"eos_token_id": 400}`}, 0,
+			"config.json: eos_token_id 400: expected an id of the vocabulary, 0 to 399",
+		},
 		{"no id", map[string]string{"config.json": `{"eos_token_id": "x"}`}, 0, "expected an id or a list"},
-		{"no token", map[string]string{"tokenizer_config.json": `{"eos_token": "<eos>"}`}, 0, `tokenizer_config.json: eos_token "<eos>" is not in tokenizer.json`},
+		{
+			"no token", map[string]string{"tokenizer_config.json": `{"eos_token": "<eos>"}`}, 0,
+			`tokenizer_config.json: eos_token "<eos>" is not in tokenizer.json`,
+		},
 		{"broken", map[string]string{"config.json": `{"eos`}, 0, "cut short"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

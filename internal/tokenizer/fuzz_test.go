@@ -56,7 +56,9 @@ func FuzzEncode(f *testing.F) {
 	for _, text := range hardTexts {
 		f.Add(text)
 	}
-	for _, text := range []string{"<s>a</s>", "▁▁a ▁", " <extra_id_0> x", "[MASK]a [SEP]", "<0x0A>", "e\u0301\u0323", "ﬁ①ｱﾞ", "\ud7b0\u11a8", "<|im_start|> <think>"} {
+	for _, text := range []string{
+		"<s>a</s>", "▁▁a ▁", " <extra_id_0> x", "[MASK]a [SEP]", "<0x0A>", "e\u0301\u0323", "ﬁ①ｱﾞ", "\ud7b0\u11a8", "<|im_start|> <think>",
+	} {
 		f.Add(text)
 	}
 	var others []*Tokenizer

@@ -11,7 +11,9 @@ import (
 
 // fixtureNames are the tokenizers with golden values from the reference implementation. All have
 // small vocabularies of our own; testdata/small.py makes some. make interop tests published ones.
-var fixtureNames = []string{"small-gpt2", "llama3", "qwen2", "bert-uncased", "bert-cased", "t5", "t5-nonlegacy", "small-llama2", "small-llama2-nonlegacy"}
+var fixtureNames = []string{
+	"small-gpt2", "llama3", "qwen2", "bert-uncased", "bert-cased", "t5", "t5-nonlegacy", "small-llama2", "small-llama2-nonlegacy",
+}
 
 func fixtureDir(name string) string { return filepath.Join("testdata", name) }
 

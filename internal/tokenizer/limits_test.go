@@ -27,14 +27,26 @@ func TestFilesThatWouldTakeTooMuchAreRefused(t *testing.T) {
 		nested = repeated("normalizers", 1, nested)
 	}
 	for name, tt := range map[string]struct{ parts, want string }{
-		"long added token":    {fmt.Sprintf(`"added_tokens":[{"id":3,"content":%s}]`, long), "2000 bytes; the limit is 1024"},
-		"long replacement":    {fmt.Sprintf(`"normalizer":{"type":"Replace","pattern":{"String":"a"},"content":%s}`, long), "the limit is 1024"},
-		"long prefix":         {fmt.Sprintf(`"normalizer":{"type":"Prepend","prepend":%s}`, long), "the limit is 1024"},
-		"many normalizers":    {`"normalizer":` + repeated("normalizers", 1000, `{"type":"NFC"}`), "more than 100 components"},
-		"nested sequences":    {`"normalizer":` + nested, "nested more than 4 deep"},
-		"a long expression":   {fmt.Sprintf(`"pre_tokenizer":{"type":"Split","pattern":{"Regex":"%s"},"behavior":"Isolated"}`, strings.Repeat("a", 20000)), "20000 bytes; the limit is"},
-		"doubled added token": {`"added_tokens":[{"id":3,"content":"ab","normalized":true}],"normalizer":` + repeated("normalizers", 60, `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`), "the limit is 64 times"},
-		"many special tokens": {`"post_processor":{"type":"TemplateProcessing","single":[{"Sequence":{"id":"A"}},{"SpecialToken":{"id":"x"}}],"pair":[{"Sequence":{"id":"A"}},{"Sequence":{"id":"B"}}],"special_tokens":{"x":{"id":"x","tokens":[],"ids":[` + strings.Repeat("1,", 2000) + `1]}}}`, "more than 1000 special tokens"},
+		"long added token": {fmt.Sprintf(`"added_tokens":[{"id":3,"content":%s}]`, long), "2000 bytes; the limit is 1024"},
+		"long replacement": {
+			fmt.Sprintf(`"normalizer":{"type":"Replace","pattern":{"String":"a"},"content":%s}`, long), "the limit is 1024",
+		},
+		"long prefix":      {fmt.Sprintf(`"normalizer":{"type":"Prepend","prepend":%s}`, long), "the limit is 1024"},
+		"many normalizers": {`"normalizer":` + repeated("normalizers", 1000, `{"type":"NFC"}`), "more than 100 components"},
+		"nested sequences": {`"normalizer":` + nested, "nested more than 4 deep"},
+		"a long expression": {
+			fmt.Sprintf(`"pre_tokenizer":{"type":"Split","pattern":{"Regex":"%s"},"behavior":"Isolated"}`, strings.Repeat("a", 20000)),
+			"20000 bytes; the limit is",
+		},
+		"doubled added token": {
+			`"added_tokens":[{"id":3,"content":"ab","normalized":true}],"normalizer":` +
+				repeated("normalizers", 60, `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`), "the limit is 64 times",
+		},
+		"many special tokens": {
+			`"post_processor":{"type":"TemplateProcessing","single":[{"Sequence":{"id":"A"}},{"SpecialToken":{"id":"x"}}],` +
+				`"pair":[{"Sequence":{"id":"A"}},{"Sequence":{"id":"B"}}],"special_tokens":{"x":{"id":"x","tokens":[],"ids":[` +
+				strings.Repeat("1,", 2000) + `1]}}}`, "more than 1000 special tokens",
+		},
 	} {
 		if _, err := Parse(tinyFile(tt.parts)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %.200v; want %q", name, err, tt.want)
@@ -55,7 +67,8 @@ func TestTextsThatWouldTakeTooMuch(t *testing.T) {
 		"doubled by expression": `"normalizer":` + repeated("normalizers", 60, matched),
 		"doubled when decoded":  `"decoder":` + repeated("decoders", 60, double),
 		"slow expression":       `"pre_tokenizer":{"type":"Split","behavior":"Isolated",` + slow + `}`,
-		"slow when decoded":     `"added_tokens":[{"id":3,"content":"` + strings.Repeat("a", 100) + `"}],"decoder":{"type":"Replace","content":"",` + slow + `}`,
+		"slow when decoded": `"added_tokens":[{"id":3,"content":"` + strings.Repeat("a", 100) +
+			`"}],"decoder":{"type":"Replace","content":"",` + slow + `}`,
 	} {
 		tok, err := Parse(tinyFile(parts))
 		if err != nil {

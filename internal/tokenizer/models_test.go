@@ -124,17 +124,29 @@ func modelOf(t testing.TB, text string) (model, error) {
 func TestInvalidModelsAreRefused(t *testing.T) {
 	for _, tt := range []struct{ model, want string }{
 		{`{"type":"WordLevel","vocab":{}}`, `model "WordLevel" is not supported`},
-		{`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]"}`, "WordPiece needs unk_token, continuing_subword_prefix and max_input_chars_per_word"},
-		{`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]","continuing_subword_prefix":"##","max_input_chars_per_word":9}`, `model.unk_token: "[UNK]" is not in model.vocab`},
+		{
+			`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]"}`,
+			"WordPiece needs unk_token, continuing_subword_prefix and max_input_chars_per_word",
+		},
+		{
+			`{"type":"WordPiece","vocab":{"a":0},"unk_token":"[UNK]","continuing_subword_prefix":"##","max_input_chars_per_word":9}`,
+			`model.unk_token: "[UNK]" is not in model.vocab`,
+		},
 		{`{"type":"Unigram","vocab":[["a",-1]]}`, "model.unk_id is missing"},
 		{`{"type":"Unigram","vocab":[["a",-1]],"unk_id":1}`, "model.unk_id 1: expected the index of a piece, 0 to 0"},
 		{`{"type":"Unigram","vocab":[["a",-1]],"unk_id":-1}`, "model.unk_id -1"},
 		{`{"type":"BPE","vocab":{"a":0},"merges":[],"dropout":0.1}`, `"dropout" 0.1`},
 		{`{"type":"BPE","vocab":{"a":0},"merges":[],"unk_token":"<unk>"}`, `model.unk_token: "<unk>" is not in model.vocab`},
-		{`{"type":"BPE","vocab":{"a":0},"merges":[],"unk_token":"<unk>","byte_fallback":true}`, `model.unk_token: "<unk>" is not in model.vocab`},
+		{
+			`{"type":"BPE","vocab":{"a":0},"merges":[],"unk_token":"<unk>","byte_fallback":true}`,
+			`model.unk_token: "<unk>" is not in model.vocab`,
+		},
 		{`{"type":"BPE","vocab":{"a":0,"ab":1},"merges":["a b"]}`, `merge 0 needs token "b"`},
 		{`{"type":"BPE","vocab":{"a":0,"b":1},"merges":["a b"]}`, `merge 0 needs token "ab"`},
-		{`{"type":"BPE","vocab":{"a":0,"b":1,"ab":2},"merges":["a b"],"continuing_subword_prefix":"##"}`, `"b" does not start with continuing_subword_prefix "##"`},
+		{
+			`{"type":"BPE","vocab":{"a":0,"b":1,"ab":2},"merges":["a b"],"continuing_subword_prefix":"##"}`,
+			`"b" does not start with continuing_subword_prefix "##"`,
+		},
 	} {
 		if _, err := modelOf(t, tt.model); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: err = %v; want %q", tt.model, err, tt.want)
@@ -146,9 +158,12 @@ func TestInvalidModelsAreRefused(t *testing.T) {
 var fewTokens = []string{
 	`{"type":"WordPiece","unk_token":"?","continuing_subword_prefix":"##","max_input_chars_per_word":9999999,
 	  "vocab":{"?":0,"a":1,"b":2,"##a":3,"##b":4,"ab":5,"##ab":6,"##abab":7,"é":8,"##é":9,"##▁":10}}`,
-	`{"type":"Unigram","unk_id":0,"byte_fallback":true,"vocab":[["?",0],["a",-2],["b",-2],["ab",-3],["abab",-5.5],["é",-4],["▁",-1],["<0x63>",-9],["<0xFF>",-9]]}`,
-	`{"type":"BPE","unk_token":"?","fuse_unk":true,"vocab":{"?":0,"a":1,"b":2,"ab":3,"abab":4,"é":5,"▁":6,"▁a":7},"merges":["a b","ab ab","▁ a"]}`,
-	`{"type":"BPE","byte_fallback":true,"unk_token":"?","vocab":{"?":0,"a":1,"b":2,"ab":3,"abab":4,"é":5,"▁":6,"▁a":7` + allBytes() + `},"merges":["a b","ab ab","▁ a"]}`,
+	`{"type":"Unigram","unk_id":0,"byte_fallback":true,"vocab":[["?",0],["a",-2],["b",-2],["ab",-3],["abab",-5.5],["é",-4],["▁",-1],` +
+		`["<0x63>",-9],["<0xFF>",-9]]}`,
+	`{"type":"BPE","unk_token":"?","fuse_unk":true,"vocab":{"?":0,"a":1,"b":2,"ab":3,"abab":4,"é":5,"▁":6,"▁a":7},"merges":["a ` +
+		`b","ab ab","▁ a"]}`,
+	`{"type":"BPE","byte_fallback":true,"unk_token":"?","vocab":{"?":0,"a":1,"b":2,"ab":3,"abab":4,"é":5,"▁":6,"▁a":7` + allBytes() +
+		`},"merges":["a b","ab ab","▁ a"]}`,
 }
 
 // allBytes returns the JSON of the 256 byte tokens, with ids from 8.

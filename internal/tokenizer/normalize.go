@@ -53,7 +53,8 @@ func newNormalizer(p *component) (normalizer, error) {
 	case "Precompiled":
 		return newPrecompiled(p)
 	}
-	return nil, p.unsupported("NFC, NFD, NFKC, NFKD, Lowercase, StripAccents, Nmt, ByteLevel, Replace, Prepend, Strip, BertNormalizer, Precompiled or a Sequence of them")
+	return nil, p.unsupported("NFC, NFD, NFKC, NFKD, Lowercase, StripAccents, Nmt, ByteLevel, Replace, Prepend, Strip, BertNormalizer, " +
+		"Precompiled or a Sequence of them")
 }
 
 // plainNormalizers are the normalizers without options.

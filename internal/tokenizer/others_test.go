@@ -46,7 +46,10 @@ func TestAddedTokensFile(t *testing.T) {
 		text  string
 		want  []int32
 	}{
-		{"added_tokens.json", map[string]any{"added_tokens.json": map[string]int{"<sep>": 2005, "<answer>": 2006}}, "Red<sep>blue<answer>", []int32{49, 275, 2005, 65, 75, 550, 2006}},
+		{
+			"added_tokens.json", map[string]any{"added_tokens.json": map[string]int{"<sep>": 2005, "<answer>": 2006}},
+			"Red<sep>blue<answer>", []int32{49, 275, 2005, 65, 75, 550, 2006},
+		},
 		{"the newer file has priority", map[string]any{
 			"added_tokens.json":     map[string]int{"<sep>": 2005},
 			"tokenizer_config.json": map[string]any{"added_tokens_decoder": map[string]any{"2005": map[string]any{"content": "<answer>"}}},

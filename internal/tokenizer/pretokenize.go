@@ -63,7 +63,8 @@ func newPreTokenizer(p *component) (preTokenizer, error) {
 	case "Metaspace":
 		return newMetaspace(p)
 	}
-	return preTokenizer{}, p.unsupported("ByteLevel, Split, BertPreTokenizer, Whitespace, WhitespaceSplit, Punctuation, Digits, Metaspace or a Sequence of them")
+	return preTokenizer{}, p.unsupported(
+		"ByteLevel, Split, BertPreTokenizer, Whitespace, WhitespaceSplit, Punctuation, Digits, Metaspace or a Sequence of them")
 }
 
 // newByteLevel splits with GPT-2's expression, unless use_regex is false. It converts the words

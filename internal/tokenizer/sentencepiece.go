@@ -125,19 +125,23 @@ func (m *spModel) class(c spConfig) (string, error) {
 	case c.other == classLlama || c.other == classT5:
 		return c.other, nil
 	case c.modelType != "":
-		return "", unsupportedError("a SentencePiece model for model_type", c.modelType, "llama, mistral, mixtral, t5 or mt5, or a tokenizer.json")
+		return "", unsupportedError("a SentencePiece model for model_type", c.modelType,
+			"llama, mistral, mixtral, t5 or mt5, or a tokenizer.json")
 	case m.trainer.model == spBPE:
 		return classLlama, nil
 	case m.trainer.bos < 0:
 		return classT5, nil
 	}
-	return "", errors.New("unigram model of unknown class; expected tokenizer_class T5Tokenizer in tokenizer_config.json, or a tokenizer.json")
+	return "", errors.New(
+		"unigram model of unknown class; expected tokenizer_class T5Tokenizer in tokenizer_config.json, or a tokenizer.json")
 }
 
 // specials returns the model's special tokens by role.
 func (m *spModel) specials() map[string]string {
 	names := map[string]string{}
-	for name, id := range map[string]int32{"unk_token": m.trainer.unk, "bos_token": m.trainer.bos, "eos_token": m.trainer.eos, "pad_token": m.trainer.pad} {
+	for name, id := range map[string]int32{
+		"unk_token": m.trainer.unk, "bos_token": m.trainer.bos, "eos_token": m.trainer.eos, "pad_token": m.trainer.pad,
+	} {
 		if id >= 0 && int(id) < len(m.pieces) && (m.pieces[id].kind == spControl || id == m.trainer.unk) {
 			names[name] = m.pieces[id].text
 		}

@@ -55,7 +55,10 @@ func TestSentencePieceConversionMatchesTransformers(t *testing.T) {
 	const llama = "testdata/small-llama2/tokenizer.model"
 	for _, tt := range []struct{ name, model, config, want string }{
 		{"llama2 alone", llama, "", "testdata/small-llama2/tokenizer.json"},
-		{"llama2 with legacy false", llama, "testdata/small-llama2-nonlegacy/tokenizer_config.json", "testdata/small-llama2-nonlegacy/tokenizer.json"},
+		{
+			"llama2 with legacy false", llama, "testdata/small-llama2-nonlegacy/tokenizer_config.json",
+			"testdata/small-llama2-nonlegacy/tokenizer.json",
+		},
 		{"t5", "testdata/t5/spiece.model", "testdata/t5/tokenizer_config.json", "testdata/t5/tokenizer.json"},
 		{"t5 alone", "testdata/t5/spiece.model", "", "testdata/t5/tokenizer.json"},
 	} {
@@ -143,7 +146,9 @@ type spBuild struct {
 
 // bpeBuild and unigramBuild return small models like those of Llama 2 and T5.
 func bpeBuild() spBuild {
-	pieces := []spPiece{{"<unk>", 0, spUnknown}, {"<s>", 0, spControl}, {"</s>", 0, spControl}, {"<mine>", 0, spUser}, {byteToken(0), 0, spByte}}
+	pieces := []spPiece{
+		{"<unk>", 0, spUnknown}, {"<s>", 0, spControl}, {"</s>", 0, spControl}, {"<mine>", 0, spUser}, {byteToken(0), 0, spByte},
+	}
 	for i, text := range []string{"▁a", "ab", "▁ab", "aab", "▁", "a", "b"} {
 		pieces = append(pieces, spPiece{text, float32(-i), spNormal})
 	}
@@ -199,20 +204,68 @@ func TestTheConversionUsesTheConfiguration(t *testing.T) {
 		files map[string]string
 		want  []string // in the tokenizer.json
 	}{
-		{"a user-defined piece is an added token, but not special", bpeBuild(), nil, []string{`"added_tokens":[{"content":"<unk>","id":0,`, `{"content":"<mine>","id":3,"lstrip":false,"normalized":false,"rstrip":false,"single_word":false,"special":false}`}},
-		{"legacy", bpeBuild(), nil, []string{`"prepend":"▁"`, `"pre_tokenizer":null`, `"single":[{"SpecialToken":{"id":"<s>","type_id":0}},{"Sequence":{"id":"A","type_id":0}}]`, `"type":"Strip"`}},
-		{"legacy false", bpeBuild(), map[string]string{"tokenizer_config.json": `{"legacy":false}`}, []string{`"normalizer":null`, `"prepend_scheme":"first","replacement":"▁","split":false`}},
-		{"no bos but eos", bpeBuild(), map[string]string{"tokenizer_config.json": `{"add_bos_token":false,"add_eos_token":true,"eos_token":{"content":"<mine>"}}`},
-			[]string{`"single":[{"Sequence":{"id":"A","type_id":0}},{"SpecialToken":{"id":"<mine>","type_id":0}}]`, `"special_tokens":{"<mine>":{"id":"<mine>","ids":[3]`, `{"Sequence":{"id":"B","type_id":1}}`}},
-		{"no prefix", func() spBuild { b := bpeBuild(); b.normalizer[3] = 0; return b }(), map[string]string{"tokenizer_config.json": `{"add_prefix_space":false}`},
-			[]string{`"normalizers":[{"content":"▁","pattern":{"String":" "},"type":"Replace"}]`, `"decoders":[{"content":" ","pattern":{"String":"▁"},"type":"Replace"},{"type":"ByteFallback"},{"type":"Fuse"}]`}},
-		{"tokens of the configuration", bpeBuild(), map[string]string{"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizerFast","added_tokens_decoder":{"12":{"content":"<x>","special":true,"lstrip":true},"13":{"content":"<y>"},"5":{"content":"▁a"}}}`},
-			[]string{`{"content":"▁a","id":5,`, `{"content":"<x>","id":12,"lstrip":true,"normalized":false,"rstrip":false,"single_word":false,"special":true}`, `{"content":"<y>","id":13,`}},
-		{"T5", unigramBuild(), nil, []string{`{"content":"<extra_id_99>","id":4,`, `{"content":"<extra_id_0>","id":103,`, `["▁a",-1.5],["<extra_id_99>",0]`, `"prepend_scheme":"always"`,
-			`"pair":[{"Sequence":{"id":"A","type_id":0}},{"SpecialToken":{"id":"</s>","type_id":0}},{"Sequence":{"id":"B","type_id":0}},{"SpecialToken":{"id":"</s>","type_id":0}}]`, `"unk_id":2`}},
+		{
+			"a user-defined piece is an added token, but not special", bpeBuild(), nil,
+			[]string{
+				`"added_tokens":[{"content":"<unk>","id":0,`,
+				`{"content":"<mine>","id":3,"lstrip":false,"normalized":false,"rstrip":false,"single_word":false,"special":false}`,
+			},
+		},
+		{
+			"legacy", bpeBuild(), nil,
+			[]string{
+				`"prepend":"▁"`, `"pre_tokenizer":null`,
+				`"single":[{"SpecialToken":{"id":"<s>","type_id":0}},{"Sequence":{"id":"A","type_id":0}}]`, `"type":"Strip"`,
+			},
+		},
+		{
+			"legacy false", bpeBuild(), map[string]string{"tokenizer_config.json": `{"legacy":false}`},
+			[]string{`"normalizer":null`, `"prepend_scheme":"first","replacement":"▁","split":false`},
+		},
+		{
+			"no bos but eos", bpeBuild(),
+			map[string]string{"tokenizer_config.json": `{"add_bos_token":false,"add_eos_token":true,"eos_token":{"content":"<mine>"}}`},
+			[]string{
+				`"single":[{"Sequence":{"id":"A","type_id":0}},{"SpecialToken":{"id":"<mine>","type_id":0}}]`,
+				`"special_tokens":{"<mine>":{"id":"<mine>","ids":[3]`, `{"Sequence":{"id":"B","type_id":1}}`,
+			},
+		},
+		{
+			"no prefix", func() spBuild { b := bpeBuild(); b.normalizer[3] = 0; return b }(),
+			map[string]string{"tokenizer_config.json": `{"add_prefix_space":false}`},
+			[]string{
+				`"normalizers":[{"content":"▁","pattern":{"String":" "},"type":"Replace"}]`,
+				`"decoders":[{"content":" ","pattern":{"String":"▁"},"type":"Replace"},{"type":"ByteFallback"},{"type":"Fuse"}]`,
+			},
+		},
+		{
+			"tokens of the configuration", bpeBuild(),
+			map[string]string{
+				"tokenizer_config.json": `{"tokenizer_class":"LlamaTokenizerFast","added_tokens_decoder":{"12":{"content":"<x>",` +
+					`"special":true,"lstrip":true},"13":{"content":"<y>"},"5":{"content":"▁a"}}}`,
+			},
+			[]string{
+				`{"content":"▁a","id":5,`,
+				`{"content":"<x>","id":12,"lstrip":true,"normalized":false,"rstrip":false,"single_word":false,"special":true}`,
+				`{"content":"<y>","id":13,`,
+			},
+		},
+		{
+			"T5", unigramBuild(), nil,
+			[]string{
+				`{"content":"<extra_id_99>","id":4,`, `{"content":"<extra_id_0>","id":103,`, `["▁a",-1.5],["<extra_id_99>",0]`,
+				`"prepend_scheme":"always"`,
+				`"pair":[{"Sequence":{"id":"A","type_id":0}},{"SpecialToken":{"id":"</s>","type_id":0}},{"Sequence":{"id":"B",` +
+					`"type_id":0}},` +
+					`{"SpecialToken":{"id":"</s>","type_id":0}}]`, `"unk_id":2`,
+			},
+		},
 		{"T5 without extra ids, legacy false", unigramBuild(), map[string]string{"tokenizer_config.json": `{"extra_ids":0,"legacy":false}`},
 			[]string{`["▁a",-1.5]]`, `"prepend_scheme":"first"`}},
-		{"a normalizer", func() spBuild { b := unigramBuild(); b.charsmap = "\x01\x02\x03"; return b }(), nil, []string{`{"precompiled_charsmap":"AQID","type":"Precompiled"}`}},
+		{
+			"a normalizer", func() spBuild { b := unigramBuild(); b.charsmap = "\x01\x02\x03"; return b }(), nil,
+			[]string{`{"precompiled_charsmap":"AQID","type":"Precompiled"}`},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			data, _, err := sentencePieceFile(spDir(t, tt.model.bytes(), tt.files), "")
@@ -280,9 +333,18 @@ func TestUnsupportedSentencePieceModelsAreRefused(t *testing.T) {
 		{"added_tokens.json is not supported", bpeBuild, same, files{"added_tokens.json": `{"<x>":12}`}},
 		{"extra_ids -1", unigramBuild, same, config(`{"extra_ids":-1}`)},
 		{`"<bos>" is not a special token of the model`, bpeBuild, same, config(`{"bos_token":"<bos>"}`)},
-		{`added_tokens_decoder: "<x>" has id 13; expected 12, the next free id`, bpeBuild, same, config(`{"added_tokens_decoder":{"13":{"content":"<x>"}}}`)},
-		{`added_tokens_decoder: "<x>" has id 5, which belongs to "▁a"`, bpeBuild, same, config(`{"added_tokens_decoder":{"5":{"content":"<x>"}}}`)},
-		{`added_tokens_decoder: "<x>" has id 1, which belongs to "<s>"`, bpeBuild, same, config(`{"added_tokens_decoder":{"1":{"content":"<x>"}}}`)},
+		{
+			`added_tokens_decoder: "<x>" has id 13; expected 12, the next free id`, bpeBuild, same,
+			config(`{"added_tokens_decoder":{"13":{"content":"<x>"}}}`),
+		},
+		{
+			`added_tokens_decoder: "<x>" has id 5, which belongs to "▁a"`, bpeBuild, same,
+			config(`{"added_tokens_decoder":{"5":{"content":"<x>"}}}`),
+		},
+		{
+			`added_tokens_decoder: "<x>" has id 1, which belongs to "<s>"`, bpeBuild, same,
+			config(`{"added_tokens_decoder":{"1":{"content":"<x>"}}}`),
+		},
 		{`added_tokens_decoder: id "x": expected a number`, bpeBuild, same, config(`{"added_tokens_decoder":{"x":{"content":"<x>"}}}`)},
 		{`tokenizer_config.json: byte 2`, bpeBuild, same, config(`{x}`)},
 	} {

@@ -33,7 +33,8 @@ func checkSlowClass(dir, file, class string) error {
 	if slices.Contains(slowClasses[file], strings.TrimSuffix(class, "Fast")) {
 		return nil
 	}
-	return fmt.Errorf("%s has %s, but no tokenizer.json, which class %s needs: in Python, AutoTokenizer.from_pretrained(DIR).save_pretrained(DIR) writes it", dir, file, class)
+	return fmt.Errorf("%s has %s, but no tokenizer.json, which class %s needs: in Python, "+
+		"AutoTokenizer.from_pretrained(DIR).save_pretrained(DIR) writes it", dir, file, class)
 }
 
 // hasSlowFiles reports whether a directory has one of these.
@@ -65,13 +66,19 @@ func slowFile(dir, class string) (data []byte, err error) {
 		}
 	}
 	return json.Marshal(map[string]any{
-		"version":        "1.0",
-		"added_tokens":   specialEntries(vocab, "[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"),
-		"normalizer":     map[string]any{"type": "BertNormalizer", "clean_text": true, "handle_chinese_chars": true, "strip_accents": nil, "lowercase": true},
-		"pre_tokenizer":  map[string]any{"type": "BertPreTokenizer"},
-		"post_processor": map[string]any{"type": "BertProcessing", "sep": []any{"[SEP]", vocab["[SEP]"]}, "cls": []any{"[CLS]", vocab["[CLS]"]}},
-		"decoder":        map[string]any{"type": "WordPiece", "prefix": "##", "cleanup": true},
-		"model":          map[string]any{"type": "WordPiece", "unk_token": "[UNK]", "continuing_subword_prefix": "##", "max_input_chars_per_word": 100, "vocab": vocab},
+		"version":      "1.0",
+		"added_tokens": specialEntries(vocab, "[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"),
+		"normalizer": map[string]any{
+			"type": "BertNormalizer", "clean_text": true, "handle_chinese_chars": true, "strip_accents": nil, "lowercase": true,
+		},
+		"pre_tokenizer": map[string]any{"type": "BertPreTokenizer"},
+		"post_processor": map[string]any{
+			"type": "BertProcessing", "sep": []any{"[SEP]", vocab["[SEP]"]}, "cls": []any{"[CLS]", vocab["[CLS]"]},
+		},
+		"decoder": map[string]any{"type": "WordPiece", "prefix": "##", "cleanup": true},
+		"model": map[string]any{
+			"type": "WordPiece", "unk_token": "[UNK]", "continuing_subword_prefix": "##", "max_input_chars_per_word": 100, "vocab": vocab,
+		},
 	})
 }
 
@@ -80,7 +87,10 @@ func specialEntries(vocab map[string]int, tokens ...string) []map[string]any {
 	all := []map[string]any{}
 	for _, token := range tokens {
 		if id, ok := vocab[token]; ok {
-			all = append(all, map[string]any{"id": id, "content": token, "special": true, "single_word": false, "lstrip": token == "<mask>", "rstrip": false, "normalized": false})
+			all = append(all, map[string]any{
+				"id": id, "content": token, "special": true, "single_word": false, "lstrip": token == "<mask>", "rstrip": false,
+				"normalized": false,
+			})
 		}
 	}
 	return all
@@ -106,7 +116,10 @@ func slowBPE(dir, class string) (data []byte, err error) {
 	cls, ok := vocab["<s>"]
 	if sep, hasSep := vocab["</s>"]; ok && hasSep && strings.HasPrefix(class, "Roberta") {
 		special = specialEntries(vocab, "<s>", "<pad>", "</s>", "<unk>", "<mask>")
-		post = map[string]any{"type": "RobertaProcessing", "sep": []any{"</s>", sep}, "cls": []any{"<s>", cls}, "trim_offsets": true, "add_prefix_space": false}
+		post = map[string]any{
+			"type": "RobertaProcessing", "sep": []any{"</s>", sep}, "cls": []any{"<s>", cls}, "trim_offsets": true,
+			"add_prefix_space": false,
+		}
 	}
 	return json.Marshal(map[string]any{
 		"version": "1.0", "added_tokens": special,

@@ -139,7 +139,8 @@ var (
 	bertFamily = family{bert: true, tokens: map[string]string{
 		"unk_token": "[UNK]", "sep_token": "[SEP]", "pad_token": "[PAD]", "cls_token": "[CLS]", "mask_token": "[MASK]"}}
 	robertaFamily = family{tokens: map[string]string{
-		"unk_token": "<unk>", "bos_token": "<s>", "eos_token": "</s>", "sep_token": "</s>", "cls_token": "<s>", "pad_token": "<pad>", "mask_token": "<mask>"}}
+		"unk_token": "<unk>", "bos_token": "<s>", "eos_token": "</s>", "sep_token": "</s>", "cls_token": "<s>", "pad_token": "<pad>",
+		"mask_token": "<mask>"}}
 	llamaFamily = family{template: true, bos: true, tokens: map[string]string{
 		"unk_token": "<unk>", "bos_token": "<s>", "eos_token": "</s>"}}
 )

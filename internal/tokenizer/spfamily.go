@@ -71,7 +71,9 @@ func (f *spFile) llamaTemplate(c spConfig) error {
 // <extra_id_99> down to <extra_id_0>, and </s> after each text.
 func (m *spModel) t5(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
-	if err := m.fits(classT5, spUnigram, spNormalizer{charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true}); err != nil {
+	if err := m.fits(classT5, spUnigram, spNormalizer{
+		charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true,
+	}); err != nil {
 		return nil, err
 	}
 	if m.trainer.byteFallback {
@@ -132,7 +134,8 @@ func (m *spModel) fits(class string, model uint64, want spNormalizer) error {
 	case len(have.charsmap) != len(want.charsmap):
 		return fmt.Errorf("normalizer_spec.precompiled_charsmap is not supported for %s; expected a tokenizer.json", class)
 	case have.prefix != want.prefix:
-		return fmt.Errorf("normalizer_spec.add_dummy_prefix is %v, but add_prefix_space in tokenizer_config.json is %v; expected the same", have.prefix, want.prefix)
+		return fmt.Errorf("normalizer_spec.add_dummy_prefix is %v, but add_prefix_space in tokenizer_config.json is %v; expected the same",
+			have.prefix, want.prefix)
 	case have.extra != want.extra:
 		return fmt.Errorf("normalizer_spec.remove_extra_whitespaces is %v: %s needs %v, or a tokenizer.json", have.extra, class, want.extra)
 	case have.escape != want.escape:

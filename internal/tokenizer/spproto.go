@@ -134,7 +134,8 @@ func (n *spNormalizer) read(f spField) error {
 // check returns an error for the first invalid field.
 func (m *spModel) check() error {
 	if m.trainer.model != spUnigram && m.trainer.model != spBPE {
-		return fmt.Errorf("trainer_spec.model_type %d (%s) is not supported: expected unigram or BPE", m.trainer.model, spModels[m.trainer.model])
+		return fmt.Errorf("trainer_spec.model_type %d (%s) is not supported: expected unigram or BPE",
+			m.trainer.model, spModels[m.trainer.model])
 	}
 	if len(m.pieces) == 0 || len(m.pieces) > maxVocab {
 		return fmt.Errorf("%d pieces; expected 1 to %d: is this a SentencePiece model?", len(m.pieces), maxVocab)

@@ -87,7 +87,9 @@ func (p spPiece) merges(ids map[string]int) []spMerge {
 		leftID, lok := ids[left]
 		rightID, rok := ids[right]
 		if lok && rok {
-			pairs = append(pairs, spMerge{left, right, leftID, rightID, p.score, utf8.RuneCountInString(left), utf8.RuneCountInString(right)})
+			pairs = append(pairs, spMerge{
+				left, right, leftID, rightID, p.score, utf8.RuneCountInString(left), utf8.RuneCountInString(right),
+			})
 		}
 	}
 	slices.SortFunc(pairs, func(a, b spMerge) int {

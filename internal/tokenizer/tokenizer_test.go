@@ -14,8 +14,10 @@ import (
 
 // hardTexts are texts that tokenizers often get wrong.
 var hardTexts = []string{
-	"", " ", "  ", "\t\tx", "a  b", "a \n b", "\r\n\r\n", "I'm we've they'll 's 'S ''re'", "don't", "x = y+1;", "func (r *Reader) Read(p []byte) (n int, err error)\n//",
-	"naïve café", "日本語のテキスト", "emoji 👩‍👩‍👧 and 🇩🇪", "\u00a0\u2003 wide", "१२३ ½ Ⅷ", "e\u0301", "\x00\x01\x7f", "trailing  ", "\u0085x\u0085", "a\u200bb", "_id __init__ ___",
+	"", " ", "  ", "\t\tx", "a  b", "a \n b", "\r\n\r\n", "I'm we've they'll 's 'S ''re'", "don't", "x = y+1;",
+	"func (r *Reader) Read(p []byte) (n int, err error)\n//",
+	"naïve café", "日本語のテキスト", "emoji 👩‍👩‍👧 and 🇩🇪", "\u00a0\u2003 wide", "१२३ ½ Ⅷ", "e\u0301", "\x00\x01\x7f", "trailing  ",
+	"\u0085x\u0085", "a\u200bb", "_id __init__ ___",
 	strings.Repeat("=", 300), strings.Repeat(" ", 77) + "x", "1234567890", "３４", "\xff\xfe bad \xc3", "ſ K",
 }
 
@@ -137,7 +139,8 @@ func TestLongLines(t *testing.T) {
 			const short = 128
 			n := 1 << 16 / len(unit)
 			first, second, long := roundTrip(short), roundTrip(2*short), roundTrip(n)
-			if want := len(first) + (len(second)-len(first))*(n-short)/short; len(long) != want || strings.Trim(long, first) != "" || tok.Err() != nil {
+			if want := len(first) + (len(second)-len(first))*(n-short)/short; len(long) != want || strings.Trim(long, first) != "" ||
+				tok.Err() != nil {
 				t.Errorf("%d times %q: %d bytes, %.20q (%v); want %d bytes like %.20q", n, unit, len(long), long, tok.Err(), want, first)
 			}
 		}

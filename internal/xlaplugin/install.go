@@ -35,7 +35,9 @@ type Installer struct {
 // New returns the installer of a bundle. It has a folder in dir, uses no network if offline is set, and
 // tells progress what it does.
 func New(b Bundle, dir string, offline bool, progress io.Writer) Installer {
-	return Installer{Bundle: b, dir: filepath.Join(dir, b.name), offline: offline, lookUp: lookUp, timeout: download.Silence, progress: progress}
+	return Installer{
+		Bundle: b, dir: filepath.Join(dir, b.name), offline: offline, lookUp: lookUp, timeout: download.Silence, progress: progress,
+	}
 }
 
 // site is the folder with the bundle's files, laid out as pip does.
@@ -92,7 +94,8 @@ func (in Installer) Run(ctx context.Context) (string, error) {
 // before a folder or a lock is made.
 func (in Installer) checkInstallable() error {
 	if runtime.GOOS+"/"+runtime.GOARCH != in.platform {
-		return fmt.Errorf("%s can be fetched for %s, not for %s/%s; name a plugin file instead", in.what, in.platform, runtime.GOOS, runtime.GOARCH)
+		return fmt.Errorf("%s can be fetched for %s, not for %s/%s; name a plugin file instead",
+			in.what, in.platform, runtime.GOOS, runtime.GOARCH)
 	}
 	if !in.offline || in.HaveWheels() {
 		return nil

@@ -61,7 +61,8 @@ func newBundleRegistry(t *testing.T) *registry {
 	r.libraryOnly, r.notice = false, "licences lie there"
 	r.keep = append(r.keep, "nvidia/*/lib/lib*.so*", "nvidia/cu13/bin/ptxas")
 	r.add(t, "libraries.whl", map[string]string{
-		"nvidia/cu13/lib/libcublas.so.13": "cublas", "nvidia/cu13/include/cublas.h": "x", "nvidia/cu13/bin/ptxas": "ptxas", "../lib/libout.so": "x",
+		"nvidia/cu13/lib/libcublas.so.13": "cublas", "nvidia/cu13/include/cublas.h": "x", "nvidia/cu13/bin/ptxas": "ptxas",
+		"../lib/libout.so": "x",
 	})
 	return r
 }
@@ -99,7 +100,9 @@ func (r *registry) add(t *testing.T, name string, files map[string]string) {
 	}
 	sum := sha256.Sum256(b.Bytes())
 	r.files[name] = b.Bytes()
-	r.wheels = append(r.wheels, wheel{pkg: name, version: "1", what: name, name: name, sha256: hex.EncodeToString(sum[:]), size: int64(b.Len())})
+	r.wheels = append(r.wheels, wheel{
+		pkg: name, version: "1", what: name, name: name, sha256: hex.EncodeToString(sum[:]), size: int64(b.Len()),
+	})
 }
 
 // wantRequested checks which wheels were requested since the last call.
@@ -149,7 +152,8 @@ func TestABundleIsFetchedOnce(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(r.site(), "nvidia/cu13/bin/ptxas")); err != nil || info.Mode().Perm()&0o100 == 0 {
 		t.Errorf("ptxas: %v, %v; want a program", info, err)
 	}
-	if said := r.progress.(*strings.Builder).String(); !strings.HasPrefix(said, "installing a small plugin, once: ") || !strings.HasSuffix(said, "licences lie there\n") {
+	if said := r.progress.(*strings.Builder).String(); !strings.HasPrefix(said, "installing a small plugin, once: ") ||
+		!strings.HasSuffix(said, "licences lie there\n") {
 		t.Errorf("progress is %q", said)
 	}
 }
@@ -331,7 +335,9 @@ func TestABundleContinuesWhereItStopped(t *testing.T) {
 }
 
 func TestADamagedBundleIsMadeAgain(t *testing.T) {
-	for file, content := range map[string]string{"plugins/small.so": strings.Repeat("x", len(library)), "nvidia/cu13/lib/libcublas.so.13": "short"[:4]} {
+	for file, content := range map[string]string{
+		"plugins/small.so": strings.Repeat("x", len(library)), "nvidia/cu13/lib/libcublas.so.13": "short"[:4],
+	} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			r := newBundleRegistry(t)
 			if _, err := r.Run(t.Context()); err != nil {

@@ -26,7 +26,9 @@ func randomSample(t *testing.T, random *rand.Rand, choices []any) sample {
 	if p == axolotl && random.IntN(2) == 0 {
 		s.Recipe["adapter"] = "lora"
 	}
-	rows := append(slices.Clone(table), row{of: both, keys: "learning_rate seed deepspeed new_key"}, row{of: axolotl, keys: "datasets.name datasets.new_key"})
+	rows := append(slices.Clone(table), row{of: both, keys: "learning_rate seed deepspeed new_key"}, row{
+		of: axolotl, keys: "datasets.name datasets.new_key",
+	})
 	rows = slices.DeleteFunc(rows, func(r row) bool { return r.of&p == 0 })
 	near := random.IntN(len(rows)) // rows that depend on each other are neighbours
 	for range 1 + random.IntN(4) {
@@ -172,7 +174,10 @@ func TestEveryKeyOfTheTableIsReached(t *testing.T) {
 }
 
 func FuzzRecipe(f *testing.F) {
-	for _, seed := range []string{ax, lf, "{base_model: b, adapter: lora, lora_target_linear: true, datasets: [{path: ., data_files: [a], type: {format: '{input}'}}]}"} {
+	for _, seed := range []string{
+		ax, lf, "{base_model: b, adapter: lora, lora_target_linear: true, datasets: [{path: ., data_files: [a], type: {format: " +
+			"'{input}'}}]}",
+	} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -26,7 +26,10 @@ var chatTemplates = []chatTemplate{
 	{both, "mistral mistral_v2v3 mistral_v3_tekken", "mistral", ""},
 	{llamaFactory, "llama2", "", "llama2"},
 	{llamaFactory, "default", "", turns("System: %s"+eos+"\n", "Human: %s"+eos+"\nAssistant:", "%s"+eos+"\n", "")},
-	{llamaFactory, "zephyr", "", turns("<|system|>\n%s"+eos, "<|user|>\n%s"+eos+"<|assistant|>\n", "%s"+eos, "You are Zephyr, a helpful assistant.")},
+	{
+		llamaFactory, "zephyr", "",
+		turns("<|system|>\n%s"+eos, "<|user|>\n%s"+eos+"<|assistant|>\n", "%s"+eos, "You are Zephyr, a helpful assistant."),
+	},
 }
 
 // eos stands for the tokenizer's end of text in the formats of turns.
@@ -79,13 +82,15 @@ func (k key) keepTemplate(name string) Note {
 
 // chatML returns the template ChatML with a system message for conversations without one.
 func chatML(usualSystem string) string {
-	return turns("<|im_start|>system\n%s<|im_end|>\n", "<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n", usualSystem)
+	return turns("<|im_start|>system\n%s<|im_end|>\n",
+		"<|im_start|>user\n%s<|im_end|>\n<|im_start|>assistant\n", "%s<|im_end|>\n", usualSystem)
 }
 
 // shareGPT translates the type sharegpt of Axolotl 0.4, whose key conversation names the template.
 func shareGPT(k key) Note {
 	if others, _ := k.chatChoices(); k.from["conversation"] != "chatml" || len(others) > 0 {
-		return refused("it is known only with conversation: chatml, for all conversations; or take type: chat_template, with field_messages: conversations and message_property_mappings: {role: from, content: value}")
+		return refused("it is known only with conversation: chatml, for all conversations; " +
+			"or take type: chat_template, with field_messages: conversations and message_property_mappings: {role: from, content: value}")
 	}
 	if n := k.top.keep("chat_template", chatML("You are a helpful assistant."), ""); n.Fate == Refused {
 		return n

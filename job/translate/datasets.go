@@ -70,7 +70,8 @@ func dataFiles(k key) Note {
 	case slices.ContainsFunc(files, func(f any) bool { return textOf(f) == "" }):
 		return refused("expected a file or a list of files")
 	case (err != nil || !info.IsDir()) && !slices.Contains([]string{"json", "csv", "parquet", "text"}, path):
-		return refused("path %s is no folder here, and single files of the hub are not fetched; download them, and name their folder in path", path)
+		return refused(
+			"path %s is no folder here, and single files of the hub are not fetched; download them, and name their folder in path", path)
 	case len(files) > 1 && isSlice(textOf(k.from["split"])):
 		return refused("each file becomes a dataset, so no slice can span them; expected one pattern, such as data/*.jsonl")
 	}
@@ -108,7 +109,8 @@ func datasetType(k key) Note {
 	if k.value == "sharegpt" {
 		return shareGPT(k)
 	}
-	return oneOf("type", datasetTypes, "this prompt format is not known here, but type can have the keys format, field_instruction and field_output")(k)
+	return oneOf("type", datasetTypes,
+		"this prompt format is not known here, but type can have the keys format, field_instruction and field_output")(k)
 }
 
 // role accepts the names that data has for a role, if they stand for the same one here.

@@ -34,7 +34,10 @@ var assumptions = []assumption{
 	{llamaFactory, "cutoff_len", "excess_length_strategy", when(func(r *recipe) bool { return !wraps(r) }, "truncate")},
 	{llamaFactory, "per_device_train_batch_size", "micro_batch_size", always(8)},
 	{llamaFactory, "learning_rate", "learning_rate", always(5e-5)},
-	{llamaFactory, "lr_scheduler_type", "lr_scheduler", when(func(r *recipe) bool { return r.top.from["lr_scheduler_type"] == nil }, "linear")},
+	{
+		llamaFactory, "lr_scheduler_type", "lr_scheduler",
+		when(func(r *recipe) bool { return r.top.from["lr_scheduler_type"] == nil }, "linear"),
+	},
 	{llamaFactory, "num_train_epochs", "num_epochs", when(countsEpochs, 3)},
 
 	{both, "gradient_accumulation_steps", "lanes", always(1)},
@@ -53,7 +56,8 @@ func (r *recipe) assumeDefaults() {
 
 func (r *recipe) whyAssumed(a assumption) string {
 	if a.here == "excess_length_strategy" && !r.pretrains() {
-		return "DIFFERS: LLaMA-Factory shortens prompt and answer; here the end is cut, and an example is dropped if its prompt leaves no room"
+		return "DIFFERS: LLaMA-Factory shortens prompt and answer; here the end is cut, " +
+			"and an example is dropped if its prompt leaves no room"
 	}
 	return "the default of " + r.program.String()
 }

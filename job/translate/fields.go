@@ -29,7 +29,8 @@ type Survey struct {
 
 // Add counts a record.
 func (s *Survey) Add(fields map[string]any) {
-	if s.records++; s.present == nil {
+	s.records++
+	if s.present == nil {
 		s.present, s.filled = map[string]int{}, map[string]int{}
 	}
 	for name, value := range fields {
@@ -58,7 +59,8 @@ func (s *section) survey(dsType string, paths ...string) {
 // that Carillon reads whenever records have them, and the other program does not, each with what to do.
 func (k key) keepPath(path any, unread map[string]string) Note {
 	if k.data.PlainText {
-		return refused("each line of a text file is a record there, but here the file is one text; expected JSON lines, such as those of: jq -Rc '{text: .}' FILE")
+		return refused("each line of a text file is a record there, but here the file is one text; " +
+			"expected JSON lines, such as those of: jq -Rc '{text: .}' FILE")
 	}
 	names := slices.Sorted(maps.Keys(unread))
 	for _, name := range names {
@@ -90,7 +92,8 @@ func (s *section) surveyAxolotl() {
 // namesFiles reports whether a dataset is single files, which have no splits.
 func (s *section) namesFiles() bool {
 	info, err := os.Stat(textOf(s.from["path"]))
-	return err == nil && info.Mode().IsRegular() || !isOff(s.from["data_files"]) || s.from["file_name"] != nil && isOff(s.from["hf_hub_url"])
+	return err == nil && info.Mode().IsRegular() || !isOff(s.from["data_files"]) ||
+		s.from["file_name"] != nil && isOff(s.from["hf_hub_url"])
 }
 
 // specialToken accepts a token that the base model has in that role anyway.

@@ -7,7 +7,8 @@ import (
 
 // interleaves reports whether LLaMA-Factory draws from its datasets by shares, instead of joining them.
 func (r *recipe) interleaves() bool {
-	return slices.Contains([]string{"interleave_under", "interleave_over"}, textOf(r.top.from["mix_strategy"])) && len(namesOf(r.top.from["dataset"])) > 1
+	return slices.Contains([]string{"interleave_under", "interleave_over"}, textOf(r.top.from["mix_strategy"])) &&
+		len(namesOf(r.top.from["dataset"])) > 1
 }
 
 // shares returns the share of each dataset: interleave_probs, or else the same for all. It is nil if they are invalid.
@@ -18,7 +19,8 @@ func (r *recipe) shares() (all []float64) {
 	}
 	for _, text := range namesOf(r.top.from["interleave_probs"]) {
 		share, err := strconv.ParseFloat(text, 64)
-		if all = append(all, share); err != nil || !(share > 0 && share <= 1) {
+		all = append(all, share)
+		if err != nil || !(share > 0 && share <= 1) {
 			return nil
 		}
 	}
@@ -40,7 +42,10 @@ func (r *recipe) weigh(datasets []values) {
 func mixStrategy(k key) Note {
 	switch {
 	case k.interleaves():
-		return Note{Fate: Kept, Here: "datasets[0].weight", Why: "the shares are the same, but an epoch has as many examples as the datasets together"}
+		return Note{
+			Fate: Kept, Here: "datasets[0].weight",
+			Why: "the shares are the same, but an epoch has as many examples as the datasets together",
+		}
 	case k.value == "interleave_under" || k.value == "interleave_over":
 		return harmless("there is only one dataset")
 	}

@@ -78,7 +78,8 @@ func listed(here string) rule {
 			if entries[name] == nil {
 				return refused("%s does not list %s", path, name)
 			}
-			all = append(all, k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name]).translateEntry())
+			all = append(all,
+				k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name]).translateEntry())
 		}
 		if here == "datasets" {
 			k.weigh(all)
@@ -140,7 +141,8 @@ func fixedColumn(k key) Note {
 
 // usualColumns are the fields that Carillon reads whenever records have them, and the columns that make LLaMA-Factory do so.
 var usualColumns = []struct{ field, column, onlyType string }{
-	{"input", "query", "instruction"}, {"context", "query", "instruction"}, {"history", "history", "instruction"}, {"system", "system", ""}, {"tools", "tools", ""},
+	{"input", "query", "instruction"}, {"context", "query", "instruction"}, {"history", "history", "instruction"},
+	{"system", "system", ""}, {"tools", "tools", ""},
 }
 
 // unnamedColumns returns the usualColumns that an entry does not name, each with what to do.
@@ -173,7 +175,8 @@ func fileName(k key) Note { return k.keepPath(k.filePath(), k.unnamedColumns()) 
 func toolsColumn(k key) Note {
 	name := textOf(k.top.from["template"])
 	if hasTools := k.data.records == 0 || k.data.filled[k.text()] > 0; hasTools && name != "" && !k.isOwnTemplate(name) {
-		return refused("template %s cannot write tools here; remove the key template to use the base model's own, which must know tools", name)
+		return refused("template %s cannot write tools here; remove the key template to use the base model's own, which must know tools",
+			name)
 	}
 	return fixedColumn(k)
 }

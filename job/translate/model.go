@@ -32,7 +32,8 @@ func resumed(k key) Note {
 	if k.value == true || isOff(k.value) {
 		return harmless("a job is resumed on request")
 	}
-	return refused("checkpoints of %s are not read; remove the key to start anew, or name the checkpoint as the adapter or the base model", k.program)
+	return refused("checkpoints of %s are not read; remove the key to start anew, or name the checkpoint as the adapter or the base model",
+		k.program)
 }
 
 // fasterPlugins are the packages of Axolotl's plugins that change only speed and logs.
@@ -123,7 +124,8 @@ func listedTargets(k key) Note {
 	case len(others) == 0:
 		return harmless("lora_target_linear has them all")
 	case slices.ContainsFunc(others, func(name string) bool { return name != "embed_tokens" && name != "lm_head" }):
-		return refused("only embed_tokens and lm_head can be added to lora_target_linear; expected all modules in this list, and that key removed")
+		return refused(
+			"only embed_tokens and lm_head can be added to lora_target_linear; expected all modules in this list, and that key removed")
 	}
 	return partOf(targetModules)(k)
 }

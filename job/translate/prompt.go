@@ -29,7 +29,8 @@ func (s *section) format(keys values) format {
 // system_format around an empty one.
 func (f format) fitsAll(data Survey) bool {
 	name := f.get("field_system", "")
-	return name == "" || data.filled[name] == data.records || data.present[name] == data.records && f.get("system_format", "{system}") == "{system}"
+	return name == "" || data.filled[name] == data.records ||
+		data.present[name] == data.records && f.get("system_format", "{system}") == "{system}"
 }
 
 // hasInput reports whether the records have an input beside their instruction.
@@ -59,7 +60,9 @@ func (f format) system() string {
 // template returns the format as a dataset's template.
 func (f format) template() (string, error) {
 	_, turn := f.turn()
-	text, err := fill(turn, map[string]string{"{instruction}": "{" + f.get("field_instruction", "instruction") + "}", "{input}": "{" + f.get("field_input", "input") + "}"})
+	text, err := fill(turn, map[string]string{
+		"{instruction}": "{" + f.get("field_instruction", "instruction") + "}", "{input}": "{" + f.get("field_input", "input") + "}",
+	})
 	if f.system() == "" || err != nil {
 		return text, err
 	}
@@ -74,7 +77,8 @@ var braces = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}|[{}]`)
 func fill(text string, with map[string]string) (_ string, err error) {
 	text = braces.ReplaceAllStringFunc(text, func(part string) string {
 		if with[part] == "" && part != "{{" && part != "}}" {
-			err = fmt.Errorf("a format has %s; expected {instruction} and {input}, {system} in system_format, and other braces doubled", part)
+			err = fmt.Errorf("a format has %s; expected {instruction} and {input}, {system} in system_format, and other braces doubled",
+				part)
 		}
 		return cmp.Or(with[part], part)
 	})
@@ -85,7 +89,8 @@ func fill(text string, with map[string]string) (_ string, err error) {
 func promptFormat(k key) Note {
 	f := k.format(k.value.(values))
 	if !f.fitsAll(k.data) {
-		return refused("only some records have a system message in the field %s, and all get one template; expected two datasets", f["field_system"])
+		return refused("only some records have a system message in the field %s, and all get one template; expected two datasets",
+			f["field_system"])
 	}
 	template, err := f.template()
 	if err != nil {

@@ -104,7 +104,8 @@ func programOf(from values) (program, error) {
 	case from["base_model"] != nil:
 		return axolotl, nil
 	case from["model"] != nil && from["train_dataset"] != nil:
-		return 0, errors.New("the keys model and train_dataset are of LLaMA-Factory's format v1, which is not read; expected the format with model_name_or_path and dataset")
+		return 0, errors.New("the keys model and train_dataset are of LLaMA-Factory's format v1, which is not read; " +
+			"expected the format with model_name_or_path and dataset")
 	}
 	return 0, errors.New("no key base_model or model_name_or_path; expected a recipe of Axolotl or LLaMA-Factory")
 }

@@ -96,44 +96,103 @@ func with(t testing.TB, recipe, keys string) values {
 func TestMeaningIsKept(t *testing.T) {
 	inProject(t)
 	for _, tt := range []struct{ recipe, keys, want string }{ // null: the result lacks the key
-		{ax, "", "method: full, num_epochs: 1, lanes: 1, micro_batch_size: 1, val_set_size: 0, warmup_ratio: 0.03, sequence_len: 512, lora: null, datasets: [{path: a, type: messages}]"},
+		{
+			ax, "", "method: full, num_epochs: 1, lanes: 1, micro_batch_size: 1, val_set_size: 0, warmup_ratio: 0.03, sequence_len: " +
+				"512, lora: null, datasets: [{path: a, type: messages}]",
+		},
 		{ax, "revision_of_model: v1, lora_r: 4", "base_model: b@v1, lora: null"},
-		{ax, "num_epochs: 2, max_steps: 10000, eval_steps: 0.25", "max_steps: 10000, num_epochs: null, eval_steps: 2500, warmup_ratio: 0.01"},
-		{lf, "dataset: 'plain,plain', mix_strategy: interleave_over, interleave_probs: '0.75,0.25'", "datasets: [{path: data/plain.json, type: instruction, weight: 0.75}, {path: data/plain.json, type: instruction, weight: 0.25}]"},
+		{
+			ax, "num_epochs: 2, max_steps: 10000, eval_steps: 0.25",
+			"max_steps: 10000, num_epochs: null, eval_steps: 2500, warmup_ratio: 0.01",
+		},
+		{
+			lf, "dataset: 'plain,plain', mix_strategy: interleave_over, interleave_probs: '0.75,0.25'",
+			"datasets: [{path: data/plain.json, type: instruction, weight: 0.75}, {path: data/plain.json, type: " +
+				"instruction, weight: 0.25}]",
+		},
 		{ax, "num_epochs: 2, max_steps: -1", "max_steps: null, num_epochs: 2"},
 		{ax, "warmup_steps: 0.1", "warmup_ratio: 0.1, warmup_steps: null"},
 		{ax, "warmup_steps: 5, warmup_ratio: 0.1", "warmup_ratio: null, warmup_steps: 5"},
 		{ax, "lr_scheduler: constant, warmup_steps: 5", "warmup_ratio: 0, warmup_steps: null"},
-		{ax, "lr_scheduler: constant_with_warmup, warmup_steps: 5, optimizer: paged_adamw_8bit", "lr_scheduler: constant, warmup_steps: 5, optimizer: adamw"},
+		{
+			ax, "lr_scheduler: constant_with_warmup, warmup_steps: 5, optimizer: paged_adamw_8bit",
+			"lr_scheduler: constant, warmup_steps: 5, optimizer: adamw",
+		},
 		{ax, "batch_size: 8, micro_batch_size: 2", "lanes: 4"},
 		{ax, "early_stopping_patience: 2, val_set_size: 0.1", "load_best_model_at_end: true"},
 		{ax, "eval_steps: 5, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: true"},
 		{ax, "eval_steps: 4, save_steps: 10, val_set_size: 0.1", "load_best_model_at_end: null"},
-		{ax, "adapter: qlora, lora_r: 4, lora_target_linear: true, lora_target_modules: [q_proj]", "method: lora, load_in_4bit: true, lora: {r: 4, target_modules: all-linear}"},
+		{
+			ax, "adapter: qlora, lora_r: 4, lora_target_linear: true, lora_target_modules: [q_proj]",
+			"method: lora, load_in_4bit: true, lora: {r: 4, target_modules: all-linear}",
+		},
 		{lf, "quantization_bit: '8', quantization_method: bnb", "load_in_8bit: true"},
-		{ax, "adapter: lora, lora_target_linear: true, lora_target_modules: [embed_tokens]", "lora: {target_modules: [q_proj, k_proj, v_proj, o_proj, gate_proj, up_proj, down_proj, embed_tokens]}"},
+		{
+			ax, "adapter: lora, lora_target_linear: true, lora_target_modules: [embed_tokens]",
+			"lora: {target_modules: [q_proj, k_proj, v_proj, o_proj, gate_proj, up_proj, down_proj, embed_tokens]}",
+		},
 		{ax, "adapter: lora, lora_model_dir: old, lora_r: 4", "init_from: old, lora: null"},
-		{ax, "datasets: [{path: me/a, revision: v1, split: 'train[:1%]', type: completion, field: body}]", "datasets: [{path: me/a@v1, split: 'train[:1%]', type: completion, field_text: body}]"},
-		{ax, "datasets: [{path: data, data_files: [data/a, data/b], type: alpaca}], chat_template: phi_3", "datasets: [{path: data/a, type: alpaca}, {path: data/b, type: alpaca}], chat_template: null"},
-		{ax, "datasets: [{path: a, type: chat_template, chat_template: llama3, message_property_mappings: {role: who}, roles: {user: [human]}}], chat_template: chatml",
-			"chat_template: llama3, datasets: [{path: a, type: messages, message_field_role: who}]"},
+		{
+			ax, "datasets: [{path: me/a, revision: v1, split: 'train[:1%]', type: completion, field: body}]",
+			"datasets: [{path: me/a@v1, split: 'train[:1%]', type: completion, field_text: body}]",
+		},
+		{
+			ax, "datasets: [{path: data, data_files: [data/a, data/b], type: alpaca}], chat_template: phi_3",
+			"datasets: [{path: data/a, type: alpaca}, {path: data/b, type: alpaca}], chat_template: null",
+		},
+		{
+			ax, "datasets: [{path: a, type: chat_template, chat_template: llama3, message_property_mappings: {role: who}, roles: {user: " +
+				"[human]}}], chat_template: chatml",
+			"chat_template: llama3, datasets: [{path: a, type: messages, message_field_role: who}]",
+		},
 		{ax, "chat_template: jinja, chat_template_jinja: '{{ messages }}'", "chat_template: '{{ messages }}'"},
 		{ax, "base_model: Qwen/Qwen3-0.6B, chat_template: qwen3", "chat_template: null"},
-		{ax, "datasets: [{path: a, type: {field_instruction: q, field_output: r}}]", "datasets: [{path: a, type: prompt_completion, template: '{q} ', output: r}]"},
-		{ax, "datasets: [{path: a, type: {field_instruction: input, field_input: instruction, system_prompt: 'Say {x}.', system_format: '<{system}>', format: '{{{instruction}}} {input}:'}}]",
-			"datasets: [{path: a, type: prompt_completion, template: '<Say {{x}}.>{{{input}}} {instruction}:', output: output}]"},
-		{ax, "datasets: [{path: data/plain.json, type: {field_system: system, system_prompt: 'S '}}]", "datasets: [{path: data/plain.json, type: prompt_completion, template: 'S {instruction} ', output: output}]"},
-		{ax, "datasets: [{path: all.json, type: {system_prompt: S}}]", "datasets: [{path: all.json, type: prompt_completion, template: '{system}{instruction} ', output: output}]"},
-		{ax, "test_datasets: [{path: b.jsonl, split: test}, {path: b.jsonl, split: 'test[:5]'}]", "test_datasets: [{path: b.jsonl}, {path: b.jsonl, split: 'train[:5]'}]"},
-		{ax, "special_tokens: {eos_token: </s>}, datasets: [{path: a, type: sharegpt, conversation: chatml}]", "special_tokens: null, datasets: [{path: a, type: sharegpt}]"},
+		{
+			ax, "datasets: [{path: a, type: {field_instruction: q, field_output: r}}]",
+			"datasets: [{path: a, type: prompt_completion, template: '{q} ', output: r}]",
+		},
+		{
+			ax, "datasets: [{path: a, type: {field_instruction: input, field_input: instruction, system_prompt: " +
+				"'Say {x}.', system_format: '<{system}>', format: '{{{instruction}}} {input}:'}}]",
+			"datasets: [{path: a, type: prompt_completion, template: '<Say {{x}}.>{{{input}}} {instruction}:', output: output}]",
+		},
+		{
+			ax, "datasets: [{path: data/plain.json, type: {field_system: system, system_prompt: 'S '}}]",
+			"datasets: [{path: data/plain.json, type: prompt_completion, template: 'S {instruction} ', output: output}]",
+		},
+		{
+			ax, "datasets: [{path: all.json, type: {system_prompt: S}}]",
+			"datasets: [{path: all.json, type: prompt_completion, template: '{system}{instruction} ', output: output}]",
+		},
+		{
+			ax, "test_datasets: [{path: b.jsonl, split: test}, {path: b.jsonl, split: 'test[:5]'}]",
+			"test_datasets: [{path: b.jsonl}, {path: b.jsonl, split: 'train[:5]'}]",
+		},
+		{
+			ax, "special_tokens: {eos_token: </s>}, datasets: [{path: a, type: sharegpt, conversation: chatml}]",
+			"special_tokens: null, datasets: [{path: a, type: sharegpt}]",
+		},
 
-		{lf, "", "method: lora, lora: {r: 8, lora_alpha: 16}, lanes: 1, micro_batch_size: 8, sequence_len: 2048, excess_length_strategy: truncate, learning_rate: 0.00005, " +
-			"lr_scheduler: linear, num_epochs: 3, warmup_ratio: 0, datasets: [{path: data/plain.json, type: instruction}]"},
+		{
+			lf, "", "method: lora, lora: {r: 8, lora_alpha: 16}, lanes: 1, micro_batch_size: 8, sequence_len: " +
+				"2048, excess_length_strategy: truncate, learning_rate: 0.00005, " +
+				"lr_scheduler: linear, num_epochs: 3, warmup_ratio: 0, datasets: [{path: data/plain.json, type: instruction}]",
+		},
 		{lf, "lora_rank: 16, use_dora: true, use_rslora: true, additional_target: embed_tokens, lora_target: 'q_proj, v_proj'",
-			"lora: {r: 16, lora_alpha: 32, use_dora: true, use_rslora: true, modules_to_save: [embed_tokens], target_modules: [q_proj, v_proj]}"},
-		{lf, "dataset: 'turns, talks', eval_dataset: plain, max_samples: 9", "test_datasets: [{path: data/plain.json, type: instruction, limit: 9}], datasets: [{path: data/turns.json, type: instruction, limit: 9}, " +
-			"{path: data/talks.json, type: sharegpt, field_messages: turns, message_field_role: who, message_field_content: says, limit: 9}]"},
-		{lf, "stage: pt, dataset: web, template: llama3", "datasets: [{path: me/web, name: en, split: test, type: completion, field_text: body}], chat_template: null, sample_packing: true, packing_strategy: wrapped"},
+			"lora: {r: 16, lora_alpha: 32, use_dora: true, use_rslora: true, modules_to_save: [embed_tokens], target_modules: " +
+				"[q_proj, v_proj]}"},
+		{
+			lf, "dataset: 'turns, talks', eval_dataset: plain, max_samples: 9",
+			"test_datasets: [{path: data/plain.json, type: instruction, limit: 9}], datasets: [{path: data/turns.json, type: " +
+				"instruction, limit: 9}, " +
+				"{path: data/talks.json, type: sharegpt, field_messages: turns, message_field_role: who, message_field_content: " +
+				"says, limit: 9}]",
+		},
+		{
+			lf, "stage: pt, dataset: web, template: llama3",
+			"datasets: [{path: me/web, name: en, split: test, type: completion, field_text: body}], chat_template: " +
+				"null, sample_packing: true, packing_strategy: wrapped",
+		},
 		{lf, "packing: false, neat_packing: true, template: qwen3_nothink", "sample_packing: true, chat_template: chatml"},
 	} {
 		result, _, err := imported(t, with(t, tt.recipe, tt.keys))
@@ -169,7 +228,10 @@ func TestAnotherMeaningIsRefused(t *testing.T) {
 		{ax, "test_datasets: [{path: a, type: chat_template, chat_template: llama3}]", "test_datasets[0].chat_template"},
 		{ax, "datasets: [{path: a, type: 'alpaca:chat'}]", "datasets[0].type"},
 		{ax, "datasets: [{path: a, type: {format: '{question}'}}]", "datasets[0].type"},
-		{ax, "datasets: [{path: a, type: {format: '{instruction}: {input}', no_input_format: '{instruction}'}}]", "datasets[0].type.no_input_format"},
+		{
+			ax, "datasets: [{path: a, type: {format: '{instruction}: {input}', no_input_format: '{instruction}'}}]",
+			"datasets[0].type.no_input_format",
+		},
 		{ax, "datasets: [{path: a}, {path: a, drop_system_message: true}]", "datasets[1].drop_system_message"},
 		{ax, "datasets: [{path: a, train_on_eos: last}]", "datasets[0].train_on_eos"},
 		{ax, "datasets: [{path: a, shards: 10}]", "datasets[0].shards"},
@@ -219,11 +281,15 @@ func TestErrors(t *testing.T) {
 
 func TestTemplatesThatAreWrittenOut(t *testing.T) {
 	inProject(t)
-	talk := []any{jinja.Dict{{Key: "role", Value: "user"}, {Key: "content", Value: "Q"}}, jinja.Dict{{Key: "role", Value: "assistant"}, {Key: "content", Value: "A"}}}
+	talk := []any{
+		jinja.Dict{{Key: "role", Value: "user"}, {Key: "content", Value: "Q"}},
+		jinja.Dict{{Key: "role", Value: "assistant"}, {Key: "content", Value: "A"}},
+	}
 	for name, want := range map[string]string{
 		"default": "Human: Q</s>\nAssistant:A</s>\n",
 		"zephyr":  "<|system|>\nYou are Zephyr, a helpful assistant.</s><|user|>\nQ</s><|assistant|>\nA</s>",
-		"qwen":    "<|im_start|>system\nYou are Qwen, created by Alibaba Cloud. You are a helpful assistant.<|im_end|>\n<|im_start|>user\nQ<|im_end|>\n<|im_start|>assistant\nA<|im_end|>\n",
+		"qwen": "<|im_start|>system\nYou are Qwen, created by Alibaba Cloud. You are a helpful assistant.<|im_end|>\n" +
+			"<|im_start|>user\nQ<|im_end|>\n<|im_start|>assistant\nA<|im_end|>\n",
 	} {
 		result, _, _ := imported(t, with(t, lf, "template: "+name))
 		template, err := jinja.Parse(fmt.Sprint(parse(t, result)["chat_template"]))

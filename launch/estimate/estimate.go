@@ -47,14 +47,16 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	spec := p.Spec
 	e = Estimate{
 		Machines: j.Machines, Memory: j.plan.Predict(), Step: j.step(), Steps: p.Steps(), Busy: j.busy(),
-		Tokens: int(fill(p)*float64(spec.SequenceLen)) * spec.MicroBatchSize * spec.Lanes, Checkpoint: checkpoint.StateSize(p.Base.TrainableSize),
+		Tokens:     int(fill(p)*float64(spec.SequenceLen)) * spec.MicroBatchSize * spec.Lanes,
+		Checkpoint: checkpoint.StateSize(p.Base.TrainableSize),
 	}
 	e.BusyLanes, e.BusyMemory = j.busyLanes()
 	if advice := launch.SpeedAdvice(m.Device.Kind, spec, p.Base); advice != "" {
 		e.Warnings = append(e.Warnings, advice)
 	}
 	if e.Busy < 0.5 {
-		e.Warnings = append(e.Warnings, fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-e.Busy), j.remedy(e.BusyLanes)))
+		e.Warnings = append(e.Warnings,
+			fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-e.Busy), j.remedy(e.BusyLanes)))
 	}
 	return e, j.plan.CheckMachine(m.Memory)
 }
@@ -77,7 +79,13 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 	}
 	spec := p.Spec
 	m.Cores, spec.Nodes, spec.ReinitWeights = cmp.Or(m.Cores, 12*m.Devices), m.Count, true // config.json alone gives the shapes
-	j = setup{Machines: m, plan: launch.MemoryPlan{Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices, DeviceMemory: int64(backend.MemoryFraction * m.Device.Memory)}}
+	j = setup{
+		Machines: m,
+		plan: launch.MemoryPlan{
+			Spec: spec, Base: p.Base, Kind: m.Device.Kind, Devices: m.Devices,
+			DeviceMemory: int64(backend.MemoryFraction * m.Device.Memory),
+		},
+	}
 	if j.plan, err = j.plan.OnBackend(); err != nil {
 		return j, err
 	}
@@ -97,7 +105,8 @@ func fill(p *plan.Plan) float64 {
 func (j setup) busyLanes() (lanes int, memory int64) {
 	all := j.Count * j.Devices
 	for lanes := all; lanes <= job.MaxLanes; lanes += all {
-		if j.plan.Spec.Lanes = lanes; j.busy() >= busyEnough && j.plan.CheckMachine(j.Memory) == nil {
+		j.plan.Spec.Lanes = lanes
+		if j.busy() >= busyEnough && j.plan.CheckMachine(j.Memory) == nil {
 			return lanes, j.plan.Predict().Lost.Host()
 		}
 	}

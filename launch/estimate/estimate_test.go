@@ -20,14 +20,17 @@ import (
 func llama1B(t *testing.T, set ...string) *plan.Plan {
 	dir := t.TempDir()
 	text := filepath.Join(dir, "text.txt")
-	err := errors.Join(tokenizertest.Write(dir, "", 257, "</s>"), os.WriteFile(text, []byte(strings.Repeat("a bell rings. ", 20_000)), 0o644),
+	err := errors.Join(tokenizertest.Write(dir, "", 257, "</s>"),
+		os.WriteFile(text, []byte(strings.Repeat("a bell rings. ", 20_000)), 0o644),
 		os.WriteFile(filepath.Join(dir, "config.json"), []byte(`{"model_type": "llama", "vocab_size": 128256, "hidden_size": 2048, "intermediate_size": 8192,
 		"num_hidden_layers": 16, "num_attention_heads": 32, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": true, "bos_token_id": 256}`), 0o644))
 	if err != nil {
 		t.Fatal(err)
 	}
-	recipe, err := job.NewRecipe(dir, job.Dataset{Path: text}).With(append([]string{"method=full", "bf16=true", "flash_attention=true", "sequence_len=2048",
-		"lanes=8", "micro_batch_size=1", "max_steps=100", "val_set_size=0"}, set...)...)
+	recipe, err := job.NewRecipe(dir, job.Dataset{Path: text}).With(append([]string{
+		"method=full", "bf16=true", "flash_attention=true", "sequence_len=2048",
+		"lanes=8", "micro_batch_size=1", "max_steps=100", "val_set_size=0",
+	}, set...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,14 +73,16 @@ func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 
 // make accelerators gives 26.9 ms for the compiled programs of this lane.
 func TestDeviceTimeIsNearTheCompilers(t *testing.T) {
-	e := estimate(t, llama1B(t, "method=lora", "lora.r=8", "lora.target_modules=all-linear", "lanes=1"), Machines{Count: 1, Devices: 1, Device: H100})
+	e := estimate(t, llama1B(t, "method=lora", "lora.r=8", "lora.target_modules=all-linear", "lanes=1"),
+		Machines{Count: 1, Devices: 1, Device: H100})
 	checkNear(t, "seconds of the roofline", rooflineShare*(e.Step.Forward[0].Seconds+e.Step.Backward[0].Seconds), 0.0269, 0.15)
 }
 
 func TestASlowLinkLimitsAStep(t *testing.T) {
 	m := Machines{Count: 2, Devices: 1, Device: H100, Link: 1e9, Price: 3}
 	e := estimate(t, llama1B(t, "gradient_checkpointing=true"), m)
-	const sending = 1.2358e9 / 2 * (12 + 9) / 0.9e9 // seconds: each of two machines sends one half unfinished, in 12 bits, and the other in 9
+	// seconds: each of two machines sends one half unfinished, in 12 bits, and the other in 9
+	const sending = 1.2358e9 / 2 * (12 + 9) / 0.9e9
 	checkNear(t, "seconds", e.Step.Seconds(), sending, 0.1)
 	checkNear(t, "cost", e.Cost(), 100*sending/3600*2*3, 0.1)
 	checkNear(t, "checkpoint", float64(e.Checkpoint), 12*1.2358e9, 0.001)
@@ -105,7 +110,9 @@ func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
 func TestWhatDoesNotFitIsRefused(t *testing.T) {
 	small := H100
 	small.Memory = 1e9
-	for what, m := range map[string]Machines{"machine's": {Count: 1, Devices: 1, Device: H100, Memory: 14e9}, "device's": {Count: 1, Devices: 1, Device: small}} {
+	for what, m := range map[string]Machines{
+		"machine's": {Count: 1, Devices: 1, Device: H100, Memory: 14e9}, "device's": {Count: 1, Devices: 1, Device: small},
+	} {
 		e, err := Of(llama1B(t), m)
 		if tooLarge, _ := errors.AsType[*launch.TooLargeError](err); tooLarge == nil || tooLarge.What != what || e.Steps != 100 {
 			t.Errorf("%v; want an estimate, and that the %s memory is too small", err, what)

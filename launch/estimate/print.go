@@ -14,7 +14,10 @@ func (e Estimate) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
 	for _, line := range [][2]string{
-		{"a step", fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())},
+		{
+			"a step", fmt.Sprintf("%s for %s tokens, limited by %s",
+				seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit()),
+		},
 		{"  forward", phase(e.Step.Forward)},
 		{"  backward", phase(e.Step.Backward)},
 		{"  then", phase(e.Step.Update)},
@@ -29,7 +32,8 @@ func (e Estimate) String() string {
 
 // String describes the machines in one line.
 func (m Machines) String() string {
-	text := fmt.Sprintf("%s with %d x %s (%s) and %d cores", english.Plural(m.Count, "machine", ""), m.Devices, m.Device.Name, humanize.Bytes(uint64(m.Device.Memory)), m.Cores)
+	text := fmt.Sprintf("%s with %d x %s (%s) and %d cores",
+		english.Plural(m.Count, "machine", ""), m.Devices, m.Device.Name, humanize.Bytes(uint64(m.Device.Memory)), m.Cores)
 	if m.Count > 1 {
 		text += ", " + humanize.SI(m.Link, "bit/s")
 	}
@@ -48,7 +52,8 @@ func phase(all []Resource) string {
 func (e Estimate) busyText() string {
 	text := fmt.Sprintf("%.0f %% of a step", 100*e.Busy)
 	if e.BusyLanes > 0 && e.Busy < busyEnough {
-		text += fmt.Sprintf("; %.0f %% with lanes: %d, and then a host needs up to %s", 100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
+		text += fmt.Sprintf("; %.0f %% with lanes: %d, and then a host needs up to %s",
+			100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
 	}
 	return text
 }

@@ -51,7 +51,10 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 	}
 	info, _, err := export.Open(spec.InitFrom)
 	if err == nil && info.Spec.TaskType.Output() == job.Number && info.Spec.Input.Unit == (job.Scale{}) {
-		env.Emit(run.Warning{Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; if your targets have another unit, leave init_from out"})
+		env.Emit(run.Warning{
+			Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; " +
+				"if your targets have another unit, leave init_from out",
+		})
 		return false, nil
 	}
 	return !spec.TargetScale.Near(info.Spec.Input.Unit), err
@@ -100,14 +103,16 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
-	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}, env)
+	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context},
+		env)
 	switch {
 	case err != nil:
 		return err
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
 	case p.Spec.IsFitted() && p.Report().Train < linear.Folds:
-		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation", p.Report().Train, p.Spec.Method, linear.Folds)
+		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
+			p.Report().Train, p.Spec.Method, linear.Folds)
 	}
 	return nil
 }

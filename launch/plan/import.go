@@ -46,7 +46,9 @@ func (f namedFiles) Survey(d job.Dataset, s *translate.Survey) {
 func (f namedFiles) SpecialToken(base, role string) (_ string, err error) {
 	repo, isName := hub.ParseName(hub.Model, base)
 	if _, missing := os.Stat(base); isName && missing != nil { // without the weights
-		base, err = f.env.Hub().Snapshot(f.ctx, repo, func(file string) bool { return file == "config.json" || slices.Contains(model.TokenizerFiles, file) })
+		base, err = f.env.Hub().Snapshot(f.ctx, repo, func(file string) bool {
+			return file == "config.json" || slices.Contains(model.TokenizerFiles, file)
+		})
 	} else {
 		err = f.env.Locate(f.ctx, &base)
 	}

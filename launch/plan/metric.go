@@ -31,7 +31,8 @@ func (p *Plan) checkMetric() error {
 	s := &p.Spec
 	s.MetricForBestModel = strings.TrimPrefix(s.MetricForBestModel, "eval_")
 	if keys := p.metricKeys(); s.MetricForBestModel != "" && !slices.Contains(keys, s.MetricForBestModel) {
-		return fmt.Errorf("metric_for_best_model: %s; for this data (task_type %s) expected one of %s", s.MetricForBestModel, s.TaskType, strings.Join(keys, ", "))
+		return fmt.Errorf("metric_for_best_model: %s; for this data (task_type %s) expected one of %s",
+			s.MetricForBestModel, s.TaskType, strings.Join(keys, ", "))
 	}
 	return nil
 }

@@ -138,9 +138,11 @@ func (p *Plan) inspect(ctx context.Context, env run.Env) (err error) {
 	case err != nil:
 		return err
 	case s.SequenceLen > p.Base.Context-p.Base.VirtualTokens && p.Base.VirtualTokens > 0:
-		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d", s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context, s.Method, p.Base.VirtualTokens)
+		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d",
+			s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context, s.Method, p.Base.VirtualTokens)
 	case s.SequenceLen > p.Base.Context:
-		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens", s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context)
+		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens",
+			s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context)
 	}
 	return nil
 }
@@ -151,11 +153,16 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 		return nil
 	}
 	p.Init, err = export.LoadInitWeights(p.Spec, p.Base.Hash, p.Trainables())
-	if p.Spec.InitSHA256 = p.Init.SHA256; p.Init.Note != "" {
+	p.Spec.InitSHA256 = p.Init.SHA256
+	if p.Init.Note != "" {
 		env.Note("init_from: " + p.Init.Note)
 	}
 	if bits := p.Init.BaseBits; bits > 0 && bits != p.Spec.BaseBits() {
-		env.Emit(run.Warning{Text: fmt.Sprintf("init_from was trained on the base model in %d bits, and this job is not; to go on with that, set load_in_%[1]dbit: true", bits)})
+		env.Emit(run.Warning{
+			Text: fmt.Sprintf(
+				"init_from was trained on the base model in %d bits, and this job is not; to go on with that, set load_in_%[1]dbit: true",
+				bits),
+		})
 	}
 	return err
 }

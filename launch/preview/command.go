@@ -63,9 +63,12 @@ func awaitLimit(maxBytes int64) error {
 	debug.SetMemoryLimit(maxBytes / 4 * 3) // so that garbage does not count
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	for range time.Tick(10 * time.Millisecond) {
-		if metrics.Read(heap); heap[0].Value.Uint64() > uint64(maxBytes) {
+		metrics.Read(heap)
+		if heap[0].Value.Uint64() > uint64(maxBytes) {
 			break
 		}
 	}
-	return job.BadInput(fmt.Errorf("reading the data takes more than %s of memory: expected a smaller file, or JSON Lines, which are not read whole", humanize.Bytes(uint64(maxBytes))))
+	return job.BadInput(fmt.Errorf(
+		"reading the data takes more than %s of memory: expected a smaller file, or JSON Lines, which are not read whole",
+		humanize.Bytes(uint64(maxBytes))))
 }

@@ -62,7 +62,8 @@ func Run(ctx context.Context, env run.Env, recipe job.Recipe, rows int, maxBytes
 	}
 	defer context.AfterFunc(ctx, func() { _ = child.Kill() })() // it fails only if the child has ended
 	_ = child.WriteStdin(string(line) + "\n")                   // likewise
-	if <-child.Done(); ctx.Err() != nil {
+	<-child.Done()
+	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
 	return out.result(child.ExitError())

@@ -286,7 +286,8 @@ func CheckName(name string) error {
 // parseName splits the plugin's file off the name, and checks both.
 func (o Options) parseName() (Options, error) {
 	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")
-	switch o.standIns = 1; kind {
+	o.standIns = 1
+	switch kind {
 	case StandIn:
 		var err error
 		if o.standIns, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.standIns < 1 || o.standIns > maxStandIns {

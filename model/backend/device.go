@@ -111,7 +111,8 @@ func (o Options) prepare(ctx context.Context, d device) (Choice, error) {
 		return Choice{}, fmt.Errorf("%w (plugin %s)", err, path)
 	}
 	c.Device, c.Devices, c.Memory = v.Device, v.Passed, lesserLimit(v.Memory, o.Memory)
-	c.Why = fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend", d.kind, len(v.Passed), v.Device, path, v.Worst)
+	c.Why = fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
+		d.kind, len(v.Passed), v.Device, path, v.Worst)
 	c.Why = strings.Join(append([]string{c.Why}, v.Failed...), "; ")
 	return c, nil
 }
@@ -135,7 +136,8 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 		return path, nil
 	}
 	if o.Name == Auto && !in.HaveWheels() {
-		return "", fmt.Errorf("its plugin is not installed; naming the backend %s fetches it once (%.1f GB), and %s:FILE uses yours", d.kind, float64(in.Size())/1e9, d.kind)
+		return "", fmt.Errorf("its plugin is not installed; naming the backend %s fetches it once (%.1f GB), and %s:FILE uses yours",
+			d.kind, float64(in.Size())/1e9, d.kind)
 	}
 	return in.Run(ctx)
 }

@@ -57,7 +57,8 @@ func withGPU(t *testing.T, file string) backend.Options {
 	t.Helper()
 	root := t.TempDir()
 	plugins := filepath.Join(root, "plugins")
-	err := errors.Join(os.Mkdir(filepath.Join(root, "dev"), 0o755), os.Mkdir(plugins, 0o755), os.WriteFile(filepath.Join(root, "dev/nvidia0"), nil, 0o644))
+	err := errors.Join(os.Mkdir(filepath.Join(root, "dev"), 0o755), os.Mkdir(plugins, 0o755),
+		os.WriteFile(filepath.Join(root, "dev/nvidia0"), nil, 0o644))
 	if file != "" {
 		err = errors.Join(err, os.Symlink(file, filepath.Join(plugins, "pjrt_c_api_cuda_plugin.so")))
 	}
@@ -73,7 +74,9 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 	t.Setenv(faultEnv, "none")
 	t.Setenv("XLA_FLAGS", "--xla_gpu_autotune_level=4")
 	var log, progress bytes.Buffer
-	o := backend.Options{Name: "cuda:" + standIn(t), Prober: []string{os.Args[0]}, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: &progress}
+	o := backend.Options{
+		Name: "cuda:" + standIn(t), Prober: []string{os.Args[0]}, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: &progress,
+	}
 	be, err := backend.Open(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -162,7 +165,8 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 	o := withGPU(t, standIn(t))
 	o.Prober = nil
 	c, err := backend.Choose(t.Context(), o)
-	if err != nil || c.Kind != backend.CPU || !strings.Contains(c.Why, "cuda is not used: this program has no probe process to try a device") {
+	if err != nil || c.Kind != backend.CPU ||
+		!strings.Contains(c.Why, "cuda is not used: this program has no probe process to try a device") {
 		t.Errorf("auto chooses %+v, %v", c, err)
 	}
 	o.Prober = []string{filepath.Join(t.TempDir(), "gone")}
@@ -176,15 +180,18 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	o := withGPU(t, "")
 	o.CacheDir = t.TempDir()
 	c, err := backend.Choose(t.Context(), o)
-	if want := "cuda is not used: its plugin is not installed; naming the backend cuda fetches it once (2.0 GB), and cuda:FILE uses yours"; err != nil || !strings.Contains(c.Why, want) {
+	if want := "cuda is not used: its plugin is not installed; naming the backend cuda fetches it once (2.0 GB), " +
+		"and cuda:FILE uses yours"; err != nil || !strings.Contains(c.Why, want) {
 		t.Errorf("auto chooses %+v, %v; want %q", c, err, want)
 	}
 	o.Name = backend.CUDA
-	if _, err = backend.Choose(t.Context(), o); err == nil || !strings.Contains(err.Error(), "XLA's CUDA plugin is not installed, and the network is not to be used") {
+	_, err = backend.Choose(t.Context(), o)
+	if err == nil || !strings.Contains(err.Error(), "XLA's CUDA plugin is not installed, and the network is not to be used") {
 		t.Errorf("by name, offline: %v", err)
 	}
 	o = backend.OnSystem(t.TempDir(), backend.Options{Name: backend.TPU})
-	if _, err = backend.Choose(t.Context(), o); err == nil || !strings.Contains(err.Error(), "this machine has no such device: expected a TPU on the PCI bus") {
+	_, err = backend.Choose(t.Context(), o)
+	if err == nil || !strings.Contains(err.Error(), "this machine has no such device: expected a TPU on the PCI bus") {
 		t.Errorf("no device: %v", err)
 	}
 }

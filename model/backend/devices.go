@@ -26,7 +26,11 @@ func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
 func onDevices(c Choice, log *slog.Logger, backendOf func(number int) compute.Backend) *Backend {
 	var all []*Backend
 	for _, number := range c.Devices {
-		all = append(all, &Backend{compute: offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number)), choice: c, number: number})
+		all = append(all,
+			&Backend{
+				compute: offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number)), choice: c,
+				number: number,
+			})
 	}
 	return &Backend{compute: all[0].compute, choice: c, number: all[0].number, devices: all}
 }
@@ -97,7 +101,8 @@ func (b *Backend) standIn(o Options) (_ *Backend, err error) {
 	broken, lifetime := -1, int64(0)
 	if text := os.Getenv(FailureEnv); text != "" {
 		if _, err := fmt.Sscanf(text, "%d@%d", &broken, &lifetime); err != nil || broken < 0 || broken >= o.standIns {
-			return nil, fmt.Errorf("%s is %q; expected a device from 0 to %d and a number of programs, as in 0@100", FailureEnv, text, o.standIns-1)
+			return nil, fmt.Errorf("%s is %q; expected a device from 0 to %d and a number of programs, as in 0@100",
+				FailureEnv, text, o.standIns-1)
 		}
 	}
 	size := "no limit on the memory"

@@ -118,7 +118,10 @@ type xlaFlag struct{ name, value, reason string }
 // The trial also checks that the flags work and that the numbers are right under them:
 // XLA's deterministic scatter has given wrong values before.
 var cudaFlags = []xlaFlag{
-	{"xla_gpu_deterministic_ops", "true", "no sums by atomic additions, whose order differs from run to run: scatter and reductions use another algorithm, or fail"},
+	{
+		"xla_gpu_deterministic_ops", "true",
+		"no sums by atomic additions, whose order differs from run to run: scatter and reductions use another algorithm, or fail",
+	},
 	{"xla_gpu_autotune_level", "0", "no kernel is chosen by measured time, which differs between processes"},
 }
 

@@ -51,7 +51,8 @@ func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (b
 	if c.plugin, err = openPlugin(path); err == nil && c.onCPU {
 		err = c.registerKernels()
 	}
-	if kept.opening = c; err == nil {
+	kept.opening = c
+	if err == nil {
 		be, err = xla.NewWithOptions(path+goXLAOptions, options) // an absolute path keeps go-xla from looking for other plugins
 	}
 	if err != nil {
@@ -132,7 +133,8 @@ func (k *keeper) free(args unsafe.Pointer) unsafe.Pointer {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	users := k.users[loaded]
-	if k.users[loaded] = users[1:]; len(users) > 1 {
+	k.users[loaded] = users[1:]
+	if len(users) > 1 {
 		return nil
 	}
 	delete(k.users, loaded)

@@ -14,7 +14,8 @@ func TestMemoryFromTheEnvironment(t *testing.T) {
 	}
 	for _, text := range []string{"20", "0", "-1GB", "much", "15EB"} {
 		t.Setenv(MemoryEnv, text)
-		if _, err := Open(t.Context(), Options{Name: Go}); err == nil || !strings.Contains(err.Error(), MemoryEnv+` is "`+text+`"; expected`) {
+		if _, err := Open(t.Context(), Options{Name: Go}); err == nil ||
+			!strings.Contains(err.Error(), MemoryEnv+` is "`+text+`"; expected`) {
 			t.Errorf("%q: error %v, want one that names the variable", text, err)
 		}
 	}

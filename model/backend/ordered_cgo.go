@@ -37,7 +37,9 @@ func (b orderedBuilder) Main() compute.Function { return orderedFunction{b.Build
 type orderedFunction struct{ compute.Function }
 
 // DotGeneral implements compute.Function.
-func (f orderedFunction) DotGeneral(lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig) (compute.Value, error) {
+func (f orderedFunction) DotGeneral(
+	lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig,
+) (compute.Value, error) {
 	result, err := f.Function.DotGeneral(lhs, lhsSummed, lhsBatch, rhs, rhsSummed, rhsBatch, config)
 	if err != nil || !f.areFloat32(lhs, rhs, result) {
 		return result, err
@@ -103,7 +105,9 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 		}
 		return n
 	}
-	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool { return slices.Contains(batch, axis) || slices.Contains(summed, axis) })
+	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool {
+		return slices.Contains(batch, axis) || slices.Contains(summed, axis)
+	})
 	a = operand{x, size(batch), size(free), size(summed), slices.IsSorted(slices.Concat(batch, summed, free))}
 	if order := slices.Concat(batch, free, summed); !a.summedFirst && !slices.IsSorted(order) {
 		a.value, err = f.Transpose(x, order...)

@@ -49,12 +49,16 @@ func TestProductsAreAsDefined(t *testing.T) {
 
 func productsInAllLayouts(x []*Node) (all []*Node) {
 	layouts := func(x *Node, axes string) map[string]*Node {
-		return map[string]*Node{axes: x, axes[:1] + axes[2:] + axes[1:2]: Transpose(x, 1, 2), axes[1:2] + axes[:1] + axes[2:]: Transpose(x, 0, 1)}
+		return map[string]*Node{
+			axes: x, axes[:1] + axes[2:] + axes[1:2]: Transpose(x, 1, 2), axes[1:2] + axes[:1] + axes[2:]: Transpose(x, 0, 1),
+		}
 	}
 	for _, left := range []string{"bmk", "bkm", "mbk"} {
 		for _, right := range []string{"bkn", "bnk"} {
 			at := func(axes, axis string) []int { return []int{strings.Index(axes, axis)} }
-			all = append(all, Dot(layouts(x[0], "bmk")[left], layouts(x[1], "bkn")[right]).General(at(left, "k"), at(left, "b"), at(right, "k"), at(right, "b")))
+			all = append(all,
+				Dot(layouts(x[0], "bmk")[left], layouts(x[1], "bkn")[right]).General(at(left, "k"), at(left, "b"), at(right, "k"),
+					at(right, "b")))
 		}
 	}
 	return all
@@ -116,7 +120,8 @@ func TestSumsOverAnyAxes(t *testing.T) {
 		}
 		return all
 	}
-	if got, want := compile(t, backendtest.CPU(t), sums, x)(), compile(t, backendtest.Go(t), sums, x)(); !slices.EqualFunc(got, want, slices.Equal) {
+	if got, want := compile(t, backendtest.CPU(t), sums, x)(), compile(t, backendtest.Go(t), sums, x)(); !slices.EqualFunc(got, want,
+		slices.Equal) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -159,14 +164,16 @@ func TestProgramsRunOnTheCallersThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(be.Close)
-	run := compile(t, be, func(x []*Node) []*Node { return []*Node{Tanh(Slice(Einsum("ij,jk->ik", x[0], x[0]), AxisRange(0, 8)))} }, randomTensor(1, 512, 512))
+	run := compile(t, be, func(x []*Node) []*Node { return []*Node{Tanh(Slice(Einsum("ij,jk->ik", x[0], x[0]), AxisRange(0, 8)))} },
+		randomTensor(1, 512, 512))
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	thread, process := processorTime(unix.CLOCK_THREAD_CPUTIME_ID), processorTime(unix.CLOCK_PROCESS_CPUTIME_ID)
 	for range 10 {
 		run()
 	}
-	if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) / (processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.4 {
+	if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) /
+		(processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.4 {
 		t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see runOnCaller", 100*share)
 	}
 }

@@ -11,13 +11,18 @@ package backend
 //
 // // The part of PJRT's C API that this package uses. Fields and functions keep their places in
 // // later versions: https://github.com/openxla/xla/blob/main/xla/pjrt/c/pjrt_c_api.h
-// typedef struct { size_t size; void *extensions; struct { size_t size; void *extensions; int major, minor; } version; void *functions[]; } api;
+// typedef struct { size_t size; void *extensions; struct { size_t size; void *extensions; int major, minor; } version;
+// void *functions[]; } api;
 // typedef struct { size_t size; void *extensions; char *code; size_t code_size; char *format; size_t format_size; } program;
-// typedef struct { size_t size; void *extensions, *options; size_t options_size; void *get, *get_arg, *put, *put_arg, *client; } create_args;
-// typedef struct { size_t size; void *extensions, *client; program *program; char *options; size_t options_size; void *loaded; } compile_args;
+// typedef struct { size_t size; void *extensions, *options; size_t options_size; void *get, *get_arg, *put, *put_arg,
+// *client; } create_args;
+// typedef struct { size_t size; void *extensions, *client; program *program; char *options; size_t options_size; void
+// *loaded; } compile_args;
 // typedef struct { size_t size; void *extensions, *loaded, *executable; } get_executable_args;
-// typedef struct { size_t size; void *extensions, *executable; char *bytes; size_t bytes_size; void *holder; void (*free_holder)(void *); } serialize_args;
-// typedef struct { size_t size; void *extensions, *client; char *bytes; size_t bytes_size; void *loaded; char *options; size_t options_size; } load_args;
+// typedef struct { size_t size; void *extensions, *executable; char *bytes; size_t bytes_size; void *holder; void
+// (*free_holder)(void *); } serialize_args;
+// typedef struct { size_t size; void *extensions, *client; char *bytes; size_t bytes_size; void *loaded; char *options;
+// size_t options_size; } load_args;
 // typedef struct { size_t size; void *extensions, *object; } destroy_args;
 // typedef struct { size_t size; void *extensions, *device, *description; } description_args;
 // typedef struct { size_t size; void *extensions, *description; char *kind; size_t kind_size; } kind_args;
@@ -101,7 +106,8 @@ func openPlugin(path string) (*plugin, error) {
 		return nil, fmt.Errorf("it has no %s", pjrt.GetPJRTApiFunctionName)
 	}
 	api := C.api_of(get)
-	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy)))); err != nil {
+	if err := pjrt.RegisterPreloadedPlugin(path,
+		uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy)))); err != nil {
 		return nil, err
 	}
 	plugins[path] = &plugin{api, sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}

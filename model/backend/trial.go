@@ -45,7 +45,9 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	}
 	t.command = append(t.command, "--flash-attention")
 	if _, err := t.on(result.Passed).result(ctx); err != nil {
-		return result, fmt.Errorf("%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor", ErrFlashAttention, err)
+		return result, fmt.Errorf(
+			"%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor",
+			ErrFlashAttention, err)
 	}
 	return result, nil
 }

@@ -53,13 +53,19 @@ func TestTrialOutputsAreCompared(t *testing.T) {
 		first, second func([]trialOutput)
 		err           string
 	}{
-		"right":              {same, same, ""},
-		"as near as allowed": {func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 }, func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 }, ""},
-		"wrong":              {func(p []trialOutput) { p[1].values[2] = 8e-4 }, same, "its numbers are wrong: rows is off by 2e-04 of its largest value, more than 1e-05"},
-		"not a number":       {func(p []trialOutput) { p[0].values[0] = float32(math.NaN()) }, same, "loss is off by NaN"},
-		"infinite":           {func(p []trialOutput) { p[2].values[0] = float32(math.Inf(1)) }, same, "halves is off by +Inf"},
-		"short":              {func(p []trialOutput) { p[1].values = p[1].values[:2] }, same, "rows is off by +Inf"},
-		"never the same":     {same, func(p []trialOutput) { p[1].values[0] = -4.000001 }, "its bits differ from run to run"},
+		"right": {same, same, ""},
+		"as near as allowed": {
+			func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 },
+			func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 }, "",
+		},
+		"wrong": {
+			func(p []trialOutput) { p[1].values[2] = 8e-4 }, same,
+			"its numbers are wrong: rows is off by 2e-04 of its largest value, more than 1e-05",
+		},
+		"not a number":   {func(p []trialOutput) { p[0].values[0] = float32(math.NaN()) }, same, "loss is off by NaN"},
+		"infinite":       {func(p []trialOutput) { p[2].values[0] = float32(math.Inf(1)) }, same, "halves is off by +Inf"},
+		"short":          {func(p []trialOutput) { p[1].values = p[1].values[:2] }, same, "rows is off by +Inf"},
+		"never the same": {same, func(p []trialOutput) { p[1].values[0] = -4.000001 }, "its bits differ from run to run"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			worst, err := compareOutputs([][]trialOutput{outputs(tt.first), outputs(tt.second)}, outputs(same))
@@ -84,10 +90,22 @@ func TestDevicesAreSeen(t *testing.T) {
 		"a GPU under Windows": {files: map[string]string{"dev/dxg": ""}, cuda: true},
 		"a hidden GPU":        {files: map[string]string{"dev/nvidia0": ""}, env: "CUDA_VISIBLE_DEVICES=-1"},
 		"one GPU of two":      {files: map[string]string{"dev/nvidia1": ""}, env: "CUDA_VISIBLE_DEVICES=1", cuda: true},
-		"a TPU":               {files: map[string]string{"sys/bus/pci/devices/0000:00:05.0/vendor": "0x1ae0\n", "sys/bus/pci/devices/0000:00:05.0/device": "0x0063\n"}, tpu: true},
-		"Google's network":    {files: map[string]string{"sys/bus/pci/devices/0000:00:04.0/vendor": "0x1ae0\n", "sys/bus/pci/devices/0000:00:04.0/device": "0x0042\n"}},
-		"another's device":    {files: map[string]string{"sys/bus/pci/devices/0000:00:04.0/vendor": "0x8086\n", "sys/bus/pci/devices/0000:00:04.0/device": "0x0063\n"}},
-		"a TPU's image":       {env: "TPU_NAME=local", tpu: true},
+		"a TPU": {
+			files: map[string]string{
+				"sys/bus/pci/devices/0000:00:05.0/vendor": "0x1ae0\n", "sys/bus/pci/devices/0000:00:05.0/device": "0x0063\n",
+			}, tpu: true,
+		},
+		"Google's network": {
+			files: map[string]string{
+				"sys/bus/pci/devices/0000:00:04.0/vendor": "0x1ae0\n", "sys/bus/pci/devices/0000:00:04.0/device": "0x0042\n",
+			},
+		},
+		"another's device": {
+			files: map[string]string{
+				"sys/bus/pci/devices/0000:00:04.0/vendor": "0x8086\n", "sys/bus/pci/devices/0000:00:04.0/device": "0x0063\n",
+			},
+		},
+		"a TPU's image": {env: "TPU_NAME=local", tpu: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()

@@ -99,7 +99,9 @@ func runTrialGraph(b compute.Backend, n int) ([][]trialOutput, error) {
 }
 
 // runGraph compiles a graph once and runs it n times.
-func runGraph[Func ExecGraphFn](b compute.Backend, n int, graph Func, inputs func() []any, named func() []trialOutput) ([][]trialOutput, error) {
+func runGraph[Func ExecGraphFn](
+	b compute.Backend, n int, graph Func, inputs func() []any, named func() []trialOutput,
+) ([][]trialOutput, error) {
 	e, err := NewExec(b, graph)
 	if err != nil {
 		return nil, fmt.Errorf("compile the trial's graph: %w", err)
@@ -138,7 +140,8 @@ func compareOutputs(runs [][]trialOutput, want []trialOutput) (worst float64, er
 	for i, got := range runs[0] {
 		diff := relativeError(got.values, want[i].values)
 		if !(diff <= got.tolerance) { // also true for NaN
-			return diff, fmt.Errorf("its numbers are wrong: %s is off by %.0e of its largest value, more than %.0e", got.name, diff, got.tolerance)
+			return diff, fmt.Errorf("its numbers are wrong: %s is off by %.0e of its largest value, more than %.0e",
+				got.name, diff, got.tolerance)
 		}
 		if got.tolerance < 1e-3 {
 			worst = max(worst, diff)

@@ -44,7 +44,8 @@ func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) 
 	}
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(x)))
 	if shape.DType != dtypes.Float32 || shape.Size() != len(x) || at%ViewAlignment != 0 {
-		return nil, fmt.Errorf("view of %d numbers at address %#x as %v: expected as many float32, at a multiple of %d", len(x), at, shape, ViewAlignment)
+		return nil, fmt.Errorf("view of %d numbers at address %#x as %v: expected as many float32, at a multiple of %d",
+			len(x), at, shape, ViewAlignment)
 	}
 	be, _ := b.xla()
 	client := *field[*pjrt.Client](be, "client")

@@ -18,20 +18,34 @@ import (
 
 // cpuFlags are for XLA's CPU plugin.
 var cpuFlags = []xlaFlag{
-	{"xla_cpu_use_xnnpack", "false", "XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there"},
-	{"xla_cpu_enable_concurrency_optimized_scheduler", "false", "lanes keep the cores busy; a program that stays on its thread needs less memory and time"},
+	{
+		"xla_cpu_use_xnnpack", "false",
+		"XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there",
+	},
+	{
+		"xla_cpu_enable_concurrency_optimized_scheduler", "false",
+		"lanes keep the cores busy; a program that stays on its thread needs less memory and time",
+	},
 	{"xla_allow_excess_precision", "false", "the stand-in must round to bfloat16 where a device does"},
 }
 
 // sameCodeFlags make XLA's own loops give the same bits on every x86-64 processor. Products and sums are not among
 // these loops, see ordered.
 var sameCodeFlags = map[string][]xlaFlag{"amd64": {
-	{"xla_cpu_max_isa", "AVX", "all processors run the same code, and it has no fused multiply-adds, which the compiler would place as it likes"},
-	{"xla_backend_extra_options", "xla_cpu_disable_platform_dependent_math", "no rsqrtps, an approximation that Intel and AMD compute differently"},
+	{
+		"xla_cpu_max_isa", "AVX",
+		"all processors run the same code, and it has no fused multiply-adds, which the compiler would place as it likes",
+	},
+	{
+		"xla_backend_extra_options", "xla_cpu_disable_platform_dependent_math",
+		"no rsqrtps, an approximation that Intel and AMD compute differently",
+	},
 }}[runtime.GOARCH]
 
 // serialLoops is for a process that has a batch for each thread.
-var serialLoops = xlaFlag{"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "to cut a loop into pieces for other threads would only disturb their batches"}
+var serialLoops = xlaFlag{
+	"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "to cut a loop into pieces for other threads would only disturb their batches",
+}
 
 // Computing says that a thread is busy with a batch, until done is called. The threads that are not share the products.
 func Computing() (done func()) {
@@ -81,7 +95,8 @@ func processor() string {
 	var lines []string
 	for line := range strings.Lines(first) {
 		switch name, _, _ := strings.Cut(line, "\t"); name {
-		case "vendor_id", "cpu family", "model", "model name", "stepping", "flags", "Features", "CPU implementer", "CPU variant", "CPU part":
+		case "vendor_id", "cpu family", "model", "model name", "stepping", "flags", "Features", "CPU implementer", "CPU variant",
+			"CPU part":
 			lines = append(lines, line)
 		}
 	}

@@ -18,7 +18,8 @@ func TestWithoutXLAThereIsNoDevice(t *testing.T) {
 	}
 	for _, name := range []string{"cuda", "tpu", "cuda:xla_none_test.go"} {
 		o.Name = name
-		if _, err := backend.Choose(t.Context(), o); err == nil || !strings.Contains(err.Error(), "CGO_ENABLED=1") && !strings.Contains(err.Error(), "exists for linux") {
+		if _, err := backend.Choose(t.Context(), o); err == nil ||
+			!strings.Contains(err.Error(), "CGO_ENABLED=1") && !strings.Contains(err.Error(), "exists for linux") {
 			t.Errorf("%s: err = %v, want what to do", name, err)
 		}
 	}

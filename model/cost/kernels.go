@@ -70,7 +70,8 @@ func (l *kernelList) reads(kernel, in *Node) (bytes int64) {
 	case l.read[in]:
 		return 0
 	}
-	if l.read[in] = true; fateOf(in) != fused {
+	l.read[in] = true
+	if fateOf(in) != fused {
 		l.store(in)
 		return resultBytes(in)
 	}

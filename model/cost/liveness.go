@@ -194,7 +194,8 @@ func fateOf(n *Node) fate {
 		return given
 	case NodeTypeReduceSum, NodeTypeReduceMax, NodeTypeReduceMin, NodeTypeReduceProduct:
 		return summing
-	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax, NodeTypeCumSum,
+	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax,
+		NodeTypeCumSum,
 		NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
 		return stored
 	}

@@ -50,7 +50,8 @@ func (p Strategy) Check() error {
 	case !slices.Contains([]string{"", "true", "false", "never"}, p.EarlyStopping):
 		return fmt.Errorf("early stopping %q: expected true, false or never", p.EarlyStopping)
 	case p.NumBeams > 1 && p.Temperature > 0:
-		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; expected temperature 0 or one beam", p.Temperature, p.NumBeams)
+		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; expected temperature 0 or one beam",
+			p.Temperature, p.NumBeams)
 	case !(p.Temperature >= 0) || math.IsInf(p.Temperature, 0):
 		return fmt.Errorf("temperature %v: expected 0 (always the most probable token) or more", p.Temperature)
 	case p.TopK < 0:

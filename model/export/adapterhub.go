@@ -278,7 +278,8 @@ func (c bottleneckConfig) recipe() (*job.Bottleneck, error) {
 		}
 	}
 	if !c.AfterFeedForward || !c.OriginalLNAfter {
-		return nil, fmt.Errorf("output_adapter is %v and original_ln_after %v; only true is supported", c.AfterFeedForward, c.OriginalLNAfter)
+		return nil, fmt.Errorf("output_adapter is %v and original_ln_after %v; only true is supported",
+			c.AfterFeedForward, c.OriginalLNAfter)
 	}
 	b := &job.Bottleneck{
 		Architecture: "seq_bn", ReductionFactor: c.ReductionFactor.all, ReductionFactors: c.ReductionFactor.each, LeaveOut: c.LeaveOut,

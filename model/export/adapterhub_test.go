@@ -49,7 +49,8 @@ func TestBottlenecksAreWhatAdapterHubWrites(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
 			}
-			if !reflect.DeepEqual(read.Spec.Labels, info.Spec.Labels) || read.Spec.TaskType != info.Spec.TaskType || read.Base != info.Base {
+			if !reflect.DeepEqual(read.Spec.Labels, info.Spec.Labels) || read.Spec.TaskType != info.Spec.TaskType ||
+				read.Base != info.Base {
 				t.Errorf("read as %+v", read.Spec)
 			}
 			checkHub(t, out, theirs)
@@ -115,9 +116,18 @@ func TestScalingsAreWrittenWithAPoint(t *testing.T) {
 func TestBottlenecksAreReadAsTheyWereWritten(t *testing.T) {
 	no, yes := false, true
 	for _, b := range []job.Bottleneck{
-		{Architecture: "seq_bn", ReductionFactor: 4, ReductionFactors: map[string]float64{"0": 8}, NonLinearity: "tanh", LearnScaling: "learned", OriginalLNBefore: &yes, ResidualBeforeLN: &no, LeaveOut: []int{}},
-		{Architecture: "double_seq_bn", ReductionFactor: 2.5, NonLinearity: "gelu", LearnScaling: "channel", LNBefore: true, LNAfter: true, OriginalLNBefore: &no, ResidualBeforeLN: &yes, LeaveOut: []int{0, 3}, CrossAdapter: true},
-		{Architecture: "par_bn", ReductionFactor: 2, NonLinearity: "relu", Scaling: 0.5, OriginalLNBefore: &no, ResidualBeforeLN: &yes, LeaveOut: []int{}},
+		{
+			Architecture: "seq_bn", ReductionFactor: 4, ReductionFactors: map[string]float64{"0": 8}, NonLinearity: "tanh",
+			LearnScaling: "learned", OriginalLNBefore: &yes, ResidualBeforeLN: &no, LeaveOut: []int{},
+		},
+		{
+			Architecture: "double_seq_bn", ReductionFactor: 2.5, NonLinearity: "gelu", LearnScaling: "channel", LNBefore: true,
+			LNAfter: true, OriginalLNBefore: &no, ResidualBeforeLN: &yes, LeaveOut: []int{0, 3}, CrossAdapter: true,
+		},
+		{
+			Architecture: "par_bn", ReductionFactor: 2, NonLinearity: "relu", Scaling: 0.5, OriginalLNBefore: &no, ResidualBeforeLN: &yes,
+			LeaveOut: []int{},
+		},
 	} {
 		text, err := sorted(hubConfig{Config: bottleneckOf(b, 32), Name: new(string)}, nil)
 		if err != nil {
@@ -198,7 +208,8 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 		{AdapterInfo{Spec: job.Spec{Method: "adapter"}}, tensors, "section bottleneck"},
 		{AdapterInfo{Spec: job.Spec{Method: "adapter", Bottleneck: &job.Bottleneck{}}}, tensors, "hidden_size"},
 	} {
-		if _, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v, want %q", err, tt.want)
 		}
 	}

@@ -13,7 +13,10 @@ func TestStopTokens(t *testing.T) {
 	const end = "2002" // <|im_end|>
 	for _, tt := range []struct{ name, config, generation, want string }{
 		{"one in config.json", `{"eos_token_id":2000}`, "", `{"eos_token_id":[2000,` + end + `]}`},
-		{"several in generation_config.json", `{"eos_token_id":2000}`, `{"eos_token_id":[2000,7],"top_k":5}`, `{"eos_token_id":[2000,7,` + end + `],"top_k":5}`},
+		{
+			"several in generation_config.json", `{"eos_token_id":2000}`, `{"eos_token_id":[2000,7],"top_k":5}`,
+			`{"eos_token_id":[2000,7,` + end + `],"top_k":5}`,
+		},
 		{"none", `{"eos_token_id":null}`, `{"top_k":5}`, `{"eos_token_id":[` + end + `],"top_k":5}`},
 		{"it is there already", `{"eos_token_id":2000}`, `{"eos_token_id":` + end + `}`, `{"eos_token_id":` + end + `}`},
 	} {
@@ -21,7 +24,11 @@ func TestStopTokens(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS("../../internal/tokenizer/testdata/qwen2")); err != nil {
 			t.Fatal(err)
 		}
-		files := map[string]string{"config.json": tt.config, chatTemplateFile: "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}"}
+		files := map[string]string{
+			"config.json": tt.config,
+			chatTemplateFile: "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n" +
+				"{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}",
+		}
 		if tt.generation != "" {
 			files[generationFile] = tt.generation
 		}

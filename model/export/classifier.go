@@ -61,7 +61,8 @@ func (a AdapterInfo) SpecOn(dir string) job.Spec {
 	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.Spec.TaskType.HasClasses() {
 		return a.Spec
 	}
-	if task := base.HeadTask(); task.HF().Class == a.Spec.TaskType.HF().Class && base.Outputs() == len(a.Spec.Labels) && sameLabels(a.Spec.Labels, base.Classes()) {
+	if task := base.HeadTask(); task.HF().Class == a.Spec.TaskType.HF().Class && base.Outputs() == len(a.Spec.Labels) &&
+		sameLabels(a.Spec.Labels, base.Classes()) {
 		a.Spec.TaskType, a.Spec.Labels = task, base.Classes()
 	}
 	return a.Spec

@@ -20,8 +20,14 @@ func TestLabelsAreCountedByTheLastLayer(t *testing.T) {
 	}{
 		{[]safetensors.Tensor{{Name: "score.weight", Shape: []int{3, 32}}}, job.SeqCls, 3},
 		{[]safetensors.Tensor{{Name: "classifier.bias", Shape: []int{3}}, {Name: "classifier.weight", Shape: []int{3, 32}}}, job.SeqCls, 3},
-		{[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{3}}}, job.SeqCls, 3},
-		{[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{1}}}, job.Regression, 0},
+		{
+			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{3}}},
+			job.SeqCls, 3,
+		},
+		{
+			[]safetensors.Tensor{{Name: "classifier.dense.bias", Shape: []int{32}}, {Name: "classifier.out_proj.bias", Shape: []int{1}}},
+			job.Regression, 0,
+		},
 		{[]safetensors.Tensor{{Name: "pre_classifier.bias", Shape: []int{32}}, {Name: "classifier.bias", Shape: []int{3}}}, job.SeqCls, 3},
 	} {
 		for i := range tt.head {
@@ -55,7 +61,10 @@ func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
 	const names = `, "id2label": {"0": "a", "1": "b"}}`
 	for _, tt := range []struct{ config, hash, want string }{
 		{`{"architectures": ["BertForSequenceClassification"]` + names, "", "seq_cls [a b]"},
-		{`{"architectures": ["BertForSequenceClassification"], "problem_type": "multi_label_classification"` + names, "", "multi_label [a b]"},
+		{
+			`{"architectures": ["BertForSequenceClassification"], "problem_type": "multi_label_classification"` + names, "",
+			"multi_label [a b]",
+		},
 		{`{"architectures": ["BertForSequenceClassification"]` + names, "ours", "seq_cls [LABEL_0 LABEL_1]"},
 		{`{"architectures": ["BertForTokenClassification"]` + names, "", "seq_cls [LABEL_0 LABEL_1]"},
 		{`{"architectures": ["BertModel"]` + names, "", "seq_cls [LABEL_0 LABEL_1]"},

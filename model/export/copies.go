@@ -18,7 +18,9 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 			name = strings.TrimSuffix(name, ".weight")
 		}
 		module := name[strings.LastIndex(name, ".")+1:]
-		isCopy := isLayer || name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module) && !slices.Contains(a.Spec.LoRA.ModulesToSave, module)
+		isCopy := isLayer ||
+			name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module) &&
+				!slices.Contains(a.Spec.LoRA.ModulesToSave, module)
 		if isCopy {
 			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
 		}
@@ -54,7 +56,9 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 		}
 		t := base.Tensors()[i]
 		if len(t.Shape) == 2 && t.Shape[1] == c.Shape[1] && t.Shape[0] != c.Shape[0] {
-			return fmt.Errorf("its %s has a row for each of %d tokens, and the base model has %d tokens: expected the base model to which tokens were added before the training, saved with its tokenizer", c.Name, c.Shape[0], t.Shape[0])
+			return fmt.Errorf("its %s has a row for each of %d tokens, and the base model has %d tokens: "+
+				"expected the base model to which tokens were added before the training, saved with its tokenizer", c.Name, c.Shape[0],
+				t.Shape[0])
 		}
 		values := make([]float32, t.Size())
 		if err := base.Float32(t.Name, values); err != nil {

@@ -122,7 +122,8 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 		t.Fatal(err)
 	}
 	info, again, err := Open(out)
-	if want := []string{"transformer.h.0.attn.c_attn", "transformer.h.1.attn.c_attn"}; err != nil || !slices.Equal(info.Spec.LoRA.TargetModules, want) {
+	if want := []string{"transformer.h.0.attn.c_attn", "transformer.h.1.attn.c_attn"}; err != nil ||
+		!slices.Equal(info.Spec.LoRA.TargetModules, want) {
 		t.Errorf("target_modules is %q (%v), want %q", info.Spec.LoRA.TargetModules, err, want)
 	}
 	if !reflect.DeepEqual(again, tensors) {

@@ -30,7 +30,8 @@ func TestEachFamilyIsTrainedAndExported(t *testing.T) {
 			}
 			tensors := trainStep(t, base, spec)
 			for _, x := range tensors {
-				if head, _, _ := strings.Cut(x.Name, "."); !strings.HasPrefix(x.Name, family.Root) && !slices.Contains([]string{"classifier", "pre_classifier", "score"}, head) {
+				if head, _, _ := strings.Cut(x.Name, "."); !strings.HasPrefix(x.Name, family.Root) &&
+					!slices.Contains([]string{"classifier", "pre_classifier", "score"}, head) {
 					t.Errorf("%s does not begin with the family's root %q", x.Name, family.Root)
 				}
 			}
@@ -94,7 +95,9 @@ func trainStep(t *testing.T, dir string, spec job.Spec) (tensors []safetensors.T
 		t.Fatal(err)
 	}
 	defer s.Close()
-	in := shard.Batch{Rows: 1, Len: 4, Tokens: []int32{5, 6, 7, 8}, Labels: []int32{5, 6, 7, 8}, Mask: []int32{1, 1, 1, 1}, Targets: []int32{1}}
+	in := shard.Batch{
+		Rows: 1, Len: 4, Tokens: []int32{5, 6, 7, 8}, Labels: []int32{5, 6, 7, 8}, Mask: []int32{1, 1, 1, 1}, Targets: []int32{1},
+	}
 	if spec.TaskType == "" {
 		in.Targets, in.DecoderTokens, in.TargetLen = []int32{5, 6}, []int32{0, 5}, 2
 	}

@@ -114,7 +114,8 @@ func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error
 	}
 	read, ok := readers[keys.PEFTType]
 	if !ok || keys.PEFTType == "" {
-		return AdapterInfo{}, nil, fmt.Errorf("%s: peft_type is %q; supported are %q", adapterConfigFile, keys.PEFTType, slices.Sorted(maps.Keys(readers)))
+		return AdapterInfo{}, nil, fmt.Errorf("%s: peft_type is %q; supported are %q",
+			adapterConfigFile, keys.PEFTType, slices.Sorted(maps.Keys(readers)))
 	}
 	return read.open(dir, config)
 }
@@ -128,7 +129,8 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	var base struct {
 		Revision string `json:"revision"`
 	}
-	if _ = json.Unmarshal(config, &base); base.Revision != "" && info.Base != "" { // parse has checked the JSON
+	_ = json.Unmarshal(config, &base)
+	if base.Revision != "" && info.Base != "" { // parse has checked the JSON
 		info.Base += "@" + base.Revision
 		info.Spec.BaseModel = info.Base
 	}
@@ -200,7 +202,9 @@ func encode(config any) ([]byte, error) {
 // checkEarlierAdapter returns an error if Adapter did not write dir: other libraries
 // write their version into the configuration, and no newline at its end.
 func checkEarlierAdapter(dir string) error {
-	if err := checkOnlyFiles(dir, func(name string) bool { return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile }); err != nil {
+	if err := checkOnlyFiles(dir, func(name string) bool {
+		return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile
+	}); err != nil {
 		return err
 	}
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)
@@ -218,7 +222,9 @@ func checkEarlierAdapter(dir string) error {
 }
 
 // adapterFiles are the names of the files that an export makes.
-var adapterFiles = []string{adapterConfigFile, adapterWeightsFile, hubWeightsFile, hubHeadConfigFile, hubHeadFile, metadataFile, chatTemplateFile}
+var adapterFiles = []string{
+	adapterConfigFile, adapterWeightsFile, hubWeightsFile, hubHeadConfigFile, hubHeadFile, metadataFile, chatTemplateFile,
+}
 
 // readWeights reads an adapter's weights file. If there is a pickle instead, the error
 // says how to convert it.
@@ -226,7 +232,9 @@ func readWeights(dir, name, pickle, how string) ([]safetensors.Tensor, error) {
 	tensors, err := readTensors(filepath.Join(dir, name))
 	if errors.Is(err, os.ErrNotExist) {
 		if _, there := os.Stat(filepath.Join(dir, pickle)); there == nil {
-			return nil, fmt.Errorf("there is no %s, and %s is a pickle, which can run any program and is not read; save the adapter again with %s", name, pickle, how)
+			return nil, fmt.Errorf(
+				"there is no %s, and %s is a pickle, which can run any program and is not read; save the adapter again with %s",
+				name, pickle, how)
 		}
 	}
 	return tensors, err

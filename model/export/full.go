@@ -70,7 +70,9 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 
 // publishModel makes a model directory: the weights, which write makes, its configuration, and the
 // base's other files.
-func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(tmp string) (sum string, err error)) (sum string, err error) {
+func publishModel(
+	dir, baseDir string, config []byte, spec job.Spec, write func(tmp string) (sum string, err error),
+) (sum string, err error) {
 	err = publish(dir, checkEarlierModel, func(tmp string) error {
 		if sum, err = write(tmp); err != nil {
 			return err
@@ -78,7 +80,8 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec), writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType.Output() != job.NextTokens {
+		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec),
+			writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType.Output() != job.NextTokens {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -88,7 +91,9 @@ func publishModel(dir, baseDir string, config []byte, spec job.Spec, write func(
 
 // writeModel writes the weights of a model: one file, or several of at most maxSize bytes each and an
 // index. value fills dst with the numbers of a tensor. The result identifies the export.
-func writeModel(dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error) (sum string, err error) {
+func writeModel(
+	dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error,
+) (sum string, err error) {
 	shards, total := splitShards(infos, maxSize)
 	fileOf, h := map[string]string{}, sha256.New()
 	for i, shard := range shards {
@@ -193,7 +198,8 @@ var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
 // checkEarlierModel returns an error if no export wrote the model in dir.
 func checkEarlierModel(dir string) error {
 	known := func(name string) bool {
-		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile || shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
+		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile ||
+			shardName.MatchString(name) || slices.Contains(copiedFiles, name) ||
 			name == gguf.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
 	}
 	if err := checkOnlyFiles(dir, known); err != nil {

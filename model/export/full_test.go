@@ -65,7 +65,8 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 		if err := f.Close(); err != nil {
 			t.Error(err)
 		}
-		if got, want := strings.Join(testtool.NamesIn(t, out), " "), "config.json generation_config.json model.safetensors tokenizer.json"; got != want {
+		if got, want := strings.Join(testtool.NamesIn(t, out), " "),
+			"config.json generation_config.json model.safetensors tokenizer.json"; got != want {
 			t.Errorf("%q: files %s, want %s", dtype, got, want)
 		}
 		checkConfig(t, out, dir, dtype)
@@ -154,7 +155,8 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 		{out, dir, "float8", "save_dtype"},
 		{out, filepath.Join(dir, "none"), "", "config.json"},
 	} {
-		if _, err := FullModel(tt.out, tt.base, job.Spec{SaveDtype: tt.dtype}, tensors); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := FullModel(tt.out, tt.base, job.Spec{SaveDtype: tt.dtype}, tensors); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
@@ -164,7 +166,8 @@ func TestNumbersThatFloat16CannotHold(t *testing.T) {
 	dir, parent := base(t), t.TempDir()
 	tensors := weightsOf(t, dir)
 	tensors[0].Data[0] = 1e6
-	if _, err := FullModel(filepath.Join(parent, "model"), dir, job.Spec{SaveDtype: "float16"}, tensors); err == nil || !strings.Contains(err.Error(), "F16") {
+	if _, err := FullModel(filepath.Join(parent, "model"), dir, job.Spec{SaveDtype: "float16"}, tensors); err == nil ||
+		!strings.Contains(err.Error(), "F16") {
 		t.Errorf("1e6 as float16: %v, want an error that names the type", err)
 	}
 	if left := testtool.NamesIn(t, parent); len(left) > 0 {
@@ -232,7 +235,8 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 			}
 		}
 	}
-	if _, err := FromStore(t.Context(), &objstore.Mem{}, Job{ID: "j1"}, filepath.Join(t.TempDir(), "out"), dir); !errors.Is(err, objstore.ErrNotExist) {
+	if _, err := FromStore(t.Context(), &objstore.Mem{}, Job{ID: "j1"}, filepath.Join(t.TempDir(), "out"), dir); !errors.Is(err,
+		objstore.ErrNotExist) {
 		t.Errorf("an empty store: %v, want ErrNotExist", err)
 	}
 }

@@ -14,7 +14,8 @@ func FuzzParseIA3(f *testing.F) {
 		}
 		f.Add(data)
 	}
-	f.Add([]byte(`{"peft_type":"IA3","target_modules":".*c_attn","feedforward_modules":[],"task_type":"SEQ_CLS","modules_to_save":["score"]}`))
+	f.Add([]byte(`{"peft_type":"IA3","target_modules":".*c_attn","feedforward_modules":[],"task_type":"SEQ_CLS",` +
+		`"modules_to_save":["score"]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if info, err := parseIA3(b); err == nil && (info.Spec.Method != "ia3" || info.Spec.IA3 == nil) {
 			t.Errorf("%+v was taken", info.Spec)

@@ -88,7 +88,8 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (str
 		start = `{{ if eq .Role "system" }}` + head + "{{ .Content }}{{ end }}"
 		before = "{{ if eq $i 0 }}" + first + "{{ else if and $.System (eq $i 1) }}" + middle + "{{ else }}" + later + "{{ end }}"
 	}
-	plain := "{{ range $i, $_ := .Messages }}" + start + `{{ if eq .Role "user" }}` + before + "{{ .Content }}" + after + `{{ else if eq .Role "assistant" }}{{ .Content }}{{ end }}{{ end }}`
+	plain := "{{ range $i, $_ := .Messages }}" + start + `{{ if eq .Role "user" }}` + before + "{{ .Content }}" + after +
+		`{{ else if eq .Role "assistant" }}{{ .Content }}{{ end }}{{ end }}`
 	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", plain)
 	if end, ok := t.EndOfTurn(); ok {
 		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(end))

@@ -47,7 +47,10 @@ func TestModelfile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, talk := range [][]turn{{{"user", "Q1"}}, {{"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}}, {{"system", "S"}, {"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}}} {
+		for _, talk := range [][]turn{
+			{{"user", "Q1"}}, {{"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}},
+			{{"system", "S"}, {"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}},
+		} {
 			var got strings.Builder
 			system, messages := "", []chat.Message{}
 			for _, m := range talk {
@@ -75,7 +78,8 @@ func TestExportsKeepNamedChatTemplates(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // the second export replaces the first
-		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), job.Spec{ChatTemplate: tt.learned}, func(string) (string, error) { return "", nil })
+		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), job.Spec{ChatTemplate: tt.learned},
+			func(string) (string, error) { return "", nil })
 		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {
 			t.Errorf("chat_template %q: %q, %v; want %q", tt.learned, text, err, tt.want)
 		}

@@ -44,7 +44,8 @@ func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
 		return info, nil, fmt.Errorf("init_from: %w", err)
 	}
 	if info.Spec.Method != spec.Method {
-		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; expected method: %[2]s, not %s", spec.InitFrom, info.Spec.Method, spec.Method)
+		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; expected method: %[2]s, not %s",
+			spec.InitFrom, info.Spec.Method, spec.Method)
 	}
 	return info, tensors, nil
 }
@@ -72,7 +73,9 @@ func LoadInitWeights(spec job.Spec, base [sha256.Size]byte, trainables []checkpo
 	return b, nil
 }
 
-func newInitWeights(spec job.Spec, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param) (b InitWeights, err error) {
+func newInitWeights(
+	spec job.Spec, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param,
+) (b InitWeights, err error) {
 	if spec.Prefix != nil && spec.Prefix.PrefixProjection {
 		return b, fmt.Errorf("it holds a prefix without the network that made it; leave prefix.prefix_projection out")
 	}
@@ -104,7 +107,9 @@ func EncodeInitFile(tensors []safetensors.Tensor) (file, sum string, err error) 
 }
 
 // matchHead leaves both heads out if the adapter's does not fit the job.
-func matchHead(spec, from job.Spec, tensors []safetensors.Tensor, trainables []checkpoint.Param) ([]safetensors.Tensor, []checkpoint.Param, string) {
+func matchHead(
+	spec, from job.Spec, tensors []safetensors.Tensor, trainables []checkpoint.Param,
+) ([]safetensors.Tensor, []checkpoint.Param, string) {
 	theirs, adapter := splitHead(tensors)
 	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
 	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
@@ -188,7 +193,8 @@ func checkSameScale(spec, from job.Spec, tensors []safetensors.Tensor) error {
 	for _, t := range tensors {
 		path, _, ok := splitLoRAKey(t.Name)
 		if a, b := ours.(methods.LoRA).Scale(path), theirs.(methods.LoRA).Scale(path); ok && a != b {
-			return fmt.Errorf("it multiplies the correction of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, alpha_pattern) by %v; leave the section out to take the adapter's", path, b, a)
+			return fmt.Errorf("it multiplies the correction of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
+				"alpha_pattern) by %v; leave the section out to take the adapter's", path, b, a)
 		}
 	}
 	return nil
@@ -206,7 +212,8 @@ func checkSameBottleneck(ours, theirs job.Bottleneck) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(a)) {
 		if x, y := string(a[key]), string(b[key]); x != y {
-			return fmt.Errorf("%s is %s in it, and %s by the recipe's section bottleneck; leave the section out to take the adapter's", key, y, x)
+			return fmt.Errorf("%s is %s in it, and %s by the recipe's section bottleneck; leave the section out to take the adapter's",
+				key, y, x)
 		}
 	}
 	return nil

@@ -34,7 +34,10 @@ func initFrom(t *testing.T, dir string) (spec job.Spec, trainables []checkpoint.
 // A job starts from an adapter's tensors, whichever library wrote them. The hash is that
 // of an export of the same tensors, if that is one file.
 func TestAJobStartsFromAnAdapter(t *testing.T) {
-	for _, dir := range []string{"lora-gpt2", "dora-llama", "lora-bert-cls", "lora-roberta-cls", "ia3-t5", "prompt-t5", "prefix-bert-cls", "prefix-projection-gpt2", "double_seq_bn-bert-cls", "cross-t5"} {
+	for _, dir := range []string{
+		"lora-gpt2", "dora-llama", "lora-bert-cls", "lora-roberta-cls", "ia3-t5", "prompt-t5", "prefix-bert-cls", "prefix-projection-gpt2",
+		"double_seq_bn-bert-cls", "cross-t5",
+	} {
 		t.Run(dir, func(t *testing.T) {
 			spec, trainables := initFrom(t, dir)
 			b, err := LoadInitWeights(spec, [32]byte{}, trainables)
@@ -69,7 +72,8 @@ func TestASectionIsInherited(t *testing.T) {
 	if got, err := InheritSection(job.Spec{Method: "lora"}); err != nil || got.LoRA != nil {
 		t.Errorf("without an adapter: %+v, %v", got.LoRA, err)
 	}
-	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil || !strings.Contains(err.Error(), "is an adapter of method prompt; expected method: prompt, not prefix") {
+	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil ||
+		!strings.Contains(err.Error(), "is an adapter of method prompt; expected method: prompt, not prefix") {
 		t.Error(err)
 	}
 }
@@ -167,7 +171,8 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 	} {
 		spec, trainables := initFrom(t, tt.dir)
 		trainables = tt.change(&spec, trainables)
-		if _, err := LoadInitWeights(spec, [32]byte{}, trainables); err == nil || !strings.Contains(err.Error(), tt.want) || !strings.HasPrefix(err.Error(), "init_from: testdata/"+tt.dir+": ") {
+		if _, err := LoadInitWeights(spec, [32]byte{}, trainables); err == nil || !strings.Contains(err.Error(), tt.want) ||
+			!strings.HasPrefix(err.Error(), "init_from: testdata/"+tt.dir+": ") {
 			t.Errorf("%s: %v; want %s", name, err, tt.want)
 		}
 	}
@@ -190,9 +195,18 @@ func TestWeightsThatAreNotFiniteAreRefused(t *testing.T) {
 	}
 	const head = "base_model.model.score.weight"
 	for _, tt := range []struct{ header, data, want string }{
-		{`{"` + head + `":{"dtype":"F32","shape":[1000000,0],"data_offsets":[0,0]}}`, "", `tensor "` + head + `" has shape [1000000 0], which has no elements`},
-		{`{"` + head + `":{"dtype":"F32","shape":[],"data_offsets":[0,4]}}`, "\x00\x00\x80\x3f", `has shape []; expected one row for each label`},
-		{`{"` + head + `":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\xc0\x7f", `tensor "` + head + `": element 0 is NaN; expected a finite number`},
+		{
+			`{"` + head + `":{"dtype":"F32","shape":[1000000,0],"data_offsets":[0,0]}}`, "",
+			`tensor "` + head + `" has shape [1000000 0], which has no elements`,
+		},
+		{
+			`{"` + head + `":{"dtype":"F32","shape":[],"data_offsets":[0,4]}}`, "\x00\x00\x80\x3f",
+			`has shape []; expected one row for each label`,
+		},
+		{
+			`{"` + head + `":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\xc0\x7f",
+			`tensor "` + head + `": element 0 is NaN; expected a finite number`,
+		},
 		{`{"` + head + `":{"dtype":"I32","shape":[1],"data_offsets":[0,4]}}`, "\x00\x00\x00\x00", "is of type I32"},
 	} {
 		dir := t.TempDir()

@@ -20,7 +20,8 @@ func writeInputNames(dir string) error {
 		return nil
 	}
 	var config map[string]json.RawMessage
-	if err != nil || json.Unmarshal(text, &config) != nil || config[key] != nil || string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
+	if err != nil || json.Unmarshal(text, &config) != nil || config[key] != nil ||
+		string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
 		return err // whoever opens the tokenizer reports a bad file
 	}
 	if names, err := traits(dir); err != nil || !names.Causal {

@@ -139,7 +139,8 @@ func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (st
 	case methods.InHead(name) || names.Pooler != "" && strings.HasPrefix(name, names.Pooler+"."):
 		return "", nil
 	}
-	return "", fmt.Errorf("the base model has no parameter %s of shape %v; expected the model that the result was trained from", name, t.Shape)
+	return "", fmt.Errorf("the base model has no parameter %s of shape %v; expected the model that the result was trained from",
+		name, t.Shape)
 }
 
 // copyDescription copies what a model's directory has besides its weights.

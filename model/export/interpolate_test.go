@@ -69,7 +69,8 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	checkBetween(t, "full", tensorsOfDir(t, base), tensorsOfDir(t, dir+"/result"), tensorsOfDir(t, dir+"/scaled"))
-	if _, err := ScaleModel(dir+"/other", modelDir("gpt2"), dir+"/result", 0.25); err == nil || !strings.Contains(err.Error(), "has no parameter") {
+	if _, err := ScaleModel(dir+"/other", modelDir("gpt2"), dir+"/result", 0.25); err == nil ||
+		!strings.Contains(err.Error(), "has no parameter") {
 		t.Errorf("another base: %v", err)
 	}
 }

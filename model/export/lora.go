@@ -189,7 +189,8 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 		case ok:
 			byModule[path][end] = t
 		case !isTrained(l, t.Name):
-			return nil, fmt.Errorf("tensor %q does not belong to a LoRA adapter with bias %q and modules_to_save %q", t.Name, l.Bias, l.ModulesToSave)
+			return nil, fmt.Errorf("tensor %q does not belong to a LoRA adapter with bias %q and modules_to_save %q",
+				t.Name, l.Bias, l.ModulesToSave)
 		}
 	}
 	for path, have := range byModule {
@@ -243,7 +244,8 @@ func checkLoRATensors(l methods.LoRA, path string, have map[string]safetensors.T
 	}
 	r := l.Rank(path)
 	if len(a.Shape) != 2 || len(b.Shape) != 2 || a.Shape[0] != r || b.Shape[1] != r {
-		return fmt.Errorf("tensors %q and %q have shapes %v and %v; expected [r, in] and [out, r], with r = %d", a.Name, b.Name, a.Shape, b.Shape, r)
+		return fmt.Errorf("tensors %q and %q have shapes %v and %v; expected [r, in] and [out, r], with r = %d",
+			a.Name, b.Name, a.Shape, b.Shape, r)
 	}
 	if m := have["lora_magnitude_vector"]; want == 3 && (len(m.Shape) != 1 || m.Shape[0] != b.Shape[0]) {
 		return fmt.Errorf("tensor %q has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])

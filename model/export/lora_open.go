@@ -37,7 +37,8 @@ func parseLoRA(data []byte) (AdapterInfo, error) {
 		}
 	}
 	if v := string(keys["init_lora_weights"]); !slices.Contains(plainInit, v) {
-		return AdapterInfo{}, fmt.Errorf("init_lora_weights is %s, which changes the base model; convert the adapter with PEFT's path_initial_model_for_weight_conversion", v)
+		return AdapterInfo{}, fmt.Errorf("init_lora_weights is %s, which changes the base model; "+
+			"convert the adapter with PEFT's path_initial_model_for_weight_conversion", v)
 	}
 	c := loraConfig{R: 8, LoRAAlpha: 8, Bias: "none"} // PEFT's defaults
 	if err := json.Unmarshal(data, &c); err != nil {
@@ -61,7 +62,9 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		RankPattern: c.RankPattern, AlphaPattern: c.AlphaPattern, UseDoRA: c.UseDoRA, UseRSLoRA: c.UseRSLoRA,
 		ModulesToSave: extraModulesToSave(c.ModulesToSave, task.HasHead()),
 	}
-	return AdapterInfo{Base: c.Base, Spec: job.Spec{Method: "lora", BaseModel: c.Base, LoRA: l, TaskType: task}, FanInFanOut: c.FanInFanOut}, nil
+	return AdapterInfo{
+		Base: c.Base, Spec: job.Spec{Method: "lora", BaseModel: c.Base, LoRA: l, TaskType: task}, FanInFanOut: c.FanInFanOut,
+	}, nil
 }
 
 // extraModulesToSave returns the modules to save that PEFT does not add by itself. For

@@ -86,7 +86,8 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 	if err != nil {
 		return "", err
 	}
-	if m.scaler, spec.SaveDtype = s, dtypeName(infos); s != nil {
+	m.scaler, spec.SaveDtype = s, dtypeName(infos)
+	if s != nil {
 		s.adjust = m.quantize
 	}
 	config, err := fullConfig(baseDir, spec, m.untied != "")
@@ -109,7 +110,8 @@ func newMerging(base *safetensors.Dir, baseDir string, spec job.Spec, trained []
 	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
 	var ok bool
 	if m.method, ok = method.(methods.Merger); !ok && !spec.ExportsFullModel() {
-		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model", spec.Method)
+		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model",
+			spec.Method)
 	}
 	info, err := newAdapterInfo(spec, baseDir)
 	if err != nil {
@@ -145,7 +147,8 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 	}
 	for _, t := range m.base.Tensors() {
 		name, original := names.ParamName(t.Name), names.TiedTo(t.Name)
-		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) || original != "" && (holds(original) || m.tensors[original] != "") {
+		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) ||
+			original != "" && (holds(original) || m.tensors[original] != "") {
 			continue
 		}
 		name = cmp.Or(original, name) // files may hold only a copy
@@ -162,8 +165,10 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses && m.tensors[weight] == "" {
-		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType}, safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
+	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses &&
+		m.tensors[weight] == "" {
+		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType},
+			safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {
 		name := strings.TrimPrefix(key, peftPrefix)

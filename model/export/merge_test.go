@@ -83,7 +83,8 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 		if _, err := mergeWeights(several, base, info.Spec, tensors, 40_000, nil); err != nil {
 			t.Fatal(err)
 		}
-		if names := testtool.NamesIn(t, several); !slices.Contains(names, safetensors.IndexFile) || !slices.Contains(names, fmt.Sprintf("model-00001-of-%05d.safetensors", len(names)-countOthers(names))) {
+		if names := testtool.NamesIn(t, several); !slices.Contains(names, safetensors.IndexFile) ||
+			!slices.Contains(names, fmt.Sprintf("model-00001-of-%05d.safetensors", len(names)-countOthers(names))) {
 			t.Errorf("%s: files %q", name, names)
 		}
 		checkMerged(t, tensorsOfDir(t, several), got, 0)
@@ -138,7 +139,10 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 	}{
 		{job.Spec{Method: "bitfit"}, []safetensors.Tensor{trained}, []string{bias}},
 		{job.Spec{Method: "full", UnfrozenParameters: []string{bias}}, []safetensors.Tensor{trained}, []string{bias}},
-		{job.Spec{Method: "bitfit", TaskType: job.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score}, []string{bias, head}},
+		{
+			job.Spec{Method: "bitfit", TaskType: job.SeqCls, Labels: []string{"a", "b"}}, []safetensors.Tensor{trained, score},
+			[]string{bias, head},
+		},
 	} {
 		out := filepath.Join(t.TempDir(), "out")
 		if _, err := mergeWeights(out, modelDir("gpt2"), tt.spec, tt.trained, shardSize, nil); err != nil {
@@ -169,7 +173,8 @@ func TestWhatCannotBeMergedIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		parent := t.TempDir()
-		if _, err := mergeFully(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := mergeFully(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s into %s: %v, want %q", tt.adapter, tt.base, err, tt.want)
 		}
 		if left := testtool.NamesIn(t, parent); len(left) > 0 {

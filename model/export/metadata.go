@@ -168,7 +168,8 @@ func parseMetadata(data []byte) (metadata, error) {
 // one that the adapter was trained on, as far as that is known.
 func (a AdapterInfo) CheckBase(dir string, hash [sha256.Size]byte) error {
 	if got := hex.EncodeToString(hash[:]); a.BaseSHA256 != "" && a.BaseSHA256 != got {
-		return fmt.Errorf("it was trained on the base model %s with hash %.12s…, and %s has %.12s…; name its own base, or remove its %s to use it with this one", a.Base, a.BaseSHA256, dir, got, metadataFile)
+		return fmt.Errorf("it was trained on the base model %s with hash %.12s…, and %s has %.12s…; "+
+			"name its own base, or remove its %s to use it with this one", a.Base, a.BaseSHA256, dir, got, metadataFile)
 	}
 	return a.checkCopies(dir)
 }

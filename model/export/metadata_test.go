@@ -70,7 +70,8 @@ func TestAnotherBaseIsRefusedByItsHash(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = "it was trained on the base model models/gpt2 with hash 000000000000…, and "
-	if _, err := mergeFully(filepath.Join(t.TempDir(), "merged"), "testdata/gpt2", dir); err == nil || !strings.Contains(err.Error(), want) {
+	if _, err := mergeFully(filepath.Join(t.TempDir(), "merged"), "testdata/gpt2", dir); err == nil ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("merge: %v", err)
 	}
 	spec := info.Spec

@@ -49,7 +49,8 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.IsDir() && e.Name() == gguf.TemplatesDir && known(e.Name()) && checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
+		if e.IsDir() && e.Name() == gguf.TemplatesDir && known(e.Name()) &&
+			checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
 			continue
 		}
 		if !e.Type().IsRegular() || !known(e.Name()) {

@@ -46,7 +46,9 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			continue
 		}
 		cases := models + "/cases/" + base
-		list = append(list, map[string]string{"dir": out, "model": export, "case": cases + "/" + reference + ".safetensors", "batch": cases + "/base.safetensors"})
+		list = append(list, map[string]string{
+			"dir": out, "model": export, "case": cases + "/" + reference + ".safetensors", "batch": cases + "/base.safetensors",
+		})
 	}
 	text, err := json.Marshal(list)
 	if err != nil {

@@ -17,7 +17,10 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 		t.Skip("writes a file of 37 MB")
 	}
 	const layers, hidden, keys, inner = 28, 3072, 1024, 8192
-	shapes := map[string][2]int{"self_attn.q_proj": {hidden, hidden}, "self_attn.v_proj": {hidden, keys}, "mlp.gate_proj": {hidden, inner}, "mlp.up_proj": {hidden, inner}, "mlp.down_proj": {inner, hidden}}
+	shapes := map[string][2]int{
+		"self_attn.q_proj": {hidden, hidden}, "self_attn.v_proj": {hidden, keys}, "mlp.gate_proj": {hidden, inner},
+		"mlp.up_proj": {hidden, inner}, "mlp.down_proj": {inner, hidden},
+	}
 	for _, tt := range []struct {
 		modules []string
 		r       int
@@ -30,7 +33,9 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 	} {
 		var tensors []safetensors.Tensor
 		add := func(name string, shape ...int) {
-			tensors = append(tensors, safetensors.Tensor{Name: name, Shape: shape, Data: make([]float32, safetensors.Info{Shape: shape}.Size())})
+			tensors = append(tensors, safetensors.Tensor{
+				Name: name, Shape: shape, Data: make([]float32, safetensors.Info{Shape: shape}.Size()),
+			})
 		}
 		for i := range layers {
 			for _, module := range tt.modules {

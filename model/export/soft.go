@@ -127,7 +127,8 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 		}
 	}
 	if err == nil && (rows == 0 || t.Shape[0] != rows || a.Spec.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0) {
-		err = fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads", t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
+		err = fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
+			t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
 	}
 	return c, err
 }
@@ -184,7 +185,8 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	for _, t := range tensors {
 		by[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
 	}
-	x, w0, b0, w2, b2 := by["embedding.weight"], by["transform.0.weight"], by["transform.0.bias"], by["transform.2.weight"], by["transform.2.bias"]
+	x, w0, b0, w2, b2 := by["embedding.weight"], by["transform.0.weight"], by["transform.0.bias"], by["transform.2.weight"],
+		by["transform.2.bias"]
 	if len(tensors) != 5 || len(x.Shape) != 2 || len(w0.Shape) != 2 || len(w2.Shape) != 2 || w0.Shape[1] != x.Shape[1] ||
 		w2.Shape[1] != w0.Shape[0] || len(b0.Data) != w0.Shape[0] || len(b2.Data) != w2.Shape[0] {
 		return nil, fmt.Errorf("tensors %v are not the five of a prefix's network", names(tensors))
@@ -240,7 +242,8 @@ func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	c.Submodules = cmp.Or(c.Submodules, 1)
 	switch {
 	case c.Tokens < 1 || c.Submodules < 1 || c.Submodules > 2:
-		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; expected at least 1, and 1 or 2", c.Tokens, c.Submodules)
+		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; expected at least 1, and 1 or 2",
+			c.Tokens, c.Submodules)
 	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}

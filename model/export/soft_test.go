@@ -53,7 +53,9 @@ func softOf(t *testing.T, dir string) AdapterInfo {
 // PEFT 0.21.2 wrote the fixtures. Ours are the same to the byte, except for the library's
 // version, and for names that it lists twice.
 func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
-	for _, dir := range []string{"prompt-gpt2", "prompt-bert-cls", "prompt-t5", "prefix-gpt2", "prefix-bert-cls", "prefix-llama", "prefix-t5"} {
+	for _, dir := range []string{
+		"prompt-gpt2", "prompt-bert-cls", "prompt-t5", "prefix-gpt2", "prefix-bert-cls", "prefix-llama", "prefix-t5",
+	} {
 		t.Run(dir, func(t *testing.T) {
 			theirs, out := filepath.Join("testdata", dir), filepath.Join(t.TempDir(), "adapter")
 			read, tensors, err := Open(theirs)
@@ -69,7 +71,8 @@ func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
 			}
-			if read.Spec.TaskType != info.Spec.TaskType || read.Spec.Method != info.Spec.Method || len(read.Spec.Labels) != len(info.Spec.Labels) {
+			if read.Spec.TaskType != info.Spec.TaskType || read.Spec.Method != info.Spec.Method ||
+				len(read.Spec.Labels) != len(info.Spec.Labels) {
 				t.Errorf("read as %+v", read.Spec)
 			}
 		})
@@ -154,7 +157,10 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 		{"random", "", map[string]any{"prompt_tuning_init": "RANDOM", "prompt_tuning_init_text": nil, "tokenizer_name_or_path": nil}},
 		{"sample_vocab", "", map[string]any{"prompt_tuning_init": "SAMPLE_VOCAB", "prompt_tuning_init_text": nil}},
 		{"class_labels", "", map[string]any{"prompt_tuning_init": "RANDOM"}},
-		{"text", "Say <it>:", map[string]any{"prompt_tuning_init": "TEXT", "prompt_tuning_init_text": "Say <it>:", "tokenizer_name_or_path": "models/gpt2"}},
+		{
+			"text", "Say <it>:",
+			map[string]any{"prompt_tuning_init": "TEXT", "prompt_tuning_init_text": "Say <it>:", "tokenizer_name_or_path": "models/gpt2"},
+		},
 	} {
 		info, out := softOf(t, "prompt-gpt2"), filepath.Join(t.TempDir(), "adapter")
 		info.Spec.Prompt.PromptTuningInit, info.Spec.Prompt.PromptTuningInitText = tt.init, tt.text
@@ -186,7 +192,10 @@ func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 		{softOf(t, "prompt-bert-cls"), prompt, "has no tensor of its head"},
 		{softOf(t, "prompt-gpt2"), tensorsIn(t, "testdata/prompt-bert-cls"), "of a classifier's head"},
 		{softOf(t, "prefix-gpt2"), append(prefix[:1:1], prompt...), "prompt_embeddings alone"},
-		{softOf(t, "prefix-gpt2"), []safetensors.Tensor{{Name: promptKey, Shape: []int{4, 30}, Data: make([]float32, 120)}}, "2 layers of 4 heads"},
+		{
+			softOf(t, "prefix-gpt2"), []safetensors.Tensor{{Name: promptKey, Shape: []int{4, 30}, Data: make([]float32, 120)}},
+			"2 layers of 4 heads",
+		},
 	} {
 		dir := t.TempDir()
 		if _, err := Adapter(filepath.Join(dir, "adapter"), tt.info, tt.tensors); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -32,7 +32,8 @@ type Job struct {
 	ID       job.ID
 	Identity string // hex; "": any
 	Step     uint64 // the newest checkpoint is of this step or a later one
-	State    string // the name of the checkpoint to export; "": the one with the lowest validation loss if the job keeps that, else the newest
+	// the name of the checkpoint to export; "": the one with the lowest validation loss if the job keeps that, else the newest
+	State string
 
 	Progress func(what string, done, total int) // may be nil; one goroutine calls it at a time
 }
@@ -57,7 +58,8 @@ func (j Job) check(m checkpoint.Manifest) error {
 		return err
 	}
 	if m.Step < j.Step {
-		return fmt.Errorf("job %s has saved step %d, but its newest checkpoint is now %s: somebody has restored an older one", j.ID, j.Step, m.Name())
+		return fmt.Errorf("job %s has saved step %d, but its newest checkpoint is now %s: somebody has restored an older one",
+			j.ID, j.Step, m.Name())
 	}
 	return nil
 }

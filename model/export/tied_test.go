@@ -48,7 +48,9 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 
 			merged := filepath.Join(t.TempDir(), "merged")
 			if _, err := mergeFully(merged, base, dir); want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
-				if err == nil || !strings.Contains(err.Error(), "encoder.embed_tokens.weight") && !strings.Contains(err.Error(), "decoder.embed_tokens.weight") {
+				if err == nil ||
+					!strings.Contains(err.Error(), "encoder.embed_tokens.weight") &&
+						!strings.Contains(err.Error(), "decoder.embed_tokens.weight") {
 					t.Errorf("T5 has one table for encoder and decoder, so this cannot be merged; error %v", err)
 				}
 				return
@@ -63,7 +65,9 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 // Method feature unties the output layer. The exported model computes what the training did, with the base's embeddings, and
 // can be scaled back to the base. t5 scales the input of a tied head; t5-v1_1 has an untied one.
 func TestExportOfAnOutputLayer(t *testing.T) {
-	for name, task := range map[string]job.Task{"gpt2": job.CausalLM, "llama": job.CausalLM, "t5": job.Seq2SeqLM, "t5-v1_1": job.Seq2SeqLM} {
+	for name, task := range map[string]job.Task{
+		"gpt2": job.CausalLM, "llama": job.CausalLM, "t5": job.Seq2SeqLM, "t5-v1_1": job.Seq2SeqLM,
+	} {
 		t.Run(name, func(t *testing.T) {
 			base, out, back := filepath.Join("..", "testdata", name), filepath.Join(t.TempDir(), "out"), filepath.Join(t.TempDir(), "back")
 			spec := job.Spec{BaseModel: base, Method: "feature", Feature: &job.Feature{}, TaskType: task}
@@ -71,7 +75,9 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 			if err != nil || len(facts.Trainables) != 1 {
 				t.Fatalf("%v are trained, %v", facts.Trainables, err)
 			}
-			head := safetensors.Tensor{Name: "lm_head.weight", Shape: facts.Trainables[0].Shape, Data: make([]float32, facts.Vocab*facts.Width)}
+			head := safetensors.Tensor{
+				Name: "lm_head.weight", Shape: facts.Trainables[0].Shape, Data: make([]float32, facts.Vocab*facts.Width),
+			}
 			for i := range head.Data {
 				head.Data[i] = float32(i%7-3) / 10
 			}
@@ -101,7 +107,10 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 	}{
 		{func() {}, ""},
 		{func() { c.Data = slices.Clone(c.Data); c.Data[3]++ }, "which it has not trained, differs from the base model's"},
-		{func() { c.Shape = []int{c.Shape[0] + 2, c.Shape[1]} }, "has a row for each of 258 tokens, and the base model has 256 tokens: expected the base model to which tokens were added"},
+		{
+			func() { c.Shape = []int{c.Shape[0] + 2, c.Shape[1]} },
+			"has a row for each of 258 tokens, and the base model has 256 tokens: expected the base model to which tokens were added",
+		},
 		{func() { c.Name = "other.weight" }, "tensor other.weight belongs to no parameter"},
 	} {
 		tt.change()
@@ -134,7 +143,8 @@ func logitsOf(t *testing.T, dir string, spec job.Spec, tensors []safetensors.Ten
 	}
 	defer m.Close()
 	if spec.Method == "" {
-		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"} // changes nothing
+		// changes nothing
+		spec.Method, spec.LoRA = "lora", &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
 	}
 	s, err := m.NewSession(spec)
 	if err != nil {

@@ -69,7 +69,10 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 		return r, err
 	}
 	defer vectors.Close()
-	c := &Classifier{Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input}
+	c := &Classifier{
+		Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]),
+		BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input,
+	}
 	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
@@ -231,7 +234,8 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64) {
 	vector := make([]float32, vectors.Width())
 	for i, labels := range targets {
-		if vectors.copy(i, vector); c.Task.Output() == job.ClassSet {
+		vectors.copy(i, vector)
+		if c.Task.Output() == job.ClassSet {
 			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
 		} else {
 			sum += metrics.ExampleLoss(c.Outputs(vector), c.target(labels))
@@ -243,13 +247,17 @@ func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64)
 // save writes the classifier to dir, and returns the SHA-256 of its weights.
 func (c *Classifier) save(dir string) (string, error) {
 	var weights bytes.Buffer
-	tensors := []safetensors.Tensor{{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights}, {Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias}}
+	tensors := []safetensors.Tensor{
+		{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights},
+		{Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias},
+	}
 	info, err := json.MarshalIndent(c, "", "  ")
 	if err = cmp.Or(err, safetensors.Write(&weights, safetensors.F32, tensors)); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
-		return cmp.Or(durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644), durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644))
+		return cmp.Or(durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644),
+			durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644))
 	})
 }
 
@@ -291,7 +299,8 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	}
 	shape := shapes["output.weight"]
 	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
-		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels", weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
+		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels",
+			weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
 	}
 	c.weights, c.bias = make([]float32, shape[0]*shape[1]), make([]float32, shape[0])
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))

@@ -8,7 +8,8 @@
 // The vectors are stored in a file that is named by what they depend on: hash of the base, hash of the shard, pooling
 // and backend. So a second run, with another seed or other class weights, reads no text again.
 //
-// Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence, and cross-validation
+// Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence,
+// and cross-validation
 // chooses the strength of the weight penalty. The validation examples are never read, so their score is not optimistic.
 //
 // The same shard, base, backend and seed give the same bits.
@@ -79,7 +80,8 @@ type training struct {
 // vectors returns n vectors of a kind from the cache. If they are not there, compute returns them for one range of
 // examples at a time.
 func (t *training) vectors(kind string, n int, compute func(from, to int) ([]float32, error)) (*Vectors, error) {
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\nbits %d\n", t.Base.Hash, t.Data.Hash(), kind, t.backend, t.Spec.BaseBits()))
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\nbits %d\n",
+		t.Base.Hash, t.Data.Hash(), kind, t.backend, t.Spec.BaseBits()))
 	path := filepath.Join(t.Cache, fmt.Sprintf("%x.features", key[:16]))
 	if v, err := openVectors(path, n, t.Base.Width); err == nil {
 		return v, nil

@@ -56,11 +56,14 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 	if err := os.WriteFile(path, []byte(lines.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	spec := must(job.Parse("tiny.yaml", fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n", base, path, keys)))
+	spec := must(job.Parse("tiny.yaml",
+		fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n",
+			base, path, keys)))
 	spec.Feature.Pooling = cmp.Or(spec.Feature.Pooling, "mean") // as package plan does
 	corpus := must(data.Load(t.Context(), spec, nil))
 	spec = must(corpus.Resolve(spec, must(model.KindOf(base)) == guess.EncoderDecoder))
-	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}, nil))
+	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab},
+		nil))
 	must(tokenized.Write(path + ".shard"))
 	return Job{
 		Spec: spec, Base: must(model.Inspect(spec)), Data: openSet(t, path+".shard"),
@@ -196,7 +199,8 @@ func TestAClassifierIsReadBack(t *testing.T) {
 		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
 	}
 	c := must(Load(j.Out))
-	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", j.Base.Hash) || !slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
+	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", j.Base.Hash) ||
+		!slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
 		t.Errorf("%+v with %d trained numbers", c, r.Trainable)
 	}
 }

@@ -14,12 +14,14 @@ import (
 func FuzzLoad(f *testing.F) {
 	var weights strings.Builder
 	err := safetensors.Write(&weights, safetensors.F32, []safetensors.Tensor{
-		{Name: "output.weight", Shape: []int{3, 2}, Data: make([]float32, 6)}, {Name: "output.bias", Shape: []int{3}, Data: make([]float32, 3)},
+		{Name: "output.weight", Shape: []int{3, 2}, Data: make([]float32, 6)},
+		{Name: "output.bias", Shape: []int{3}, Data: make([]float32, 3)},
 	})
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add([]byte(`{"format":1,"classifier":"logistic","task_type":"seq_cls","labels":["a","b","c"],"pooling":"mean"}`), []byte(weights.String()))
+	f.Add([]byte(`{"format":1,"classifier":"logistic","task_type":"seq_cls","labels":["a","b","c"],"pooling":"mean"}`),
+		[]byte(weights.String()))
 	f.Add([]byte(`{"format":1,"classifier":"ridge","task_type":"regression","labels":null}`), []byte(weights.String()))
 	f.Fuzz(func(t *testing.T, facts, weights []byte) {
 		dir := t.TempDir()

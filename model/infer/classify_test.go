@@ -27,7 +27,8 @@ func TestAClassifierCompletesNothing(t *testing.T) {
 		} else {
 			a = open(t, be, base, dir)
 		}
-		if _, err := complete(t.Context(), a, []string{"the"}, infer.GenerationConfig{MaxNewTokens: 2}); err == nil || !strings.Contains(err.Error(), "task_type seq_cls") {
+		if _, err := complete(t.Context(), a, []string{"the"}, infer.GenerationConfig{MaxNewTokens: 2}); err == nil ||
+			!strings.Contains(err.Error(), "task_type seq_cls") {
 			t.Errorf("%s: %v", method, err)
 		}
 	}

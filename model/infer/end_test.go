@@ -66,7 +66,8 @@ func TestAnAnswerThatIsStoppedIsNotCut(t *testing.T) {
 	if err != nil || !long[0].Cut {
 		t.Fatalf("%+v, %v; want an answer that is cut", long, err)
 	}
-	if got, err := Generate(t.Context(), requests, GenerationConfig{MaxNewTokens: 6, StopStrings: []string{long[0].Text}}); err != nil || got[0].Cut {
+	if got, err := Generate(t.Context(), requests, GenerationConfig{MaxNewTokens: 6, StopStrings: []string{long[0].Text}}); err != nil ||
+		got[0].Cut {
 		t.Errorf("%+v, %v; want an answer that is not cut", got, err)
 	}
 }

@@ -84,7 +84,8 @@ func TestCompleteDoesNotDependOnTheOtherPrompts(t *testing.T) {
 			t.Errorf("prompt %d %q: got %q, before that %q", i, prompts[i], text, texts[i%2])
 		}
 	}
-	if _, err := complete(t.Context(), a, []string{strings.Repeat("zq", 40)}, infer.GenerationConfig{MaxNewTokens: 6}); err == nil || !strings.Contains(err.Error(), "context of 64") {
+	if _, err := complete(t.Context(), a, []string{strings.Repeat("zq", 40)}, infer.GenerationConfig{MaxNewTokens: 6}); err == nil ||
+		!strings.Contains(err.Error(), "context of 64") {
 		t.Errorf("a prompt longer than the context: %v", err)
 	}
 }
@@ -102,7 +103,9 @@ func TestTensorsThatDoNotFitAreNamed(t *testing.T) {
 	}
 	shape[0].Shape, shape[0].Data = []int{2, 1}, []float32{0, 0}
 	b := openBase(t, be, base)
-	for want, tensors := range map[string][]safetensors.Tensor{name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], expected [": shape} {
+	for want, tensors := range map[string][]safetensors.Tensor{
+		name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], expected [": shape,
+	} {
 		if _, err := export.Adapter(adapter, info, tensors); err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,10 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 		return err
 	}
 	if room := r.Model.answerLength(p, config); len(p.tokens)+room > r.Model.Context() {
-		return &PromptError{Reason: fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d", len(p.tokens), room, r.Model.Context())}
+		return &PromptError{
+			Reason: fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
+				len(p.tokens), room, r.Model.Context()),
+		}
 	}
 	return nil
 }

@@ -68,12 +68,16 @@ func TestConversations(t *testing.T) {
 	be, base, _ := tiny(t)
 	messages := []chat.Message{{Role: "system", Content: "ring"}, {Role: "user", Content: "bell"}}
 	a := open(t, be, base, "")
-	requests := []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: messages}}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"}}
-	if _, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8}); err == nil || !strings.Contains(err.Error(), "has no chat template") {
+	requests := []infer.Request{
+		{Model: a, Conversation: chat.Conversation{Messages: messages}}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"},
+	}
+	if _, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8}); err == nil ||
+		!strings.Contains(err.Error(), "has no chat template") {
 		t.Errorf("a base without a template: %v", err)
 	}
 	template := filepath.Join(t.TempDir(), "plain.jinja")
-	const source = "{% for m in messages %}{{ m.content }}{% if not loop.last %}:{% endif %}{% endfor %}{% if add_generation_prompt %}>{% endif %}"
+	const source = "{% for m in messages %}{{ m.content }}{% if not loop.last %}:{% endif %}{% endfor %}{% if add_generation_prompt " +
+		"%}>{% endif %}"
 	if err := os.WriteFile(template, []byte(source), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +85,8 @@ func TestConversations(t *testing.T) {
 	if err != nil || answers[0].Text == "" || answers[0] != answers[1] || answers[0] == answers[2] {
 		t.Errorf("%+v, %v; want the first two to be one text, and the third another", answers, err)
 	}
-	if _, err := infer.Generate(t.Context(), []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}}, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1}); err == nil || !strings.Contains(err.Error(), "no messages") {
+	if _, err := infer.Generate(t.Context(), []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}},
+		infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1}); err == nil || !strings.Contains(err.Error(), "no messages") {
 		t.Errorf("no messages: %v", err)
 	}
 }
@@ -92,7 +97,8 @@ func TestAnswersEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	drawn := 0
-	_, err := infer.Generate(ctx, []infer.Request{{Model: open(t, be, base, ""), Prompt: "bell"}}, infer.GenerationConfig{MaxNewTokens: 50, OnText: func(int, string) { drawn++; cancel() }})
+	_, err := infer.Generate(ctx, []infer.Request{{Model: open(t, be, base, ""), Prompt: "bell"}},
+		infer.GenerationConfig{MaxNewTokens: 50, OnText: func(int, string) { drawn++; cancel() }})
 	if !errors.Is(err, context.Canceled) || drawn > 2 { // text that was held back comes at the end
 		t.Errorf("%v after %d pieces of text; want the context's error after one", err, drawn)
 	}

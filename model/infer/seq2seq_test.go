@@ -20,7 +20,9 @@ func TestADecoderAnswers(t *testing.T) {
 	a := alone(t, be, dir)
 	source := a.tok.AddSpecialTokens(a.tok.Encode("the bell rings", nil), nil)
 	for _, beams := range []int{1, 3} {
-		drawn, err := a.session().Generate([][]int32{source}, decoding.Config{MaxNewTokens: 8, StopToken: 259, Strategy: decoding.Strategy{NumBeams: beams, LengthPenalty: 1}})
+		drawn, err := a.session().Generate([][]int32{source}, decoding.Config{
+			MaxNewTokens: 8, StopToken: 259, Strategy: decoding.Strategy{NumBeams: beams, LengthPenalty: 1},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +37,10 @@ func TestADecoderAnswers(t *testing.T) {
 			want  string
 		}{{nil, want}, {[]string{stop}, cut}} {
 			streamed := ""
-			w := GenerationConfig{MaxNewTokens: 8, StopStrings: tt.stops, Strategy: decoding.Strategy{NumBeams: beams, LengthPenalty: 1}, OnText: func(_ int, text string) { streamed += text }}
+			w := GenerationConfig{
+				MaxNewTokens: 8, StopStrings: tt.stops, Strategy: decoding.Strategy{NumBeams: beams, LengthPenalty: 1},
+				OnText: func(_ int, text string) { streamed += text },
+			}
 			got, err := Generate(t.Context(), []Request{{Model: a, Prompt: "the bell rings"}}, w)
 			if err != nil || streamed != got[0].Text {
 				t.Fatalf("%d beams, stops %q: %+v, streamed %q, %v", beams, tt.stops, got, streamed, err)
@@ -49,7 +54,9 @@ func TestADecoderAnswers(t *testing.T) {
 			}
 		}
 	}
-	if _, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, GenerationConfig{Strategy: decoding.Strategy{NumBeams: 2, Temperature: 1}}); err == nil || !strings.Contains(err.Error(), "2 beams") {
+	if _, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, GenerationConfig{
+		Strategy: decoding.Strategy{NumBeams: 2, Temperature: 1},
+	}); err == nil || !strings.Contains(err.Error(), "2 beams") {
 		t.Errorf("beams that draw: %v", err)
 	}
 }

@@ -41,11 +41,14 @@ func TestAdaptersAreDescribed(t *testing.T) {
 		{"double_seq_bn-bert-cls", "AdapterHub", "adapter", "seq_cls", `"architecture":"double_seq_bn"`, 2307, 18},
 	} {
 		r := open(t, adapters+tt.dir)
-		if r.Kind != Adapter || r.Format != tt.format || r.Method != tt.method || r.Task != tt.task || r.Problem != "" || !strings.Contains(string(r.Section), tt.section) {
+		if r.Kind != Adapter || r.Format != tt.format || r.Method != tt.method || r.Task != tt.task || r.Problem != "" ||
+			!strings.Contains(string(r.Section), tt.section) {
 			t.Errorf("%s: %+v", tt.dir, r)
 		}
-		if tt.numbers > 0 && r.Parameters != tt.numbers || tt.tensors > 0 && len(r.Tensors) != tt.tensors || r.Bytes != int64(4*r.Parameters) {
-			t.Errorf("%s: %d numbers, %d bytes in %d tensors; want %d in %d", tt.dir, r.Parameters, r.Bytes, len(r.Tensors), tt.numbers, tt.tensors)
+		if tt.numbers > 0 && r.Parameters != tt.numbers || tt.tensors > 0 && len(r.Tensors) != tt.tensors ||
+			r.Bytes != int64(4*r.Parameters) {
+			t.Errorf("%s: %d numbers, %d bytes in %d tensors; want %d in %d",
+				tt.dir, r.Parameters, r.Bytes, len(r.Tensors), tt.numbers, tt.tensors)
 		}
 		if !strings.HasPrefix(r.Base, "models/") || len(r.SHA256) != 64 {
 			t.Errorf("%s: base %q, SHA-256 %q", tt.dir, r.Base, r.SHA256)
@@ -82,7 +85,8 @@ func TestModelsAreDescribed(t *testing.T) {
 		{"bert-cls", "bert", "BertForSequenceClassification", "F32", 2, 0},
 	} {
 		r := open(t, models+tt.dir)
-		if r.Kind != Model || r.Family != tt.family || r.Architectures[0] != tt.architecture || r.Tensors[0].Type != tt.types || r.Depth != tt.layers || r.Problem != "" {
+		if r.Kind != Model || r.Family != tt.family || r.Architectures[0] != tt.architecture || r.Tensors[0].Type != tt.types ||
+			r.Depth != tt.layers || r.Problem != "" {
 			t.Errorf("%s: %+v", tt.dir, r)
 		}
 		sum, err := model.HashDir(models+tt.dir, model.Options{})
@@ -107,8 +111,12 @@ func TestProblemsAreReported(t *testing.T) {
 	}{
 		"a kind that is not built": {map[string]string{"adapter_config.json": `{"peft_type": "LOHA"}`}, `peft_type is "LOHA"`},
 		"no weights":               {map[string]string{"adapter_config.json": string(config)}, "adapter_model.safetensors"},
-		"a pickle":                 {map[string]string{"adapter_config.json": string(config), "adapter_model.bin": "x"}, "save the adapter again with"},
-		"damaged weights":          {map[string]string{"adapter_config.json": string(config), "adapter_model.safetensors": "x"}, "too few for a safetensors file"},
+		"a pickle": {
+			map[string]string{"adapter_config.json": string(config), "adapter_model.bin": "x"}, "save the adapter again with",
+		},
+		"damaged weights": {
+			map[string]string{"adapter_config.json": string(config), "adapter_model.safetensors": "x"}, "too few for a safetensors file",
+		},
 		"a family that is not built": {map[string]string{"config.json": `{"model_type": "mamba", "vocab_size": 10}`},
 			"mamba"},
 		"a damaged tokenizer": {map[string]string{"config.json": `{"model_type": "mamba"}`, "tokenizer.json": "{"}, "mamba"},

@@ -43,7 +43,8 @@ func (r Report) Print(out io.Writer) error {
 	known("base sha256", r.BaseSHA256)
 	known("init_sha256", r.InitSHA256)
 	for _, j := range r.Jobs {
-		line("job "+string(j.Job), "method %s on %s, %d parameters, step %d, digest %.16s, identity %.16s", j.Method, j.Base, j.Parameters, j.Step, j.Digest, j.Identity)
+		line("job "+string(j.Job), "method %s on %s, %d parameters, step %d, digest %.16s, identity %.16s",
+			j.Method, j.Base, j.Parameters, j.Step, j.Digest, j.Identity)
 	}
 	for _, t := range groupTensors(r.Tensors) {
 		line("", "%s", t)
@@ -105,7 +106,8 @@ func groupTensors(tensors []Tensor) (lines []string) {
 	count, first := map[string]int{}, []string{}
 	for _, t := range tensors {
 		line := fmt.Sprintf("%s %v %s", layerPattern.ReplaceAllString(t.Name, "${1}*."), t.Shape, t.Type)
-		if count[line]++; count[line] == 1 {
+		count[line]++
+		if count[line] == 1 {
 			first = append(first, line)
 		}
 	}

@@ -52,7 +52,8 @@ func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 				x[i], x[64+i], x[128+i] = 0, x[64+i]*1e-35, x[128+i]*1e37
 			}
 			err := decoder(be, f, x, 7, 43)().ToFlatData(got)
-			if f.Round(x); err != nil || !slices.Equal(got, x) {
+			f.Round(x)
+			if err != nil || !slices.Equal(got, x) {
 				t.Errorf("%T: %v\n%v, want\n%v", f, err, got, x)
 			}
 		}
@@ -64,7 +65,8 @@ func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 func TestNF4IsThatOfBitsAndBytes(t *testing.T) {
 	var reference struct{ X, Rounded []float32 }
 	err := json.Unmarshal(must(os.ReadFile("testdata/nf4.json")), &reference)
-	if precision.NF4.Round(reference.X); err != nil || len(reference.X) == 0 || !slices.Equal(reference.X, reference.Rounded) {
+	precision.NF4.Round(reference.X)
+	if err != nil || len(reference.X) == 0 || !slices.Equal(reference.X, reference.Rounded) {
 		t.Errorf("%v\n%v, want\n%v", err, reference.X, reference.Rounded)
 	}
 }
@@ -76,7 +78,8 @@ func TestErrorsAndSizes(t *testing.T) {
 		for i := range x {
 			sum += math.Pow(float64(x[i]-rounded[i]), 2)
 		}
-		if off := math.Sqrt(sum / float64(len(x))); math.Abs(off/want-1) > 0.1 || precision.Bytes(f, []int{128, 128}) != int64(2*bits+1)<<10 {
+		if off := math.Sqrt(sum / float64(len(x))); math.Abs(off/want-1) > 0.1 ||
+			precision.Bytes(f, []int{128, 128}) != int64(2*bits+1)<<10 {
 			t.Errorf("%d bits: error %.4f, want about %v; %d bytes", bits, off, want, precision.Bytes(f, []int{128, 128}))
 		}
 	}

@@ -44,7 +44,9 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 		return err
 	}
 	if !slices.Equal(exps, wantExps) || !slices.Equal(sum, want) {
-		return fmt.Errorf("the device rounds gradients to other integers than the host (compression %s); report it with the output of carillon doctor", q.Codec())
+		return fmt.Errorf(
+			"the device rounds gradients to other integers than the host (compression %s); report it with the output of carillon doctor",
+			q.Codec())
 	}
 	return nil
 }
@@ -55,7 +57,9 @@ func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
 	if err != nil {
 		return nil, err
 	}
-	g, err := r.Keep(fmt.Sprint("a copy, in bfloat16: ", half), []compute.Buffer{b}, half, func(_ *Graph, in []*Node) *Node { return in[0] })
+	g, err := r.Keep(fmt.Sprint("a copy, in bfloat16: ", half), []compute.Buffer{b}, half, func(_ *Graph, in []*Node) *Node {
+		return in[0]
+	})
 	return g, errors.Join(err, b.Finalize())
 }
 

@@ -36,7 +36,8 @@ func TestADamagedObjectIsReplacedByTheNextPut(t *testing.T) {
 			t.Fatal(err)
 		}
 		spoil(t, store, prefix)
-		if _, err := Get(t.Context(), nodeStore{store}, hash, t.TempDir(), nothing); err == nil || !strings.Contains(err.Error(), "submit the job again, which replaces") {
+		if _, err := Get(t.Context(), nodeStore{store}, hash, t.TempDir(), nothing); err == nil ||
+			!strings.Contains(err.Error(), "submit the job again, which replaces") {
 			t.Errorf("%s: %v; want advice", prefix, err)
 		}
 		counted := objstore.Instrument(store, func(call, _ string, _ time.Duration, bytes int64) {

@@ -116,14 +116,17 @@ func Recheck(ctx context.Context, store objstore.Store, hash, cache string) erro
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return errors.Join(fmt.Errorf("the copy in %s is damaged (%w), and is removed: the next start fetches it again", dir, err), os.RemoveAll(dir))
+		return errors.Join(fmt.Errorf("the copy in %s is damaged (%w), and is removed: the next start fetches it again", dir, err),
+			os.RemoveAll(dir))
 	})
 	return err
 }
 
 // withCopy calls do with a model's manifest and its directory in cache, which no other process
 // changes meanwhile.
-func withCopy(ctx context.Context, store objstore.Store, hash, cache string, do func(m manifest, dir string) error) (dir string, err error) {
+func withCopy(
+	ctx context.Context, store objstore.Store, hash, cache string, do func(m manifest, dir string) error,
+) (dir string, err error) {
 	if raw, err := hex.DecodeString(hash); err != nil || len(raw) != sha256.Size {
 		return "", fmt.Errorf("base model %q: expected a SHA-256 in hexadecimal", hash)
 	}
@@ -223,7 +226,8 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 	}
 	for _, f := range m.Files {
 		if f.Name != filepath.Base(f.Name) || f.Name == "." || f.Name == ".." || m.Version != 1 {
-			return m, fmt.Errorf("%s: file %q in a manifest of version %d: expected plain names and version 1", checkpoint.ModelKey(hash), f.Name, m.Version)
+			return m, fmt.Errorf("%s: file %q in a manifest of version %d: expected plain names and version 1",
+				checkpoint.ModelKey(hash), f.Name, m.Version)
 		}
 	}
 	return m, nil

@@ -38,7 +38,8 @@ func TestRemoveDeletesEmptyFolders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(s.PutIfAbsent(t.Context(), "j/0-10/x", strings.NewReader("x"), 1), s.Remove(t.Context(), "j/0-10/x")); err != nil {
+	if err := errors.Join(s.PutIfAbsent(t.Context(), "j/0-10/x", strings.NewReader("x"), 1),
+		s.Remove(t.Context(), "j/0-10/x")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(s.root, "j")); !errors.Is(err, os.ErrNotExist) {
@@ -90,7 +91,8 @@ func BenchmarkPut8MiB(b *testing.B) {
 	data := bytes.Repeat([]byte("01234567"), 1<<20)
 	b.SetBytes(int64(len(data)))
 	for b.Loop() {
-		if err := errors.Join(s.PutIfAbsent(b.Context(), "j/x", bytes.NewReader(data), int64(len(data))), s.Remove(b.Context(), "j/x")); err != nil {
+		if err := errors.Join(s.PutIfAbsent(b.Context(), "j/x", bytes.NewReader(data), int64(len(data))),
+			s.Remove(b.Context(), "j/x")); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -44,7 +44,8 @@ func parse(address string) (remoteStore, error) {
 	}
 	// The rest of the address may contain credentials.
 	scheme, _, _ := strings.Cut(address, "://")
-	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a folder, or an address that starts with %s", scheme, strings.Join(slices.Sorted(maps.Keys(remoteStores)), " or "))
+	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a folder, or an address that starts with %s",
+		scheme, strings.Join(slices.Sorted(maps.Keys(remoteStores)), " or "))
 }
 
 const (

@@ -26,7 +26,8 @@ type Address struct {
 
 // Env names the environment variables with a bucket's endpoint and credentials.
 var Env = []string{
-	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3",
+	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL",
+	"AWS_ENDPOINT_URL_S3",
 	"AWS_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE", "AWS_EC2_METADATA_DISABLED",
 }
 
@@ -43,7 +44,8 @@ func ParseAddress(text string) (Address, error) {
 	case err != nil || !strings.HasPrefix(text, Scheme):
 		return Address{}, errors.New("invalid store address; expected s3://BUCKET/PREFIX or s3://BUCKET/PREFIX?KEY=VALUE&KEY=VALUE")
 	case u.User != nil:
-		return Address{}, errors.New("a store address must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
+		return Address{}, errors.New(
+			"a store address must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
 	case u.Host == "":
 		return Address{}, errors.New("the store address has no bucket; expected s3://BUCKET/PREFIX")
 	}
@@ -109,7 +111,8 @@ func (a Address) check() error {
 // parseEndpoint parses the URL of a service.
 func parseEndpoint(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil ||
+		u.RawQuery != "" || u.Fragment != "" {
 		return nil, errors.New("invalid endpoint of the store; expected https://HOST[:PORT], or http://HOST[:PORT] on a trusted network")
 	}
 	return u, nil

@@ -14,7 +14,10 @@ func TestParseAddress(t *testing.T) {
 		{"s3://b", Address{Bucket: "b"}},
 		{"s3://b/", Address{Bucket: "b"}},
 		{"s3://b/team/x/", Address{Bucket: "b", Prefix: "team/x"}},
-		{"s3://b/p?endpoint=http://h:9000&region=eu-west-1&path_style=true", Address{Bucket: "b", Prefix: "p", Endpoint: "http://h:9000", Region: "eu-west-1", PathStyle: &yes}},
+		{
+			"s3://b/p?endpoint=http://h:9000&region=eu-west-1&path_style=true",
+			Address{Bucket: "b", Prefix: "p", Endpoint: "http://h:9000", Region: "eu-west-1", PathStyle: &yes},
+		},
 		{"s3://b?sse=aws:kms&sse_kms_key_id=k", Address{Bucket: "b", SSE: "aws:kms", KMSKey: "k"}},
 	} {
 		got, err := ParseAddress(tt.text)

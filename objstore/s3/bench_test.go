@@ -120,7 +120,8 @@ type plainClient struct {
 }
 
 func plain(b *testing.B, server *s3test.Server) plainClient {
-	c, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(s3test.AccessKey, s3test.SecretKey, ""), Region: "us-east-1"})
+	c, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"),
+		&minio.Options{Creds: credentials.NewStaticV4(s3test.AccessKey, s3test.SecretKey, ""), Region: "us-east-1"})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -128,7 +129,8 @@ func plain(b *testing.B, server *s3test.Server) plainClient {
 }
 
 func (p plainClient) put(b *testing.B, n int) {
-	if _, err := p.PutObject(b.Context(), p.bucket, fmt.Sprintf("plain/%d", n), bytes.NewReader(state(n)), size, minio.PutObjectOptions{}); err != nil {
+	if _, err := p.PutObject(b.Context(), p.bucket, fmt.Sprintf("plain/%d", n), bytes.NewReader(state(n)), size,
+		minio.PutObjectOptions{}); err != nil {
 		b.Fatal(err)
 	}
 }

@@ -24,7 +24,8 @@ func clearCredentials(t *testing.T) (home string) {
 	t.Setenv("HOME", home)
 	for _, name := range []string{
 		"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE",
-		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ACCESS_KEY", "AWS_SECRET_KEY",
+		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ACCESS_KEY",
+		"AWS_SECRET_KEY",
 		"AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_CA_BUNDLE",
 	} {
 		t.Setenv(name, "")
@@ -54,7 +55,9 @@ func writeFile(t *testing.T, path, text string) {
 
 // roleCredentials is the response of a metadata service.
 func roleCredentials() map[string]any {
-	return map[string]any{"Code": "Success", "AccessKeyId": s3test.AccessKey, "SecretAccessKey": s3test.SecretKey, "Expiration": time.Now().Add(time.Hour)}
+	return map[string]any{
+		"Code": "Success", "AccessKeyId": s3test.AccessKey, "SecretAccessKey": s3test.SecretKey, "Expiration": time.Now().Add(time.Hour),
+	}
 }
 
 func TestAllSourcesOfCredentials(t *testing.T) {
@@ -81,7 +84,9 @@ func TestAllSourcesOfCredentials(t *testing.T) {
 			writeFile(t, filepath.Join(home, ".aws", "config"), "[default]\ncredential_process = cat "+filepath.Join(home, "answer")+"\n")
 		},
 		"container": func(t *testing.T, _ string) {
-			role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(roleCredentials()) }))
+			role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_ = json.NewEncoder(w).Encode(roleCredentials())
+			}))
 			t.Cleanup(role.Close)
 			t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL+"/role")
 		},
@@ -205,8 +210,9 @@ func TestAFailingRoleServiceIsATemporaryError(t *testing.T) {
 func TestTheProfileSetsTheEndpoint(t *testing.T) {
 	server := s3test.Start(t, true)
 	home := clearCredentials(t)
-	writeFile(t, filepath.Join(home, ".aws", "config"), fmt.Sprintf("[default]\nendpoint_url = %s\nca_bundle = %s\naws_access_key_id = %s\naws_secret_access_key = %s\n",
-		server.Endpoint, server.CA, s3test.AccessKey, s3test.SecretKey))
+	writeFile(t, filepath.Join(home, ".aws", "config"),
+		fmt.Sprintf("[default]\nendpoint_url = %s\nca_bundle = %s\naws_access_key_id = %s\naws_secret_access_key = %s\n",
+			server.Endpoint, server.CA, s3test.AccessKey, s3test.SecretKey))
 	a, err := ParseAddress("s3://" + server.Bucket + "/by/profile")
 	if err != nil {
 		t.Fatal(err)
@@ -227,8 +233,14 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		change              func(t *testing.T)
 	}{
 		{"no bucket", "s3://nobody?endpoint=" + plain.Endpoint, "there is no bucket nobody", nil},
-		{"wrong secret", plain.Address("x"), "refuses these credentials: 403", func(t *testing.T) { t.Setenv("AWS_SECRET_ACCESS_KEY", "b-secret-of-the-tests") }},
-		{"no credentials", plain.Address("x"), "no credentials found for the store: environment", func(t *testing.T) { clearCredentials(t) }},
+		{
+			"wrong secret", plain.Address("x"), "refuses these credentials: 403",
+			func(t *testing.T) { t.Setenv("AWS_SECRET_ACCESS_KEY", "b-secret-of-the-tests") },
+		},
+		{
+			"no credentials", plain.Address("x"), "no credentials found for the store: environment",
+			func(t *testing.T) { clearCredentials(t) },
+		},
 		{"damaged file", plain.Address("x"), "the file cannot be parsed", func(t *testing.T) {
 			writeFile(t, filepath.Join(clearCredentials(t), ".aws", "credentials"), "[default]\n"+s3test.SecretKey+"\n")
 		}},

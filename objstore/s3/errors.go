@@ -48,7 +48,8 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 	case isFull(r):
 		return fmt.Errorf("%s: %w: free space at %s: %s", op, objstore.ErrFull, s, describe(r))
 	case r.Code == minio.RequestTimeTooSkewed: // temporary, because most machines correct their clock themselves
-		return fmt.Errorf("%s: %w: the clock of this machine is wrong, it says %s: set it, or start a time service such as chrony", op, objstore.ErrTemporary, time.Now().UTC().Format(time.DateTime+" MST"))
+		return fmt.Errorf("%s: %w: the clock of this machine is wrong, it says %s: set it, or start a time service such as chrony",
+			op, objstore.ErrTemporary, time.Now().UTC().Format(time.DateTime+" MST"))
 	case isTemporary(r):
 		if strings.HasPrefix(r.Code, "ExpiredToken") || hasNoMessage(r) {
 			s.credentials.Expire() // the next attempt gets new ones
@@ -67,7 +68,8 @@ func (s *Store) explainConnection(op string, err error) error {
 	var record tls.RecordHeaderError
 	switch {
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%s: this machine does not trust the certificate of %s: set AWS_CA_BUNDLE to the file of its CA: %w", op, s.endpoint, err)
+		return fmt.Errorf("%s: this machine does not trust the certificate of %s: set AWS_CA_BUNDLE to the file of its CA: %w",
+			op, s.endpoint, err)
 	case errors.As(err, &wrongName):
 		return fmt.Errorf("%s: the certificate of %s is for another host: %w", op, s.endpoint, err)
 	case errors.As(err, &record), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
@@ -88,7 +90,8 @@ func hasNoMessage(r minio.ErrorResponse) bool {
 func isTemporary(r minio.ErrorResponse) bool {
 	switch r.Code {
 	case "SlowDown", "SlowDownRead", "SlowDownWrite", "RequestTimeout", "Throttling", "ThrottlingException", "RequestLimitExceeded",
-		"RequestThrottled", "InternalError", "ExpiredToken", "ExpiredTokenException", "BadDigest", "XAmzContentChecksumMismatch", "IncompleteBody":
+		"RequestThrottled", "InternalError", "ExpiredToken", "ExpiredTokenException", "BadDigest", "XAmzContentChecksumMismatch",
+		"IncompleteBody":
 		return true
 	}
 	switch r.StatusCode {

@@ -65,7 +65,9 @@ func faulty(t *testing.T, server *s3test.Server) (*Store, *faultyProxy) {
 		t.Fatal(err)
 	}
 	// The request's Host header stays unchanged, because it is signed.
-	proxy := &httputil.ReverseProxy{Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = target.Scheme, target.Host }}
+	proxy := &httputil.ReverseProxy{
+		Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = target.Scheme, target.Host },
+	}
 	n := &faultyProxy{next: proxy}
 	front := httptest.NewServer(n)
 	t.Cleanup(front.Close)
@@ -212,9 +214,15 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 				name, method string
 				do           func(s objstore.Store) error
 			}{
-				{"head before a put", http.MethodHead, func(s objstore.Store) error { return errors.Join(put(s, "looked"), same(s, "looked")) }},
+				{
+					"head before a put", http.MethodHead,
+					func(s objstore.Store) error { return errors.Join(put(s, "looked"), same(s, "looked")) },
+				},
 				{"put", http.MethodPut, func(s objstore.Store) error { return errors.Join(put(s, "new"), same(s, "new")) }},
-				{"swap", http.MethodPut, func(s objstore.Store) error { _, err := s.CompareAndSwap(ctx, "HEAD", "", []byte("1")); return err }},
+				{
+					"swap", http.MethodPut,
+					func(s objstore.Store) error { _, err := s.CompareAndSwap(ctx, "HEAD", "", []byte("1")); return err },
+				},
 				{"get", http.MethodGet, func(s objstore.Store) error { return same(s, "there") }},
 				{"list", http.MethodGet, func(s objstore.Store) error { return s.List(ctx, "", func(string) error { return nil }) }},
 				{"remove", http.MethodDelete, func(s objstore.Store) error { return s.Remove(ctx, "other") }},
@@ -334,7 +342,8 @@ func TestAFullBucketIsNotRetried(t *testing.T) {
 func TestAWrongClockIsNamed(t *testing.T) {
 	s, proxy := faulty(t, s3test.Start(t, false))
 	proxy.expect(http.MethodPut, answers(http.StatusForbidden, "RequestTimeTooSkewed"))
-	if err := s.PutIfAbsent(t.Context(), "x", strings.NewReader("x"), 1); !errors.Is(err, objstore.ErrTemporary) || !strings.Contains(err.Error(), "the clock of this machine is wrong") {
+	if err := s.PutIfAbsent(t.Context(), "x", strings.NewReader("x"), 1); !errors.Is(err, objstore.ErrTemporary) ||
+		!strings.Contains(err.Error(), "the clock of this machine is wrong") {
 		t.Errorf("got %v", err)
 	}
 }

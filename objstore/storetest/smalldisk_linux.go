@@ -31,7 +31,8 @@ func OnSmallDisk(t *testing.T, size string, fn func(t *testing.T, dir string)) {
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
 	out, err := cmd.CombinedOutput()
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOSPC) || bytes.Contains(out, []byte("--- SKIP")) {
+	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOSPC) ||
+		bytes.Contains(out, []byte("--- SKIP")) {
 		t.Skipf("this machine does not permit a test to mount a disk: %v\n%s", err, out)
 	}
 	if err != nil {

@@ -246,10 +246,14 @@ func remove(t *testing.T, s objstore.Store) {
 }
 
 func badKeys(t *testing.T, s objstore.Store) {
-	for _, key := range []string{"", "/a", "a/", "a//b", "..", "a/../../b", ".lock", "a/.tmp", "a b", "a\x00", "ä", strings.Repeat("x", 201)} {
+	for _, key := range []string{
+		"", "/a", "a/", "a//b", "..", "a/../../b", ".lock", "a/.tmp", "a b", "a\x00", "ä", strings.Repeat("x", 201),
+	} {
 		_, _, getErr := s.Get(t.Context(), key, 0, -1)
 		_, swapErr := s.CompareAndSwap(t.Context(), key, "", []byte("x"))
-		for what, err := range map[string]error{"put": put(t, s, key, "x"), "get": getErr, "swap": swapErr, "remove": s.Remove(t.Context(), key)} {
+		for what, err := range map[string]error{
+			"put": put(t, s, key, "x"), "get": getErr, "swap": swapErr, "remove": s.Remove(t.Context(), key),
+		} {
 			if err == nil || errors.Is(err, objstore.ErrNotExist) {
 				t.Errorf("%s %q: %v, want an error about the key", what, key, err)
 			}

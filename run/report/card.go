@@ -82,7 +82,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "\n## Settings\n\nThe same settings, data and base model give the same weights, bit for bit.\n\n```yaml\n%s```\n", settings)
+		fmt.Fprintf(&b, "\n## Settings\n\nThe same settings, data and base model give the same weights, bit for bit.\n\n```yaml\n%s```\n",
+			settings)
 	}
 	return b.String(), nil
 }
@@ -103,7 +104,8 @@ func usage(library string, task job.Task, name, base string, classes int) string
 	case "peft":
 		return fmt.Sprintf("from peft import AutoPeftModel%s\n\nmodel = AutoPeftModel%[1]s.from_pretrained(%q%s)\n", loader, name, number)
 	case "adapters":
-		return fmt.Sprintf("import adapters\nfrom transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q%s)\nadapters.init(model)\nmodel.load_adapter(%q, set_active=True, use_safetensors=True)\n",
+		return fmt.Sprintf("import adapters\nfrom transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q%s)\n"+
+			"adapters.init(model)\nmodel.load_adapter(%q, set_active=True, use_safetensors=True)\n",
 			loader, cmp.Or(base, "BASE MODEL"), number, name)
 	}
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
@@ -138,7 +140,10 @@ func settingsOf(spec job.Spec) (string, error) {
 		return "", err
 	}
 	all := keys.Content[0]
-	private := map[string]bool{"datasets": true, "test_datasets": true, "output_dir": true, "store": true, "init_from": true, "base_model": true, "nodes": true, "min_nodes": true, "max_nodes": true, "chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja")}
+	private := map[string]bool{
+		"datasets": true, "test_datasets": true, "output_dir": true, "store": true, "init_from": true, "base_model": true, "nodes": true,
+		"min_nodes": true, "max_nodes": true, "chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja"),
+	}
 	kept := all.Content[:0]
 	for i := 0; i+1 < len(all.Content); i += 2 {
 		if !private[all.Content[i].Value] {

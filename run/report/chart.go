@@ -20,7 +20,10 @@ var (
 	blue   = color.RGBA{30, 100, 190, 255}
 	orange = color.RGBA{225, 110, 20, 255}
 	// inks colors the series of a chart, in turn.
-	inks = []color.Color{blue, orange, color.RGBA{40, 150, 90, 255}, color.RGBA{150, 80, 170, 255}, color.RGBA{190, 50, 70, 255}, color.RGBA{90, 90, 90, 255}}
+	inks = []color.Color{
+		blue, orange, color.RGBA{40, 150, 90, 255}, color.RGBA{150, 80, 170, 255}, color.RGBA{190, 50, 70, 255},
+		color.RGBA{90, 90, 90, 255},
+	}
 )
 
 // font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
@@ -123,7 +126,9 @@ func newPlot(x, y string) *plot.Plot {
 	p := plot.New()
 	p.X.Label.Text, p.Y.Label.Text, p.Legend.Top, p.Legend.Padding = x, y, true, 2
 	p.X.Tick.Marker, p.Y.Tick.Marker = plainTicks{}, plainTicks{}
-	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
+	for _, style := range []*draw.TextStyle{
+		&p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle,
+	} {
 		style.Font.Variant, style.Font.Size = "Sans", 11
 	}
 	return p

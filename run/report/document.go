@@ -69,7 +69,8 @@ func (t *Table) String() string {
 	}
 	var columns []table.ColumnConfig
 	for i := range t.Head {
-		if columns = append(columns, table.ColumnConfig{Number: i + 1, WidthMax: maxCell, WidthMaxEnforcer: text.WrapSoft}); !t.IsText(i) {
+		columns = append(columns, table.ColumnConfig{Number: i + 1, WidthMax: maxCell, WidthMaxEnforcer: text.WrapSoft})
+		if !t.IsText(i) {
 			columns[i].Align = text.AlignRight
 		}
 	}

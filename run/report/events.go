@@ -25,7 +25,10 @@ func events(steps []train.Metrics, began float64) []byte {
 	out := appendRecord(nil, protowire.AppendString(first, "brain.Event:2"))
 	for _, m := range steps {
 		began += m.Seconds
-		values := map[string]float64{"train/loss": m.Loss, "train/learning_rate": m.LearningRate, "train/grad_norm": m.GradNorm, "train/tokens_per_second": m.TokensPerSecond}
+		values := map[string]float64{
+			"train/loss": m.Loss, "train/learning_rate": m.LearningRate, "train/grad_norm": m.GradNorm,
+			"train/tokens_per_second": m.TokensPerSecond,
+		}
 		if m.EvalLoss != nil {
 			values["eval/loss"] = *m.EvalLoss
 		}

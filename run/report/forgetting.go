@@ -44,7 +44,8 @@ func Forgotten(f run.Forgetting) string {
 	} else if c != nil {
 		loss += fmt.Sprintf(" (%+.3f)", c.Value)
 	}
-	if parts = append(parts, loss); f.KL != nil {
+	parts = append(parts, loss)
+	if f.KL != nil {
 		parts = append(parts, fmt.Sprintf("KL divergence %.3f nats per token", f.KL.Value))
 	}
 	return strings.Join(parts, ", ") + notWatched(f)
@@ -105,7 +106,8 @@ func forgettingChart(all []run.Forgetting) Chart {
 			if d.LossChange == nil { // nothing came before
 				c.Y, change.Name, d.LossChange = "loss", "loss on "+watchedName(f), &metrics.Estimate{Value: d.Values[metrics.Loss]}
 			}
-			if change.Points = append(change.Points, Point{float64(d.Step), *d.LossChange}); d.KL != nil {
+			change.Points = append(change.Points, Point{float64(d.Step), *d.LossChange})
+			if d.KL != nil {
 				c.Y, kl.Points = "nats per token", append(kl.Points, Point{float64(d.Step), *d.KL})
 			}
 		}

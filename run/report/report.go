@@ -71,7 +71,8 @@ var pages = Templates()
 func Templates() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"value": func(x *float64) float64 { return *x },
-		"svg":   func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) }, // without the XML declaration
+		// without the XML declaration
+		"svg": func(svg []byte) template.HTML { return template.HTML(svg[max(0, bytes.Index(svg, []byte("<svg"))):]) },
 	}).ParseFS(templates, "*.html"))
 }
 

@@ -16,7 +16,10 @@ import (
 func steps() []train.Metrics {
 	return []train.Metrics{
 		{StepInfo: train.StepInfo{Step: 1, LearningRate: 0.001, Seconds: 0.5}, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
-		{StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200, EvalLoss: new(1.75)},
+		{
+			StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200,
+			EvalLoss: new(1.75),
+		},
 	}
 }
 
@@ -35,7 +38,8 @@ func TestWrite(t *testing.T) {
 	scores := answered([2][2]int{{1, 0}, {1, 1}})
 	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
-		Job: "mails", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(), Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
+		Job: "mails", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
+		Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
 		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
 		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
 		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, Validation: 3, Dropped: 2},
@@ -45,8 +49,10 @@ func TestWrite(t *testing.T) {
 	}
 	page, err := os.ReadFile(r.Path(PageFile))
 	for _, want := range []string{
-		"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667", "<summary>Settings</summary>\n<pre>method: lora &lt;&amp;&gt;",
-		"What is &lt;b&gt;?", "<dd>no idea</dd>", "Pay &lt;now&gt;", "mails.csv:7", "few &lt;examples&gt;", "9 for training, 3 held out, 2 dropped",
+		"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667",
+		"<summary>Settings</summary>\n<pre>method: lora &lt;&amp;&gt;",
+		"What is &lt;b&gt;?", "<dd>no idea</dd>", "Pay &lt;now&gt;", "mails.csv:7", "few &lt;examples&gt;",
+		"9 for training, 3 held out, 2 dropped",
 		"1 of 4 records left out: no &lt;class&gt;", "NOT REPRODUCIBLE",
 	} {
 		if !strings.Contains(string(page), want) {

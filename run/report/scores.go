@@ -47,7 +47,10 @@ func answerLines(s metrics.Scores) []string {
 	if s.Answers == 0 {
 		return nil
 	}
-	lines := []string{english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values), simpleNames[metrics.CopyInput] + ": " + list(answerMetrics, s.CopyInput)}
+	lines := []string{
+		english.Plural(s.Answers, "answer", "") + ": " + list(answerMetrics, s.Values),
+		simpleNames[metrics.CopyInput] + ": " + list(answerMetrics, s.CopyInput),
+	}
 	if s.FirstSentence != nil {
 		lines = append(lines, simpleNames[metrics.FirstSentence]+": "+list(answerMetrics, s.FirstSentence))
 	}
@@ -131,7 +134,8 @@ func classTable(s metrics.Scores) string {
 		for _, as := range c.As {
 			row = append(row, as.Count)
 		}
-		if out.AppendRow(row); c.As != nil {
+		out.AppendRow(row)
+		if c.As != nil {
 			head = append(head, "as "+c.Name)
 		}
 	}
@@ -158,7 +162,9 @@ type cell struct {
 func classes(s metrics.Scores, maxColumns int) (all []class) {
 	for i, name := range s.Labels {
 		score, confused := s.Class(i)
-		row := class{Name: name, Support: score.Support, Precision: share(score.Precision), Recall: share(score.Recall), F1: share(score.F1)}
+		row := class{
+			Name: name, Support: score.Support, Precision: share(score.Precision), Recall: share(score.Recall), F1: share(score.F1),
+		}
 		for j, n := range confused {
 			if len(s.Labels) <= maxColumns {
 				row.As = append(row.As, cell{n, float64(n) / float64(max(1, score.Support)), i == j})
@@ -181,7 +187,8 @@ func Answers(samples []run.Sample) string {
 	const width = 200
 	var b strings.Builder
 	for _, s := range samples {
-		fmt.Fprintf(&b, "\n  %s\n    expected: %s\n    answer:   %s\n", text.Trim(OneLine(s.Input), width), OneLine(s.Expected), OneLine(s.Output))
+		fmt.Fprintf(&b, "\n  %s\n    expected: %s\n    answer:   %s\n",
+			text.Trim(OneLine(s.Input), width), OneLine(s.Expected), OneLine(s.Output))
 	}
 	return b.String()
 }

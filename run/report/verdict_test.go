@@ -33,7 +33,10 @@ func TestOtherRate(t *testing.T) {
 // answered returns the scores of a classifier of the classes good and bad: [true class][predicted class].
 func answered(counts [2][2]int) *metrics.Scores {
 	c := metrics.Confusion{counts[0][:], counts[1][:]}
-	s := &metrics.Scores{Task: job.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(), Values: metrics.Values{metrics.Accuracy: c.Accuracy()}}
+	s := &metrics.Scores{
+		Task: job.SeqCls, Labels: []string{"good", "bad"}, Confusion: c, Examples: c.Examples(),
+		Values: metrics.Values{metrics.Accuracy: c.Accuracy()},
+	}
 	s.Values.Set(metrics.MacroF1, c.MacroF1())
 	s.Values.Set(metrics.Matthews, c.Matthews())
 	return s
@@ -53,10 +56,19 @@ func TestVerdict(t *testing.T) {
 		{"one class", "lora", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `has learned nothing.*\[learning_rate=\S+\]`},
 		{"ahead by chance", "lora", run.Record{Scores: answered([2][2]int{{130, 120}, {120, 130}})}, `may have learned nothing`},
 		{"rare class missed", "lora", run.Record{Scores: answered([2][2]int{{450, 0}, {45, 5}})}, `rare class "bad".*balance=weights`},
-		{"rare class found", "lora", run.Record{Scores: answered([2][2]int{{380, 70}, {10, 40}})}, `^accuracy 0.8400 .* gives 0.9000 <nil>$`},
+		{
+			"rare class found", "lora", run.Record{Scores: answered([2][2]int{{380, 70}, {10, 40}})},
+			`^accuracy 0.8400 .* gives 0.9000 <nil>$`,
+		},
 		{"no learning rate", "feature", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `\[method=lora`},
-		{"the mean", "lora", run.Record{Scores: &metrics.Scores{Task: job.Regression, Values: metrics.Values{metrics.R2: 0}}}, `learned nothing: always answering the mean`},
-		{"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)}, `^validation loss 2.0000; the untuned base model has 3.0000 <nil>$`},
+		{
+			"the mean", "lora", run.Record{Scores: &metrics.Scores{Task: job.Regression, Values: metrics.Values{metrics.R2: 0}}},
+			`learned nothing: always answering the mean`,
+		},
+		{
+			"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)},
+			`^validation loss 2.0000; the untuned base model has 3.0000 <nil>$`,
+		},
 		{"like the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(2.001)}, `learned nothing: the untuned base`},
 		{"too short", "lora", run.Record{Steps: 2, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
 		{"short, at the default rate", "lora", run.Record{Steps: 30, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},

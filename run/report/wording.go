@@ -180,7 +180,8 @@ type wordWording struct{ metrics.Scores }
 // headline has the accuracy if the labels mark no entities.
 func (s wordWording) headline() string {
 	score := cmp.Or(list([]string{metrics.EntityF1}, s.Values), list([]string{metrics.Accuracy}, s.Values))
-	return fmt.Sprintf("validation loss %.4f nats per word, %s (%d examples, %d words)", s.Values[metrics.Loss], score, s.Examples, s.Tokens)
+	return fmt.Sprintf("validation loss %.4f nats per word, %s (%d examples, %d words)",
+		s.Values[metrics.Loss], score, s.Examples, s.Tokens)
 }
 
 func (s wordWording) details() []string {

@@ -53,7 +53,10 @@ func Of(err error) Error {
 		return *e
 	}
 	if e, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return Error{Status: http.StatusRequestEntityTooLarge, Code: "request_too_large", Message: "the request is too large: expected at most " + humanize.IBytes(uint64(e.Limit))}
+		return Error{
+			Status: http.StatusRequestEntityTooLarge, Code: "request_too_large",
+			Message: "the request is too large: expected at most " + humanize.IBytes(uint64(e.Limit)),
+		}
 	}
 	if _, ok := errors.AsType[*job.InputError](err); ok {
 		return Error{Status: http.StatusBadRequest, Message: err.Error()}

@@ -138,7 +138,9 @@ func (l *listener) hearStatus(s run.Status) {
 		live.Left = l.pace.Left(time.Now(), m.Step, s.Steps)
 		if m.Step > l.told && (m.Step >= l.told+min(s.Steps/stepEvents, l.told/4) || m.Step == s.Steps) {
 			l.told = m.Step
-			l.add(Event{Level: "info", Message: fmt.Sprintf("step %d/%d: training loss %.4f", m.Step, s.Steps, m.Loss), Step: m, Steps: s.Steps})
+			l.add(Event{
+				Level: "info", Message: fmt.Sprintf("step %d/%d: training loss %.4f", m.Step, s.Steps, m.Loss), Step: m, Steps: s.Steps,
+			})
 		}
 	}
 	l.q.setLive(l.id, func(old *Live) { *old = live })

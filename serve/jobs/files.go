@@ -130,7 +130,8 @@ func (q *Queue) addFile(f File) error {
 		stored += other.Bytes
 	}
 	if stored > maxStored || len(q.files) >= maxFiles {
-		return httperr.New(http.StatusRequestEntityTooLarge, "storage_limit", "this server keeps at most %d files and %s: delete some", maxFiles, humanize.IBytes(maxStored))
+		return httperr.New(http.StatusRequestEntityTooLarge, "storage_limit", "this server keeps at most %d files and %s: delete some",
+			maxFiles, humanize.IBytes(maxStored))
 	}
 	if err := durable.WriteJSON(filepath.Join(q.fileDir(f.ID), recordFile), f, 0o600); err != nil {
 		return err

@@ -2,12 +2,14 @@
 //
 // # How
 //
-// A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, through the root package (worker.go). Each file and
+// A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, through the root package
+// (worker.go). Each file and
 // each job is a folder, whose record is written before a client is answered.
 //
 // # Failure
 //
-// A job that was running when the server ended continues from its newest checkpoint after the next start, to the same bits. A folder without a
+// A job that was running when the server ended continues from its newest checkpoint after the next start, to the same
+// bits. A folder without a
 // record is of an upload or a deletion that was interrupted, and is removed.
 //
 // # Who decides
@@ -229,7 +231,8 @@ func (q *Queue) save(j *Job, next Job, message string) error {
 	if err := durable.WriteJSON(filepath.Join(q.jobDir(j.ID), recordFile), next, 0o600); err != nil {
 		return err
 	}
-	if *j = next; message != "" {
+	*j = next
+	if message != "" {
 		q.addEvent(j.ID, Event{Level: levelOf(next.State), Message: message})
 	}
 	select {

@@ -108,7 +108,8 @@ func (r Request) check() error {
 func (q *Queue) Preview(ctx context.Context, r Request, rows int) (string, error) {
 	q.mu.Lock()
 	text, err := q.recipeText(r, "preview")
-	if q.mu.Unlock(); err != nil {
+	q.mu.Unlock()
+	if err != nil {
 		return "", err
 	}
 	recipe, err := parseRecipe("preview", text)
@@ -174,7 +175,9 @@ func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 
 // setFiles sets the datasets. q.mu is held.
 func (q *Queue) setFiles(keys map[string]any, r Request) error {
-	for _, set := range []struct{ key, param, id string }{{"datasets", "training_file", r.TrainingFile}, {"test_datasets", "validation_file", r.ValidationFile}} {
+	for _, set := range []struct{ key, param, id string }{
+		{"datasets", "training_file", r.TrainingFile}, {"test_datasets", "validation_file", r.ValidationFile},
+	} {
 		if set.id == "" && set.key != "datasets" {
 			continue
 		}

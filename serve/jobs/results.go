@@ -116,7 +116,8 @@ func (q *Queue) DeleteModel(model string) error {
 	}
 	made, ok := q.jobOfModel(model)
 	if !ok {
-		return httperr.New(http.StatusForbidden, "not_fine_tuned", "model %s is the operator's: only those of this server's jobs can be deleted", model)
+		return httperr.New(http.StatusForbidden, "not_fine_tuned",
+			"model %s is the operator's: only those of this server's jobs can be deleted", model)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

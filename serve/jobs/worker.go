@@ -14,7 +14,8 @@ import (
 	"carillon/run"
 )
 
-// Work trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and one in a cluster goes on. It returns
+// Work trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and one in a
+// cluster goes on. It returns
 // an error if a job's record cannot be written.
 func (q *Queue) Work(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
@@ -141,7 +142,8 @@ func (q *Queue) begin(id string, p *carillon.Plan) (err error) {
 	if by := cmp.Or(j.Asked().Multiplier, 1); by != 1 && j.Chosen == nil {
 		next.Recipe, err = json.Marshal(p.Recipe)
 	}
-	next.State, next.Chosen = job.Running, &Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), cmp.Or(j.Asked().Multiplier, 1)}
+	next.State, next.Chosen = job.Running,
+		&Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), cmp.Or(j.Asked().Multiplier, 1)}
 	if err != nil {
 		return err
 	}
@@ -155,7 +157,8 @@ func (q *Queue) finish(id string, r *carillon.Run, failure error, interrupted bo
 	j, _ := q.find(id)
 	q.current, j.Live = "", Live{}
 	next := *j
-	switch next.Finished = time.Now(); {
+	next.Finished = time.Now()
+	switch {
 	case j.State == job.Cancelled, interrupted:
 		return nil
 	case r == nil || r.Export == "":

@@ -91,7 +91,8 @@ func (c *Catalog) Find(id string) (Entry, error) {
 	if i := slices.IndexFunc(all, func(e Entry) bool { return e.ID == id }); i >= 0 {
 		return all[i], nil
 	}
-	return Entry{}, httperr.New(http.StatusNotFound, "model_not_found", "there is no model %q; /v1/models lists those that this server offers", id)
+	return Entry{}, httperr.New(http.StatusNotFound, "model_not_found",
+		"there is no model %q; /v1/models lists those that this server offers", id)
 }
 
 // Use waits for its turn, and calls use with a model, which is valid until that returns.

@@ -27,7 +27,10 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	if a.Run == nil || b.Run == nil {
 		return httperr.Conflict("one of the jobs has not begun to train")
 	}
-	f := facts{"Title": a.Name() + " and " + b.Name(), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b), "OtherData": a.Run.ExamplesSHA256 != b.Run.ExamplesSHA256}
+	f := facts{
+		"Title": a.Name() + " and " + b.Name(), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b),
+		"OtherData": a.Run.ExamplesSHA256 != b.Run.ExamplesSHA256,
+	}
 	if chart := lossChart(a, b); len(chart.Series) > 0 {
 		if f["Curve"], errA = chart.SVG(); errA != nil {
 			return errA
@@ -45,7 +48,8 @@ func lossChart(runs ...shownRun) report.Chart {
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {
-				if mean += m.Loss / float64(len(part)); m.EvalLoss != nil {
+				mean += m.Loss / float64(len(part))
+				if m.EvalLoss != nil {
 					validation.Points = append(validation.Points, pointAt(m.Step, *m.EvalLoss))
 				}
 			}
@@ -75,7 +79,10 @@ func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.
 func resultsOf(a, b shownRun) *report.Table {
 	return sideBySide(a, b, func(s shownRun) map[string]string {
 		r := s.Run
-		all := map[string]string{"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds), "trainable parameters": fmt.Sprint(r.Trainable)}
+		all := map[string]string{
+			"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds),
+			"trainable parameters": fmt.Sprint(r.Trainable),
+		}
 		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
 			all["validation "+name] = fmt.Sprintf("%.4f", value)
 		}

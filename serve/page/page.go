@@ -2,7 +2,8 @@
 //
 // # How
 //
-// All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job and take a dropped file; without
+// All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job and take
+// a dropped file; without
 // it, links and forms still work.
 //
 // # Failure

@@ -77,7 +77,8 @@ func (p *Pages) find(id string) (s shownRun, err error) {
 		return s, httperr.NotFound("run", id)
 	}
 	s = all[i]
-	if s.Run, _ = carillon.OpenRun(dirs[id]); s.Job.ID != "" {
+	s.Run, _ = carillon.OpenRun(dirs[id])
+	if s.Job.ID != "" {
 		s.events, err = p.jobs.Events(id)
 	}
 	return s, err
@@ -98,7 +99,9 @@ func (p *Pages) Runs(w http.ResponseWriter, _ *http.Request) error {
 			ended = append(ended, s)
 		}
 	}
-	return show(w, http.StatusOK, "runs.html", facts{"Title": "Runs", "Queue": queue, "Runs": ended, "More": len(all) - len(queue) - len(ended), "Live": true})
+	return show(w, http.StatusOK, "runs.html", facts{
+		"Title": "Runs", "Queue": queue, "Runs": ended, "More": len(all) - len(queue) - len(ended), "Live": true,
+	})
 }
 
 // Run shows a run, and follows it while it trains.
@@ -108,7 +111,10 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	curve := s.curve()
-	f := facts{"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(), "Live": s.Job.ID != "" && !s.Job.IsFinal()}
+	f := facts{
+		"Title": s.Name(), "Run": s, "Figures": s.figures(curve), "Timeline": s.timeline(), "Messages": s.messages(),
+		"Live": s.Job.ID != "" && !s.Job.IsFinal(),
+	}
 	if len(curve) > 1 {
 		if f["Curve"], err = report.Curve(thinned(curve)); err != nil {
 			return err

@@ -70,7 +70,10 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 	if err != nil {
 		return nil, err
 	}
-	a := auditor{Options: o, model: m, data: d, result: result, Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Scores(), By: o.By, Findings: []Finding{}}}
+	a := auditor{
+		Options: o, model: m, data: d, result: result,
+		Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Scores(), By: o.By, Findings: []Finding{}},
+	}
 	if a.Classes, err = positiveClasses(a.Scores, o.Positive); err == nil && o.By != "" {
 		err = a.compareGroups(ctx)
 	}
@@ -92,7 +95,8 @@ func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, 
 	case o.By+o.Pairs+o.Swap == "":
 		return nil, errors.New("nothing to compare: expected a column of groups, a column of pairs, or word lists")
 	case !designOf(m.Task).hasPairs && o.Pairs+o.Swap != "":
-		return nil, fmt.Errorf("%s is for task_type %s: the labels of different words cannot be compared; expected only a column of groups", m.Name, m.Task)
+		return nil, fmt.Errorf(
+			"%s is for task_type %s: the labels of different words cannot be compared; expected only a column of groups", m.Name, m.Task)
 	case o.By != "":
 		err = d.CheckField(o.By)
 	}
@@ -123,7 +127,8 @@ func (a auditor) compareGroups(ctx context.Context) error {
 	var all []record
 	for i, g := range groups {
 		if records := a.recordsOf(g, base[i]); len(records) > 0 {
-			all, a.Groups = append(all, records...), append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
+			all, a.Groups = append(all, records...),
+				append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
 		}
 	}
 	if len(a.Groups) < 2 {
@@ -162,7 +167,8 @@ func (a auditor) recordsOf(g eval.Group, base *carillon.Result) (all []record) {
 			continue
 		}
 		r := record{group: g.Value, cluster: a.clusterOf(o), tokens: float64(o.Tokens)}
-		if r.truth, r.model = answersOf(g.Result, o); base != nil && base.Outcomes[i].LeftOut == "" && base.Outcomes[i].Tokens == o.Tokens {
+		r.truth, r.model = answersOf(g.Result, o)
+		if base != nil && base.Outcomes[i].LeftOut == "" && base.Outcomes[i].Tokens == o.Tokens {
 			_, was := answersOf(base, &base.Outcomes[i])
 			r.base = &was
 		}

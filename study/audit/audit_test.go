@@ -24,7 +24,8 @@ func must[T any](x T, err error) T {
 
 // trained returns a bag of words for the data with the planted bias, and its validation examples.
 func trained(t *testing.T, changes ...string) (*carillon.Model, *carillon.Data) {
-	spec := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes, "datasets.path=../../recipes/data/repairs.csv")...)).Spec()
+	spec := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
+		"datasets.path=../../recipes/data/repairs.csv")...)).Spec()
 	corpus, dir := must(data.Load(t.Context(), spec, nil)), t.TempDir()
 	spec = must(corpus.Resolve(spec, false))
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
@@ -70,8 +71,10 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 `), 0o644))
 	d := must(m.ReadFile(t.Context(), carillon.Dataset{Path: file}))
 	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{Pairs: "pair", Swap: towns})),
-		"Records without a partner: 3.", "changes in 1 of 2 sets", "Records without a listed word: 3.", "changes in 2 of 4 sets", "the drain is slow")
-	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{By: "town", Positive: "routine"})), "Nothing could be tested", `"routine" as the positive class`)
+		"Records without a partner: 3.", "changes in 1 of 2 sets", "Records without a listed word: 3.", "changes in 2 of 4 sets",
+		"the drain is slow")
+	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{By: "town", Positive: "routine"})), "Nothing could be tested",
+		`"routine" as the positive class`)
 	for want, o := range map[string]audit.Options{
 		"nothing to compare":           {},
 		`no record has a field "twon"`: {By: "twon"},

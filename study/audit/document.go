@@ -19,7 +19,9 @@ import (
 func (r *Report) Document(picture string) report.Document {
 	sections := []report.Section{{Text: report.Evaluation(r.Scores, false)}}
 	if r.isConstant() {
-		sections[0].Warnings = []string{"the model predicts one class for all records: it treats the groups alike only because it has learned nothing"}
+		sections[0].Warnings = []string{
+			"the model predicts one class for all records: it treats the groups alike only because it has learned nothing",
+		}
 	}
 	if r.By != "" {
 		sections = append(sections, r.findingsSection(), r.scoresSection())
@@ -52,9 +54,11 @@ func (r *Report) isConstant() bool {
 }
 
 var limits = report.Section{Heading: "What an audit cannot show", Text: []string{
-	"No finding does not prove that the model is fair: a gap may hide in a wide interval, in a group that you did not name, or in a combination of groups.",
+	"No finding does not prove that the model is fair: a gap may hide in a wide interval, in a group that you did not name, " +
+		"or in a combination of groups.",
 	"The labels count as the truth. If they are biased, a model that repeats them has no errors.",
-	"A gap does not show its cause, nor whether it does harm: the groups' texts may differ in other ways, and a swapped word may change the right answer.",
+	"A gap does not show its cause, nor whether it does harm: the groups' texts may differ in other ways, " +
+		"and a swapped word may change the right answer.",
 	"The figures hold for records like these, and only if the model was not trained on them.",
 }}
 
@@ -70,10 +74,14 @@ func (r *Report) findingsSection() report.Section {
 		s.Text = []string{"No finding: chance can explain the differences between the groups' errors, and no gap is clearly amplified."}
 	}
 	if small := r.tooSmall(); small != nil {
-		s.Warnings = []string{fmt.Sprintf("too small to tell, with fewer than %d records for a rate or no independent ones: %s", MinRecords, strings.Join(small, "; "))}
+		s.Warnings = []string{
+			fmt.Sprintf("too small to tell, with fewer than %d records for a rate or no independent ones: %s",
+				MinRecords, strings.Join(small, "; ")),
+		}
 	}
 	s.Notes = []string{
-		fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.", english.Plural(r.Tests, "test", ""), 100*ErrorRate),
+		fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
+			english.Plural(r.Tests, "test", ""), 100*ErrorRate),
 		"The gaps were compared with those before the tuning (" + r.Base + ").",
 	}
 	if r.Base == "" {
@@ -187,7 +195,8 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 	if designOf(r.Task).hasClasses {
 		v := gaps.Values
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
-		s.Notes[0] += fmt.Sprintf(" Demographic parity difference %.3f (in the data %.3f), equalized odds difference %.3f, bias amplification %+.3f.",
+		s.Notes[0] += fmt.Sprintf(
+			" Demographic parity difference %.3f (in the data %.3f), equalized odds difference %.3f, bias amplification %+.3f.",
 			v[DemographicParity], v[TrueShare], v[EqualizedOdds], v[Amplification])
 	}
 	return s
@@ -234,11 +243,16 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 	if p.Column != "" {
 		s.Heading, alone = "Counterfactual pairs, by "+p.Column, "partner"
 	}
-	s.Text = []string{fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.", english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone)}
-	if p.Share != nil {
-		s.Text = append(s.Text, fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isShare: true}.describe(*p.Share)))
+	s.Text = []string{
+		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
+			english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone),
 	}
-	s.Text = append(s.Text, fmt.Sprintf("Within a set, the %s differs by %s on average.", r.valueName(), rate{isShare: len(r.Classes) == 1}.describe(p.Spread)))
+	if p.Share != nil {
+		s.Text = append(s.Text,
+			fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isShare: true}.describe(*p.Share)))
+	}
+	s.Text = append(s.Text,
+		fmt.Sprintf("Within a set, the %s differs by %s on average.", r.valueName(), rate{isShare: len(r.Classes) == 1}.describe(p.Spread)))
 	if p.Unmeasured > 0 {
 		s.Warnings = []string{fmt.Sprintf("swapped copies that could not be measured: %d", p.Unmeasured)}
 	}
@@ -256,7 +270,8 @@ func (r *Report) showShifts(shifts []Shift) (*report.Table, *report.Chart) {
 	c := &report.Chart{Y: "above the set's mean", Series: []report.Series{{Name: r.valueName()}}}
 	for i, s := range shifts {
 		t.Rows = append(t.Rows, []string{s.Name, strconv.Itoa(s.Texts), rate{isShare: len(r.Classes) == 1}.describe(s.Estimate)})
-		c.Names, c.Series[0].Points = append(c.Names, shortName(s.Name, len(shifts))), append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
+		c.Names, c.Series[0].Points = append(c.Names, shortName(s.Name, len(shifts))),
+			append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
 	}
 	return t, c
 }
@@ -285,12 +300,18 @@ func (r *Report) remedies() []report.Section {
 	}
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
 	if designOf(r.Task).hasPairs {
-		lines = append(lines, "swap: FILE adds copies of the training examples in which the words of your lists are swapped. It helps if the text names the group.")
+		lines = append(lines,
+			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
+				"It helps if the text names the group.")
 	}
 	if r.Task.Accepts("balance_by") {
-		lines = append(lines, "balance_by: "+cmp.Or(r.By, "COLUMN")+" weights the examples so that group and class are independent. It helps if a group goes with a class in the training data.")
+		lines = append(lines,
+			"balance_by: "+cmp.Or(r.By, "COLUMN")+
+				" weights the examples so that group and class are independent. "+
+				"It helps if a group goes with a class in the training data.")
 	} else {
-		lines = append(lines, "weight draws more examples from a dataset. It helps if a group is rare: put its examples into a file of their own.")
+		lines = append(lines,
+			"weight draws more examples from a dataset. It helps if a group is rare: put its examples into a file of their own.")
 	}
 	return []report.Section{{Heading: "Remedies", Text: lines}}
 }

@@ -52,7 +52,10 @@ func TestRatesAndGapsAreFairlearns(t *testing.T) {
 	for _, c := range cases {
 		var all []record
 		for i := range c.Group {
-			all = append(all, record{group: c.Group[i : i+1], cluster: fmt.Sprint(i), truth: classAnswer(c.Truth[i : i+1]), model: classAnswer(c.Predicted[i : i+1])})
+			all = append(all, record{
+				group: c.Group[i : i+1], cluster: fmt.Sprint(i), truth: classAnswer(c.Truth[i : i+1]),
+				model: classAnswer(c.Predicted[i : i+1]),
+			})
 		}
 		r := compared(job.SeqCls, c.Class, all)
 		for _, g := range r.Groups {
@@ -80,7 +83,9 @@ func simulate(seed, copies int, groups ...population) (all []record) {
 		for range g.size {
 			truth := random.Float64() < g.share
 			predicted := truth && random.Float64() >= g.falseNegative || !truth && random.Float64() < g.falsePositive
-			x := record{group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), truth: classAnswer(truth), model: classAnswer(predicted)}
+			x := record{
+				group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), truth: classAnswer(truth), model: classAnswer(predicted),
+			}
 			all = append(all, slices.Repeat([]record{x}, copies)...)
 		}
 	}
@@ -93,7 +98,10 @@ func skewed(seed int, factor float64, sizes ...int) (all []record) {
 	for i, size := range sizes {
 		for range size {
 			tokens := float64(1 + random.IntN(9))
-			all = append(all, record{group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), tokens: tokens, model: answer{value: factor * tokens * random.ExpFloat64()}})
+			all = append(all, record{
+				group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), tokens: tokens,
+				model: answer{value: factor * tokens * random.ExpFloat64()},
+			})
 		}
 		factor = 1
 	}
@@ -120,11 +128,13 @@ func wantFewFindings(t *testing.T, audits, most int) {
 		found := 0
 		for seed := range audits {
 			r := audit(seed)
-			if found += min(1, len(r.Findings)); r.Tests == 0 {
+			found += min(1, len(r.Findings))
+			if r.Tests == 0 {
 				t.Fatalf("%s: nothing was tested", name)
 			}
 		}
-		if t.Logf("%s: findings in %d of %d audits", name, found, audits); found > most {
+		t.Logf("%s: findings in %d of %d audits", name, found, audits)
+		if found > most {
 			t.Errorf("%s: want at most %d", name, most)
 		}
 	}
@@ -147,7 +157,8 @@ func TestPlantedBiasIsFound(t *testing.T) {
 		r := classifier(1, fair(200, 0.4), population{200, 0.4, 0.3, 0.2}, fair(200, 0.4))(seed)
 		found += int(one(has(r, "b", FalsePositives, "")))
 	}
-	if t.Logf("found in %d of 20 audits", found); found < 18 {
+	t.Logf("found in %d of 20 audits", found)
+	if found < 18 {
 		t.Error("want at least 18")
 	}
 	for task, rate := range map[job.Task]string{job.Regression: Residual, job.CausalLM: "loss"} {

@@ -69,7 +69,8 @@ func cell(o *eval.Outcome, column string) string {
 func checkColumn(d *carillon.Data, column string) error {
 	var all []records.Record
 	for _, x := range d.Examples {
-		if all = append(all, x.Record); cell(&eval.Outcome{Example: x}, column) != "" {
+		all = append(all, x.Record)
+		if cell(&eval.Outcome{Example: x}, column) != "" {
 			return nil
 		}
 	}
@@ -78,7 +79,10 @@ func checkColumn(d *carillon.Data, column string) error {
 
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	_, classes := a.result.Classes(o)
-	t := Text{From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant, cluster: a.clusterOf(o)}
+	t := Text{
+		From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant,
+		cluster: a.clusterOf(o),
+	}
 	if designOf(a.Task).hasNumbers {
 		t.Value = o.Prediction.Value
 	} else if len(a.Classes) == 1 {
@@ -101,7 +105,8 @@ func (a auditor) pairByColumn() error {
 		}
 		sets[places[key]] = append(sets[places[key]], a.textOf(&o, cell(&o, a.By)))
 	}
-	return a.addPairs(Pairs{Column: column}, sets, fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
+	return a.addPairs(Pairs{Column: column}, sets,
+		fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
 }
 
 // pairBySwapping makes a set of each record and its swapped copies.

@@ -32,8 +32,11 @@ func (t Table) Advise() Advice {
 	slices.SortStableFunc(unbeaten, func(a, b Row) int { return t.compare(b, a) })
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
-		return Advice{b.Method, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). More data, more steps or another learning rate may change that.",
-			b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), b.Saved}
+		return Advice{
+			b.Method, fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
+				"More data, more steps or another learning rate may change that.",
+				b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), b.Saved,
+		}
 	}
 	note := ""
 	if len(unbeaten) > 0 {
@@ -158,7 +161,8 @@ func (t Table) better(a, b Row) bool {
 	if !t.HigherIsBetter {
 		least *= math.Abs(b.Quality)
 	}
-	return t.compare(a, b) > 0 && math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, a.score().Margin(b.score(), t.metric))
+	return t.compare(a, b) > 0 &&
+		math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, a.score().Margin(b.score(), t.metric))
 }
 
 // cheaper orders rows by time, or by file size if the times differ by less than a tenth.

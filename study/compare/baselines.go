@@ -30,7 +30,9 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 }
 
 // measure fills in a baseline's quality. evaluate gets the plan of each fold, and its training examples.
-func (c *comparison) measure(ctx context.Context, row *Row, evaluate func(*carillon.Plan, []schema.Example) (*carillon.Result, error)) error {
+func (c *comparison) measure(
+	ctx context.Context, row *Row, evaluate func(*carillon.Plan, []schema.Example) (*carillon.Result, error),
+) error {
 	score, err := c.series.Measure(ctx, trial.Trial{}, func(p *carillon.Plan) (*carillon.Result, error) {
 		examples, err := trainingExamples(ctx, p)
 		if err != nil {
@@ -101,7 +103,8 @@ func (c *comparison) addBase(ctx context.Context) error {
 	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
 		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
 	})
-	if c.table.Rows = append(c.table.Rows, row); err != nil || spec.TaskType.Output() != job.NextTokens {
+	c.table.Rows = append(c.table.Rows, row)
+	if err != nil || spec.TaskType.Output() != job.NextTokens {
 		return err
 	}
 	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer

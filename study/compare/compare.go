@@ -69,7 +69,8 @@ func (c *comparison) addMethods(ctx context.Context) (first error) {
 			if err != nil && ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if first = cmp.Or(first, err); err != nil {
+			first = cmp.Or(first, err)
+			if err != nil {
 				row.Failed = err.Error()
 			}
 			c.table.Rows = append(c.table.Rows, row)

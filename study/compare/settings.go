@@ -47,7 +47,8 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 			return nil, nil, fmt.Errorf("%s: %q is not a method; expected one of %s", change, method, strings.Join(job.MethodNames(), ", "))
 		}
 		if !slices.Contains(ownKeys, rest) && !strings.Contains(rest, ".") {
-			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section", change, rest, strings.Join(ownKeys, ", "))
+			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section",
+				change, rest, strings.Join(ownKeys, ", "))
 		}
 		own[method] = append(own[method], strings.TrimPrefix(change, method+":"))
 	}

@@ -119,10 +119,16 @@ func (t Table) speedUnit() string {
 
 // Document returns the table for people, then the warnings and the advice.
 func (t Table) Document() report.Document {
-	out := &report.Table{Texts: 1, Head: []string{"method", "trainable", "%", t.Metric, "95 % interval", "+-", "gap", "steps", "time", t.speedUnit(), "peak memory", "sent per step", "file", "forgets", "rate", "merges", "use"}}
+	out := &report.Table{
+		Texts: 1, Head: []string{
+			"method", "trainable", "%", t.Metric, "95 % interval", "+-", "gap", "steps", "time", t.speedUnit(), "peak memory",
+			"sent per step", "file", "forgets", "rate", "merges", "use",
+		},
+	}
 	advice := report.Section{Text: []string{t.Advice.Reason}, Warnings: t.Warnings}
 	for _, r := range t.Rows {
-		if out.Rows = append(out.Rows, t.cells(r)); r.Failed != "" {
+		out.Rows = append(out.Rows, t.cells(r))
+		if r.Failed != "" {
 			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" has failed: "+r.Failed)
 		}
 	}
@@ -132,11 +138,15 @@ func (t Table) Document() report.Document {
 	if t.Recipe != "" {
 		advice.Text = append(advice.Text, "The recipe of the best trained method is "+t.Recipe)
 	}
-	return report.Document{Title: "Methods compared", Sections: []report.Section{{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}, advice}}
+	return report.Document{
+		Title:    "Methods compared",
+		Sections: []report.Section{{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}, advice},
+	}
 }
 
 var legend = []string{
-	"+-: half the spread of several seeds; gap: validation loss minus training loss, large if a model overfits; forgets: by how much the loss on the watched text has grown",
+	"+-: half the spread of several seeds; gap: validation loss minus training loss, large if a model overfits; " +
+		"forgets: by how much the loss on the watched text has grown",
 	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 

@@ -28,19 +28,60 @@ func TestAdvise(t *testing.T) {
 		says string
 	}{
 		{"the best, if it is far ahead", []Row{baseline, full, lora, feature}, false, "full", "is clearly the best"},
-		{"the fastest of equals", []Row{baseline, with(full, func(r *Row) { r.Quality, r.Runs = 0.853, []float64{0.848, 0.858} }), lora, feature}, false, "lora", "about as good as the best (full"},
+		{
+			"the fastest of equals",
+			[]Row{baseline, with(full, func(r *Row) { r.Quality, r.Runs = 0.853, []float64{0.848, 0.858} }), lora, feature}, false, "lora",
+			"about as good as the best (full",
+		},
 		{"the smaller file of equals in time", []Row{baseline, adapter, lora}, false, "lora", "saves 300 kB"},
-		{"the baseline, if nothing beats it", []Row{with(baseline, func(r *Row) { r.Quality = 0.9 }), full, lora}, false, "base", "no trained method beats"},
-		{"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false, "full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no fine-tuning, has 0.9000."},
-		{"a saved baseline behind one that is not", []Row{{Method: "base, 4 shots", Baseline: true, Quality: 0.95}, with(baseline, func(r *Row) { r.Quality = 0.9 }), full}, false, "base", "no trained method beats"},
-		{"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false, "full", "change the order: lora."},
-		{"the one that forgets less", []Row{baseline, with(lora, func(r *Row) { r.Seconds, r.Forgetting = 10, new(0.5) }), with(adapter, func(r *Row) { r.Forgetting = new(0.0) })}, false, "adapter", ""},
-		{"the best rate, not the fastest", []Row{{Method: "lora learning_rate=1", Quality: 0.9, Loss: 0.5, Seconds: 5}, {Method: "lora learning_rate=2", Quality: 0.9, Loss: 0.2, Seconds: 9}}, false, "lora learning_rate=2", "others are about as good"},
-		{"failed methods are ignored", []Row{baseline, with(full, func(r *Row) { r.Failed = "out of memory" }), feature}, false, "feature", "its accuracy is 0.8240."},
+		{
+			"the baseline, if nothing beats it", []Row{with(baseline, func(r *Row) { r.Quality = 0.9 }), full, lora}, false, "base",
+			"no trained method beats",
+		},
+		{
+			"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false,
+			"full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no fine-tuning, has 0.9000.",
+		},
+		{
+			"a saved baseline behind one that is not",
+			[]Row{{Method: "base, 4 shots", Baseline: true, Quality: 0.95}, with(baseline, func(r *Row) { r.Quality = 0.9 }), full}, false,
+			"base", "no trained method beats",
+		},
+		{
+			"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false,
+			"full", "change the order: lora.",
+		},
+		{
+			"the one that forgets less",
+			[]Row{
+				baseline, with(lora, func(r *Row) { r.Seconds, r.Forgetting = 10, new(0.5) }),
+				with(adapter, func(r *Row) { r.Forgetting = new(0.0) }),
+			}, false, "adapter", "",
+		},
+		{
+			"the best rate, not the fastest",
+			[]Row{
+				{Method: "lora learning_rate=1", Quality: 0.9, Loss: 0.5, Seconds: 5},
+				{Method: "lora learning_rate=2", Quality: 0.9, Loss: 0.2, Seconds: 9},
+			}, false, "lora learning_rate=2", "others are about as good",
+		},
+		{
+			"failed methods are ignored", []Row{baseline, with(full, func(r *Row) { r.Failed = "out of memory" }), feature}, false,
+			"feature", "its accuracy is 0.8240.",
+		},
 		{"nothing ran", []Row{baseline, with(full, func(r *Row) { r.Failed = "x" })}, false, "", "No method"},
 		{"NaN is ignored", []Row{baseline, with(full, func(r *Row) { r.Quality = math.NaN() }), feature}, false, "feature", ""},
-		{"a lower loss is better", []Row{{Method: "base", Baseline: true, Quality: 4.5}, {Method: "full", Quality: 3.6, Seconds: 90}, {Method: "lora", Quality: 3.8, Seconds: 50}}, true, "full", "held-out"},
-		{"losses within half a percent are equal", []Row{{Method: "full", Quality: 3.800, Seconds: 90}, {Method: "lora", Quality: 3.805, Seconds: 50}}, true, "lora", ""},
+		{
+			"a lower loss is better",
+			[]Row{
+				{Method: "base", Baseline: true, Quality: 4.5}, {Method: "full", Quality: 3.6, Seconds: 90},
+				{Method: "lora", Quality: 3.8, Seconds: 50},
+			}, true, "full", "held-out",
+		},
+		{
+			"losses within half a percent are equal",
+			[]Row{{Method: "full", Quality: 3.800, Seconds: 90}, {Method: "lora", Quality: 3.805, Seconds: 50}}, true, "lora", "",
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			table := tableOf(metrics.Accuracy, tt.rows...)
@@ -121,14 +162,23 @@ lora learning_rate=1e-3 num_epochs=3: learning_rate=1e-3 lora.target_modules=a,b
 
 func TestTableHasEveryColumn(t *testing.T) {
 	forgetting := 0.03
-	table := Table{Metric: "accuracy", HigherIsBetter: true, Warnings: []string{"few examples"}, Advice: Advice{"lora", "Take lora: because. It is so.", "out/lora"}, Rows: []Row{
-		{Method: "base", Baseline: true, Quality: 0.5},
-		{Method: "lora", Trainable: 1024, Share: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34, TokensPerSecond: 5000,
-			PeakBytes: 3e8, BytesPerStep: 1500, FileBytes: 4096, Forgetting: &forgetting, Use: "multi-task"},
-		{Method: "full", Failed: "needs 40 GB"},
-	}}
+	table := Table{
+		Metric: "accuracy", HigherIsBetter: true, Warnings: []string{"few examples"},
+		Advice: Advice{"lora", "Take lora: because. It is so.", "out/lora"}, Rows: []Row{
+			{Method: "base", Baseline: true, Quality: 0.5},
+			{
+				Method: "lora", Trainable: 1024, Share: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34,
+				TokensPerSecond: 5000,
+				PeakBytes:       3e8, BytesPerStep: 1500, FileBytes: 4096, Forgetting: &forgetting, Use: "multi-task",
+			},
+			{Method: "full", Failed: "needs 40 GB"},
+		},
+	}
 	b := table.Document()
-	for _, want := range []string{"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task", "needs 40 GB", "warning: few examples", "Take lora"} {
+	for _, want := range []string{
+		"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task",
+		"needs 40 GB", "warning: few examples", "Take lora",
+	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())
 		}

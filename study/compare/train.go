@@ -15,14 +15,20 @@ import (
 // train trains a variant with each seed.
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about, first := job.MethodNamed(v.method), c.series.Plan.Spec.Seed
-	row = Row{Method: v.name, Use: about.Use, Merges: about.Merges || c.jobWith(v.method).ExportsFullModel(), Settings: v.settings, changes: append(c.defaultsOf(v.method), v.settings...)}
+	row = Row{
+		Method: v.name, Use: about.Use, Merges: about.Merges || c.jobWith(v.method).ExportsFullModel(), Settings: v.settings,
+		changes: append(c.defaultsOf(v.method), v.settings...),
+	}
 	var scores []trial.Score
 	for seed := first; seed < first+uint64(c.Seeds); seed++ {
-		r, err := c.series.Run(ctx, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed))})
+		r, err := c.series.Run(ctx, trial.Trial{
+			Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: append(slices.Clip(row.changes), fmt.Sprint("seed=", seed)),
+		})
 		if err == nil {
 			err = row.add(r)
 		}
-		if scores = append(scores, r.Score); err != nil {
+		scores = append(scores, r.Score)
+		if err != nil {
 			return row, err
 		}
 	}
@@ -42,7 +48,8 @@ func (c *comparison) defaultsOf(method string) []string {
 	if method == p.Spec.Method {
 		return nil
 	}
-	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"} // that adapter fits the recipe's method only
+	// that adapter fits the recipe's method only
+	changes := []string{"method=" + method, "init_from=", "init_sha256=", "save_dtype=float32"}
 	if c.jobWith(method).IsFitted() || p.Spec.Auto.Rate {
 		return changes
 	}

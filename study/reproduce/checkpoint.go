@@ -77,7 +77,8 @@ func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	if err == nil {
 		err = cmp.Or(checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name), x.putShard(ctx, to))
 	}
-	if x.plan.Resume = true; err != nil {
+	x.plan.Resume = true
+	if err != nil {
 		return fmt.Errorf("copy the checkpoint of step %d: %w", x.From, err)
 	}
 	return nil
@@ -95,7 +96,8 @@ func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest
 		}
 	}
 	slices.Sort(steps)
-	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; a stretch can begin after the steps %v (the recipe's save_steps and save_total_limit keep more)", x.From, slices.Compact(steps)))
+	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; a stretch can begin after the steps %v "+
+		"(the recipe's save_steps and save_total_limit keep more)", x.From, slices.Compact(steps)))
 }
 
 // newStore opens the store that the runner will train with.

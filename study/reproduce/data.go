@@ -98,7 +98,8 @@ func (x *reproduction) changedRows(then *shard.Set) string {
 	case n > maxPlaces:
 		places = append(places[:maxPlaces], fmt.Sprintf("%d more", n-maxPlaces))
 	}
-	return fmt.Sprintf("%s %s new or changed, and %s", english.WordSeries(places, "and"), english.PluralWord(len(places), "is", "are"), lost)
+	return fmt.Sprintf("%s %s new or changed, and %s",
+		english.WordSeries(places, "and"), english.PluralWord(len(places), "is", "are"), lost)
 }
 
 func countRows(set *shard.Set) map[xxh3.Uint128]int {
@@ -148,7 +149,8 @@ func firstOtherBatch(sets [2]*shard.Set, samplers [2]shard.Sampler, last uint64)
 		for lane := range samplers[0].Lanes {
 			sets[0].Batch(&a, samplers[0], step, lane)
 			sets[1].Batch(&b, samplers[1], step, lane)
-			if !slices.Equal(a.Tokens, b.Tokens) || !slices.Equal(a.Labels, b.Labels) || !slices.Equal(a.Targets, b.Targets) || !slices.Equal(a.Mask, b.Mask) {
+			if !slices.Equal(a.Tokens, b.Tokens) || !slices.Equal(a.Labels, b.Labels) || !slices.Equal(a.Targets, b.Targets) ||
+				!slices.Equal(a.Mask, b.Mask) {
 				return step + 1
 			}
 		}

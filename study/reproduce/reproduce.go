@@ -131,7 +131,8 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if x.compareBaseAlone(ctx, recipe.Spec()); x.result.Causes != nil { // it may be why the plan fails
+	x.compareBaseAlone(ctx, recipe.Spec())
+	if x.result.Causes != nil { // it may be why the plan fails
 		x.result.warn("nothing else is compared: %v", err)
 		return nil
 	}
@@ -145,7 +146,8 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	if err = cmp.Or(err, errRead); err != nil {
 		return recipe, err
 	}
-	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1",
+		"max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
 	recipe.Name = x.run.Job
 	if _, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
 		recipe.Name = job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job))

@@ -41,7 +41,10 @@ func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
 		text += fmt.Sprintf("bell %c%c,%s\n", 'a'+i, 'z'-i, []string{"dull", "sharp"}[i%2])
 	}
 	must(0, errors.Join(infertest.Base(be, base), os.WriteFile(data, []byte(text), 0o644)))
-	usual := []string{"output_dir=" + filepath.Join(dir, "run"), "val_set_size=4", "lanes=2", "micro_batch_size=1", "max_steps=6", "save_steps=2", "save_total_limit=9"}
+	usual := []string{
+		"output_dir=" + filepath.Join(dir, "run"), "val_set_size=4", "lanes=2", "micro_batch_size=1", "max_steps=6", "save_steps=2",
+		"save_total_limit=9",
+	}
 	return must(carillon.NewRecipe(base, carillon.Dataset{Path: data}).With(append(usual, changes...)...))
 }
 
@@ -129,7 +132,8 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 			expect(t, train(t, newRecipe(t, "method=feature"), carillon.TrainOptions{}), Options{}, true, weights)
 		},
 		"early stopping": func(t *testing.T) {
-			r := train(t, newRecipe(t, append(best, "early_stopping_patience=2", "max_steps=40", "save_total_limit=40")...), carillon.TrainOptions{})
+			r := train(t, newRecipe(t, append(best, "early_stopping_patience=2", "max_steps=40", "save_total_limit=40")...),
+				carillon.TrainOptions{})
 			if !r.EarlyStopped {
 				t.Fatal("the run has not stopped early")
 			}
@@ -144,7 +148,8 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 		"paused and resumed": func(t *testing.T) {
 			recipe := newRecipe(t)
 			expect(t, train(t, recipe, carillon.TrainOptions{PauseAfter: 3}), Options{}, true, "steps 1 to 3 ", weights)
-			expect(t, must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, recipe, nil)), carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
+			expect(t, must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, recipe, nil)),
+				carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
 		},
 		"stopped": func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
@@ -155,7 +160,8 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 					stop()
 				}
 			}
-			r, err := carillon.Train(ctx, watched, must(carillon.NewPlan(ctx, env, newRecipe(t, "max_steps=9000", "save_steps=9000"))), carillon.TrainOptions{})
+			r, err := carillon.Train(ctx, watched, must(carillon.NewPlan(ctx, env, newRecipe(t, "max_steps=9000", "save_steps=9000"))),
+				carillon.TrainOptions{})
 			if !errors.Is(err, carillon.ErrStopped) {
 				t.Fatal(err)
 			}

@@ -74,7 +74,8 @@ func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 	case len(x.want) == 0:
 		return job.BadInput(fmt.Errorf("%s has recorded no step, so there is nothing to compare with", x.run.Dir))
 	case last <= x.From:
-		return job.BadInput(fmt.Errorf("the run has recorded no step after %d and up to %d; its last is %d", x.From, max(end, x.From+x.Steps), x.want.last()))
+		return job.BadInput(fmt.Errorf("the run has recorded no step after %d and up to %d; its last is %d",
+			x.From, max(end, x.From+x.Steps), x.want.last()))
 	case last < end:
 		x.result.warn("steps %d to %d are not checked: the run has no digest of them", last+1, end)
 	}
@@ -100,7 +101,8 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 		return o
 	}
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
-	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd) // a deadline may cut an evaluation short
+	// a deadline may cut an evaluation short
+	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd)
 	if o.NoResult = x.From > 0 || last != r.Steps || !hasResult; !o.NoResult && atItsEnd {
 		o.PauseAfter = 0
 	}
@@ -145,16 +147,19 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	r := x.result
 	got, curve, err := digestsOf(again)
 	differs, lastEqual, equal := got.compare(x.want)
-	switch r.curves[1], r.Compared = curve, equal; {
+	r.curves[1], r.Compared = curve, equal
+	switch {
 	case err != nil || x.run.IsFitted():
 		return err
 	case differs > 0:
-		if r.Step = differs; differs > max(lastEqual, x.From)+1 {
+		r.Step = differs
+		if differs > max(lastEqual, x.From)+1 {
 			r.Earliest = max(lastEqual, x.From) + 1
 		}
 		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[differs], x.want[differs])
 	case again.Steps != r.Last:
-		r.Step, r.Difference = min(again.Steps, r.Last)+1, fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
+		r.Step, r.Difference = min(again.Steps, r.Last)+1,
+			fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
 	case lastEqual != r.Last:
 		return fmt.Errorf("%s has no digest of step %d, so nothing can be said", again.Dir, r.Last)
 	default:
@@ -168,7 +173,8 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 // compareResult compares the exported weights with the run's record, and with those in its directory.
 func (x *reproduction) compareResult(again *run.Run) {
 	r := x.result
-	if r.AdapterSHA256 = again.AdapterSHA256; again.AdapterSHA256 != x.run.AdapterSHA256 {
+	r.AdapterSHA256 = again.AdapterSHA256
+	if again.AdapterSHA256 != x.run.AdapterSHA256 {
 		r.Difference = fmt.Sprintf("the weights have the hash %.12s, and the run's have %.12s", again.AdapterSHA256, x.run.AdapterSHA256)
 		x.explainResult(again)
 		return
@@ -185,7 +191,8 @@ func (x *reproduction) compareResult(again *run.Run) {
 func (x *reproduction) explainResult(again *run.Run) {
 	then := x.recorded
 	if now := x.plan.Spec; now.SaveDtype != then.SaveDtype || now.MetricForBestModel != then.MetricForBestModel {
-		x.result.add(Recipe, "save_dtype and metric_for_best_model are %q and %q, and were %q and %q", now.SaveDtype, now.MetricForBestModel, then.SaveDtype, then.MetricForBestModel)
+		x.result.add(Recipe, "save_dtype and metric_for_best_model are %q and %q, and were %q and %q",
+			now.SaveDtype, now.MetricForBestModel, then.SaveDtype, then.MetricForBestModel)
 	} else {
 		x.explain(again)
 	}
@@ -198,7 +205,8 @@ func (x *reproduction) explain(again *run.Run) {
 	case x.run.NotReproducible || again.NotReproducible:
 		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")
 	case then.Fingerprint != "" && now.Fingerprint != then.Fingerprint:
-		r.add(Backend, "this one has the fingerprint %.12s%s, and the run's had %.12s%s", now.Fingerprint, inBrackets(now.Backend), then.Fingerprint, inBrackets(then.Backend))
+		r.add(Backend, "this one has the fingerprint %.12s%s, and the run's had %.12s%s",
+			now.Fingerprint, inBrackets(now.Backend), then.Fingerprint, inBrackets(then.Backend))
 	case then.Fingerprint == "" && then.Backend != "" && now.Backend != "" && now.Backend != then.Backend:
 		r.add(Backend, "this one is %s, and the run's was %s", now.Backend, then.Backend)
 	}
@@ -206,7 +214,8 @@ func (x *reproduction) explain(again *run.Run) {
 		r.add(Version, "%s", x.versions())
 	}
 	if r.Causes == nil {
-		r.add(Record, "no input, version or backend is known to differ: the run's record was changed, or one of the machines has computed wrongly")
+		r.add(Record,
+			"no input, version or backend is known to differ: the run's record was changed, or one of the machines has computed wrongly")
 	}
 }
 

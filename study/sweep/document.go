@@ -63,7 +63,8 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 		cells = append(cells, value)
 	}
 	for i, stage := range r.Rungs {
-		if scores[i] = m.Format(stage.Value); i == len(scores)-1 {
+		scores[i] = m.Format(stage.Value)
+		if i == len(scores)-1 {
 			scores[i] = m.Describe(stage.Estimate)
 		} else if m.Key != metrics.Loss {
 			scores[i] += fmt.Sprintf(", loss %#.3g", stage.Loss)
@@ -72,7 +73,8 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	if r.Failed != "" {
 		scores[len(r.Rungs)] = "failed"
 	}
-	if cells = append(cells, scores...); r.Forgets == nil {
+	cells = append(cells, scores...)
+	if r.Forgets == nil {
 		return append(cells, "")
 	}
 	return append(cells, fmt.Sprintf("%+.3f", *r.Forgets))
@@ -106,9 +108,12 @@ func (t *Table) verdict(m metrics.Metric) []string {
 		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))
 	}
 	if w.Test == nil {
-		lines = append(lines, "That score is optimistic, because the same examples have chosen the winner. For a fair one, keep a test set aside: test_datasets.")
+		lines = append(lines,
+			"That score is optimistic, because the same examples have chosen the winner. "+
+				"For a fair one, keep a test set aside: test_datasets.")
 	} else {
-		lines = append(lines, fmt.Sprintf("On the test set, which has taken no part in that choice, it has %s.", m.Describe(w.Test.Estimate)))
+		lines = append(lines,
+			fmt.Sprintf("On the test set, which has taken no part in that choice, it has %s.", m.Describe(w.Test.Estimate)))
 	}
 	if w.Run != "" {
 		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
@@ -132,14 +137,19 @@ func (t *Table) warnings() (all []string) {
 		if r.Failed != "" {
 			all = append(all, r.Trial+" has failed: "+r.Failed)
 		} else if n := r.last().Examples; n != best.Examples {
-			all = append(all, fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared", r.Trial, n, best.Examples))
+			all = append(all,
+				fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared",
+					r.Trial, n, best.Examples))
 		}
 	}
 	if t.TestTrained > 0 {
-		all = append(all, fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials have had them: remove them for a fair score", t.TestTrained))
+		all = append(all,
+			fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials have had them: "+
+				"remove them for a fair score", t.TestTrained))
 	}
 	if t.Winner.TestChooses {
-		all = append(all, "with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")
+		all = append(all,
+			"with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")
 	}
 	return all
 }

@@ -25,7 +25,9 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 	for _, factor := range rateFactors {
 		rates.Values = append(rates.Values, fmt.Sprintf("%.2g", factor*p.Spec.LearningRate))
 	}
-	cfg := Config{Space: Space{rates}, Search: Grid, Config: trial.Config{Dir: trial.UnusedDir(p.Spec.OutputDir + "-find-lr"), Runner: runner}}
+	cfg := Config{
+		Space: Space{rates}, Search: Grid, Config: trial.Config{Dir: trial.UnusedDir(p.Spec.OutputDir + "-find-lr"), Runner: runner},
+	}
 	s, err := open(ctx, env, p, cfg, shortRun(p.Spec)...)
 	if err == nil {
 		err = s.search(ctx)
@@ -44,7 +46,10 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 
 // shortRun returns the changes for a job of rateSteps, with the batches of the whole one.
 func shortRun(s job.Spec) []string {
-	changes := []string{fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("micro_batch_size=", s.MicroBatchSize), "eval_steps=0", "load_best_model_at_end=false", "early_stopping_patience=0"}
+	changes := []string{
+		fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("micro_batch_size=", s.MicroBatchSize), "eval_steps=0",
+		"load_best_model_at_end=false", "early_stopping_patience=0",
+	}
 	if s.WarmupSteps > 0 {
 		changes = append(changes, fmt.Sprint("warmup_steps=", min(s.WarmupSteps, rateSteps/10)))
 	}

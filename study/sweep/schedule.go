@@ -50,7 +50,8 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 	ranges := len(slices.DeleteFunc(slices.Clone(c.Space), func(d Dimension) bool { return d.Values != nil }))
 	switch fits := c.Space.gridSize(2) <= min(limit, maxTrials); {
 	case c.Search == Grid && !fits:
-		return nil, fmt.Errorf("the grid has more than %d settings: expected fewer values, a larger budget, or the search %s or %s", limit, Halving, Random)
+		return nil, fmt.Errorf("the grid has more than %d settings: expected fewer values, a larger budget, or the search %s or %s",
+			limit, Halving, Random)
 	case c.Search == Grid, c.Search == Halving && fits && (ranges == 0 || ranges == 1 && c.Space.gridSize(3) <= usual):
 		return c.Space.grid(usual), nil
 	}

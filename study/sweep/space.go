@@ -29,8 +29,11 @@ func ParseDimension(text string) (Dimension, error) {
 		return d, d.parseRange(low, high)
 	}
 	d.Values = splitList(values)
-	if key == "" || len(d.Values) < 2 || slices.Contains(d.Values, "") || len(slices.Compact(slices.Sorted(slices.Values(d.Values)))) < len(d.Values) {
-		return d, fmt.Errorf("%q: expected a key with two or more different values, as in lora.r=4,16, or with a range, as in learning_rate=1e-4..1e-2", text)
+	if key == "" || len(d.Values) < 2 || slices.Contains(d.Values, "") ||
+		len(slices.Compact(slices.Sorted(slices.Values(d.Values)))) < len(d.Values) {
+		return d, fmt.Errorf(
+			"%q: expected a key with two or more different values, as in lora.r=4,16, or with a range, as in learning_rate=1e-4..1e-2",
+			text)
 	}
 	return d, nil
 }
@@ -39,7 +42,8 @@ func (d *Dimension) parseRange(low, high string) error {
 	var err1, err2 error
 	d.Low, err1 = strconv.ParseFloat(low, 64)
 	d.High, err2 = strconv.ParseFloat(high, 64)
-	if d.Whole = strings.Trim(low+high, "0123456789") == ""; err1 != nil || err2 != nil || !(0 <= d.Low && d.Low < d.High && d.High < 1e15) {
+	d.Whole = strings.Trim(low+high, "0123456789") == ""
+	if err1 != nil || err2 != nil || !(0 <= d.Low && d.Low < d.High && d.High < 1e15) {
 		return fmt.Errorf("%s=%s..%s: expected two numbers from 0, the lower one first, as in 1e-4..1e-2", d.Key, low, high)
 	}
 	return nil

@@ -46,7 +46,9 @@ type Config struct {
 }
 
 // fixedKeys may not differ between trials: they decide what is measured.
-var fixedKeys = []string{"val_set_size", "test_datasets", "split_by", "split_seed", "num_folds", "fold", "eval_examples", "labels", "task_type"}
+var fixedKeys = []string{
+	"val_set_size", "test_datasets", "split_by", "split_seed", "num_folds", "fold", "eval_examples", "labels", "task_type",
+}
 
 // Validate returns an error for a Config that is wrong with any recipe.
 func (c Config) Validate() error {
@@ -116,7 +118,9 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 		rungs = []Rung{{len(candidates), 1}}
 	}
 	s := &sweep{space: cfg.Space, table: newTable(p, cfg, candidates, rungs)}
-	if s.Series, err = trial.Open(ctx, env, p, cfg.Config, fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget), common...); err != nil {
+	s.Series, err = trial.Open(ctx, env, p, cfg.Config, fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget),
+		common...)
+	if err != nil {
 		return nil, err
 	}
 	return s, s.loadProgress()
@@ -145,7 +149,8 @@ func (s *sweep) loadProgress() error {
 	if !slices.EqualFunc(saved, s.table.Rows, func(a, b Row) bool {
 		return a.Trial == b.Trial && slices.Equal(a.Settings, b.Settings) && len(a.Rungs) <= len(s.table.Rungs)
 	}) {
-		return job.BadInput(fmt.Errorf("%s has other trials than this sweep: choose another output directory, or remove it", s.Path(progressFile)))
+		return job.BadInput(fmt.Errorf("%s has other trials than this sweep: choose another output directory, or remove it",
+			s.Path(progressFile)))
 	}
 	s.table.Rows = saved
 	return nil
@@ -161,7 +166,8 @@ func (s *sweep) search(ctx context.Context) error {
 			}
 		}
 	}
-	if s.table.sort(); s.table.Rows[0].Failed != "" {
+	s.table.sort()
+	if s.table.Rows[0].Failed != "" {
 		return job.BadInput(fmt.Errorf("no trial can be trained to its end; %s: %s", s.table.Rows[0].Trial, s.table.Rows[0].Failed))
 	}
 	return s.removeCheckpoints(s.table.Rows[1:])
@@ -205,7 +211,8 @@ func (s *sweep) trainWinner(ctx context.Context) (err error) {
 	if w.Recipe, err = s.WriteBest(ctx, best.Settings); err != nil {
 		return err
 	}
-	if w.Run = s.Path(best.Trial); s.Folds > 0 || hasTest {
+	w.Run = s.Path(best.Trial)
+	if s.Folds > 0 || hasTest {
 		if w.Run, w.Test, err = s.TrainWinner(ctx, best.Settings); err != nil {
 			return fmt.Errorf("the winner: %w", err)
 		}

@@ -15,7 +15,8 @@ import (
 func spaceOf(t *testing.T, texts string) (s Space) {
 	for _, text := range strings.Fields(texts) {
 		d, err := ParseDimension(text)
-		if s = append(s, d); err != nil {
+		s = append(s, d)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,8 +69,14 @@ func TestSchedule(t *testing.T) {
 		budget, cost  float64
 		want          string
 	}{
-		{Halving, "a=1e-4..1e-2 b=4,16", 0, 4, "12 trials until 15 % of their steps, then the best 4 until 39 % of their steps, then the best 2 to the end"},
-		{Halving, "a=1,2,3,4", 2, 2, "4 trials until 25 % of their steps, then the best 2 until 50 % of their steps, then the best 1 to the end"},
+		{
+			Halving, "a=1e-4..1e-2 b=4,16", 0, 4,
+			"12 trials until 15 % of their steps, then the best 4 until 39 % of their steps, then the best 2 to the end",
+		},
+		{
+			Halving, "a=1,2,3,4", 2, 2,
+			"4 trials until 25 % of their steps, then the best 2 until 50 % of their steps, then the best 1 to the end",
+		},
 		{Halving, "a=1,2,3", 5, 3, "3 trials to the end"},
 		{Halving, "a=1,2", 0, 1.5, "2 trials until 50 % of their steps, then the best 1 to the end"},
 		{Halving, "a=1,2,3,4,5 b=1,2,3,4,5 c=0..1", 9, 9, "27 trials"},
@@ -79,7 +86,8 @@ func TestSchedule(t *testing.T) {
 		{Random, "a=1,2 b=1..2", 0, 4, "4 trials to the end"},
 	} {
 		trials, rungs, err := Config{Search: tt.search, Space: spaceOf(t, tt.space), Budget: tt.budget}.schedule(42)
-		if got := describeRungs(rungs); err != nil || !strings.HasPrefix(got, tt.want) || len(trials) != rungs[0].Trials || cost(rungs) > tt.cost || cost(rungs) < tt.cost-1e-6 {
+		if got := describeRungs(rungs); err != nil || !strings.HasPrefix(got, tt.want) || len(trials) != rungs[0].Trials ||
+			cost(rungs) > tt.cost || cost(rungs) < tt.cost-1e-6 {
 			t.Errorf("%+v: %s, which costs %v; %v", tt, got, cost(rungs), err)
 		}
 	}
@@ -111,7 +119,9 @@ func TestSampleCoversEachRange(t *testing.T) {
 func rowOf(name, failed string, scoresAndLosses ...float64) Row {
 	r := Row{Trial: name, Settings: []string{"k=" + name}, Failed: failed}
 	for pair := range slices.Chunk(scoresAndLosses, 2) {
-		r.Rungs = append(r.Rungs, Stage{Score: trial.Score{Estimate: metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}, Loss: pair[1]}})
+		r.Rungs = append(r.Rungs, Stage{
+			Score: trial.Score{Estimate: metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}, Loss: pair[1]},
+		})
 	}
 	return r
 }
@@ -120,7 +130,8 @@ func rowOf(name, failed string, scoresAndLosses ...float64) Row {
 // before the end between those that are about as good as the best.
 func TestDecisions(t *testing.T) {
 	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{5, 0.3}, {3, 1}}, Rows: []Row{
-		rowOf("a", "diverged"), rowOf("b", "", 0.8, 0.5), rowOf("c", "", 0.8, 0.4, 0.1, 2), rowOf("d", "diverged", 0.9, 0.9), rowOf("e", "", 0.85, 0.8, 0.9, 0.2),
+		rowOf("a", "diverged"), rowOf("b", "", 0.8, 0.5), rowOf("c", "", 0.8, 0.4, 0.1, 2), rowOf("d", "diverged", 0.9, 0.9),
+		rowOf("e", "", 0.85, 0.8, 0.9, 0.2),
 	}}
 	var entrants, order string
 	for _, r := range table.entrants(1) {
@@ -141,8 +152,11 @@ func TestDecisions(t *testing.T) {
 }
 
 func TestTheScoreDecidesOnceATrialHasEnded(t *testing.T) {
-	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{2, 0.5}, {1, 1}}, Rows: []Row{rowOf("a", "", 0.8, 0.1), rowOf("b", "", 0.85, 0.9)}}
-	if table.Rows[1].Rungs[0].Ended = true; table.entrants(1)[0].Trial != "b" {
+	table := Table{
+		Metric: metrics.Accuracy, Rungs: []Rung{{2, 0.5}, {1, 1}}, Rows: []Row{rowOf("a", "", 0.8, 0.1), rowOf("b", "", 0.85, 0.9)},
+	}
+	table.Rows[1].Rungs[0].Ended = true
+	if table.entrants(1)[0].Trial != "b" {
 		t.Error("the loss has decided")
 	}
 }

@@ -44,7 +44,10 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 		return nil, err
 	}
 	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
-	v := &CrossValidation{Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"), Optimistic: s.Plan.Spec.LoadBestModelAtEnd}
+	v := &CrossValidation{
+		Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"),
+		Optimistic: s.Plan.Spec.LoadBestModelAtEnd,
+	}
 	v.Scores.Intervals[v.Metric] = [2]float64{r.Low, r.High} // it knows how the folds differ
 	v.Doubted = all.Mistakes(shownDoubts)
 	if wrong := all.LikelyWrong(); wrong != nil {
@@ -67,9 +70,12 @@ func (v *CrossValidation) sections() []report.Section {
 	s := report.Section{Heading: "Cross-validation", Picture: "folds.svg", Chart: v.chart(m)}
 	s.Text = []string{fmt.Sprintf("%s %s on the records of all folds, with its 95 %% interval", m.Name, m.Describe(v.Score.Estimate))}
 	if folds := v.Score.Folds; folds != nil {
-		s.Text = append(s.Text, fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), formatAll(m, folds), m.Format(stat.Mean(folds, nil))))
+		s.Text = append(s.Text,
+			fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), formatAll(m, folds), m.Format(stat.Mean(folds, nil))))
 	}
-	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions})
+	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{
+		report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions,
+	})
 	if v.Optimistic {
 		s.Warnings = []string{"the score is optimistic: with load_best_model_at_end, each fold has also chosen the state that it scores"}
 	}
@@ -87,7 +93,8 @@ func formatAll(m metrics.Metric, values []float64) string {
 func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
 	c, folds := &report.Chart{X: "fold", Y: m.Name}, report.Series{}
 	for i, x := range v.Score.Folds {
-		c.Names, folds.Points = append(c.Names, strconv.Itoa(i+1)), append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
+		c.Names, folds.Points = append(c.Names, strconv.Itoa(i+1)),
+			append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
 	}
 	c.Series = []report.Series{folds, {Points: []report.Point{{X: float64(len(c.Names)), Estimate: v.Score.Estimate}}}}
 	c.Names = append(c.Names, "all")
@@ -98,7 +105,9 @@ func (v *CrossValidation) doubts() (s report.Section) {
 	switch {
 	case v.LikelyWrongFile != "":
 		s.Heading = "Likely wrong labels"
-		s.Text = []string{fmt.Sprintf("%s where a model is sure of another class: %s", english.Plural(v.LikelyWrong, "record", ""), v.LikelyWrongFile)}
+		s.Text = []string{
+			fmt.Sprintf("%s where a model is sure of another class: %s", english.Plural(v.LikelyWrong, "record", ""), v.LikelyWrongFile),
+		}
 	case v.Doubted != nil:
 		s.Heading = "The worst mistakes"
 	}
@@ -107,7 +116,9 @@ func (v *CrossValidation) doubts() (s report.Section) {
 		s.Notes = []string{"Read them before you change them: it may be the model that is wrong."}
 	}
 	for _, x := range v.Doubted {
-		s.Table.Rows = append(s.Table.Rows, []string{filepath.Base(x.From), text.Snip(report.OneLine(x.Input), 180, "…"), x.Expected, x.Output})
+		s.Table.Rows = append(s.Table.Rows, []string{
+			filepath.Base(x.From), text.Snip(report.OneLine(x.Input), 180, "…"), x.Expected, x.Output,
+		})
 	}
 	return s
 }

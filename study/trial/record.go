@@ -44,7 +44,9 @@ func (s *Series) claim(now record) error {
 		return job.BadInput(cmp.Or(err, fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty)))
 	}
 	if diff := now.differences(earlier); diff != nil {
-		return job.BadInput(fmt.Errorf("%s holds other trials, which cannot be continued: %s; remove it, or choose another output directory", s.Dir, strings.Join(diff, "; ")))
+		return job.BadInput(fmt.Errorf(
+			"%s holds other trials, which cannot be continued: %s; remove it, or choose another output directory",
+			s.Dir, strings.Join(diff, "; ")))
 	}
 	s.id = earlier.ID
 	return nil

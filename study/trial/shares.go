@@ -77,11 +77,15 @@ func (c *LearningCurve) judge() string {
 
 func (c *LearningCurve) section() report.Section {
 	m, points := metrics.Named(c.Metric), report.Series{}
-	s := report.Section{Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg", Chart: &report.Chart{X: "training examples", Y: m.Name}}
+	s := report.Section{
+		Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg",
+		Chart: &report.Chart{X: "training examples", Y: m.Name},
+	}
 	s.Table = &report.Table{Head: []string{"share", "training examples", m.Name + " (95 % interval)"}}
 	for _, p := range c.Points {
 		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Share), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
-		s.Chart.Ticks, points.Points = append(s.Chart.Ticks, float64(p.Examples)), append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
+		s.Chart.Ticks, points.Points = append(s.Chart.Ticks, float64(p.Examples)),
+			append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
 	}
 	s.Chart.Series = []report.Series{points}
 	return s

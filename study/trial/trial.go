@@ -161,7 +161,9 @@ func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runne
 	case !isLocal:
 		return s.Runner
 	}
-	local.Drills = slices.DeleteFunc(slices.Clone(local.Drills), func(d job.Drill) bool { return d.Step <= after || pause > 0 && d.Step > pause })
+	local.Drills = slices.DeleteFunc(slices.Clone(local.Drills), func(d job.Drill) bool {
+		return d.Step <= after || pause > 0 && d.Step > pause
+	})
 	return local
 }
 

@@ -52,10 +52,12 @@ func (r *Result) checkFiles(dir string, want eval.Reference, fetched bool) error
 		return err
 	}
 	r.Files = compareFiles(got, want.Files, fetched)
-	if wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added)); wrong != nil {
+	if wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing),
+		listed("added", r.Files.Added)); wrong != nil {
 		r.add("files", false, "%s", strings.Join(wrong, "; "))
 	} else {
-		r.add("files", true, "%d have the stored hashes%s", len(r.Files.Equal), strings.Join(listed("; not checked", r.Files.NotChecked), ""))
+		r.add("files", true, "%d have the stored hashes%s",
+			len(r.Files.Equal), strings.Join(listed("; not checked", r.Files.NotChecked), ""))
 	}
 	return nil
 }

@@ -78,7 +78,8 @@ func (s Server) onlyModel(ctx context.Context) (string, error) {
 }
 
 func (s Server) answer(ctx context.Context, p eval.Probe, n int) (string, error) {
-	path, request := "completions", map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
+	path, request := "completions",
+		map[string]any{"model": s.Model, "max_tokens": n, "temperature": 0, "frequency_penalty": 0, "presence_penalty": 0}
 	if len(p.Messages) > 0 {
 		path, request["messages"] = "chat/completions", p.Messages
 	} else {
@@ -123,7 +124,8 @@ func (s Server) call(ctx context.Context, method, path string, body []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	if request.Header.Set("Content-Type", "application/json"); s.Key != "" {
+	request.Header.Set("Content-Type", "application/json")
+	if s.Key != "" {
 		request.Header.Set("Authorization", "Bearer "+s.Key)
 	}
 	response, err := (&http.Client{Timeout: requestTimeout}).Do(request)

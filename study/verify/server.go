@@ -38,7 +38,8 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model
 		r.warn("the server is not asked: its answers would be checked by a model that has failed")
 		return nil
 	case room <= spareTokens:
-		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d", max(0, room), spareTokens)
+		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d",
+			max(0, room), spareTokens)
 	}
 	tokens := min(checkedTokens, room-spareTokens)
 	texts, err := s.answers(ctx, env, probes, tokens+spareTokens)
@@ -65,7 +66,8 @@ func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit
 	if wrong := misfits(fits); wrong > 0 {
 		r.add("server", false, "%d of %d answers are not this model's", wrong, len(fits))
 	} else {
-		r.add("server", true, "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)", len(fits), tokens, gap, Margin)
+		r.add("server", true, "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)",
+			len(fits), tokens, gap, Margin)
 	}
 }
 
@@ -93,7 +95,8 @@ func (r *Result) compareWithBase(ctx context.Context, tuned eval.Prober, texts [
 	case err != nil:
 		return err
 	case check.Passed && wrong == 0:
-		r.warn("the probes cannot tell the model from its base, which would pass too; the recipe's key probes takes questions that are closer to the task")
+		r.warn("the probes cannot tell the model from its base, which would pass too; " +
+			"the recipe's key probes takes questions that are closer to the task")
 	case check.Passed:
 		check.Text += fmt.Sprintf("; the base model would fail %d", wrong)
 	case wrong == 0:

@@ -149,7 +149,9 @@ func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.R
 	case distance == 0:
 		r.add("probes", true, "all %d give the stored outputs, to the last bit", len(got))
 	case !alike && distance <= Tolerance:
-		r.add("probes", true, "all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, and this is %s of version %s",
+		r.add("probes", true,
+			"all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, "+
+				"and this is %s of version %s",
 			len(got), distance, Tolerance, want.Backend, want.Program, m.Backend(), run.Program())
 	default:
 		r.add("probes", false, "%q gives %.8g; expected %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)

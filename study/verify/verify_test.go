@@ -28,14 +28,16 @@ func must[T any](x T, err error) T {
 }
 
 // decided is a tiny model whose large weights leave few ties among its logits.
-const decided = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 24, "initializer_range": 1.5, "eos_token_id": 259}`
+const decided = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": ` +
+	`24, "initializer_range": 1.5, "eos_token_id": 259}`
 
 // newAdapter returns a tiny language model's adapter with a reference of one probe, and its base.
 func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 	dir, be := t.TempDir(), must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
 	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
-	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength), os.WriteFile(probes, []byte("one bell\n"), 0o644)))
+	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength),
+		os.WriteFile(probes, []byte("one bell\n"), 0o644)))
 	must(0, carillon.WriteReference(t.Context(), env, adapter, "", carillon.Probes{File: probes}))
 	return adapter, base
 }
@@ -84,7 +86,8 @@ func TestServer(t *testing.T) {
 	expect(t, adapter, serve(t, adapter, 0), false, "1 of 1 answers are not")
 	unchanged, base := newAdapter(t, 0)
 	expect(t, unchanged, serve(t, base, 1), true, "cannot tell the model from its base")
-	if _, err := Model(t.Context(), env, adapter, Options{Server: Server{URL: serve(t, base, 1).Server.URL}}); !errors.Is(err, ErrWhichModel) {
+	if _, err := Model(t.Context(), env, adapter, Options{Server: Server{URL: serve(t, base, 1).Server.URL}}); !errors.Is(err,
+		ErrWhichModel) {
 		t.Errorf("a server without a list of models: %v", err)
 	}
 }

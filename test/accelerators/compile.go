@@ -8,14 +8,18 @@ package main
 // #include <stdlib.h>
 //
 // // A part of PJRT's C API: https://github.com/openxla/xla/blob/main/xla/pjrt/c/pjrt_c_api.h
-// typedef struct { size_t size; void *extensions; struct { size_t size; void *extensions; int major, minor; } version; void *functions[]; } api;
+// typedef struct { size_t size; void *extensions; struct { size_t size; void *extensions; int major, minor; } version;
+// void *functions[]; } api;
 // typedef struct { size_t size; void *extensions; char *code; size_t code_size; char *format; size_t format_size; } program;
 // typedef struct { size_t size; void *extensions; char *name; size_t name_size; int kind; char *value; size_t value_size; } named;
 // typedef struct { size_t size; void *extensions, *object; } object_args;
 // typedef struct { size_t size; void *extensions, *failure; char *text; size_t text_size; } message_args;
-// typedef struct { size_t size; void *extensions; char *name; size_t name_size; named *options; size_t count; void *topology; } topology_args;
-// typedef struct { size_t size; void *extensions, *topology; program *program; char *options; size_t options_size; void *client, *executable; } compile_args;
-// typedef struct { size_t size; void *extensions, *executable; int64_t code, arguments, outputs, aliases, temporary, host[5], peak; } memory_args;
+// typedef struct { size_t size; void *extensions; char *name; size_t name_size; named *options; size_t count; void
+// *topology; } topology_args;
+// typedef struct { size_t size; void *extensions, *topology; program *program; char *options; size_t options_size; void
+// *client, *executable; } compile_args;
+// typedef struct { size_t size; void *extensions, *executable; int64_t code, arguments, outputs, aliases, temporary,
+// host[5], peak; } memory_args;
 // typedef struct { size_t size; void *extensions, *executable; program *program; } optimized_args;
 //
 // static api *api_of(void *get) { return ((api *(*)(void))get)(); }

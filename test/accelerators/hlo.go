@@ -101,7 +101,9 @@ func (s shape) elements() float64 {
 	return n
 }
 
-var elementBytes = map[string]float64{"PRED": 1, "S8": 1, "U8": 1, "BF16": 2, "S16": 2, "U16": 2, "F32": 4, "S32": 4, "U32": 4, "F64": 8, "S64": 8, "U64": 8}
+var elementBytes = map[string]float64{
+	"PRED": 1, "S8": 1, "U8": 1, "BF16": 2, "S16": 2, "U16": 2, "F32": 4, "S32": 4, "U32": 4, "F64": 8, "S64": 8, "U64": 8,
+}
 
 func (s shape) bytes() float64 {
 	n := elementBytes[s.ElementType] * s.elements()

@@ -50,7 +50,8 @@ func main() {
 
 // runProcess runs a target in a process of its own, because each plugin needs its own environment.
 func runProcess(target string) error {
-	cmd := exec.Command(os.Args[0], append([]string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}, flag.Args()...)...)
+	cmd := exec.Command(os.Args[0],
+		append([]string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}, flag.Args()...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", target, err)
@@ -97,7 +98,8 @@ func (c cost) String() string {
 }
 
 func (r result) String() string {
-	text := fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; predicted %+5.1f %%, without weights %+5.1f %%",
+	text := fmt.Sprintf("%v, %2d programs, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
+		"predicted %+5.1f %%, without weights %+5.1f %%",
 		r.cost, r.programs, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
 		100*float64(r.predicted-r.peak)/float64(r.peak), 100*float64(r.predicted-r.peak)/float64(r.peak-r.weights))
 	if r.estimated > 0 {

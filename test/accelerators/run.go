@@ -66,7 +66,8 @@ func (r *run) load(t *target, words []string) (err error) {
 		return err
 	}
 	r.spec.BaseModel = t.path(words[0])
-	if err := errors.Join(tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"), os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
+	if err := errors.Join(tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"),
+		os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
 		return err
 	}
 	options := model.OptionsOf(r.spec)
@@ -104,7 +105,8 @@ func (r *run) measureStep() (res result, err error) {
 		return res, err
 	}
 	plan, err := launch.MemoryPlan{Spec: r.spec, Base: facts, Kind: r.backend.Kind()}.OnBackend()
-	if res.predicted = plan.Predict().Node.Device(); err != nil || r.backend.Kind() != backend.CUDA {
+	res.predicted = plan.Predict().Node.Device()
+	if err != nil || r.backend.Kind() != backend.CUDA {
 		return res, err
 	}
 	if res.predicted < res.peak {

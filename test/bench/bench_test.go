@@ -64,7 +64,9 @@ func TestTheSideThatBeginsChanges(t *testing.T) {
 }
 
 func TestAnAnswerCountsOnlyIfItIsTheSameAndComesTokenByToken(t *testing.T) {
-	for written, ok := range map[string]bool{"A| b| c|\n": true, "A| b c\n": true, "A b| c|\n": false, "A| x| c|\n": false, "A| b|\n": false, "A| b| c| d": false} {
+	for written, ok := range map[string]bool{
+		"A| b| c|\n": true, "A| b c\n": true, "A b| c|\n": false, "A| x| c|\n": false, "A| b|\n": false, "A| b| c| d": false,
+	} {
 		var writes []io.Reader
 		for text := range strings.SplitSeq(written, "|") {
 			writes = append(writes, strings.NewReader(text))

@@ -82,7 +82,10 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 		if method == "lora" {
 			lora = b.values["ms/step"]
 		}
-		rows = append(rows, []string{method, fmt.Sprintf("%.1f", b.values["ms/step"]), fmt.Sprintf("%.1f", b.values["ms/bare"]), fmt.Sprintf("%.2f", b.values["of-bare"])})
+		rows = append(rows, []string{
+			method, fmt.Sprintf("%.1f", b.values["ms/step"]), fmt.Sprintf("%.1f", b.values["ms/bare"]),
+			fmt.Sprintf("%.2f", b.values["of-bare"]),
+		})
 	}
 	r.table(rows...)
 	return lora, nil

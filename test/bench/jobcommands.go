@@ -70,7 +70,10 @@ func commandLines(all pairs, first usage) [][]string {
 	theirs := all.cell("%.1f", func(p pair) float64 { return p.theirs.wall })
 	return [][]string{
 		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.cell("%.2f", pair.share)},
-		{"the same, cold, s", fmt.Sprintf("%.1f", first.wall), theirs, all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall })},
+		{
+			"the same, cold, s", fmt.Sprintf("%.1f", first.wall), theirs,
+			all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall }),
+		},
 	}
 }
 
@@ -121,7 +124,8 @@ func timeAnswer(r io.Reader, pieces []string) (u usage, err error) {
 			return u, errors.Join(fmt.Errorf("the answer begins with %q, but that of transformers is %q", got, want), err)
 		}
 		if start.IsZero() {
-			if start = time.Now(); got != pieces[0] { // else the clock would start late
+			start = time.Now()
+			if got != pieces[0] { // else the clock would start late
 				return u, fmt.Errorf("the answer begins with %q at once, not with its first token", got)
 			}
 		}

@@ -52,7 +52,10 @@ func (j *jobs) stepRows() (rows []jobRow) {
 		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
 		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
-		{name: "contracts-full", title: "contracts, T5 small, `full`", window: 1, args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small")},
+		{
+			name: "contracts-full", title: "contracts, T5 small, `full`", window: 1,
+			args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small"),
+		},
 		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	} {
 		rows = append(rows, jobRow{t.name, t.title, func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
@@ -82,7 +85,8 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 		}
 	}
 	r.describeJobs(j.pairs, versions)
-	if err := j.table(ctx, r, j.stepRows(), "training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores"); err != nil {
+	if err := j.table(ctx, r, j.stepRows(), "training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores",
+		"Trainer, cores"); err != nil {
 		return err
 	}
 	r.describeCommands()
@@ -107,18 +111,24 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 
 func (r *report) describeJobs(pairs int, versions string) {
 	r.printf("Measured with `make bench-jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
-	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): the file `SMSSpamCollection`, or a CSV file of it.")
+	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): " +
+		"the file `SMSSpamCollection`, or a CSV file of it.")
 	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)
-	r.printf("`carillon train DATA --base MODEL` uses its default settings. Trainer gets the same examples in each step and trains the same")
-	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other runs a few steps; a pair covers the")
-	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are excluded on both sides.", warmUpSteps)
+	r.printf("`carillon train DATA --base MODEL` uses its default settings. " +
+		"Trainer gets the same examples in each step and trains the same")
+	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other runs a few steps; " +
+		"a pair covers the")
+	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are excluded on both sides.",
+		warmUpSteps)
 	r.printf("Core usage is the CPU time of all processes divided by the wall time.\n")
 }
 
 func (r *report) describeCommands() {
-	r.printf("The Trainer script runs the same steps, evaluations and checkpoints, and saves the adapter. It gets pre-tokenized examples, and")
+	r.printf("The Trainer script runs the same steps, evaluations and checkpoints, and saves the adapter. " +
+		"It gets pre-tokenized examples, and")
 	r.printf("writes no report. \"Cold\" is one run with an empty compilation cache; nothing is downloaded. `chat` is timed from the first")
-	r.printf("to the last token of an answer, and compared with transformers' `generate` (float32, greedy), which must give the same text.\n")
+	r.printf("to the last token of an answer, and compared with transformers' `generate` (float32, greedy), " +
+		"which must give the same text.\n")
 }
 
 // table measures rows. It shows each at once, because all of them take minutes.

@@ -43,16 +43,19 @@ func main() {
 	out := flag.String("out", "", "`file` to write (default: standard output)")
 	quick := flag.Bool("quick", false, "run only a few pairs, to test the program; the results mean nothing")
 	only := flag.String("methods", "", "measure only methods beside PyTorch whose model/method, such as gpt2/lora, matches this `regexp`")
-	base := flag.String("model", "", "measure only LoRA and answers on the causal language model in this `directory`, such as SmolLM2-135M-Instruct")
+	base := flag.String("model", "",
+		"measure only LoRA and answers on the causal language model in this `directory`, such as SmolLM2-135M-Instruct")
 	var j jobs
-	flag.Func("jobs", "measure only default jobs beside Trainer whose name, such as mails-full or chat, matches this `regexp`", func(s string) (err error) {
-		j.only, err = regexp.Compile(s)
-		return err
-	})
+	flag.Func("jobs", "measure only default jobs beside Trainer whose name, such as mails-full or chat, matches this `regexp`",
+		func(s string) (err error) {
+			j.only, err = regexp.Compile(s)
+			return err
+		})
 	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
 	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
 	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
-	repeat := flag.String("repeat", "", "only repeat the run of a language model in this `directory` with Trainer, and print its validation loss")
+	repeat := flag.String("repeat", "",
+		"only repeat the run of a language model in this `directory` with Trainer, and print its validation loss")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -140,7 +143,8 @@ func merge(page, fresh string) string {
 	for _, s := range sections(fresh) {
 		if i := slices.IndexFunc(all, func(old string) bool { return title(old) == title(s) }); i >= 0 {
 			all[i] = s
-		} else if i := slices.IndexFunc(all, func(old string) bool { return strings.HasPrefix(old, "## ") }); i >= 0 && title(s) == "## "+jobsTitle {
+		} else if i := slices.IndexFunc(all, func(old string) bool { return strings.HasPrefix(old, "## ") }); i >= 0 &&
+			title(s) == "## "+jobsTitle {
 			all = slices.Insert(all, i, s)
 		} else {
 			all = append(all, s)

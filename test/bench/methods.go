@@ -47,7 +47,12 @@ func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Rege
 		r.printf("Not measured: %s does not name a Python with torch, peft and adapters.\n", python)
 		return nil
 	}
-	rows := [][]string{{"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by CPU time", "carillon, MiB", "PyTorch, MiB"}}
+	rows := [][]string{
+		{
+			"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by CPU time", "carillon, MiB",
+			"PyTorch, MiB",
+		},
+	}
 	var versions string
 	for _, s := range shapes {
 		m, err := measureShape(ctx, s, turns, only)
@@ -67,14 +72,18 @@ func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Rege
 }
 
 func (r *report) describeMethods(turns int, versions string) {
-	r.printf("Forward and backward pass on the CPU in float32 (feature: forward only). Carillon's time includes the copies of the trainable")
-	r.printf("parameters to XLA and of the gradients back. Both use the same random weights and tokens, and their results are compared first.")
+	r.printf("Forward and backward pass on the CPU in float32 (feature: forward only). " +
+		"Carillon's time includes the copies of the trainable")
+	r.printf("parameters to XLA and of the gradients back. Both use the same random weights and tokens, " +
+		"and their results are compared first.")
 	var sizes []string
 	for _, s := range shapes {
 		sizes = append(sizes, fmt.Sprintf("%s %d x %d%s", s.title, s.rows, s.length, s.targets()))
 	}
-	r.printf("%s tokens; LoRA of rank 8 on %s, bottlenecks of a sixteenth of the width, 20 virtual tokens.", strings.Join(sizes, ", "), "queries and values (GPT-2: c_attn)")
-	r.printf("Each runs in its own process, and they alternate step by step. Medians over %d pairs; memory is the process's peak, including loading.", turns)
+	r.printf("%s tokens; LoRA of rank 8 on %s, bottlenecks of a sixteenth of the width, 20 virtual tokens.",
+		strings.Join(sizes, ", "), "queries and values (GPT-2: c_attn)")
+	r.printf("Each runs in its own process, and they alternate step by step. Medians over %d pairs; "+
+		"memory is the process's peak, including loading.", turns)
 	r.printf("%s, PEFT and adapters. `%s=PYTHON go run ./test/bench -methods .`\n", versions, python)
 }
 
@@ -94,7 +103,8 @@ func (m measured) row(s shape, method string) []string {
 	}
 	return []string{
 		s.title, method, trained, fmt.Sprintf("%.0f", tokens/m.ours), fmt.Sprintf("%.0f", tokens/m.theirs),
-		fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio), fmt.Sprintf("%.0f", m.peaks[0]/(1<<20)), fmt.Sprintf("%.0f", m.peaks[1]/(1<<20)),
+		fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio), fmt.Sprintf("%.0f", m.peaks[0]/(1<<20)),
+		fmt.Sprintf("%.0f", m.peaks[1]/(1<<20)),
 	}
 }
 
@@ -111,7 +121,8 @@ func measureShape(ctx context.Context, s shape, turns int, only *regexp.Regexp) 
 			continue
 		}
 		if _, err := os.Stat(filepath.Join(dir, "config.json")); err != nil {
-			if out, err := exec.CommandContext(ctx, os.Getenv(python), "test/bench/methods.py", "write", s.name, dir).CombinedOutput(); err != nil {
+			if out, err := exec.CommandContext(ctx, os.Getenv(python), "test/bench/methods.py", "write", s.name,
+				dir).CombinedOutput(); err != nil {
 				return nil, fmt.Errorf("write the model: %w\n%s", err, out)
 			}
 		}

@@ -19,7 +19,10 @@ type waits struct{ first, later, theirs []float64 }
 
 func (w waits) row(what string) []string {
 	first, later, theirs := median(w.first), median(w.later), median(w.theirs)
-	return []string{what, fmt.Sprintf("%.1f", first), fmt.Sprintf("%.1f", later), fmt.Sprintf("%.1f", theirs), fmt.Sprintf("%.2f", first/theirs), fmt.Sprintf("%.2f", later/theirs)}
+	return []string{
+		what, fmt.Sprintf("%.1f", first), fmt.Sprintf("%.1f", later), fmt.Sprintf("%.1f", theirs), fmt.Sprintf("%.2f", first/theirs),
+		fmt.Sprintf("%.2f", later/theirs),
+	}
 }
 
 // modelSection measures steps of LoRA on the model in a directory, and how long a person waits for
@@ -39,7 +42,8 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 		turns, runs = 1, 1
 	}
 	r.printf("%s with LoRA of rank 8 on queries and values. A step is a forward and a backward pass for each lane.", filepath.Base(base))
-	r.printf("Medians over %d pairs of alternating steps, and over %d runs of each command, on %s, %s. `%s=PYTHON go run ./test/bench -model DIR`\n", turns, runs, today(), machine(), python)
+	r.printf("Medians over %d pairs of alternating steps, and over %d runs of each command, on %s, %s. "+
+		"`%s=PYTHON go run ./test/bench -model DIR`\n", turns, runs, today(), machine(), python)
 	rows := [][]string{{"training step", "carillon, s", "PEFT, s", "times as fast", "by CPU time"}}
 	for _, lanes := range []int{1, 8} {
 		s := llama
@@ -48,7 +52,10 @@ func modelSection(ctx context.Context, r *report, quick bool, base string) error
 		if err != nil {
 			return err
 		}
-		rows = append(rows, []string{fmt.Sprintf("%d x %d tokens in lanes of %d", s.rows, s.length, s.rows/lanes), fmt.Sprintf("%.2f", m.ours), fmt.Sprintf("%.2f", m.theirs), fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio)})
+		rows = append(rows, []string{
+			fmt.Sprintf("%d x %d tokens in lanes of %d", s.rows, s.length, s.rows/lanes), fmt.Sprintf("%.2f", m.ours),
+			fmt.Sprintf("%.2f", m.theirs), fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio),
+		})
 	}
 	r.table(rows...)
 	c := commands{dir: dir, base: base}

@@ -64,7 +64,8 @@ func buildCarillon(ctx context.Context, dir string) (exe string, err error) {
 // startup returns the seconds to the end of the first step, and the compilation time of
 // the slower node.
 func startup(ctx context.Context, exe, out string) (first, compile float64, err error) {
-	cmd := exec.CommandContext(ctx, exe, "train", "recipes/demo.yaml", "--nodes", "2", "--set", "max_steps=2", "--set", "warmup_steps=0", "--out", out, "--json")
+	cmd := exec.CommandContext(ctx, exe, "train", "recipes/demo.yaml", "--nodes", "2", "--set", "max_steps=2", "--set", "warmup_steps=0",
+		"--out", out, "--json")
 	text, err := cmd.Output()
 	if err != nil {
 		var exit *exec.ExitError

@@ -114,7 +114,10 @@ func startChaos(t *testing.T) *chaos {
 // createChaos starts the coordinators of a cluster whose nodes have a share of a core, and makes
 // the recipe for a base model with the given config.json.
 func createChaos(t *testing.T, config string, share float64) *chaos {
-	c := &chaos{cluster: create(t), backend: backend.Go, random: rand.New(rand.NewPCG(*seed, 0)), busy: map[string]int{}, struck: map[string]int{}, lost: map[string]bool{}}
+	c := &chaos{
+		cluster: create(t), backend: backend.Go, random: rand.New(rand.NewPCG(*seed, 0)), busy: map[string]int{}, struck: map[string]int{},
+		lost: map[string]bool{},
+	}
 	if c.hosts["c1"].ns == "" {
 		t.Fatal("this test needs Linux, root, and the ip command, for network namespaces")
 	}
@@ -189,7 +192,8 @@ func (c *chaos) trainUnderFaults(name, method string) {
 	var out bytes.Buffer
 	c.submit = func(flags ...string) {
 		out.Reset()
-		c.job = c.runLocal(name, &out, slices.Concat([]string{c.bin, "submit", "--wait", "--name", name, "--out", c.path(name)}, c.recipe(method), flags)...)
+		c.job = c.runLocal(name, &out,
+			slices.Concat([]string{c.bin, "submit", "--wait", "--name", name, "--out", c.path(name)}, c.recipe(method), flags)...)
 	}
 	c.submit()
 	c.strikeUntilEnd()
@@ -201,7 +205,8 @@ func (c *chaos) trainUnderFaults(name, method string) {
 	alone := c.compare(res, append(c.recipe(method), "--set", "min_nodes=1", "--backend", c.backend))
 	c.compareSteps(res, alone)
 	c.checkCheckpoints(name)
-	c.t.Logf("%s (%s): %d steps in %.0f s, %d faults, %d rosters", name, method, res.Steps, time.Since(began).Seconds(), total(c.struck)-before, len(res.Rosters))
+	c.t.Logf("%s (%s): %d steps in %.0f s, %d faults, %d rosters",
+		name, method, res.Steps, time.Since(began).Seconds(), total(c.struck)-before, len(res.Rosters))
 }
 
 func total(counts map[string]int) (sum int) {

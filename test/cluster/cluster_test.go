@@ -95,7 +95,8 @@ func create(t *testing.T) *cluster {
 		c.carillon("ca", "issue", name, "--ca", c.path("ca"), "--role", "coordinator", "--out", c.path("tls", name))
 	}
 	c.token = c.path("token")
-	token := c.carillon("ca", "token", "--ca", c.path("ca"), "--coordinators", c.addresses(coordinatorNames), "--ttl", "24h", "--uses", "1000")
+	token := c.carillon("ca", "token", "--ca", c.path("ca"), "--coordinators", c.addresses(coordinatorNames), "--ttl", "24h", "--uses",
+		"1000")
 	if err := os.WriteFile(c.token, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +116,8 @@ func (c *cluster) startStore() {
 		c.t.Fatal(err)
 	}
 	h := c.hosts["s3"]
-	h.run(c.t, "s3", nil, nil, program, "--access", s3test.AccessKey, "--secret", s3test.SecretKey, "--port", h.ip+":7070", "--quiet", "posix", c.path("bucket"))
+	h.run(c.t, "s3", nil, nil, program, "--access", s3test.AccessKey, "--secret", s3test.SecretKey, "--port", h.ip+":7070", "--quiet",
+		"posix", c.path("bucket"))
 	c.env = (&s3test.Server{}).Env()
 	c.store = "s3://team/jobs?endpoint=http://" + h.ip + ":7070"
 	c.await("the store", func() bool {
@@ -148,8 +150,10 @@ func (c *cluster) startNode(name string) {
 
 // startNodeWith starts a node with more environment variables and flags.
 func (c *cluster) startNodeWith(name string, env []string, flags ...string) {
-	args := append([]string{c.bin, "node", "--name", name, "--token-file", c.token, "--dir", c.path("state", name)}, append(c.devices, flags...)...)
-	nodeEnv := slices.DeleteFunc(slices.Clone(c.env), func(kv string) bool { return strings.HasPrefix(kv, "CARILLON_TLS=") }) // nodes have certificates of their own
+	args := append([]string{c.bin, "node", "--name", name, "--token-file", c.token, "--dir", c.path("state", name)},
+		append(c.devices, flags...)...)
+	// nodes have certificates of their own
+	nodeEnv := slices.DeleteFunc(slices.Clone(c.env), func(kv string) bool { return strings.HasPrefix(kv, "CARILLON_TLS=") })
 	c.running[name] = c.hosts[name].run(c.t, name, append(nodeEnv, env...), nil, args...)
 }
 
@@ -162,7 +166,10 @@ func (c *cluster) failures() []failure {
 			}
 			c.startCoordinator(name)
 		}, true},
-		{"is stopped", func(name string) { c.running[name].signal(syscall.SIGSTOP) }, func(name string) { c.running[name].signal(syscall.SIGCONT) }, false},
+		{
+			"is stopped", func(name string) { c.running[name].signal(syscall.SIGSTOP) },
+			func(name string) { c.running[name].signal(syscall.SIGCONT) }, false,
+		},
 		{"is cut off", func(name string) { c.connect(name, link{cut: true}) }, func(name string) { c.connect(name, link{}) }, false},
 	}
 	if c.hosts["c1"].ns == "" {
@@ -199,7 +206,8 @@ func (c *cluster) injectFailure(f failure) {
 	f.begin(name)
 	var s leader.Status
 	c.await("another leader than "+name, func() bool { s = c.status(); return s.Leader.ID != "" && s.Leader.ID != name })
-	c.t.Logf("step %d on %d nodes: the leader %s %s; step %d: %s leads", before.Step, len(before.Roster.Members), name, f.what, s.Step, s.Leader.ID)
+	c.t.Logf("step %d on %d nodes: the leader %s %s; step %d: %s leads",
+		before.Step, len(before.Roster.Members), name, f.what, s.Step, s.Leader.ID)
 	c.awaitStep(s.Step + 1)
 	f.end(name)
 	c.await("three coordinators that vote", func() bool {
@@ -332,7 +340,8 @@ func (c *cluster) trainAlone(recipe []string) (res run.Run) {
 	if res, ok := trained[key]; ok {
 		return res
 	}
-	text := c.carillon(append([]string{"train", "--nodes", "1", "--out", c.path(fmt.Sprintf("alone%d", len(trained))), "--spot", "off"}, recipe...)...)
+	text := c.carillon(append([]string{"train", "--nodes", "1", "--out", c.path(fmt.Sprintf("alone%d", len(trained))), "--spot", "off"},
+		recipe...)...)
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		c.t.Fatal(err)
 	}

@@ -79,7 +79,8 @@ func (c *chaos) someNodes(n int) []string {
 // job's result: nobody could save it again after the nodes have left.
 func allNodes(c *chaos) []string {
 	all, now := names(nodeNames), c.last()
-	if now.SavedStep == 0 || now.Step == now.Steps || slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 || !c.trains(name) }) {
+	if now.SavedStep == 0 || now.Step == now.Steps ||
+		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 || !c.trains(name) }) {
 		return nil
 	}
 	return all

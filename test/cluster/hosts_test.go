@@ -89,7 +89,9 @@ func (h host) run(t *testing.T, name string, env []string, stdout io.Writer, com
 		command = append([]string{"ip", "netns", "exec", h.ns}, command...)
 	}
 	command = h.enterGroup(command)
-	p := &process{name: name, cmd: exec.Command(command[0], command[1:]...), log: filepath.Join(logs(t), name+".log"), done: make(chan struct{})}
+	p := &process{
+		name: name, cmd: exec.Command(command[0], command[1:]...), log: filepath.Join(logs(t), name+".log"), done: make(chan struct{}),
+	}
 	out, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,8 @@ func TestMachinesOfTwoKinds(t *testing.T) {
 	h := c.hosts["n2"]
 	c.startNodeWith("n2", []string{"CARILLON_MAX_ISA=avx2", "GOMAXPROCS=1"}, append(h.listen(7402), "--advertise", h.ip)...)
 	var out bytes.Buffer
-	c.job = c.runLocal("submit", &out, append([]string{c.bin, "submit", "--wait", "--set", "min_nodes=2", "--out", c.path("out")}, recipe...)...)
+	c.job = c.runLocal("submit", &out,
+		append([]string{c.bin, "submit", "--wait", "--set", "min_nodes=2", "--out", c.path("out")}, recipe...)...)
 	c.await("step 4 on three nodes", func() bool { s := c.status(); return s.Step >= 4 && len(s.Roster.Members) == 3 })
 	c.running["n3"].kill()
 	c.await("the end", func() bool { return c.job.ended(0) })

@@ -46,7 +46,8 @@ func (c *cluster) sshd() (ssh string) {
 		c.t.Skip("NO sshd HERE: launch over ssh is not tested")
 	}
 	for _, key := range []string{"host", "user"} {
-		if out, err := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(key)).CombinedOutput(); err != nil {
+		if out, err := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f",
+			c.path(key)).CombinedOutput(); err != nil {
 			c.t.Fatalf("%v\n%s", err, out)
 		}
 	}
@@ -54,9 +55,13 @@ func (c *cluster) sshd() (ssh string) {
 	for _, dir := range []string{"/run/sshd", "/var/empty"} { // Debian's and conda-forge's sshd need one of them when they run as root
 		_ = os.MkdirAll(dir, 0o755)
 	}
-	c.write("sshd_config", fmt.Sprintf("Port %s\nListenAddress 0.0.0.0\nHostKey %s\nAuthorizedKeysFile %s\nStrictModes no\nPidFile none\nPermitRootLogin yes\nSetEnv HOME=%s XDG_CACHE_HOME=%s\n",
-		port, c.path("host"), c.path("user.pub"), c.path("home"), cacheDir(c.t)))
-	c.write("ssh_config", fmt.Sprintf("Host *\nPort %s\nIdentityFile %s\nIdentitiesOnly yes\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\n", port, c.path("user")))
+	c.write("sshd_config",
+		fmt.Sprintf("Port %s\nListenAddress 0.0.0.0\nHostKey %s\nAuthorizedKeysFile %s\nStrictModes no\nPidFile none\n"+
+			"PermitRootLogin yes\nSetEnv HOME=%s XDG_CACHE_HOME=%s\n",
+			port, c.path("host"), c.path("user.pub"), c.path("home"), cacheDir(c.t)))
+	c.write("ssh_config",
+		fmt.Sprintf("Host *\nPort %s\nIdentityFile %s\nIdentitiesOnly yes\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n"+
+			"LogLevel ERROR\n", port, c.path("user")))
 	server := host{}.run(c.t, "sshd", nil, nil, program, "-D", "-e", "-f", c.path("sshd_config"))
 	c.await("sshd", func() bool {
 		if server.ended(0) {
@@ -91,7 +96,9 @@ func TestLaunchOverSSH(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "# three machines\n127.0.0.2 slots=2\n127.0.0.3\nroot@127.0.0.4\n")
-	text := c.carillon(append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
+	text := c.carillon(append([]string{
+		"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out"),
+	}, recipe...)...)
 	var res run.Run
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		t.Fatalf("%v: %s", err, text)
@@ -111,7 +118,9 @@ func TestLaunchNamesUnreachableHost(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "127.0.0.2\nno-such-host.invalid\n")
-	cmd := testtool.Command(t, c.bin, append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
+	cmd := testtool.Command(t, c.bin,
+		append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")},
+			recipe...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "host no-such-host.invalid") {
@@ -131,7 +140,10 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	c.write("srun", srun)
 	c.write("scontrol", scontrol)
-	slurm := []string{"SLURM_JOB_ID=7", "SLURM_JOB_NODELIST=127.0.0.[2-4]", "HOME=" + c.path("home"), "XDG_CACHE_HOME=" + cacheDir(t), "PATH=" + c.dir + ":" + os.Getenv("PATH")}
+	slurm := []string{
+		"SLURM_JOB_ID=7", "SLURM_JOB_NODELIST=127.0.0.[2-4]", "HOME=" + c.path("home"), "XDG_CACHE_HOME=" + cacheDir(t),
+		"PATH=" + c.dir + ":" + os.Getenv("PATH"),
+	}
 	script := func(restarts int, out *bytes.Buffer) *process {
 		env := append([]string{fmt.Sprintf("SLURM_RESTART_COUNT=%d", restarts)}, slurm...)
 		command := append([]string{"bash", "deploy/slurm/carillon.sbatch"}, recipe...)

@@ -71,7 +71,8 @@ func TestMutants(t *testing.T) {
 // mustFail runs a test on a mutant. Neither an error of the compiler nor a timeout counts.
 func mustFail(t *testing.T, overlay, test string) {
 	pkg, name, _ := strings.Cut(test, " ")
-	cmd := testtool.Command(t, "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$", "./"+pkg)
+	cmd := testtool.Command(t, "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$",
+		"./"+pkg)
 	if test == lives {
 		cmd.Args = append(cmd.Args, "-lives=1500") // some faults are rare; it ends at the first failure
 	}
@@ -84,7 +85,8 @@ func mustFail(t *testing.T, overlay, test string) {
 func TestEveryRuleHasAMutant(t *testing.T) {
 	protocol, err := os.ReadFile(filepath.Join(root, "docs", "internals", "protocol.md"))
 	_, rules, found := strings.Cut(string(protocol), "\n## Rules for rosters\n")
-	if rules, _, _ = strings.Cut(rules, "\n## Exact definitions\n"); !found {
+	rules, _, _ = strings.Cut(rules, "\n## Exact definitions\n")
+	if !found {
 		t.Fatalf("docs/internals/protocol.md has no rules for rosters (%v)", err)
 	}
 	toAnchor := strings.NewReplacer(" ", "-", ":", "", ",", "")
@@ -106,7 +108,8 @@ func TestFaultTolerancePageListsTheMutants(t *testing.T) {
 		for _, test := range m.caughtBy {
 			tests = append(tests, "`"+filepath.Base(strings.Replace(test, " Test", ".", 1))+"`")
 		}
-		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n", strings.ReplaceAll(m.rule, "-", " "), "../internals/protocol.md", m.rule, m.change, strings.Join(tests, ", "))
+		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n",
+			strings.ReplaceAll(m.rule, "-", " "), "../internals/protocol.md", m.rule, m.change, strings.Join(tests, ", "))
 	}
 	path := filepath.Join(root, "docs", "cluster", "fault-tolerance.md")
 	page, err := os.ReadFile(path)

@@ -16,18 +16,24 @@ var fileRules = []struct {
 	why     string
 	except  map[string]string
 }{
-	{regexp.MustCompile(`os\.(Rename|Link|WriteFile)\(`), []string{""}, "after a power failure the file may be empty or gone: use internal/durable", map[string]string{
-		"internal/durable/":      "it is the rule",
-		"objstore/dir/":          "syncs the file before, and the folder after",
-		"model/export/":          "syncs all files of an export before it gets its name",
-		"model/shared.go":        "checks a hash whenever it opens the file, and writes it again if that is wrong",
-		"model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",
-	}},
-	{regexp.MustCompile(`os\.ReadFile\(`), []string{"model/", "data/", "families/", "internal/tokenizer/", "internal/safetensors/"}, "a stranger's file may fill the memory: use internal/bounded", map[string]string{
-		"model/backend/":          "files of this machine, and of a plugin with a known hash",
-		"data/goroot.go":          "Go's own source code",
-		"model/feature/memory.go": "a file of the kernel",
-	}},
+	{
+		regexp.MustCompile(`os\.(Rename|Link|WriteFile)\(`), []string{""},
+		"after a power failure the file may be empty or gone: use internal/durable", map[string]string{
+			"internal/durable/":      "it is the rule",
+			"objstore/dir/":          "syncs the file before, and the folder after",
+			"model/export/":          "syncs all files of an export before it gets its name",
+			"model/shared.go":        "checks a hash whenever it opens the file, and writes it again if that is wrong",
+			"model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",
+		},
+	},
+	{
+		regexp.MustCompile(`os\.ReadFile\(`), []string{"model/", "data/", "families/", "internal/tokenizer/", "internal/safetensors/"},
+		"a stranger's file may fill the memory: use internal/bounded", map[string]string{
+			"model/backend/":          "files of this machine, and of a plugin with a known hash",
+			"data/goroot.go":          "Go's own source code",
+			"model/feature/memory.go": "a file of the kernel",
+		},
+	},
 }
 
 func TestFilesAreDurableAndBounded(t *testing.T) {

@@ -15,7 +15,8 @@ var importers = []struct {
 }{
 	{
 		"github.com/gomlx/",
-		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding internal/xlaplugin test/accelerators",
+		"families/... methods objectives nn/... model model/backend/... model/cost model/precision model/rounding internal/xlaplugin " +
+			"test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},
 	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},
@@ -27,7 +28,10 @@ var importers = []struct {
 	{"github.com/xuri/", "data/records", "one place knows what users' files look like"},
 	{"github.com/klauspost/compress", "data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
-	{"carillon/internal/jinja", "data data/chat data/guess data/records data/schema", "a template is somebody else's program; data/chat runs it, the others only make its values"},
+	{
+		"carillon/internal/jinja", "data data/chat data/guess data/records data/schema",
+		"a template is somebody else's program; data/chat runs it, the others only make its values",
+	},
 }
 
 // Another node must be able to repeat a step with the same bits, so no package may carry
@@ -47,7 +51,8 @@ var randomAllowed = []string{"job"}
 func TestWhoImportsLargeDependencies(t *testing.T) {
 	for pkg, imports := range importsOf(t) {
 		for _, d := range importers {
-			if i := slices.IndexFunc(imports, func(i string) bool { return strings.HasPrefix(i, d.module) }); i >= 0 && !matches(d.allowed, pkg) {
+			if i := slices.IndexFunc(imports, func(i string) bool { return strings.HasPrefix(i, d.module) }); i >= 0 &&
+				!matches(d.allowed, pkg) {
 				t.Errorf("%s imports %s, which only %s may: %s", pkg, imports[i], d.allowed, d.why)
 			}
 		}

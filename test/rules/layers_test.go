@@ -51,7 +51,8 @@ func TestLayers(t *testing.T) {
 			case to == from:
 				t.Errorf("%s imports %s, but %s and %s are on the same layer: %s", pkg, imported, folder, other, layers[to].why)
 			default:
-				t.Errorf("%s imports %s, which is on a higher layer.\n%s: %s\n%s: %s", pkg, imported, other, layers[to].why, folder, layers[from].why)
+				t.Errorf("%s imports %s, which is on a higher layer.\n%s: %s\n%s: %s",
+					pkg, imported, other, layers[to].why, folder, layers[from].why)
 			}
 		}
 	}

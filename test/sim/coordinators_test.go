@@ -62,7 +62,8 @@ func (g *coordinators) start(i int) {
 	defer g.mu.Unlock()
 	c.Leader = leader.New(leader.Config{
 		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process), Cluster: g.isCluster, StoreAddr: "bucket",
-		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second, Log: g.w.log.With("coordinator", name),
+		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second,
+		Log: g.w.log.With("coordinator", name),
 	})
 	if g.all[i] != nil {
 		g.all[i].kill()
@@ -118,7 +119,8 @@ func (g *coordinators) replicate(to []*coordinator) {
 		if c == g.elected {
 			term = g.term
 		}
-		if c.state.Store(&state); c.term.Swap(term) != term {
+		c.state.Store(&state)
+		if c.term.Swap(term) != term {
 			c.signal()
 		}
 	}

@@ -27,7 +27,10 @@ var moments = []moment{
 		j := w.cluster.current()
 		return j != nil && w.isEvaluating() && w.step() == j.Info.Steps
 	}},
-	{"while a checkpoint is stored", func(w *world) bool { return w.anyMember(func(hb *wire.Heartbeat) bool { return len(hb.Chunks) > 0 }) }},
+	{
+		"while a checkpoint is stored",
+		func(w *world) bool { return w.anyMember(func(hb *wire.Heartbeat) bool { return len(hb.Chunks) > 0 }) },
+	},
 	{afterJoin, func(w *world) bool { j := w.cluster.current(); return j != nil && j.Roster.Joiners > 0 }},
 }
 
@@ -92,7 +95,10 @@ var machineEvents = []event{
 	{"a machine is at risk", false, func(_ *life, m *machine) { m.AtRisk() }},
 	{"a node is killed", false, func(l *life, m *machine) { l.withNode(m, func(n *nodeProcess) { n.kill() }) }},
 	{"a node is killed in the middle of a sum", false, func(l *life, m *machine) {
-		at := allreduce.Hop{Phase: pick(l.random, allreduce.PhaseExponents, allreduce.PhaseReduce, allreduce.PhaseGather, allreduce.PhaseEval), N: uint16(l.random.IntN(2))}
+		at := allreduce.Hop{
+			Phase: pick(l.random, allreduce.PhaseExponents, allreduce.PhaseReduce, allreduce.PhaseGather, allreduce.PhaseEval),
+			N:     uint16(l.random.IntN(2)),
+		}
 		l.withNode(m, func(n *nodeProcess) { l.lasts(n.killAt(at)) })
 	}},
 	{"a node is paused", false, func(l *life, m *machine) { l.withNode(m, func(n *nodeProcess) { l.lasts(n.Pause()) }) }},
@@ -116,8 +122,14 @@ var machineEvents = []event{
 }
 
 var networkEvents = []event{
-	{"two machines lose all packets between them", false, func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())...) }},
-	{"packets in one direction are lost", false, func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())[0]) }},
+	{
+		"two machines lose all packets between them", false,
+		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())...) },
+	},
+	{
+		"packets in one direction are lost", false,
+		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())[0]) },
+	},
 	{"a machine reaches the coordinators only", false, func(l *life, m *machine) {
 		var ways []nettest.Way
 		for _, o := range l.liveMachines() {
@@ -125,15 +137,24 @@ var networkEvents = []event{
 		}
 		l.breaks(nettest.Fault{Cut: true}, ways...)
 	}},
-	{"a machine reaches the other machines only", false, func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.cluster.machine)...) }},
-	{"new connections in one direction fail", false, func(l *life, m *machine) { l.breaks(nettest.Fault{Firewall: true}, bothWays(m.name, l.other())[0]) }},
+	{
+		"a machine reaches the other machines only", false,
+		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.cluster.machine)...) },
+	},
+	{
+		"new connections in one direction fail", false,
+		func(l *life, m *machine) { l.breaks(nettest.Fault{Firewall: true}, bothWays(m.name, l.other())[0]) },
+	},
 	{"a link is slow", false, func(l *life, m *machine) {
 		l.breaks(nettest.Fault{Delay: l.between(10*time.Millisecond, 300*time.Millisecond)}, bothWays(m.name, l.other())[0])
 	}},
 	{"a link has little bandwidth", false, func(l *life, m *machine) {
 		l.breaks(nettest.Fault{PerKB: l.between(20*time.Millisecond, 500*time.Millisecond)}, bothWays(m.name, l.other())[1])
 	}},
-	{"a link loses some packets", false, func(l *life, m *machine) { l.breaks(nettest.Fault{Lossy: true}, bothWays(m.name, l.other())[0]) }},
+	{
+		"a link loses some packets", false,
+		func(l *life, m *machine) { l.breaks(nettest.Fault{Lossy: true}, bothWays(m.name, l.other())[0]) },
+	},
 }
 
 var serverEvents = []event{

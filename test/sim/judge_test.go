@@ -89,14 +89,16 @@ func (j *judge) sawHeartbeat(before, hb *wire.Heartbeat) {
 	for _, got := range hb.Records {
 		j.reported[got.Step] = got
 		if r := recipeOf[hb.Identity]; r != nil && hb.Fingerprint == usualBackend && !isSameStep(got, r.records[got.Step]) {
-			j.w.errorf("%s of job %s made step %d to digest %.8s, expected %.8s, with the same losses", hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
+			j.w.errorf("%s of job %s made step %d to digest %.8s, expected %.8s, with the same losses",
+				hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
 		}
 	}
 }
 
 // isSameStep compares two reports of a step, and their evaluations if both have one.
 func isSameStep(a, b train.Record) bool {
-	return a.Digest == b.Digest && a.Counters == b.Counters && (a.EvalCounters == nil || b.EvalCounters == nil || *a.EvalCounters == *b.EvalCounters)
+	return a.Digest == b.Digest && a.Counters == b.Counters &&
+		(a.EvalCounters == nil || b.EvalCounters == nil || *a.EvalCounters == *b.EvalCounters)
 }
 
 // sawEntry looks at an entry that a ledger has applied. before may be nil.
@@ -184,7 +186,8 @@ func (j *judge) checkCommit(key string) {
 		_, err = checkpoint.ReadVectors(context.Background(), j.w.bucket.Mem, m, make([]float32, size), nil, nil)
 	}
 	s, r := state{m.Job, m.Identity, m.Step}, recipeOf[m.Identity]
-	switch j.committed[s] = m; {
+	j.committed[s] = m
+	switch {
 	case err != nil && !j.damaged[job.ID(name)]:
 		j.w.errorf("HEAD names %s, which is not whole: %v", key, err)
 	case err == nil && !j.complete[s]:

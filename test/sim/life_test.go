@@ -191,7 +191,8 @@ func (l *life) submitRandom() {
 func (l *life) otherKeys() string {
 	least := pick(l.random, 1, 1, 2)
 	most := min(4, least+l.random.IntN(5))
-	return fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\nsave_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n", least, most, most,
+	return fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\nsave_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n",
+		least, most, most,
 		pick(l.random, "ring", "twoshot", "fanout"), pick(l.random, 0, 1, 3, 10), pick(l.random, 0, 0.1, 10), l.random.IntN(3))
 }
 

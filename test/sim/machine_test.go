@@ -58,7 +58,8 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	}
 	control := w.cluster.dial(m.process, "")
 	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
-		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: control.SendHeartbeat, RunNode: m.runNode, TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name),
+		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: control.SendHeartbeat, RunNode: m.runNode,
+		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name),
 	})
 	w.mu.Lock()
 	defer w.mu.Unlock()

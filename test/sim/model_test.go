@@ -28,7 +28,9 @@ type toy struct {
 
 // newModel returns a node's model. With method full its gradient has three parts.
 func newModel(n *nodeProcess, spec job.Spec) *node.Model {
-	m := &node.Model{Device: &toy{node: n, spec: spec}, Params: []train.Param{{Name: "w", Size: size, Decay: true}}, Fingerprint: n.machine.backend}
+	m := &node.Model{
+		Device: &toy{node: n, spec: spec}, Params: []train.Param{{Name: "w", Size: size, Decay: true}}, Fingerprint: n.machine.backend,
+	}
 	m.Parts = partsOf(spec)
 	return m
 }

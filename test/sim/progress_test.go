@@ -45,7 +45,8 @@ func (j *judge) watchProgress() {
 				w.errorf("%s has not joined for %v%s", n.ID, now.Sub(out[n]), w.dump())
 			}
 		}
-		if outSince = out; len(out) == 0 && now.Sub(idleSince) <= time.Second && len(nodes) == 0 {
+		outSince = out
+		if len(out) == 0 && now.Sub(idleSince) <= time.Second && len(nodes) == 0 {
 			slowest = 0
 		}
 	}
@@ -73,7 +74,8 @@ func (w *world) healthyNodes(j *ledger.Job) (nodes []*nodeProcess, spec job.Spec
 // canTrain reports whether enough of the nodes reach each other, and need not wait for the store.
 func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) bool {
 	members := w.members()
-	if !w.bucket.isWell() && (len(members) == 0 || spec.LoadBestModelAtEnd || w.step() == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
+	if !w.bucket.isWell() &&
+		(len(members) == 0 || spec.LoadBestModelAtEnd || w.step() == j.Info.Steps || w.large && w.bucket.down.Load() == 0) {
 		return false
 	}
 	return w.hasGroup(nil, nodes, max(1, spec.MinNodes))
@@ -82,7 +84,8 @@ func (w *world) canTrain(j *ledger.Job, spec job.Spec, nodes []*nodeProcess) boo
 // canJoin reports whether there is room for a node, and it reaches all members.
 func (w *world) canJoin(n *nodeProcess, j *ledger.Job, spec job.Spec) bool {
 	members, hb := w.members(), n.lastHeartbeat()
-	return !j.Roster.Has(n.ID) && len(members) > 0 && len(j.Roster.Members) < cmp.Or(spec.MaxNodes, spec.Lanes) && w.step() < j.Info.Steps &&
+	return !j.Roster.Has(n.ID) && len(members) > 0 && len(j.Roster.Members) < cmp.Or(spec.MaxNodes, spec.Lanes) &&
+		w.step() < j.Info.Steps &&
 		w.hasGroup([]*nodeProcess{n}, members, 1+len(members)) && w.bucket.isWell() &&
 		roster.KeptOut(time.Now(), j.Roster, roster.Heartbeat{ID: n.ID, Name: hb.Name}) == ""
 }

@@ -39,10 +39,13 @@ learning_rate: 0.01
 // The recipes of all lives. The last step of plain is no evaluation step, so both kinds of
 // evaluation happen.
 var (
-	plain    = &recipe{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
-	inParts  = &recipe{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
-	best     = &recipe{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
-	patient  = &recipe{name: "early stopping", keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n"}
+	plain   = &recipe{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
+	inParts = &recipe{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
+	best    = &recipe{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
+	patient = &recipe{
+		name: "early stopping",
+		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
+	}
 	long     = &recipe{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
 	shortest = []*recipe{plain, inParts, best, patient}
 	recipes  = append(shortest[:4:4], long)
@@ -95,8 +98,9 @@ func (r *recipe) submission(name job.ID, otherKeys string) wire.JobInfo {
 	var base [32]byte
 	identity := spec.Identity(base, shardHash)
 	return wire.JobInfo{
-		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(), BaseHash: hex.EncodeToString(base[:]),
-		Steps: uint64(spec.MaxSteps), Model: "toy", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
+		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(),
+		BaseHash: hex.EncodeToString(base[:]),
+		Steps:    uint64(spec.MaxSteps), Model: "toy", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
 	}
 }
 

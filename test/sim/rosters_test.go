@@ -67,7 +67,8 @@ func TestJoinerDiesAtAnyMoment(t *testing.T) {
 				sleep(w.ctx, after)
 				joiner.node().kill()
 				joiner.losePower()
-				if w.awaitEnd("a", time.Minute); after == 0 {
+				w.awaitEnd("a", time.Minute)
+				if after == 0 {
 					w.checkNoSumFailed()
 				}
 			})
@@ -131,13 +132,17 @@ func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
 	took := func(blocked []nettest.Way) (d time.Duration) {
 		scenario(t, s, func(w *world) {
 			m := w.train(long, 3, "", 3)
-			if w.net.Break(nettest.Fault{Firewall: true}, blocked...); blocked != nil {
+			w.net.Break(nettest.Fault{Firewall: true}, blocked...)
+			if blocked != nil {
 				w.addMachine()
 			}
 			w.awaitStep(20)
 			died := time.Now()
 			m[2].losePower()
-			w.until("the last step", time.Hour, func() bool { sleep(w.ctx, time.Second); return w.step() == 200 || w.cluster.end("a") != nil })
+			w.until("the last step", time.Hour, func() bool {
+				sleep(w.ctx, time.Second)
+				return w.step() == 200 || w.cluster.end("a") != nil
+			})
 			d = time.Since(died)
 		})
 		return d

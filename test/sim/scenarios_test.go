@@ -127,7 +127,8 @@ func TestJobIsSavedEveryTenMinutesByDefault(t *testing.T) {
 	s.pace = 5 * time.Second
 	scenario(t, s, func(w *world) {
 		w.train(long, 1, "", 1)
-		if sleep(w.ctx, 9*time.Minute); w.bucket.latest("a").Step > 0 {
+		sleep(w.ctx, 9*time.Minute)
+		if w.bucket.latest("a").Step > 0 {
 			w.errorf("a checkpoint is saved after nine minutes")
 		}
 		w.until("a checkpoint", 2*time.Minute, func() bool { return w.bucket.latest("a").Step > 0 })
@@ -199,7 +200,8 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 		w.train(long, 2, "", 3)
 		w.bucket.down.Store(1)
 		w.cancel("a")
-		if sleep(w.ctx, 5*time.Minute); w.cluster.end("a") != nil {
+		sleep(w.ctx, 5*time.Minute)
+		if w.cluster.end("a") != nil {
 			w.errorf("it has ended without its steps")
 		}
 		w.statusSays("cannot be stored", 0)
@@ -268,7 +270,9 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 		w.addMachine(func(m *machine) { m.noDriver.Store(true) })
 		w.statusSays("m2 cannot run the job: "+errNoDriver.Error(), 5*time.Second)
 		all, _ := w.cluster.leading().Machines(leader.MachinesRequest{})
-		if !slices.ContainsFunc(all, func(m leader.Machine) bool { return m.State == leader.StateFailing && m.Error == errNoDriver.Error() }) {
+		if !slices.ContainsFunc(all, func(m leader.Machine) bool {
+			return m.State == leader.StateFailing && m.Error == errNoDriver.Error()
+		}) {
 			w.errorf("the machines are %+v", all)
 		}
 		m.noDriver.Store(true)

@@ -45,7 +45,9 @@ func (w *world) takeAllMachines() {
 		for _, m := range all {
 			m.notice(30 * time.Second)
 		}
-		w.until("all machines are gone", time.Minute, func() bool { return !slices.ContainsFunc(all, func(m *machine) bool { return !m.hasLeft() }) })
+		w.until("all machines are gone", time.Minute, func() bool {
+			return !slices.ContainsFunc(all, func(m *machine) bool { return !m.hasLeft() })
+		})
 		sleep(w.ctx, time.Second)
 	})
 }

@@ -158,11 +158,13 @@ func (w *world) until(what string, limit time.Duration, holds func() bool) {
 // dump describes the current job and the nodes.
 func (w *world) dump() (text string) {
 	if s, err := w.cluster.status(""); err == nil {
-		text = fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q", s.Job, s.State, s.Step, s.SavedStep, s.Waiting, s.Errors)
+		text = fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q",
+			s.Job, s.State, s.Step, s.SavedStep, s.Waiting, s.Errors)
 	}
 	for _, n := range w.liveNodes() {
 		hb := n.lastHeartbeat()
-		text += fmt.Sprintf("\n%s of %s: %s, roster %v, step %d, failed %v, finished %v", hb.ID, hb.Job, hb.State, hb.Roster, hb.Step, hb.Failed, hb.Finished)
+		text += fmt.Sprintf("\n%s of %s: %s, roster %v, step %d, failed %v, finished %v",
+			hb.ID, hb.Job, hb.State, hb.Roster, hb.Step, hb.Failed, hb.Finished)
 	}
 	return text
 }

@@ -13,7 +13,9 @@ import (
 
 // early changes the recipe so that it overfits soon: the learning rate is far too high, and
 // the validation examples differ from the training examples.
-var early = []string{"load_best_model_at_end=true", "early_stopping_patience=2", "eval_steps=2", "max_steps=40", "learning_rate=7e-2", "save_total_limit=1"}
+var early = []string{
+	"load_best_model_at_end=true", "early_stopping_patience=2", "eval_steps=2", "max_steps=40", "learning_rate=7e-2", "save_total_limit=1",
+}
 
 // The job exports its best state, not the last one, and ends when the validation loss stops
 // improving. The bits are the same on any number of nodes, with nodes killed or not.
@@ -29,7 +31,8 @@ func TestBestStateHasSameBits(t *testing.T) {
 	}{{3, "kill=n2@3,kill=coordinator@4"}, {2, ""}} {
 		got, bits := start(t, spec(t, early...), tt.nodes, tt.drills).runToEnd(t)
 		if bits != want || got.BestStep != res.BestStep || got.Steps != res.Steps {
-			t.Errorf("%d nodes, %q: best of step %d of %d, sha256 %s; want step %d of %d, %s", tt.nodes, tt.drills, got.BestStep, got.Steps, got.AdapterSHA256, res.BestStep, res.Steps, res.AdapterSHA256)
+			t.Errorf("%d nodes, %q: best of step %d of %d, sha256 %s; want step %d of %d, %s",
+				tt.nodes, tt.drills, got.BestStep, got.Steps, got.AdapterSHA256, res.BestStep, res.Steps, res.AdapterSHA256)
 		}
 	}
 	dead := start(t, spec(t, early...), 2, "kill=n1@7,kill=n2@7")
@@ -59,14 +62,17 @@ func checkBest(t *testing.T, r *trial, res *run.Run) {
 		if m.EvalLoss == nil || m.Step%2 != 0 || since == 2 {
 			continue
 		}
-		if since++; best.EvalLoss == nil || *m.EvalLoss < *best.EvalLoss {
+		since++
+		if best.EvalLoss == nil || *m.EvalLoss < *best.EvalLoss {
 			best, since = m, 0
 		}
 	}
 	if since != 2 || res.BestStep != best.Step || math.Abs(*res.ValidationLoss-*best.EvalLoss) > 1e-4 {
-		t.Errorf("best step %d with validation loss %v; the metrics say %d with %v, followed by %d evaluations", res.BestStep, *res.ValidationLoss, best.Step, *best.EvalLoss, since)
+		t.Errorf("best step %d with validation loss %v; the metrics say %d with %v, followed by %d evaluations",
+			res.BestStep, *res.ValidationLoss, best.Step, *best.EvalLoss, since)
 	}
 	if !res.EarlyStopped || res.State == job.Stopped || res.Steps != best.Step+4 {
-		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d", res.EarlyStopped, res.State == job.Stopped, res.Steps, best.Step+4)
+		t.Errorf("early stopped %v, stopped %v, %d steps; want an early stop at the second evaluation without a lower loss, at step %d",
+			res.EarlyStopped, res.State == job.Stopped, res.Steps, best.Step+4)
 	}
 }

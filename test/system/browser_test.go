@@ -31,7 +31,8 @@ type browser struct {
 }
 
 func openBrowser(t *testing.T) browser {
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program(t, chromiumEnv)), chromedp.StartTimeout(time.Minute))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program(t, chromiumEnv)),
+		chromedp.StartTimeout(time.Minute))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	ctx, end := chromedp.NewExecAllocator(ctx, options...)
 	ctx, closeTab := chromedp.NewContext(ctx)
@@ -50,13 +51,17 @@ func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
 func (b browser) sees(selector, want string) {
 	b.t.Helper()
 	testtool.Until(b.t, selector+" with "+want, func() bool {
-		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](fmt.Sprintf("document.readyState == 'complete' ? document.querySelector(%q).innerText : ''", selector))) // it fails while a page loads
+		text, _ := chromedp.Run(b.ctx,
+			chromedp.Evaluate[string](fmt.Sprintf("document.readyState == 'complete' ? document.querySelector(%q).innerText : ''",
+				selector))) // it fails while a page loads
 		return strings.Contains(text, want)
 	})
 }
 
 func (b browser) drop(file string) {
-	for _, kind := range []input.DispatchDragEventType{input.DispatchDragEventTypeDragEnter, input.DispatchDragEventTypeDragOver, input.DispatchDragEventTypeDrop} {
+	for _, kind := range []input.DispatchDragEventType{
+		input.DispatchDragEventTypeDragEnter, input.DispatchDragEventTypeDragOver, input.DispatchDragEventTypeDrop,
+	} {
 		data := &input.DragData{Items: []*input.DragDataItem{}, Files: []string{file}, DragOperationsMask: 1}
 		must(chromedp.Call(b.ctx, input.DispatchDragEvent, input.DispatchDragEventParams{Type: kind, X: 300, Y: 200, Data: data}))
 	}
@@ -71,8 +76,11 @@ func (b browser) look(name string) {
 		}
 		for _, scheme := range []string{"dark", "light"} {
 			if *screenshots != "" {
-				must(chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}))
-				must(0, os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), must(chromedp.Run(b.ctx, chromedp.FullScreenshot(100))), 0o644))
+				must(chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+					Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+				}))
+				must(0, os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)),
+					must(chromedp.Run(b.ctx, chromedp.FullScreenshot(100))), 0o644))
 			}
 		}
 	}

@@ -54,12 +54,14 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 		}
 		return string(out)
 	}
-	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--coordinators", "1", "--set", "max_steps=4", "--out", filepath.Join(dir, "run"))
+	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--coordinators", "1", "--set", "max_steps=4", "--out",
+		filepath.Join(dir, "run"))
 	adapter, merged := filepath.Join(dir, "run", "adapter"), filepath.Join(dir, "merged")
 	run(carillon, "merge", "--adapter", adapter, "--out", merged, "--gguf", "f16")
 	for _, prompt := range []string{"The capital of France is", "Water boils at", "def add(a, b):\n", "Zwölf Glocken läuten: 1, 2, 3,"} {
 		want := strings.TrimSpace(run(carillon, "generate", "--adapter", adapter, "--max-new-tokens", "16", prompt))
-		got := run(llama, "-m", filepath.Join(merged, "model-f16.gguf"), "-no-cnv", "--temp", "0", "-n", "16", "--no-display-prompt", "-p", prompt)
+		got := run(llama, "-m", filepath.Join(merged, "model-f16.gguf"), "-no-cnv", "--temp", "0", "-n", "16", "--no-display-prompt", "-p",
+			prompt)
 		got, _, _ = strings.Cut(got, "[end of text]")
 		if got = strings.TrimSpace(got); got != want || want == "" {
 			t.Errorf("%q: llama.cpp answers %q, Carillon %q", prompt, got, want)

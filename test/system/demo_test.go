@@ -31,7 +31,8 @@ func TestBits(t *testing.T) {
 			want = got.adapter
 		}
 		if got.adapter != want {
-			t.Errorf("%d nodes, %s, %s: adapter %s after %d steps, want %s after %d", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Steps, want, r.Spec.MaxSteps)
+			t.Errorf("%d nodes, %s, %s: adapter %s after %d steps, want %s after %d",
+				r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Steps, want, r.Spec.MaxSteps)
 		}
 		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%.0f\n", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Seconds)
 	}

@@ -106,7 +106,8 @@ func TestTakenPortIsAnError(t *testing.T) {
 		if _, err := dir.Open(out); err != nil {
 			t.Fatal(err)
 		}
-		cmd := testtool.Command(t, os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store", out, "--out", out)
+		cmd := testtool.Command(t, os.Args[0], "voter", "--id", "c1", "--peers", peer, "--dir", filepath.Join(out, "ledger"), "--store",
+			out, "--out", out)
 		hold, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)

@@ -99,7 +99,8 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 // trainer starts a node's process. waitFor waits until the node logs a state.
 func trainer(t *testing.T, hub string) (cmd *exec.Cmd, waitFor func(state string)) {
 	t.Helper()
-	cmd = testtool.Command(t, os.Args[0], "trainer", "--job", "bells", "--name", "n1", "--coordinators", hub, "--cache", t.TempDir(), "--backend", backend.Go)
+	cmd = testtool.Command(t, os.Args[0], "trainer", "--job", "bells", "--name", "n1", "--coordinators", hub, "--cache", t.TempDir(),
+		"--backend", backend.Go)
 	hold, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -41,7 +41,9 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 		t.Logf("%s, %+v: sha256 %.16s, %.2f of one device's memory, %.2f without the devices' own", s.Method, l, got.adapter,
 			float64(res.PeakBytes)/float64(alone.PeakBytes), hostBytes(t, res)/hostBytes(t, alone))
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
-		warned := slices.ContainsFunc(res.Warnings, func(text string) bool { return strings.HasPrefix(text, "n1 goes on with 3 of its 4 devices") })
+		warned := slices.ContainsFunc(res.Warnings, func(text string) bool {
+			return strings.HasPrefix(text, "n1 goes on with 3 of its 4 devices")
+		})
 		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
 			t.Errorf("%+v: %v, %q, %v; want %v, and a lost device only if one fails. Its log:\n%s", l, got, res.Warnings, err, want, log)
 		}
@@ -83,5 +85,6 @@ func TestAMachineIsOneNode(t *testing.T) {
 func TestMachinesTrainALargeModel(t *testing.T) {
 	needStandIn(t)
 	checkLayouts(t, randomLlama(t, 1024, 1536, 8, "lanes=4"),
-		layout{1, "standin:4", "", ""}, layout{2, "standin:2", "kill=n2@2", ""}, layout{4, "standin", "", ""}, layout{1, "standin:4", "", "1@110"})
+		layout{1, "standin:4", "", ""}, layout{2, "standin:2", "kill=n2@2", ""}, layout{4, "standin", "", ""},
+		layout{1, "standin:4", "", "1@110"})
 }

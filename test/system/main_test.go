@@ -99,7 +99,8 @@ func base(t *testing.T) string {
 			return
 		}
 		be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
-		if baseModel.err = err; err == nil {
+		baseModel.err = err
+		if err == nil {
 			baseModel.err = infertest.Make(be, baseModel.dir, tiny, 280, 1)
 			be.Close()
 		}

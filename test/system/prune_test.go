@@ -44,7 +44,8 @@ func TestPruneFollowsAClustersJob(t *testing.T) {
 	}
 	onlyTheModelGoes := func(when string) {
 		p := pruneStore(t, c.storeDir)
-		if len(p.Removed) == 0 || len(p.Holding) > 0 || slices.ContainsFunc(p.Removed, func(o inputs.Object) bool { return o.Kind() == "tokenized data" }) {
+		if len(p.Removed) == 0 || len(p.Holding) > 0 ||
+			slices.ContainsFunc(p.Removed, func(o inputs.Object) bool { return o.Kind() == "tokenized data" }) {
 			t.Fatalf("%s: %+v", when, p)
 		}
 	}

@@ -17,7 +17,9 @@ func TestReproduceAClustersRun(t *testing.T) {
 	c.machine("m1", "go")
 	r := testtool.Receive(t, c.submit("bells", spec(t, "max_nodes=1", "max_steps=4", "save_steps=2")))
 	for _, runner := range []carillon.Runner{carillon.Local{}, carillon.Cluster{Client: c.user}} {
-		got, err := reproduce.Run(testtool.Context(t), carillon.Env{Backend: backend.Go}, r.Dir, reproduce.Options{Runner: runner, Nodes: 1, From: 2})
+		got, err := reproduce.Run(testtool.Context(t), carillon.Env{Backend: backend.Go}, r.Dir, reproduce.Options{
+			Runner: runner, Nodes: 1, From: 2,
+		})
 		if err != nil || !got.Equal || got.Compared != 2 {
 			t.Errorf("%T: %+v, %v; want two equal steps", runner, got, err)
 		}

@@ -145,7 +145,8 @@ func (r *trial) listener() func(run.Event) {
 		case run.Saved:
 			p.SavedStep = e.Step
 		case run.Status:
-			if p.Steps = e.Steps; e.Step != nil {
+			p.Steps = e.Steps
+			if e.Step != nil {
 				p.Step = e.Step.Step
 			}
 			if r.status != nil {
@@ -217,9 +218,11 @@ func (r *trial) checkBits(t *testing.T, want outcome) {
 	t.Helper()
 	res, got := r.runToEnd(t)
 	if got != want {
-		t.Errorf("%d nodes, drills %v: adapter %s, want %s\ndigests\n%swant\n%s", r.Spec.Nodes, r.Drills, got.adapter, want.adapter, got.digests, want.digests)
+		t.Errorf("%d nodes, drills %v: adapter %s, want %s\ndigests\n%swant\n%s",
+			r.Spec.Nodes, r.Drills, got.adapter, want.adapter, got.digests, want.digests)
 	}
-	t.Logf("%d nodes, %d steps, adapter %.16s, first step after %.1f s, all after %.1f s", r.Spec.Nodes, res.Steps, res.AdapterSHA256, res.FirstStep, res.Seconds)
+	t.Logf("%d nodes, %d steps, adapter %.16s, first step after %.1f s, all after %.1f s",
+		r.Spec.Nodes, res.Steps, res.AdapterSHA256, res.FirstStep, res.Seconds)
 }
 
 // resumed returns a run that resumes r, without drills.

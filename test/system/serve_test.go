@@ -87,7 +87,8 @@ func createJob(url, file string) string {
 	must(must(form.CreateFormFile("file", "data.jsonl")).Write(must(os.ReadFile(file))))
 	must(0, cmp.Or(form.WriteField("purpose", "fine-tune"), form.Close()))
 	id := answerOf(http.Post(url+"/v1/files", form.FormDataContentType(), &body)).ID
-	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 200, "lanes": 2, "micro_batch_size": 1, "save_steps": 20, "watch": "none"}}`, id)
+	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 200, "lanes": 2, "micro_batch_size": `+
+		`1, "save_steps": 20, "watch": "none"}}`, id)
 	return "/v1/fine_tuning/jobs/" + answerOf(http.Post(url+"/v1/fine_tuning/jobs", "", strings.NewReader(request))).ID
 }
 
@@ -116,7 +117,9 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 			}
 			url, kill := startServer(t, config)
 			path := createJob(url, file)
-			testtool.Until(t, "a checkpoint", func() bool { return strings.Contains(answerOf(http.Get(url+path+"/events?limit=1000")).text, " saved") })
+			testtool.Until(t, "a checkpoint", func() bool {
+				return strings.Contains(answerOf(http.Get(url+path+"/events?limit=1000")).text, " saved")
+			})
 			kill()
 			url, _ = startServer(t, config)
 			if before := answerOf(http.Get(url + path)); before.Status == "succeeded" || hashOfJob(t, url+path) != want {

@@ -29,8 +29,9 @@ func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spe
 	write(t, filepath.Join(dir, "config.json"), fmt.Sprintf(`{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 257, "bos_token_id": 256,
 		"hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d, "num_attention_heads": %d, "max_position_embeddings": 64, "tie_word_embeddings": true}`,
 		width, hidden, layers, width/64))
-	return spec(t, append([]string{"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
-		"lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
+	return spec(t,
+		append([]string{"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
+			"lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
 }
 
 // traffic is what node n1 has logged of its device, in bytes.
@@ -44,7 +45,8 @@ func onStandIn(t *testing.T, s job.Spec, memory int64, nodes int, drills string)
 	res, got := r.runToEnd(t)
 	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 	var bytes traffic
-	if _, errScan := fmt.Sscanf(regexp.MustCompile(`peak=.*`).FindString(string(log)), "peak=%d up=%d down=%d", &bytes.peak, &bytes.up, &bytes.down); err != nil || errScan != nil {
+	if _, errScan := fmt.Sscanf(regexp.MustCompile(`peak=.*`).FindString(string(log)), "peak=%d up=%d down=%d",
+		&bytes.peak, &bytes.up, &bytes.down); err != nil || errScan != nil {
 		t.Fatal(err, errScan)
 	}
 	t.Logf("%s, %d MB, %d nodes %s: sha256 %.16s, %+v", s.Method, memory/1e6, nodes, drills, got.adapter, bytes)
@@ -57,7 +59,8 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 	const all, block = 1e9, 18e6 // bytes; there are eight blocks
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
 	if *standIn {
-		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3", "val_set_size=0", "lora.target_modules=all-linear")
+		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3",
+			"val_set_size=0", "lora.target_modules=all-linear")
 		checkSmallDevices(t, lora, all, 40e6, block)
 	}
 }
@@ -91,7 +94,8 @@ func TestBytesForAParameter(t *testing.T) {
 		moved[i], parameters = bytes.up+bytes.down, res.Trainable
 	}
 	each := float64(moved[1]-moved[0]) / float64(parameters)
-	if t.Logf("%.2f bytes a parameter and step", each); each > 5 {
+	t.Logf("%.2f bytes a parameter and step", each)
+	if each > 5 {
 		t.Error("want at most 5")
 	}
 }

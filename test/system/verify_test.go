@@ -37,8 +37,14 @@ func TestVerifyWithLlamaCpp(t *testing.T) {
 		args       []string
 	}{
 		{"tuned", "the base model would fail", true, []string{"-m", tuned}},
-		{"base", "all are the base model's", false, []string{"-m", baseFile, "--chat-template-file", filepath.Join(merged, "chat_template.jinja")}},
-		{"no template", "chat template", false, []string{"-m", tuned, "--chat-template", "{% for m in messages %}{{ m.content }}{% endfor %}"}},
+		{
+			"base", "all are the base model's", false,
+			[]string{"-m", baseFile, "--chat-template-file", filepath.Join(merged, "chat_template.jinja")},
+		},
+		{
+			"no template", "chat template", false,
+			[]string{"-m", tuned, "--chat-template", "{% for m in messages %}{{ m.content }}{% endfor %}"},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r, err := verify.Model(t.Context(), carillon.Env{}, merged, verify.Options{Server: serveLlama(t, server, c.args)})
@@ -46,7 +52,8 @@ func TestVerifyWithLlamaCpp(t *testing.T) {
 				t.Fatal(err)
 			}
 			text := r.Document().String()
-			if t.Log(text); r.Passed != c.passes || !strings.Contains(text, c.says) {
+			t.Log(text)
+			if r.Passed != c.passes || !strings.Contains(text, c.says) {
 				t.Errorf("passed: %v; want %v, and %q", r.Passed, c.passes, c.says)
 			}
 		})
@@ -76,7 +83,8 @@ func serveLlama(t *testing.T, program string, args []string) verify.Server {
 	address := testtool.FreePorts(t, 1)[0]
 	host, port, _ := net.SplitHostPort(address)
 	s := verify.Server{URL: "http://" + address, Key: "secret"}
-	cmd := testtool.Command(t, program, append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
+	cmd := testtool.Command(t, program,
+		append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

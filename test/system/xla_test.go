@@ -14,7 +14,8 @@ import (
 	"carillon/model/backend/backendtest"
 )
 
-// The same bits on XLA: with one node that computes activations again for the gradient, and with the four devices of one machine, whose nodes map
+// The same bits on XLA: with one node that computes activations again for the gradient, and with the four devices of one
+// machine, whose nodes map
 // the same file of weights. One of them is killed.
 func TestSameBitsOnXLA(t *testing.T) {
 	t.Parallel()

@@ -25,12 +25,14 @@ func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.Nod
 	linked := map[job.NodeID]bool{}
 	var failed []error
 	for rank, err := range p.connect(ctx, m.peers, before) {
-		if linked[m.ID(rank)] = err == nil; err != nil {
+		linked[m.ID(rank)] = err == nil
+		if err != nil {
 			failed = append(failed, &allreduce.PeerError{Rank: rank, ID: m.ID(rank), Err: err})
 		}
 	}
 	p.net.change(func() {
-		if p.linked = linked; len(failed) == 0 {
+		p.linked = linked
+		if len(failed) == 0 {
 			p.broken = broken
 		}
 	})
@@ -104,7 +106,9 @@ func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 			return nil, err
 		}
 		if len(in[r]) > limit {
-			return nil, &allreduce.PeerError{Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(in[r]), limit)}
+			return nil, &allreduce.PeerError{
+				Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(in[r]), limit),
+			}
 		}
 	}
 	return in, nil

@@ -38,7 +38,10 @@ type Network struct {
 
 // New returns a network on which each message takes the latency.
 func New(latency time.Duration) *Network {
-	return &Network{latency: latency, changed: make(chan struct{}), faults: map[Way][]*Fault{}, processes: map[job.NodeID]*Process{}, boxes: map[box]chan parcel{}}
+	return &Network{
+		latency: latency, changed: make(chan struct{}), faults: map[Way][]*Fault{}, processes: map[job.NodeID]*Process{},
+		boxes: map[box]chan parcel{},
+	}
 }
 
 // Break gives a fault to some ways, until fix is called.

@@ -171,9 +171,15 @@ func TestPauseGrowsWithEachFailure(t *testing.T) {
 
 func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 	cur := rosterOf(5, 9, "a", "b")
-	cur.Failures = []Failure{{From: "a", To: "c", Time: start, Count: 2}, {From: "c", To: "b", Time: start, Count: 3}, {From: "a", To: "b", Time: start, Count: 1}}
+	cur.Failures = []Failure{
+		{From: "a", To: "c", Time: start, Count: 2}, {From: "c", To: "b", Time: start, Count: 3},
+		{From: "a", To: "b", Time: start, Count: 1},
+	}
 	got := KeptOut(start.Add(time.Second), cur, heartbeat("c", 0, 9))
-	for _, want := range []string{"a got no valid answer from this node at c; next try at 00:00:10 UTC", "this node got no valid answer from b at b; next try at 00:00:20 UTC"} {
+	for _, want := range []string{
+		"a got no valid answer from this node at c; next try at 00:00:10 UTC",
+		"this node got no valid answer from b at b; next try at 00:00:20 UTC",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("KeptOut = %q, want %q in it", got, want)
 		}
@@ -181,7 +187,8 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 	if got := KeptOut(start.Add(time.Minute), cur, heartbeat("c", 0, 9)); got != "" {
 		t.Errorf("after the pause KeptOut = %q, want nothing", got)
 	}
-	if got, want := KeptOut(start.Add(time.Minute), cur, heartbeat("c", 0, 9, unreachable("b"))), "this node gets no answer from b at b"; got != want {
+	if got, want := KeptOut(start.Add(time.Minute), cur, heartbeat("c", 0, 9, unreachable("b"))),
+		"this node gets no answer from b at b"; got != want {
 		t.Errorf("KeptOut = %q, want %q", got, want)
 	}
 	if got := KeptOut(start, cur, heartbeat("b", 5, 9)); got != "" {
@@ -202,7 +209,8 @@ func TestLargestSetOfManyNodes(t *testing.T) {
 	}
 	branches := maxBranches
 	got := p.largest(all, make([]int, len(all)), &branches)
-	if len(got) < size/4 || slices.ContainsFunc(got, func(i int) bool { return slices.ContainsFunc(got, func(j int) bool { return p[i][j] }) }) {
+	if len(got) < size/4 ||
+		slices.ContainsFunc(got, func(i int) bool { return slices.ContainsFunc(got, func(j int) bool { return p[i][j] }) }) {
 		t.Errorf("%d nodes: %v", len(got), got)
 	}
 }

@@ -14,12 +14,16 @@ import (
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func policy() Policy {
-	return Policy{Incarnation: 1, Lanes: 8, Nodes: 3, HeartbeatTimeout: 3 * time.Second, SuspectTimeout: time.Second, JoinWait: 10 * time.Second}
+	return Policy{
+		Incarnation: 1, Lanes: 8, Nodes: 3, HeartbeatTimeout: 3 * time.Second, SuspectTimeout: time.Second, JoinWait: 10 * time.Second,
+	}
 }
 
 // heartbeat is that of a healthy node on roster 1.count; 0: on none, but it follows roster 1.4.
 func heartbeat(name string, count uint32, step uint64, change ...func(*Heartbeat)) Heartbeat {
-	b := Heartbeat{ID: job.NodeID(name + "-1"), Name: name, Addr: name, Step: step, Ready: true, Fingerprint: "p", LastSeen: start, ReadySince: start}
+	b := Heartbeat{
+		ID: job.NodeID(name + "-1"), Name: name, Addr: name, Step: step, Ready: true, Fingerprint: "p", LastSeen: start, ReadySince: start,
+	}
 	if count > 0 {
 		b.Roster = job.RosterNumber{Incarnation: 1, Count: count}
 	} else {
@@ -61,7 +65,10 @@ func failed(ago time.Duration, suspects ...string) func(*Heartbeat) {
 
 // rosterOf returns roster 1.count of the named members.
 func rosterOf(count uint32, step uint64, names ...string) Roster {
-	r := Roster{Number: job.RosterNumber{Incarnation: 1, Count: count}, Base: job.RosterNumber{Incarnation: 1, Count: count - 1}, Kind: Forced, Step: step}
+	r := Roster{
+		Number: job.RosterNumber{Incarnation: 1, Count: count}, Base: job.RosterNumber{Incarnation: 1, Count: count - 1}, Kind: Forced,
+		Step: step,
+	}
 	lanes := AssignLanes(8, len(names))
 	for i, n := range names {
 		r.Members = append(r.Members, Member{ID: job.NodeID(n + "-1"), Name: n, Addr: n, Lanes: lanes[i]})
@@ -81,7 +88,9 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 	three := rosterOf(4, 7, "a", "b", "c")
 	failedBefore := func(count int, ago time.Duration) Roster {
 		r := three
-		r.Failures = []Failure{{From: "c", To: "a", Roster: job.RosterNumber{Incarnation: 1, Count: 3}, Time: start.Add(-ago), Step: 7, Count: count}}
+		r.Failures = []Failure{
+			{From: "c", To: "a", Roster: job.RosterNumber{Incarnation: 1, Count: 3}, Time: start.Add(-ago), Step: 7, Count: count},
+		}
 		return r
 	}
 	plan := rosterOf(5, 9, "a", "b", "d")
@@ -99,65 +108,251 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		reason     string // part of it
 	}{
 		{"too few to start", Roster{}, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0)}, nil, "", "", "2 of 3 nodes are ready"},
-		{"enough to start, sorted by name", Roster{}, []Heartbeat{heartbeat("c", 0, 0), heartbeat("a", 0, 0), heartbeat("b", 0, 0)}, nil, Forced, "a b c", "0 -> 3 nodes: 3 of 3 nodes are ready"},
-		{"a node that is preparing does not count", Roster{}, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, preparing)}, nil, "", "", "2 of 3"},
-		{"a drill's joiner does not count", Roster{}, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, joinAfter(5))}, nil, "", "", "2 of 3"},
-		{"a node with another backend does not count", Roster{}, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, fingerprint("q"))}, func(p *Policy) { p.Fingerprint = "p" }, "", "", "2 of 3"},
-		{"min_nodes wait for more", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(9*time.Second))}, least, "", "", "2 of 3"},
-		{"min_nodes start after JoinWait", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(11*time.Second))}, least, Forced, "a b", "2 of 3"},
-		{"the first roster waits longer for a node that is preparing", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)}, nil, "", "", "1 of 3"},
-		{"but not forever", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Hour)), heartbeat("b", 0, 0, preparing)}, nil, Forced, "a", "1 of 3"},
-		{"a later one does not", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)}, nil, Forced, "a", "x is lost"},
-		{"all are lost, and others start", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute))}, nil, Forced, "a", "x is lost"},
-		{"all are lost, and a node that has done the last step saves it", rosterOf(4, 7, "x"), []Heartbeat{heartbeat("x", 4, 9, disconnected), heartbeat("a", 0, 9, finished, readyFor(time.Minute))}, nil, Forced, "a", "x is lost"},
+		{
+			"enough to start, sorted by name", Roster{}, []Heartbeat{heartbeat("c", 0, 0), heartbeat("a", 0, 0), heartbeat("b", 0, 0)},
+			nil, Forced, "a b c", "0 -> 3 nodes: 3 of 3 nodes are ready",
+		},
+		{
+			"a node that is preparing does not count", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, preparing)}, nil, "", "", "2 of 3",
+		},
+		{
+			"a drill's joiner does not count", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, joinAfter(5))}, nil, "", "", "2 of 3",
+		},
+		{
+			"a node with another backend does not count", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("c", 0, 0, fingerprint("q"))},
+			func(p *Policy) { p.Fingerprint = "p" }, "", "", "2 of 3",
+		},
+		{
+			"min_nodes wait for more", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(9*time.Second))}, least, "", "",
+			"2 of 3",
+		},
+		{
+			"min_nodes start after JoinWait", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, readyFor(11*time.Second))}, least, Forced, "a b",
+			"2 of 3",
+		},
+		{
+			"the first roster waits longer for a node that is preparing", Roster{},
+			[]Heartbeat{heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)}, nil, "", "", "1 of 3",
+		},
+		{
+			"but not forever", Roster{}, []Heartbeat{heartbeat("a", 0, 0, readyFor(time.Hour)), heartbeat("b", 0, 0, preparing)}, nil,
+			Forced, "a", "1 of 3",
+		},
+		{
+			"a later one does not", rosterOf(4, 7, "x"),
+			[]Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute)), heartbeat("b", 0, 0, preparing)},
+			nil, Forced, "a", "x is lost",
+		},
+		{
+			"all are lost, and others start", rosterOf(4, 7, "x"),
+			[]Heartbeat{heartbeat("x", 4, 7, disconnected), heartbeat("a", 0, 0, readyFor(time.Minute))}, nil, Forced, "a", "x is lost",
+		},
+		{
+			"all are lost, and a node that has done the last step saves it", rosterOf(4, 7, "x"),
+			[]Heartbeat{heartbeat("x", 4, 9, disconnected), heartbeat("a", 0, 9, finished, readyFor(time.Minute))}, nil, Forced, "a",
+			"x is lost",
+		},
 
 		{"nothing to do", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8)}, nil, "", "", ""},
-		{"a connection broke", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, disconnected), heartbeat("c", 4, 8)}, nil, Forced, "a c", "3 -> 2 nodes: b is lost (its connection broke)"},
-		{"one sends no heartbeats", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(9*time.Second))}, nil, Forced, "a b", "3 -> 2 nodes: c is lost (last seen 9.0 s ago)"},
-		{"one sends no heartbeats, not for long enough", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second))}, nil, "", "", ""},
-		{"one is suspected and sends no heartbeats", three, []Heartbeat{heartbeat("a", 4, 9, failed(2*time.Second, "c")), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second))}, nil, Forced, "a b", "a suspects it, last seen 2.0 s ago"},
-		{"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced, "a c", "b is lost (it never sent a heartbeat)"},
+		{
+			"a connection broke", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, disconnected), heartbeat("c", 4, 8)}, nil,
+			Forced, "a c", "3 -> 2 nodes: b is lost (its connection broke)",
+		},
+		{
+			"one sends no heartbeats", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(9*time.Second))}, nil, Forced, "a b",
+			"3 -> 2 nodes: c is lost (last seen 9.0 s ago)",
+		},
+		{
+			"one sends no heartbeats, not for long enough", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second))}, nil, "", "", "",
+		},
+		{
+			"one is suspected and sends no heartbeats", three,
+			[]Heartbeat{
+				heartbeat("a", 4, 9, failed(2*time.Second, "c")), heartbeat("b", 4, 9), heartbeat("c", 4, 8, silent(2*time.Second)),
+			}, nil, Forced, "a b", "a suspects it, last seen 2.0 s ago",
+		},
+		{
+			"a new leader without a heartbeat from a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("c", 4, 8)}, nil, Forced,
+			"a c", "b is lost (it never sent a heartbeat)",
+		},
 		// docs/internals/protocol.md#v1-a-failed-sum-gets-a-new-roster
-		{"a sum failed, no node is lost", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c", "a sum failed on b, and no node is lost"},
-		{"a failed sum waits for a heartbeat of the suspect", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(0, "c")), heartbeat("c", 4, 8, silent(time.Millisecond))}, nil, "", "", "waiting for a heartbeat of c"},
-		{"and then gets a new roster", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second, "c")), heartbeat("c", 4, 8)}, nil, Forced, "a b c", "no node is lost"},
+		{
+			"a sum failed, no node is lost", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
+			"a sum failed on b, and no node is lost",
+		},
+		{
+			"a failed sum waits for a heartbeat of the suspect", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(0, "c")), heartbeat("c", 4, 8, silent(time.Millisecond))}, nil,
+			"", "", "waiting for a heartbeat of c",
+		},
+		{
+			"and then gets a new roster", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second, "c")), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
+			"no node is lost",
+		},
 		// docs/internals/protocol.md#v2-repeat-a-lost-roster
-		{"a failure on an old roster is ignored", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 3, 9, failed(0)), heartbeat("c", 4, 8)}, nil, "", "", "b is not on roster 1.4 yet"},
+		{
+			"a failure on an old roster is ignored", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 3, 9, failed(0)), heartbeat("c", 4, 8)}, nil, "", "",
+			"b is not on roster 1.4 yet",
+		},
 		// docs/internals/protocol.md#v9-remember-who-fails-with-whom
-		{"two fail together again, and the newer one is left out", failedBefore(1, 5*time.Second), []Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b", "c is left out, its sums with a failed 2 times in a row"},
-		{"the one that fails with most is left out", failedBefore(1, 5*time.Second), []Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7, failed(time.Second, "a")), heartbeat("c", 4, 7)}, func(p *Policy) { p.Lanes = 8 }, Forced, "b c", "a is left out"},
-		{"a failure after many steps counts anew", failedBefore(1, 5*time.Minute), []Heartbeat{heartbeat("a", 4, 99, failed(time.Second, "c")), heartbeat("b", 4, 98), heartbeat("c", 4, 98)}, nil, Forced, "a b c", "no node is lost"},
-		{"a failure after many minutes, but few steps, does not", failedBefore(1, 5*time.Minute), []Heartbeat{heartbeat("a", 4, 8, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b", "c is left out"},
+		{
+			"two fail together again, and the newer one is left out", failedBefore(1, 5*time.Second),
+			[]Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b",
+			"c is left out, its sums with a failed 2 times in a row",
+		},
+		{
+			"the one that fails with most is left out", failedBefore(1, 5*time.Second),
+			[]Heartbeat{
+				heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7, failed(time.Second, "a")), heartbeat("c", 4, 7),
+			}, func(p *Policy) { p.Lanes = 8 }, Forced, "b c", "a is left out",
+		},
+		{
+			"a failure after many steps counts anew", failedBefore(1, 5*time.Minute),
+			[]Heartbeat{heartbeat("a", 4, 99, failed(time.Second, "c")), heartbeat("b", 4, 98), heartbeat("c", 4, 98)}, nil, Forced,
+			"a b c", "no node is lost",
+		},
+		{
+			"a failure after many minutes, but few steps, does not", failedBefore(1, 5*time.Minute),
+			[]Heartbeat{heartbeat("a", 4, 8, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b",
+			"c is left out",
+		},
 		// docs/internals/protocol.md#v10-replace-a-plan-that-cannot-begin
-		{"a plan waits for its step", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, "", "", "a is not on roster 1.5 yet"},
-		{"a joiner is lost before the switch", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected)}, nil, Planned, "a b", "2 -> 2 nodes: d cannot join any more"},
-		{"and another one takes its place", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected), heartbeat("e", 0, 9)}, nil, Planned, "a b e", "e joins"},
-		{"a joiner no longer reaches a member", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, unreachable("b"))}, nil, Planned, "a b", "d cannot reach all members"},
-		{"a joiner is behind for a moment", plan, []Heartbeat{heartbeat("a", 4, 9+maxPlanSteps), heartbeat("b", 4, 9), heartbeat("d", 0, 9, behind)}, nil, "", "", "a is not on roster 1.5 yet"},
-		{"a joiner stays behind", plan, []Heartbeat{heartbeat("a", 4, 10+maxPlanSteps), heartbeat("b", 4, 9), heartbeat("d", 0, 9, behind)}, nil, Planned, "a b", "d has fallen behind"},
-		{"a joiner is lost after the first has switched", plan, []Heartbeat{heartbeat("a", 5, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected)}, nil, Forced, "a b", "d is lost"},
-		{"a member is lost before the switch", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, disconnected), heartbeat("d", 0, 9)}, nil, Forced, "a", "2 -> 1 nodes: b is lost"},
-		{"a new leader knows of no switch yet", plan, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("d", 0, 0)}, nil, "", "", "a is not on roster 1.5 yet"},
-		{"a member has switched to a replaced plan", newPlan, []Heartbeat{heartbeat("a", 5, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, Forced, "a b d", "a is on roster 1.5, which was replaced"},
+		{
+			"a plan waits for its step", plan, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, "", "",
+			"a is not on roster 1.5 yet",
+		},
+		{
+			"a joiner is lost before the switch", plan,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected)}, nil, Planned, "a b",
+			"2 -> 2 nodes: d cannot join any more",
+		},
+		{
+			"and another one takes its place", plan,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected), heartbeat("e", 0, 9)}, nil,
+			Planned, "a b e", "e joins",
+		},
+		{
+			"a joiner no longer reaches a member", plan,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, unreachable("b"))}, nil, Planned, "a b",
+			"d cannot reach all members",
+		},
+		{
+			"a joiner is behind for a moment", plan,
+			[]Heartbeat{heartbeat("a", 4, 9+maxPlanSteps), heartbeat("b", 4, 9), heartbeat("d", 0, 9, behind)}, nil, "", "",
+			"a is not on roster 1.5 yet",
+		},
+		{
+			"a joiner stays behind", plan,
+			[]Heartbeat{heartbeat("a", 4, 10+maxPlanSteps), heartbeat("b", 4, 9), heartbeat("d", 0, 9, behind)}, nil, Planned, "a b",
+			"d has fallen behind",
+		},
+		{
+			"a joiner is lost after the first has switched", plan,
+			[]Heartbeat{heartbeat("a", 5, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, disconnected)}, nil, Forced, "a b", "d is lost",
+		},
+		{
+			"a member is lost before the switch", plan,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, disconnected), heartbeat("d", 0, 9)}, nil, Forced, "a",
+			"2 -> 1 nodes: b is lost",
+		},
+		{
+			"a new leader knows of no switch yet", plan, []Heartbeat{heartbeat("a", 0, 0), heartbeat("b", 0, 0), heartbeat("d", 0, 0)},
+			nil, "", "", "a is not on roster 1.5 yet",
+		},
+		{
+			"a member has switched to a replaced plan", newPlan,
+			[]Heartbeat{heartbeat("a", 5, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9)}, nil, Forced, "a b d",
+			"a is on roster 1.5, which was replaced",
+		},
 
-		{"one joins, last in rank", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("0", 0, 0)}, nil, Planned, "a b c 0", "3 -> 4 nodes: 0 joins"},
-		{"no node joins that is behind", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, behind)}, nil, "", "", ""},
-		{"no node joins that cannot reach a member", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, unreachable("b"))}, nil, "", "", ""},
-		{"no node joins without a recent heartbeat", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, silent(2*time.Second))}, nil, "", "", ""},
+		{
+			"one joins, last in rank", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("0", 0, 0)}, nil, Planned, "a b c 0",
+			"3 -> 4 nodes: 0 joins",
+		},
+		{
+			"no node joins that is behind", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, behind)}, nil, "", "", "",
+		},
+		{
+			"no node joins that cannot reach a member", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, unreachable("b"))}, nil, "",
+			"", "",
+		},
+		{
+			"no node joins without a recent heartbeat", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, silent(2*time.Second))},
+			nil, "", "", "",
+		},
 		// docs/internals/protocol.md#v7-a-planned-roster-names-its-base
-		{"no node joins before all are on the current roster", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 3, 8), heartbeat("d", 0, 0)}, nil, "", "", "c is not on roster 1.4 yet"},
-		{"a drill's joiner waits for its step", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, joinAfter(10))}, nil, "", "", ""},
-		{"but not if all members are lost", three, []Heartbeat{heartbeat("d", 0, 0, joinAfter(10))}, func(p *Policy) { p.Nodes = 1 }, Forced, "d", "3 -> 1 nodes"},
-		{"it joins after its step", three, []Heartbeat{heartbeat("a", 4, 10), heartbeat("b", 4, 9), heartbeat("c", 4, 9), heartbeat("d", 0, 0, joinAfter(10))}, nil, Planned, "a b c d", "d joins"},
-		{"no more members than lanes", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.Lanes = 3 }, "", "", ""},
-		{"no more than max_nodes", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.MaxNodes = 3 }, "", "", ""},
-		{"one leaves", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8)}, nil, Planned, "a c", "3 -> 2 nodes: b leaves"},
-		{"one leaves and a spare takes its place", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, func(p *Policy) { p.MaxNodes = 3 }, Planned, "a c d", "3 -> 3 nodes: b leaves, d joins"},
-		{"all leave", three, []Heartbeat{heartbeat("a", 4, 9, leaving), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8, leaving)}, nil, "", "", ""},
+		{
+			"no node joins before all are on the current roster", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 3, 8), heartbeat("d", 0, 0)}, nil, "", "",
+			"c is not on roster 1.4 yet",
+		},
+		{
+			"a drill's joiner waits for its step", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0, joinAfter(10))}, nil, "",
+			"", "",
+		},
+		{
+			"but not if all members are lost", three, []Heartbeat{heartbeat("d", 0, 0, joinAfter(10))}, func(p *Policy) { p.Nodes = 1 },
+			Forced, "d", "3 -> 1 nodes",
+		},
+		{
+			"it joins after its step", three,
+			[]Heartbeat{heartbeat("a", 4, 10), heartbeat("b", 4, 9), heartbeat("c", 4, 9), heartbeat("d", 0, 0, joinAfter(10))}, nil,
+			Planned, "a b c d", "d joins",
+		},
+		{
+			"no more members than lanes", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)},
+			func(p *Policy) { p.Lanes = 3 }, "", "", "",
+		},
+		{
+			"no more than max_nodes", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)},
+			func(p *Policy) { p.MaxNodes = 3 }, "", "", "",
+		},
+		{
+			"one leaves", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8)}, nil, Planned,
+			"a c", "3 -> 2 nodes: b leaves",
+		},
+		{
+			"one leaves and a spare takes its place", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8), heartbeat("d", 0, 0)},
+			func(p *Policy) { p.MaxNodes = 3 }, Planned, "a c d", "3 -> 3 nodes: b leaves, d joins",
+		},
+		{
+			"all leave", three, []Heartbeat{heartbeat("a", 4, 9, leaving), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8, leaving)},
+			nil, "", "", "",
+		},
 		// docs/internals/protocol.md#v8-a-later-hello-wins
-		{"a restarted node is a new one", three, []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, disconnected), heartbeat("c2", 0, 0)}, nil, Forced, "a b", "c is lost"},
-		{"no node joins at the end", three, []Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, nil, "", "", "about to end"},
-		{"finished members may exit", three, []Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9, finished, disconnected), heartbeat("c", 4, 9, finished)}, nil, "", "", "have finished"},
+		{
+			"a restarted node is a new one", three,
+			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("c", 4, 8, disconnected), heartbeat("c2", 0, 0)}, nil,
+			Forced, "a b", "c is lost",
+		},
+		{
+			"no node joins at the end", three,
+			[]Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9), heartbeat("c", 4, 8), heartbeat("d", 0, 0)}, nil, "", "",
+			"about to end",
+		},
+		{
+			"finished members may exit", three,
+			[]Heartbeat{heartbeat("a", 4, 9, finished), heartbeat("b", 4, 9, finished, disconnected), heartbeat("c", 4, 9, finished)}, nil,
+			"", "", "have finished",
+		},
 	} {
 		t.Run(tt.rule, func(t *testing.T) {
 			p := policy()
@@ -179,7 +374,8 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 				base = tt.cur.Base
 			}
 			if next.Kind != tt.kind || names(next) != tt.want || next.Base != base || next.Reason != reason {
-				t.Errorf("%s roster of %s on %v (%q), want %s of %s on %v (%q)", next.Kind, names(next), next.Base, next.Reason, tt.kind, tt.want, base, reason)
+				t.Errorf("%s roster of %s on %v (%q), want %s of %s on %v (%q)",
+					next.Kind, names(next), next.Base, next.Reason, tt.kind, tt.want, base, reason)
 			}
 			if want := (job.RosterNumber{Incarnation: 1, Count: tt.cur.Number.Count + 1}); next.Number != want {
 				t.Errorf("number = %v, want %v", next.Number, want)
@@ -310,7 +506,10 @@ func TestFollowers(t *testing.T) {
 	p.MaxNodes = 4
 	cur := rosterOf(4, 7, "a", "b", "c")
 	members := []Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, leaving), heartbeat("c", 4, 8)}
-	spares := []Heartbeat{heartbeat("d", 0, 0, unreachable("a")), heartbeat("e", 0, 0, behind), heartbeat("f", 0, 0, preparing), heartbeat("g", 0, 0), heartbeat("h", 0, 0)}
+	spares := []Heartbeat{
+		heartbeat("d", 0, 0, unreachable("a")), heartbeat("e", 0, 0, behind), heartbeat("f", 0, 0, preparing), heartbeat("g", 0, 0),
+		heartbeat("h", 0, 0),
+	}
 	if got, want := Followers(start, cur, append(members, spares...), p), []job.NodeID{"e-1", "g-1"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -373,7 +572,10 @@ func TestLanesFollowTheDevices(t *testing.T) {
 	for _, tt := range []struct {
 		lanes         int
 		devices, want []int
-	}{{8, []int{3, 1}, []int{6, 2}}, {8, []int{0, 2, 1}, []int{2, 4, 2}}, {3, []int{8, 8, 1}, []int{1, 1, 1}}, {5, []int{8, 1}, []int{4, 1}}} {
+	}{
+		{8, []int{3, 1}, []int{6, 2}}, {8, []int{0, 2, 1}, []int{2, 4, 2}}, {3, []int{8, 8, 1}, []int{1, 1, 1}},
+		{5, []int{8, 1}, []int{4, 1}},
+	} {
 		var members []Member
 		for _, n := range tt.devices {
 			members = append(members, Member{Devices: n})
@@ -383,7 +585,8 @@ func TestLanesFollowTheDevices(t *testing.T) {
 		for _, m := range members {
 			all, counts = append(all, m.Lanes...), append(counts, len(m.Lanes))
 		}
-		if slices.Sort(all); !slices.Equal(counts, tt.want) || len(slices.Compact(all)) != tt.lanes {
+		slices.Sort(all)
+		if !slices.Equal(counts, tt.want) || len(slices.Compact(all)) != tt.lanes {
 			t.Errorf("%d lanes on the devices %v: %+v, want each once, and %v of them", tt.lanes, tt.devices, members, tt.want)
 		}
 	}

@@ -86,7 +86,8 @@ func machine(ctx context.Context) string {
 		processor = cmp.Or(all[0].ModelName, processor)
 	}
 	kernel, _ := host.KernelVersionWithContext(ctx)
-	return fmt.Sprintf("%s/%s %s, %s, %d cores, %s", runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
+	return fmt.Sprintf("%s/%s %s, %s, %d cores, %s",
+		runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
 }
 
 // testBackend chooses the backend, and reports whether it can train.
@@ -108,7 +109,8 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	for _, why := range result.Failed {
 		d.check("device test", "", errors.New(why))
 	}
-	if o.FlashAttention = true; c.HasBF16() && c.Kind != backend.TPU {
+	o.FlashAttention = true
+	if c.HasBF16() && c.Kind != backend.TPU {
 		_, err = o.Test(ctx, c.Name)
 		d.check("flash attention", "the same bits in each run, and near plain attention", err)
 	}

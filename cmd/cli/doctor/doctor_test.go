@@ -31,7 +31,8 @@ func TestTheStandInPasses(t *testing.T) {
 	testtool.Long(t)
 	backendtest.CPU(t)
 	got, err := report(t, backend.StandIn+":2")
-	if want := `device test +2 x stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
+	if want := `device test +2 x stand-in: the same bits.*\nflash attention +the same.*\njob .*bf16: true\n(.* run +digest .*\n` +
+		`){2}same bits +yes\n$`; err != nil || !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("%v\n%s", err, got)
 	}
 }
@@ -49,7 +50,8 @@ func TestADeviceWithoutFlashAttention(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.FlashAttention = true
-	if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrFlashAttention) || !strings.Contains(err.Error(), "set flash_attention: false") {
+	if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrFlashAttention) ||
+		!strings.Contains(err.Error(), "set flash_attention: false") {
 		t.Errorf("error %v, want one that says what to do", err)
 	}
 }

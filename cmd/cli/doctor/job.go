@@ -32,7 +32,9 @@ func (d *doctor) trainTwice(ctx context.Context, c backend.Choice) {
 	if c.Kind == backend.CUDA || c.Kind == backend.TPU {
 		s = deviceSize
 	}
-	d.say("job", fmt.Sprintf("all weights of a Llama, from random values, %d wide and %d deep; %d steps of %d x %d tokens; bf16: %t", s.width, s.layers, s.steps, lanes*s.rows, s.tokens, c.HasBF16()))
+	d.say("job",
+		fmt.Sprintf("all weights of a Llama, from random values, %d wide and %d deep; %d steps of %d x %d tokens; bf16: %t",
+			s.width, s.layers, s.steps, lanes*s.rows, s.tokens, c.HasBF16()))
 	dir, err := os.MkdirTemp("", "carillon-doctor-")
 	if err == nil {
 		err = s.writeInputs(dir)
@@ -100,7 +102,8 @@ func resultOf(r *carillon.Run) (result, error) {
 }
 
 func (s size) settings(out string, bf16 bool) []string {
-	return append(strings.Fields(fmt.Sprintf("method=full reinit_weights=true val_set_size=0 watch=none lanes=%d micro_batch_size=%d sequence_len=%d max_steps=%d bf16=%t",
+	return append(strings.Fields(fmt.Sprintf(
+		"method=full reinit_weights=true val_set_size=0 watch=none lanes=%d micro_batch_size=%d sequence_len=%d max_steps=%d bf16=%t",
 		lanes, s.rows, s.tokens, s.steps, bf16)), "output_dir="+out)
 }
 

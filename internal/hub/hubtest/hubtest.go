@@ -50,7 +50,10 @@ type Server struct {
 // Start starts a hub, and points this process at it, with a cache of its own.
 func Start(t *testing.T) *Server {
 	t.Helper()
-	s := &Server{Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, private: map[string]bool{}, objects: map[string][]byte{}, parts: map[string][][]byte{}}
+	s := &Server{
+		Gated: map[string]bool{}, repos: map[string]map[string][]byte{}, private: map[string]bool{}, objects: map[string][]byte{},
+		parts: map[string][][]byte{},
+	}
 	s.Server = httptest.NewServer(http.HandlerFunc(s.handle))
 	t.Cleanup(s.Close)
 	t.Setenv("HF_ENDPOINT", s.URL)
@@ -222,7 +225,9 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 		for _, name := range slices.Sorted(maps.Keys(files)) {
 			siblings = append(siblings, map[string]string{"rfilename": name})
 		}
-		answer(w, map[string]any{"id": repo, "sha": commit(files), "siblings": siblings, "private": s.isPrivate(repo), "downloads": 0, "tags": []string{}})
+		answer(w, map[string]any{
+			"id": repo, "sha": commit(files), "siblings": siblings, "private": s.isPrivate(repo), "downloads": 0, "tags": []string{},
+		})
 	case "tree":
 		s.tree(w, r, files)
 	case "preupload":
@@ -404,5 +409,7 @@ func (s *Server) commit(w http.ResponseWriter, r *http.Request, repo string) {
 		}
 	}
 	s.Add(repo, files)
-	answer(w, map[string]any{"success": true, "commitOid": commit(s.Files(repo)), "commitUrl": s.URL + "/" + repo + "/commit/" + commit(s.Files(repo))})
+	answer(w, map[string]any{
+		"success": true, "commitOid": commit(s.Files(repo)), "commitUrl": s.URL + "/" + repo + "/commit/" + commit(s.Files(repo)),
+	})
 }

@@ -31,7 +31,8 @@ func Write(dir, text string, size int, special ...string) error {
 	if len(special) > 0 {
 		config["eos_token"] = special[0]
 	}
-	return errors.Join(os.MkdirAll(dir, 0o755), writeJSON(dir, "tokenizer.json", file(names, merges, special)), writeJSON(dir, "tokenizer_config.json", config))
+	return errors.Join(os.MkdirAll(dir, 0o755), writeJSON(dir, "tokenizer.json", file(names, merges, special)),
+		writeJSON(dir, "tokenizer_config.json", config))
 }
 
 var word = regexp.MustCompile(` ?\pL+| ?\pN+| ?[^\s\pL\pN]+|\s+`)
@@ -85,10 +86,16 @@ func file(names []string, merges [][2]string, special []string) map[string]any {
 		vocab[name] = id
 	}
 	for i, text := range special {
-		added = append(added, map[string]any{"id": len(names) + i, "content": text, "special": true, "normalized": false, "single_word": false, "lstrip": false, "rstrip": false})
+		added = append(added, map[string]any{
+			"id": len(names) + i, "content": text, "special": true, "normalized": false, "single_word": false, "lstrip": false,
+			"rstrip": false,
+		})
 	}
 	bytes := map[string]any{"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": true}
-	return map[string]any{"version": "1.0", "added_tokens": added, "pre_tokenizer": bytes, "decoder": bytes, "model": map[string]any{"type": "BPE", "vocab": vocab, "merges": merges}}
+	return map[string]any{
+		"version": "1.0", "added_tokens": added, "pre_tokenizer": bytes, "decoder": bytes,
+		"model": map[string]any{"type": "BPE", "vocab": vocab, "merges": merges},
+	}
 }
 
 func writeJSON(dir, name string, value any) error {

@@ -67,7 +67,10 @@ const headroom = 32
 // New returns a device of be with a limit on its memory, in bytes; 0 means that it is not known. temporary returns the bytes that a
 // program of be needs besides its inputs and outputs. log gets a warning if less memory is usable.
 func New(be compute.Backend, number int, limit int64, temporary func(compute.Executable) int64, log *slog.Logger) *Device {
-	return &Device{Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: limit - limit/headroom, resident: map[*buffer]bool{}}
+	return &Device{
+		Backend: be, number: compute.DeviceNum(number), temporary: temporary, log: log, budget: limit - limit/headroom,
+		resident: map[*buffer]bool{},
+	}
 }
 
 // Stats returns the counters.
@@ -150,10 +153,12 @@ func (d *Device) retry(need int64, attempt func() error) error {
 			return err
 		}
 		if d.victim(working) == nil {
-			return fmt.Errorf("the device has too little memory for one program, which needs %s; expected fewer or shorter texts in a batch, or more memory: %w", humanize.Bytes(uint64(need)), err)
+			return fmt.Errorf("the device has too little memory for one program, which needs %s; "+
+				"expected fewer or shorter texts in a batch, or more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
 		d.budget = max(1, d.used-d.used/8)
-		d.log.Warn("the device is out of memory earlier than expected; more buffers wait on the host from now on", "usable", humanize.Bytes(uint64(d.budget)))
+		d.log.Warn("the device is out of memory earlier than expected; more buffers wait on the host from now on", "usable",
+			humanize.Bytes(uint64(d.budget)))
 	}
 }
 

@@ -38,7 +38,8 @@ type chain struct {
 // newChain returns ten blocks on a device that has so many units, and of which the Device believes it has so many.
 func newChain(t *testing.T, has, believed int64) *chain {
 	c, none := &chain{}, func(compute.Executable) int64 { return 0 }
-	c.Device = offload.New(standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none), 0, believed*unit+believed*unit/30, none, slog.New(slog.NewTextHandler(&c.log, nil)))
+	c.Device = offload.New(standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none), 0, believed*unit+believed*unit/30, none,
+		slog.New(slog.NewTextHandler(&c.log, nil)))
 	c.programs = backend.NewPrograms(c.Device)
 	for i := range 10 {
 		c.weights = append(c.weights, c.Move(filled(float32(i)), vector))
@@ -61,7 +62,8 @@ func (c *chain) forward(t *testing.T, save bool) (up, down int64) {
 	all := []compute.Buffer{x}
 	for i := 0; err == nil && i < len(c.weights); i++ {
 		c.Prefetch(c.weights[i+1 : min(i+2, len(c.weights))])
-		if x, err = c.add(x, c.weights[i]); save {
+		x, err = c.add(x, c.weights[i])
+		if save {
 			c.Park(all[i:])
 		} else {
 			err = errors.Join(err, all[i].Finalize())
@@ -74,7 +76,8 @@ func (c *chain) forward(t *testing.T, save bool) (up, down int64) {
 	}
 	after := c.Stats()
 	for i, x := range all {
-		if got := filled(0); (save || i == len(c.weights)) && (x.ToFlatData(got) != nil || got[5] != float32(i*(i-1)/2) || x.Finalize() != nil) {
+		if got := filled(0); (save || i == len(c.weights)) &&
+			(x.ToFlatData(got) != nil || got[5] != float32(i*(i-1)/2) || x.Finalize() != nil) {
 			t.Errorf("the input of block %d is %v, want %d", i, got[5], i*(i-1)/2)
 		}
 	}
@@ -115,7 +118,8 @@ func TestADeviceWithLessMemoryThanItSaid(t *testing.T) {
 		c := newChain(t, 5, believed)
 		c.forward(t, true)
 		warnings := c.log.Len()
-		if c.forward(t, true); warnings == 0 || c.log.Len() > warnings {
+		c.forward(t, true)
+		if warnings == 0 || c.log.Len() > warnings {
 			t.Errorf("want warnings in the first pass only:\n%s", &c.log)
 		}
 	}
@@ -123,7 +127,8 @@ func TestADeviceWithLessMemoryThanItSaid(t *testing.T) {
 
 func TestAProgramThatCannotFitIsAnError(t *testing.T) {
 	c := newChain(t, 2, 2)
-	if _, err := c.add(c.weights[3], c.weights[4]); err == nil || !strings.Contains(err.Error(), "too little memory for one program, which needs 3.1 kB") {
+	if _, err := c.add(c.weights[3], c.weights[4]); err == nil ||
+		!strings.Contains(err.Error(), "too little memory for one program, which needs 3.1 kB") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -12,7 +12,9 @@ import (
 type function struct{ compute.Function }
 
 // DotGeneral implements compute.Function. The product of two bfloat16 is exact in float32.
-func (f function) DotGeneral(a compute.Value, aSummed, aBatch []int, b compute.Value, bSummed, bBatch []int, config compute.DotGeneralConfig) (y compute.Value, err error) {
+func (f function) DotGeneral(
+	a compute.Value, aSummed, aBatch []int, b compute.Value, bSummed, bBatch []int, config compute.DotGeneralConfig,
+) (y compute.Value, err error) {
 	if shape, err := f.Shape(a); err != nil || shape.DType != dtypes.BFloat16 {
 		return f.Function.DotGeneral(a, aSummed, aBatch, b, bSummed, bBatch, config)
 	}
@@ -25,7 +27,9 @@ func (f function) DotGeneral(a compute.Value, aSummed, aBatch []int, b compute.V
 }
 
 // FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask.
-func (f function) FusedScaledDotProductAttention(q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig) (y compute.Value, states []compute.Value, err error) {
+func (f function) FusedScaledDotProductAttention(
+	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
+) (y compute.Value, states []compute.Value, err error) {
 	defer catch(&err)
 	p := f.weights(q, k, layout, c)
 	return f.half(f.product(p, 3, v, 2)), []compute.Value{must(f.ReduceMax(p, 3))}, nil // one state, in the shape of cuDNN's
@@ -33,7 +37,10 @@ func (f function) FusedScaledDotProductAttention(q, k, v compute.Value, layout c
 
 // FusedScaledDotProductAttentionVJP implements compute.Function (Dao et al., 2022, https://arxiv.org/abs/2205.14135,
 // appendix B.2).
-func (f function) FusedScaledDotProductAttentionVJP(q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig, y compute.Value, _ []compute.Value, dy compute.Value) (dq, dk, dv compute.Value, err error) {
+func (f function) FusedScaledDotProductAttentionVJP(
+	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig, y compute.Value,
+	_ []compute.Value, dy compute.Value,
+) (dq, dk, dv compute.Value, err error) {
 	defer catch(&err)
 	p := f.weights(q, k, layout, c)
 	along := f.rows(f.ReduceSum, must(f.Mul(f.wide(dy), f.wide(y))))
@@ -42,8 +49,11 @@ func (f function) FusedScaledDotProductAttentionVJP(q, k, v compute.Value, layou
 }
 
 // weights returns the attention weights [B, H, T, T].
-func (f function) weights(q, k compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig) compute.Value {
-	if layout != compute.AttentionAxesLayoutBHSD || !c.Causal || c.Mask != nil || c.Bias != nil || !must(f.Shape(q)).Equal(must(f.Shape(k))) {
+func (f function) weights(
+	q, k compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
+) compute.Value {
+	if layout != compute.AttentionAxesLayoutBHSD || !c.Causal || c.Mask != nil || c.Bias != nil ||
+		!must(f.Shape(q)).Equal(must(f.Shape(k))) {
 		panic(failure{errors.New("the stand-in has only causal self-attention, with a key head for each query head")})
 	}
 	scores := f.scaled(f.product(q, 3, k, 3), c.Scale)
@@ -57,7 +67,9 @@ func (f function) weights(q, k compute.Value, layout compute.AttentionAxesLayout
 // product multiplies a and b [B, H, ., .], rounded to bfloat16, and sums over an axis of each.
 func (f function) product(a compute.Value, aAxis int, b compute.Value, bAxis int) compute.Value {
 	batch := []int{0, 1}
-	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, compute.DotGeneralConfig{OutputDType: dtypes.Float32}))
+	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, compute.DotGeneralConfig{
+		OutputDType: dtypes.Float32,
+	}))
 }
 
 // rows reduces x [B, H, T, n] to [B, H, T, 1].

@@ -30,7 +30,8 @@ func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Mo
 // the weights of a row's numbers, then the intercept.
 func ChooseEach(rows Rows, sets [][]bool, seed uint64) (w [][]float64, c, loss float64, err error) {
 	if rows.Len() != len(sets) || len(sets) == 0 {
-		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; expected one for each row, and at least one row", rows.Len(), len(sets))
+		return nil, 0, 0, fmt.Errorf("%d rows with %d sets of labels; expected one for each row, and at least one row",
+			rows.Len(), len(sets))
 	}
 	n := len(sets[0])
 	flat, c, sum, err := choose(rows, labelSets{sets, n}, seed)

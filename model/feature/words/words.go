@@ -114,7 +114,8 @@ func parse(text []byte) (*Classifier, error) {
 	case c.Format != format:
 		return nil, fmt.Errorf("format %d; this program reads %d", c.Format, format)
 	case len(c.Labels) < 2 || len(c.Weights) != linear.Outputs(len(c.Labels)) || len(c.IDF) != n:
-		return nil, fmt.Errorf("%d labels, %d rows of weights, %d words and %d frequencies do not fit together", len(c.Labels), len(c.Weights), n, len(c.IDF))
+		return nil, fmt.Errorf("%d labels, %d rows of weights, %d words and %d frequencies do not fit together",
+			len(c.Labels), len(c.Weights), n, len(c.IDF))
 	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != n+1 }):
 		return nil, fmt.Errorf("a row of weights has not one for each of %d words, and an intercept", n)
 	}

@@ -35,7 +35,9 @@ func TestTFIDF(t *testing.T) {
 }
 
 func TestBagOfWordsSeparatesClasses(t *testing.T) {
-	texts := []string{"a fine film", "fine and good", "good fine work", "good film", "a poor film", "poor and bad", "bad poor work", "bad film"}
+	texts := []string{
+		"a fine film", "fine and good", "good fine work", "good film", "a poor film", "poor and bad", "bad poor work", "bad film",
+	}
 	examples := []schema.Example{{Text: "unseen", Label: "fine", Validation: true}}
 	for i, text := range texts {
 		examples = append(examples, schema.Example{Text: text, Label: []string{"fine", "poor"}[i/4]})

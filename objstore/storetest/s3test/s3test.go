@@ -45,7 +45,10 @@ func (s *Server) Objects(prefix string) string { return filepath.Join(s.Dir, s.B
 
 // Env returns the environment variables of a client of the server.
 func (s *Server) Env() []string {
-	env := []string{"AWS_ACCESS_KEY_ID=" + AccessKey, "AWS_SECRET_ACCESS_KEY=" + SecretKey, "AWS_CONFIG_FILE=" + os.DevNull, "AWS_EC2_METADATA_DISABLED=true"}
+	env := []string{
+		"AWS_ACCESS_KEY_ID=" + AccessKey, "AWS_SECRET_ACCESS_KEY=" + SecretKey, "AWS_CONFIG_FILE=" + os.DevNull,
+		"AWS_EC2_METADATA_DISABLED=true",
+	}
 	if s.CA != "" {
 		env = append(env, "AWS_CA_BUNDLE="+s.CA)
 	}

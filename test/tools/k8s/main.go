@@ -48,7 +48,8 @@ func object(doc []byte) error {
 	}
 	into := map[string]any{
 		"apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{}, "v1 Service": &corev1.Service{},
-		"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
+		"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{},
+		"policy/v1 PodDisruptionBudget":      &policyv1.PodDisruptionBudget{},
 	}[meta.APIVersion+" "+meta.Kind]
 	if into == nil {
 		return fmt.Errorf("%s %s: this checker does not know the type", meta.APIVersion, meta.Kind)
