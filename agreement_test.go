@@ -142,7 +142,8 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 
 // checkNodesAgree compares the run's scores with the nodes' last evaluation.
 func checkNodesAgree(t *testing.T, r *carillon.Run) {
-	if curve := must(r.Curve()); !r.IsFitted() && r.Task != job.MaskedLM { // these have no nodes, or other masks
+	if !r.IsFitted() && r.Task != job.MaskedLM { // these have no nodes, or other masks
+		curve := must(r.Curve())
 		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
 			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
 		}

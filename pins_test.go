@@ -93,7 +93,8 @@ func readPins(t *testing.T) map[string]pin {
 	}
 	pins := map[string]pin{}
 	for line := range strings.Lines(string(must(os.ReadFile(pinsFile)))) {
-		if f := strings.Split(strings.TrimSpace(line), "\t"); !strings.HasPrefix(line, "#") {
+		f := strings.Split(strings.TrimSpace(line), "\t")
+		if !strings.HasPrefix(line, "#") {
 			pins[f[3]] = pin{f[0], f[1], f[2]}
 		}
 	}

@@ -47,14 +47,14 @@ func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
 			return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
 		})
 	}
-	switch method := t.spec.Method; {
+	switch {
 	case err != nil:
 		return "", err
 	case len(l.Drills) > 0:
-		return "", fmt.Errorf("method %s has no nodes that a drill could kill", method)
+		return "", fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
 	case !open.IsLocal(t.spec.Store):
 		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or leave the key out",
-			t.spec.Store, method)
+			t.spec.Store, t.spec.Method)
 	}
 	return l.store(ctx, t.spec)
 }
@@ -79,7 +79,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	r.SetExport(export)
 	r.Parameters += fit.Trainable - r.Trainable // the classifier is no part of the model
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
-	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond, r.Seconds = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed,
-		time.Since(t.began).Seconds()
+	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed
+	r.Seconds = time.Since(t.began).Seconds()
 	return nil
 }

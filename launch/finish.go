@@ -118,7 +118,9 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 		return err
 	}
 	r := e.run
-	r.Scores, r.Mistakes, r.Samples = e.scoresOf(result), result.Mistakes(keptMistakes), result.Samples(keptSamples)
+	r.Scores = e.scoresOf(result)
+	r.Mistakes = result.Mistakes(keptMistakes)
+	r.Samples = result.Samples(keptSamples)
 	r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	switch {
 	case e.OnResult != nil:

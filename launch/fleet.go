@@ -1,7 +1,6 @@
 package launch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,15 +33,21 @@ type fleet struct {
 }
 
 func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
-	program, err1 := subprocess.Self()
-	ports, err2 := subprocess.FreePorts(2 * l.coordinators())
+	program, err := subprocess.Self()
+	if err != nil {
+		return nil, err
+	}
+	ports, err := subprocess.FreePorts(2 * l.coordinators())
+	if err != nil {
+		return nil, err
+	}
 	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
 	for i := range len(ports) / 2 {
 		raft, hub := ports[2*i], ports[2*i+1]
 		f.hubs = append(f.hubs, "nats://"+hub)
 		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raft, hub))
 	}
-	return f, cmp.Or(err1, err2)
+	return f, nil
 }
 
 // start starts the coordinators, the nodes and the joiners of drills.
@@ -83,8 +88,8 @@ func (f *fleet) startCoordinator(i int) error {
 
 func (f *fleet) startNode(name string) (*process, error) {
 	args := []string{
-		"--job", string(f.t.run.Job), "--name", name, "--coordinators", strings.Join(f.hubs, ","), "--cache",
-		filepath.Join(f.t.run.Dir, "cache"),
+		"--job", string(f.t.run.Job), "--name", name,
+		"--coordinators", strings.Join(f.hubs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache"),
 	}
 	for _, d := range f.local.Drills {
 		if d.Target != job.DrillCoordinator {
@@ -173,7 +178,9 @@ func (f *fleet) superviseNodes(s leader.Status) error {
 			if err != nil {
 				return err
 			}
-			next.peakBytes, f.nodes[i], running = p.peakBytes, next, true
+			next.peakBytes = p.peakBytes
+			f.nodes[i] = next
+			running = true
 			continue
 		}
 		p.missing++ // reported the second time: the status may be older than its end
@@ -208,7 +215,10 @@ func (f *fleet) withQuorum(ctx context.Context) (context.Context, func()) {
 			}
 		})
 	}
-	return ctx, func() { cancel(nil); watchers.Wait() }
+	return ctx, func() {
+		cancel(nil)
+		watchers.Wait()
+	}
 }
 
 // hasQuorum reports whether a majority of the coordinators is running.

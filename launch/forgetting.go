@@ -21,8 +21,12 @@ import (
 func (e *evaluator) readWatched(ctx context.Context) error {
 	for _, file := range e.spec.Watched() {
 		d, err := eval.ReadWatched(ctx, e.env, e.spec, file)
-		if err != nil { // it was read as the only dataset of a recipe
-			return cmp.Or(ctx.Err(), job.BadInput(errors.New("watch: "+strings.TrimPrefix(err.Error(), "datasets[0] "))))
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			err = errors.New("watch: " + strings.TrimPrefix(err.Error(), "datasets[0] ")) // it was read as the only dataset of a recipe
+			return job.BadInput(err)
 		}
 		e.watched = append(e.watched, d)
 	}
@@ -151,10 +155,10 @@ func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eva
 		err := e.withState(ctx, state, m, func(m *eval.Model) error {
 			for i, w := range watches {
 				d, err := w.Drift(ctx, m)
-				d.Step = state.Step
 				if err != nil {
 					return err
 				}
+				d.Step = state.Step
 				curves[i] = append(curves[i], d)
 			}
 			return nil

@@ -56,7 +56,8 @@ func (t *training) describeData(ctx context.Context) {
 	corpus, _ := t.plan.Corpus(ctx, t.env) // it is read already
 	t.run.Origin.DataFiles = corpus.FileHashes()
 	d := t.plan.Report()
-	t.run.ExamplesSHA256, t.run.Warnings = fmt.Sprintf("%x", corpus.Hash()), append(d.Warnings(), t.run.Warnings...)
+	t.run.ExamplesSHA256 = fmt.Sprintf("%x", corpus.Hash())
+	t.run.Warnings = append(d.Warnings(), t.run.Warnings...)
 	t.run.Examples = &run.Examples{Train: d.Examples, Validation: d.ValidationExamples, Dropped: d.Removed(), Truncated: d.Truncated}
 }
 

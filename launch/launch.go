@@ -124,14 +124,16 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		return nil, err
 	}
 	t := &training{Options: o, env: env, plan: p, spec: p.Spec, began: time.Now()}
-	t.spec.Nodes, t.spec.PauseAfter = max(1, t.spec.Nodes), o.PauseAfter
+	t.spec.Nodes = max(1, t.spec.Nodes)
+	t.spec.PauseAfter = o.PauseAfter
 	dir, err1 := filepath.Abs(p.Spec.OutputDir)
 	base, err2 := filepath.Abs(p.Spec.BaseModel) // so that the result finds it from any directory
 	if path, err := filepath.Abs(t.spec.Probes); t.spec.Probes != "" && err == nil {
 		t.spec.Probes = path
 	}
 	recipe, err3 := json.Marshal(p.Recipe)
-	t.spec.BaseModel, t.run = base, &run.Run{Dir: dir, Record: run.Record{
+	t.spec.BaseModel = base
+	t.run = &run.Run{Dir: dir, Record: run.Record{
 		Job: p.Recipe.Name, State: job.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
 		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), Trainable: p.Base.TrainableSize, Parameters: p.Base.Total,
 	}}
@@ -181,18 +183,21 @@ func (t *training) begin(ctx context.Context) (err error) {
 		}
 	}
 	r := t.run
-	r.Identity, r.DataSHA256 = fmt.Sprintf("%x", t.spec.Identity(t.plan.Base.Hash, t.data.hash)), t.data.hash.String()
+	r.Identity = fmt.Sprintf("%x", t.spec.Identity(t.plan.Base.Hash, t.data.hash))
+	r.DataSHA256 = t.data.hash.String()
 	if t.plan.HasData() {
 		t.describeData(ctx)
 	}
 	t.recordOrigin()
-	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err == nil {
-		err = r.Save()
+	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.spec); err != nil {
+		return err
 	}
-	if t.begun = err == nil; t.begun {
-		t.env.Emit(run.Started{Job: r.Job, Dir: r.Dir})
+	if err := r.Save(); err != nil {
+		return err
 	}
-	return err
+	t.begun = true
+	t.env.Emit(run.Started{Job: r.Job, Dir: r.Dir})
+	return nil
 }
 
 // end writes how the run has ended, and returns Train's error.
@@ -207,7 +212,8 @@ func (t *training) end(ctx context.Context, err error) error {
 	case err != nil:
 		r.State, r.Error = job.Failed, err.Error()
 	}
-	return cmp.Or(err, r.Save())
+	saveErr := r.Save()
+	return cmp.Or(err, saveErr)
 }
 
 // stateWithResult returns the state of a run that has its export.

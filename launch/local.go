@@ -134,7 +134,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	if err != nil {
 		return Prediction{}, nil, err
 	}
-	j.Kind, j.Devices, j.DeviceMemory, flags = choice.Kind, len(choice.Devices), choice.Memory, choice.Flags()
+	j.Kind, j.Devices, j.DeviceMemory = choice.Kind, len(choice.Devices), choice.Memory
+	flags = choice.Flags()
 	if j, err = j.OnBackend(); err != nil {
 		return Prediction{}, nil, err
 	}

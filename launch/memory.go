@@ -65,7 +65,8 @@ const fragmentation = 1.15
 
 // nodeMemory predicts the memory of each node, if there are that many.
 func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
-	s, m, flat := j.Spec, j.Base.Memory, 4*int64(j.Base.TrainableSize)
+	s, m := j.Spec, j.Base.Memory
+	flat := 4 * int64(j.Base.TrainableSize)
 	lanes := (s.Lanes + nodes - 1) / nodes
 	const smaller = "method lora, or a smaller base_model"
 	devices := max(1, j.Devices)
@@ -152,7 +153,8 @@ func (j MemoryPlan) deviceWeights() int64 {
 // activationBytes is the memory of activations: of the lanes that run at the same time and, if the gradient is
 // computed in parts, what the others keep until the last part.
 func (j MemoryPlan) activationBytes(lanes int) int64 {
-	m, running, others := j.Base.Memory, int64(1), int64(0)
+	m := j.Base.Memory
+	running, others := int64(1), int64(0)
 	if j.Kind == backend.CPU {
 		running = int64(max(1, min(lanes, j.Threads)))
 	}

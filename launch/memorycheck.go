@@ -34,7 +34,8 @@ func (j MemoryPlan) Check(host int64) error {
 			hint += ", or fewer nodes on this device"
 		}
 		return &TooLargeError{
-			"device's", least, j.DeviceMemory, MemoryItem{Name: "one block, or the head, with its activations"}, least, hint,
+			What: "device's", Want: least, Have: j.DeviceMemory,
+			Largest: MemoryItem{Name: "one block, or the head, with its activations"}, Bytes: least, Hint: hint,
 		}
 	}
 	e := j.Predict().exceeds(host)

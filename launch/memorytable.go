@@ -50,10 +50,11 @@ func (p Prediction) columns() []column {
 	both := func(i MemoryItem) int64 { return i.Host + i.Device }
 	columns := []column{{"now", p.Node, both, formatBytes(all)}, {"two lost", p.Lost, both, formatBytes(lost)}}
 	if p.SeparateDevice {
-		host, device := func(i MemoryItem) int64 { return i.Host }, func(i MemoryItem) int64 { return i.Device }
+		host := func(i MemoryItem) int64 { return i.Host }
+		device := func(i MemoryItem) int64 { return i.Device }
 		columns = []column{
-			{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""}, {"two lost: host", p.Lost, host, formatBytes(lost)},
-			{"device", p.Lost, device, ""},
+			{"host", p.Node, host, formatBytes(all)}, {"device", p.Node, device, ""},
+			{"two lost: host", p.Lost, host, formatBytes(lost)}, {"device", p.Lost, device, ""},
 		}
 	}
 	if p.NodesLeft == p.Nodes {

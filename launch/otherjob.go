@@ -83,9 +83,10 @@ func (t *training) withLongerAdvice(diff []string, err error) error {
 			e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
 		}
 	}
-	s, whole, result := t.spec, t.spec.ExportsFullModel(), t.run.Path(run.ExportDir(t.spec))
-	set(whole, "base_model", result)
-	set(!whole, "init_from", result)
+	s := t.spec
+	result := t.run.Path(run.ExportDir(s))
+	set(s.ExportsFullModel(), "base_model", result)
+	set(!s.ExportsFullModel(), "init_from", result)
 	set(s.MaxSteps > 0, "max_steps", s.MaxSteps)
 	set(s.MaxSteps == 0, "num_epochs", s.NumEpochs)
 	set(s.InitSHA256 != "", "init_sha256", "") // of the adapter that this run began with

@@ -20,7 +20,8 @@ func (w *watcher) export(ctx context.Context) error {
 	if err := w.addMetrics(); err != nil {
 		return err
 	}
-	if w.NoResult || end.Stopped != "" && !(w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0) {
+	exportsAnyway := w.ExportAtDeadline && errors.Is(ctx.Err(), context.DeadlineExceeded) && end.Step > 0
+	if w.NoResult || end.Stopped != "" && !exportsAnyway {
 		r.State, r.Seconds = job.Stopped, time.Since(w.began).Seconds()
 		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
 			return errors.New(why)
@@ -37,12 +38,15 @@ func (w *watcher) export(ctx context.Context) error {
 		return fmt.Errorf("export: %w", err)
 	}
 	r.SetExport(name)
-	r.AdapterSHA256, r.Digest, r.Seconds = e.SHA256, e.Newest.Digest, time.Since(w.began).Seconds()
+	r.AdapterSHA256, r.Digest = e.SHA256, e.Newest.Digest
+	r.Seconds = time.Since(w.began).Seconds()
 	if eval := e.Newest.Eval; eval != nil {
 		r.ValidationLoss = new(train.MeanLoss(eval.Counters))
 	}
 	if v := e.Newest.BestSoFar; v != nil {
-		r.BestStep, r.ValidationLoss, r.EarlyStopped = e.Step, new(train.MeanLoss(v.Best.Counters)), w.spec.StopsEarly(v.Since)
+		r.BestStep = e.Step
+		r.ValidationLoss = new(train.MeanLoss(v.Best.Counters))
+		r.EarlyStopped = w.spec.StopsEarly(v.Since)
 	}
 	if r.Choice != nil {
 		r.BestStep, r.ValidationLoss = e.Step, nil // the evaluation sets it
@@ -64,13 +68,16 @@ func (w *watcher) addMetrics() error {
 	steps, err := r.Curve()
 	var seconds, tokens, bytes float64
 	for _, m := range steps {
-		seconds, tokens, bytes = seconds+m.Seconds, tokens+float64(m.Tokens), bytes+float64(m.BytesSent)
+		seconds += m.Seconds
+		tokens += float64(m.Tokens)
+		bytes += float64(m.BytesSent)
 		r.Loss, r.Files.Metrics = &m.Loss, run.MetricsFile
 	}
 	if seconds > 0 {
 		r.TokensPerSecond, r.BytesPerStep = tokens/seconds, bytes/float64(len(steps))
 	}
-	if missing := int(r.Steps) - len(steps); w.status.MetricsError != "" {
+	missing := int(r.Steps) - len(steps)
+	if w.status.MetricsError != "" {
 		w.keepWarning(w.status.MetricsError)
 	} else if err == nil && missing > 0 && !w.NoResult {
 		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine",

@@ -16,8 +16,8 @@ import (
 // exportState exports the checkpoint of a name, or with "" the job's result as the store has it.
 func (t *training) exportState(ctx context.Context, name, dir string) (export.Result, error) {
 	r := t.run
-	return export.FromStore(ctx, t.store,
-		export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}, dir, t.spec.BaseModel)
+	j := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}
+	return export.FromStore(ctx, t.store, j, dir, t.spec.BaseModel)
 }
 
 // storedStates returns the wanted checkpoints of the run's steps, the earliest first. Of the generations of a step, which

@@ -46,7 +46,9 @@ const (
 
 // watch returns when the job has ended, with its error.
 func (w *watcher) watch(ctx context.Context) error {
-	w.since, w.told, w.joined, w.health = time.Now(), map[string]bool{}, map[string]bool{}, w.newHealth()
+	w.since = time.Now()
+	w.told, w.joined = map[string]bool{}, map[string]bool{}
+	w.health = w.newHealth()
 	detach := ctx.Done()
 	if !w.keepRunning {
 		detach = nil

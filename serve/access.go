@@ -16,7 +16,8 @@ var sameOrigin = http.NewCrossOriginProtection()
 // admit returns an error unless a request may do what needs a role. A server on loopback admits all, as long as it never had a key.
 func (s *Server) admit(r *http.Request, needed keys.Role) error {
 	all, err := s.keys.List()
-	role, isOpen := keys.RoleOf(all, secretOf(r)), s.loopback && len(all) == 0
+	role := keys.RoleOf(all, secretOf(r))
+	isOpen := s.loopback && len(all) == 0
 	switch {
 	case err != nil:
 		return err

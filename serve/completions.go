@@ -46,7 +46,8 @@ const (
 func (g generation) config() (c carillon.GenerationConfig, err error) {
 	c.Temperature, c.TopK, c.RepetitionPenalty, c.StopStrings = g.Temperature, g.TopK, g.RepetitionPenalty, g.Stop
 	c.Seed = uint64(*cmp.Or(g.Seed, new(int64(job.HashName(rand.Text())))))
-	if c.TopP = *cmp.Or(g.TopP, new(1.0)); c.TopP == 0 { // the smallest set of tokens
+	c.TopP = *cmp.Or(g.TopP, new(1.0))
+	if c.TopP == 0 { // the smallest set of tokens
 		c.TopK = 1
 	}
 	if g.MaxCompletion != nil && g.MaxTokens != nil && *g.MaxCompletion != *g.MaxTokens {
@@ -186,8 +187,10 @@ type reply struct {
 func newReply(w http.ResponseWriter, g generation, isChat bool) *reply {
 	head := object{"id": "cmpl-" + rand.Text(), "object": "text_completion", "created": time.Now().Unix(), "model": g.Model}
 	if isChat {
-		head["id"], head["object"] = "chatcmpl-"+rand.Text(),
-			map[bool]string{false: "chat.completion", true: "chat.completion.chunk"}[g.Stream]
+		head["id"], head["object"] = "chatcmpl-"+rand.Text(), "chat.completion"
+		if g.Stream {
+			head["object"] = "chat.completion.chunk"
+		}
 	}
 	return &reply{generation: g, w: w, isChat: isChat, head: head}
 }
@@ -231,12 +234,14 @@ func (r *reply) sendData(data []byte) {
 	control := http.NewResponseController(r.w)
 	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	fmt.Fprintf(r.w, "data: %s\n\n", data)
-	_, _, r.begun = control.Flush(), control.SetWriteDeadline(time.Time{}), true
+	_ = control.Flush()
+	_ = control.SetWriteDeadline(time.Time{})
+	r.begun = true
 }
 
 func (r *reply) finish(a carillon.Answer) error {
-	reason, usage := "stop",
-		object{"prompt_tokens": a.PromptTokens, "completion_tokens": a.Tokens, "total_tokens": a.PromptTokens + a.Tokens}
+	usage := object{"prompt_tokens": a.PromptTokens, "completion_tokens": a.Tokens, "total_tokens": a.PromptTokens + a.Tokens}
+	reason := "stop"
 	if a.Cut {
 		reason = "length"
 	}

@@ -82,8 +82,8 @@ func jobObject(j jobs.Job) object {
 	o := object{
 		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": openAIStatus[j.State],
 		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
-		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile), "result_files": []string{},
-		"integrations":    []string{},
+		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile),
+		"result_files": []string{}, "integrations": []string{},
 		"hyperparameters": h, "method": object{"type": "supervised", "supervised": object{"hyperparameters": h}},
 		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata,
 		"trained_tokens": orNull(j.Tokens),
@@ -101,9 +101,11 @@ func jobObject(j jobs.Job) object {
 			o["result_files"] = []string{j.ResultFile()}
 		}
 	case j.State == job.Failed:
-		o["error"] = object{
-			"code": map[bool]string{true: "invalid_input", false: "server_error"}[j.BadInput], "message": j.Error, "param": nil,
+		code := "server_error"
+		if j.BadInput {
+			code = "invalid_input"
 		}
+		o["error"] = object{"code": code, "message": j.Error, "param": nil}
 	}
 	return o
 }
@@ -163,7 +165,8 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 		}
 		if e.Step != nil {
 			data := metricsObject(*e.Step)
-			all[i]["type"], all[i]["data"], data["total_steps"] = "metrics", data, e.Steps
+			data["total_steps"] = e.Steps
+			all[i]["type"], all[i]["data"] = "metrics", data
 		}
 	}
 	return pageOf(r, all, usualPage)
@@ -183,9 +186,8 @@ func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 	for i, c := range saved {
 		all[i] = object{
 			"id": fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step), "object": "fine_tuning.job.checkpoint",
-			"created_at":         c.Created.Unix(),
-			"fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model, "step_number": c.Metrics.Step,
-			"metrics": metricsObject(c.Metrics),
+			"created_at": c.Created.Unix(), "fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model,
+			"step_number": c.Metrics.Step, "metrics": metricsObject(c.Metrics),
 		}
 	}
 	return pageOf(r, all, usualPage)

@@ -41,9 +41,11 @@ func decode(r *http.Request, into any) error {
 }
 
 func decodeParam(name string, text json.RawMessage, into any) error {
-	if values, isLacking := neutral[name]; string(text) == "null" || slices.Contains(values, canonical(text)) {
+	values, isLacking := neutral[name]
+	if string(text) == "null" || slices.Contains(values, canonical(text)) {
 		return nil
-	} else if isLacking {
+	}
+	if isLacking {
 		return httperr.Invalid(name, "this server cannot do that: expected %s, or leave it out", strings.Join(values, " or "))
 	}
 	one, _ := json.Marshal(map[string]json.RawMessage{name: text}) // it was JSON before
@@ -89,11 +91,13 @@ const maxPage = 10_000
 func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (any, error) {
 	query, limit := r.URL.Query(), usualLimit
 	for name := range query {
-		if family, _, _ := strings.Cut(name, "["); !slices.Contains(append(known, "after", "limit", "order"), family) {
+		family, _, _ := strings.Cut(name, "[")
+		if !slices.Contains(append(known, "after", "limit", "order"), family) {
 			return nil, httperr.Invalid(name, "this server does not support it")
 		}
 	}
-	if text := query.Get("limit"); query.Has("limit") {
+	if query.Has("limit") {
+		text := query.Get("limit")
 		if limit, _ = strconv.Atoi(text); limit < 1 || limit > maxPage {
 			return nil, httperr.Invalid("limit", "%q; expected 1 to %d", text, maxPage)
 		}

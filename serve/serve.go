@@ -103,7 +103,8 @@ func (s *Server) listen(c Config) error {
 		return job.BadInput(fmt.Errorf("%w; expected host:port, such as 127.0.0.1:8000", err))
 	}
 	all, err := s.keys.List()
-	switch s.loopback = address.IP.IsLoopback(); {
+	s.loopback = address.IP.IsLoopback()
+	switch {
 	case err != nil:
 		return err
 	case !s.loopback && c.Certificate == nil:
@@ -117,7 +118,8 @@ func (s *Server) listen(c Config) error {
 	}
 	s.listener, s.scheme = netutil.LimitListener(l, maxConnections), "http"
 	if c.Certificate != nil {
-		s.listener, s.scheme = tls.NewListener(s.listener, &tls.Config{Certificates: []tls.Certificate{*c.Certificate}}), "https"
+		s.listener = tls.NewListener(s.listener, &tls.Config{Certificates: []tls.Certificate{*c.Certificate}})
+		s.scheme = "https"
 	}
 	return nil
 }
@@ -127,8 +129,11 @@ func (s *Server) open(ctx context.Context, c Config) error {
 		return err
 	}
 	locked, err := s.lock.TryLock()
+	if err != nil {
+		return err
+	}
 	if !locked {
-		return cmp.Or(err, job.BadInput(fmt.Errorf("another server is using %s; expected a folder for each", c.Dir)))
+		return job.BadInput(fmt.Errorf("another server is using %s; expected a folder for each", c.Dir))
 	}
 	if s.models, err = models.New(ctx, s.env, c.Models, cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)); err != nil {
 		return err

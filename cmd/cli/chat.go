@@ -54,10 +54,10 @@ func (f chatFlags) run(cmd *cobra.Command) error {
 	defer models[0].Close()
 	if f.withBase {
 		base, err := models[0].Base(cmd.Context())
-		models = append(models, base)
 		if err != nil {
 			return err
 		}
+		models = append(models, base)
 	}
 	c := conversation{flags: f, models: models, out: cmd.OutOrStdout()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
@@ -75,7 +75,8 @@ type conversation struct {
 func (c *conversation) run(ctx context.Context, in io.Reader) error {
 	prompt := isTerminal(in)
 	lines, readErr := readLines(in)
-	for c.reset(); ; {
+	c.reset()
+	for {
 		if prompt {
 			fmt.Fprint(c.out, "> ")
 		}
@@ -96,7 +97,8 @@ func (c *conversation) run(ctx context.Context, in io.Reader) error {
 // readLines reads lines in the background, because a read cannot be interrupted. The error is for when
 // the channel is closed.
 func readLines(in io.Reader) (<-chan string, func() error) {
-	lines, scanner := make(chan string), bufio.NewScanner(in)
+	lines := make(chan string)
+	scanner := bufio.NewScanner(in)
 	scanner.Buffer(nil, 1<<20)
 	go func() {
 		defer close(lines)

@@ -68,7 +68,8 @@ func (f columnFlags) dataset(cmd *cobra.Command, path string) (carillon.Dataset,
 	case f.text != "":
 		d.Input = slices.DeleteFunc([]string{f.text, f.text2}, func(name string) bool { return name == "" })
 	}
-	d.Path, d.Template = path, job.Template(strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(string(d.Template)))
+	d.Path = path
+	d.Template = job.Template(strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t").Replace(string(d.Template)))
 	return d, nil
 }
 
@@ -83,8 +84,11 @@ func (f columnFlags) changes(cmd *cobra.Command) ([]string, error) {
 	if d.Limit > 0 {
 		limit = strconv.Itoa(d.Limit)
 	}
-	return keysOf("datasets.type", d.Type, "datasets.input", input, "datasets.output", d.Output, "datasets.template", string(d.Template),
-		"datasets.limit", limit, "split_by", f.splitBy, "baseline", f.baseline, "balance_by", f.balanceBy), err
+	return keysOf(
+		"datasets.type", d.Type, "datasets.input", input, "datasets.output", d.Output,
+		"datasets.template", string(d.Template), "datasets.limit", limit,
+		"split_by", f.splitBy, "baseline", f.baseline, "balance_by", f.balanceBy,
+	), err
 }
 
 // withCommands returns the text of an error that lists the readings of a table, with a command for each. command is

@@ -85,7 +85,8 @@ func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	if f.set, f.Settings, err = compare.ParseSettings(f.set); err != nil {
 		return usage(cmd, "--set %v", err)
 	}
-	switch f.Methods, err = compare.ParseMethods(f.methods); {
+	f.Methods, err = compare.ParseMethods(f.methods)
+	switch {
 	case err != nil:
 		return usage(cmd, "--methods: %v", err)
 	case f.Shots < 0:

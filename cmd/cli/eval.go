@@ -205,17 +205,17 @@ func (f evalFlags) evaluate(cmd *cobra.Command, env carillon.Env, read reader) (
 	defer models[0].Close()
 	if f.withBase {
 		base, err := models[0].Base(cmd.Context())
-		models = append(models, base)
 		if err != nil {
 			return nil, err
 		}
+		models = append(models, base)
 	}
 	for _, m := range models {
 		r, err := f.evaluateModel(cmd, m, read)
-		results = append(results, r)
 		if err != nil {
 			return nil, err
 		}
+		results = append(results, r)
 	}
 	return results, nil
 }
@@ -255,8 +255,9 @@ func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result
 		return json.NewEncoder(w).Encode(e)
 	}
 	lines := report.Evaluation(e.Scores, len(all) == 1)
-	if width := len(slices.MaxFunc(all, func(a, b *carillon.Result) int { return len(a.Model) - len(b.Model) }).Model); len(all) > 1 {
-		lines[0] = fmt.Sprintf("%-*s  %s", width, r.Model, lines[0])
+	if len(all) > 1 {
+		longest := slices.MaxFunc(all, func(a, b *carillon.Result) int { return len(a.Model) - len(b.Model) })
+		lines[0] = fmt.Sprintf("%-*s  %s", len(longest.Model), r.Model, lines[0])
 	}
 	_, err := io.WriteString(w, strings.Join(append(lines, report.Groups(f.by, e.By)...), "\n")+"\n"+report.Answers(e.Samples))
 	return err

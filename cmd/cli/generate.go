@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -79,8 +78,14 @@ func (f *generateFlags) addSamplingFlags(cmd *cobra.Command) {
 }
 
 func (f generateFlags) run(cmd *cobra.Command, prompts []string) error {
+	if err := f.checkPrompts(cmd, prompts); err != nil {
+		return err
+	}
 	adapters, err := f.parse(cmd)
-	if err := cmp.Or(f.checkPrompts(cmd, prompts), err, f.check(cmd)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := f.check(cmd); err != nil {
 		return err
 	}
 	lines, err := f.requestLines(cmd, prompts, adapters)
@@ -177,8 +182,10 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 		if stream {
 			a.Text = ""
 		}
-		err = cmp.Or(err, f.printAnswer(out, lines[i], a))
+		if err := f.printAnswer(out, lines[i], a); err != nil {
+			return err
+		}
 	}
 	reportCuts(cmd, all)
-	return err
+	return nil
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -76,5 +77,5 @@ func createFile(path string, text []byte) error {
 		return err
 	}
 	_, err = f.Write(text)
-	return cmp.Or(err, f.Close())
+	return errors.Join(err, f.Close())
 }

@@ -42,8 +42,11 @@ func keysCommand() *cobra.Command {
 func listKeys(cmd *cobra.Command, file keys.File) error {
 	all, err := file.List()
 	for _, k := range all {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s\t%s\tmade %s%s\n",
-			k.Name, k.Role, k.Created.Format(time.DateOnly), map[bool]string{true: "\trevoked"}[k.Revoked])
+		line := fmt.Sprintf("%s\t%s\tmade %s", k.Name, k.Role, k.Created.Format(time.DateOnly))
+		if k.Revoked {
+			line += "\trevoked"
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), line)
 	}
 	return err
 }

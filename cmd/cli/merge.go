@@ -93,7 +93,8 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 		return nil, err
 	}
 	info, _, err := export.Open(f.adapter)
-	switch _, noModel := os.Stat(filepath.Join(f.adapter, "config.json")); {
+	_, noModel := os.Stat(filepath.Join(f.adapter, "config.json"))
+	switch {
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
 	case errors.Is(err, fs.ErrNotExist):
@@ -114,8 +115,12 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 
 func (f *mergeFlags) locateBaseOfModel(cmd *cobra.Command) error {
 	name, _, err := export.ReadBase(f.adapter)
-	if f.base = cmp.Or(f.base, name); err != nil || f.base == "" {
-		return cmp.Or(err, usage(cmd, "--base is missing: %s does not say which model it was trained from", f.adapter))
+	if err != nil {
+		return err
+	}
+	f.base = cmp.Or(f.base, name)
+	if f.base == "" {
+		return usage(cmd, "--base is missing: %s does not say which model it was trained from", f.adapter)
 	}
 	return locateResult(cmd, &f.base)
 }

@@ -88,7 +88,8 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if err != nil {
 		return cfg, err
 	}
-	if cfg.Name = f.name; cfg.Name == "" {
+	cfg.Name = f.name
+	if cfg.Name == "" {
 		if cfg.Name, err = hostName(); err != nil {
 			return cfg, err
 		}
@@ -129,13 +130,15 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	for i := range cfg.Devices {
 		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
 	}
-	cfg.Dir, cfg.Listen, cfg.Advertise, cfg.Command = f.dir, f.listen, f.advertise, []string{exe}
+	cfg.Dir, cfg.Listen, cfg.Advertise = f.dir, f.listen, f.advertise
+	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.ViaHub = f.hub
 	if f.hub && (f.listen != "" || f.advertise != "") {
 		return cfg, usage(cmd, "--hub accepts no connections: leave out --listen and --advertise")
 	}
-	cfg.Output, cfg.Log = cmd.ErrOrStderr(), slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+	cfg.Output = cmd.ErrOrStderr()
+	cfg.Log = slog.New(slog.NewTextHandler(cfg.Output, nil))
 	return cfg, nil
 }
 

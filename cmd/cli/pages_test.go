@@ -50,7 +50,8 @@ func clone(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(err)
 	defer be.Close()
 	for name, config := range standIns {
-		if dir := ts.MkAbs(name); *realModels {
+		dir := ts.MkAbs(name)
+		if *realModels {
 			linkRealModel(ts, name)
 		} else {
 			ts.Check(infertest.Make(be, dir, config, infertest.Vocab, 1))
@@ -91,7 +92,8 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 
 // typeLine gives a command of carillon to the shell.
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
-	if verb := strings.Fields(line)[1]; !*realModels {
+	verb := strings.Fields(line)[1]
+	if !*realModels {
 		flags := shortFlags[verb]
 		// a token of a stand-in is one byte
 		if (verb == "train" || verb == "compare" || verb == "sweep") && strings.Contains(line, "mails") {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -73,7 +72,10 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	if len(f.adapters) > 1 {
 		return usage(cmd, "--adapter is given %d times; expected one model", len(f.adapters))
 	}
-	if err := cmp.Or(f.findFile(cmd, args), checkTableName(cmd, "--out", f.out)); err != nil {
+	if err := f.findFile(cmd, args); err != nil {
+		return err
+	}
+	if err := checkTableName(cmd, "--out", f.out); err != nil {
 		return err
 	}
 	env, v := f.env(cmd)
@@ -157,7 +159,8 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []strin
 
 // write chooses the format of the result: by --out, else by the file's own, else lines for people.
 func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []schema.Input, all []carillon.Prediction) error {
-	table, name := m.Table(inputs, all), filepath.Base(f.data.Path)
+	table := m.Table(inputs, all)
+	name := filepath.Base(f.data.Path)
 	switch {
 	case f.out != "":
 		err := writeTable(f.out, table)

@@ -54,7 +54,8 @@ func (f generateFlags) requestLines(cmd *cobra.Command, args []string, adapters 
 
 // readLines reads the lines of --prompts. It skips empty ones.
 func (f generateFlags) readLines(cmd *cobra.Command) (all []requestLine, err error) {
-	name, text := f.prompts, []byte(nil)
+	var text []byte
+	name := f.prompts
 	if name == "-" {
 		name = "standard input"
 		text, err = io.ReadAll(cmd.InOrStdin())
@@ -62,12 +63,14 @@ func (f generateFlags) readLines(cmd *cobra.Command) (all []requestLine, err err
 		text, err = os.ReadFile(name)
 	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
-		if r := (requestLine{from: fmt.Sprintf("%s:%d", name, i+1)}); len(bytes.TrimSpace(line)) > 0 {
-			if err := r.read(line); err != nil {
-				return nil, fmt.Errorf("%s: %w", r.from, err)
-			}
-			all = append(all, r)
+		if len(bytes.TrimSpace(line)) == 0 {
+			continue
 		}
+		r := requestLine{from: fmt.Sprintf("%s:%d", name, i+1)}
+		if err := r.read(line); err != nil {
+			return nil, fmt.Errorf("%s: %w", r.from, err)
+		}
+		all = append(all, r)
 	}
 	if err == nil && all == nil {
 		err = fmt.Errorf("%s: there are no requests", name)

@@ -57,8 +57,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch",
-			strings.Join(f.watch, ","))...)
+		watch := strings.Join(f.watch, ",")
+		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch)...)
 	}
 	if err != nil {
 		return nil, err
@@ -128,7 +128,10 @@ func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, spec job.Spec, e
 	if r == nil || err != nil && r.State != job.Finished && (r.State != job.Stopped || errors.Is(err, context.Canceled)) {
 		return err
 	}
-	return cmp.Or(f.print(cmd, r, spec), err)
+	if printErr := f.print(cmd, r, spec); printErr != nil {
+		return printErr
+	}
+	return err
 }
 
 func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err error) {
@@ -167,7 +170,8 @@ func useCommand(r *carillon.Run) string {
 	if r.ExportsFullModel() {
 		model = "--base " + shellescape.Quote(r.Export)
 	}
-	switch input, _ := export.ReadInputFormat(r.Export); {
+	input, _ := export.ReadInputFormat(r.Export)
+	switch {
 	case r.Task.HasHead():
 		return "carillon predict " + model + " FILE --out predicted.csv"
 	case !r.Task.Generates():
@@ -195,12 +199,11 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, spec job.Spec, suffix str
 // sameCommand returns the running command with the flags that say where it trains. All others are in the recipe beside
 // the result.
 func sameCommand(cmd *cobra.Command) string {
+	omitted := append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...)
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {
-		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares" ||
-			slices.Contains(append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...),
-				f.Name):
+		case cmd.Name() == "train" && f.Name != "folds" && f.Name != "shares", slices.Contains(omitted, f.Name):
 		case f.Value.Type() == "bool":
 			text += " --" + f.Name
 		default:

@@ -213,8 +213,8 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	err = ts.Exec(args[1], args[2:]...)
 	var exit *exec.ExitError
-	if got := 0; errors.As(err, &exit) {
-		if got = exit.ExitCode(); got != want {
+	if errors.As(err, &exit) {
+		if got := exit.ExitCode(); got != want {
 			ts.Fatalf("%q ends with status %d, expected %d", args[1:], got, want)
 		}
 		return
@@ -238,7 +238,7 @@ func TestRunPrintsAnErrorOnce(t *testing.T) {
 	if code := execute(t.Context(), Carillon(), []string{"export", "--run", "nowhere"}, nil, &stdout, &stderr); code != 1 {
 		t.Errorf("status %d, want 1", code)
 	}
-	if got := stderr.String(); bytes.Count(stderr.Bytes(), []byte("\n")) != 1 || stdout.Len() > 0 {
+	if got := stderr.String(); strings.Count(got, "\n") != 1 || stdout.Len() > 0 {
 		t.Errorf("stderr %q, stdout %q; want one line on stderr", got, stdout.String())
 	}
 }

@@ -60,10 +60,12 @@ func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) er
 }
 
 func printPruned(out io.Writer, p inputs.Pruned, dryRun bool) error {
-	w, total, verb := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), uint64(0), "removed"
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	verb := "removed"
 	if dryRun {
 		verb = "would remove"
 	}
+	var total uint64
 	for _, o := range p.Removed {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", o.Kind(), humanize.Bytes(uint64(o.Size)), o.Key)
 		total += uint64(o.Size)

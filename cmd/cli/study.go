@@ -38,8 +38,8 @@ func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
 
 // trainAndStudy trains a plan, and then its folds and shares.
 func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
-	series, err := trial.OpenStudy(cmd.Context(), env, p, trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers},
-		f.study.shares)
+	cfg := trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers}
+	series, err := trial.OpenStudy(cmd.Context(), env, p, cfg, f.study.shares)
 	if err != nil {
 		return err
 	}

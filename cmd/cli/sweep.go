@@ -79,10 +79,10 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 	}
 	for _, text := range f.try {
 		d, err := sweep.ParseDimension(text)
-		f.config.Space = append(f.config.Space, d)
 		if err != nil {
 			return usage(cmd, "--try %v", err)
 		}
+		f.config.Space = append(f.config.Space, d)
 	}
 	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
 		return usage(cmd, "--budget %s: expected a number of whole runs, such as 4; a time would give another table on another machine",

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +126,8 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 // parse checks the flags, and converts them.
 func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	changed := cmd.Flags().Changed
-	switch f.local.Drills, err = job.ParseDrills(f.drill); {
+	f.local.Drills, err = job.ParseDrills(f.drill)
+	switch {
 	case err != nil:
 		return usage(cmd, "--drill: %v", err)
 	case f.findLR && (f.resume || f.dryRun):
@@ -143,7 +143,10 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	case changed("nodes"):
 		f.set = append(f.set, "nodes="+strconv.Itoa(f.nodes))
 	}
-	err = cmp.Or(f.estimate.parse(cmd, f.dryRun), f.study.parse(cmd))
+	if err := f.estimate.parse(cmd, f.dryRun); err != nil {
+		return err
+	}
+	err = f.study.parse(cmd)
 	f.keepsLast = f.study.wanted() // a fold that chooses its state would flatter its score
 	return err
 }

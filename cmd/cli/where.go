@@ -24,7 +24,8 @@ func (f *whereFlags) add(cmd *cobra.Command) {
 
 // runner returns where to train. Call done afterwards.
 func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), err error) {
-	switch f.local.Drills, err = job.ParseDrills(f.drill); {
+	f.local.Drills, err = job.ParseDrills(f.drill)
+	switch {
 	case err != nil:
 		return nil, nil, usage(cmd, "--drill: %v", err)
 	case !cmd.Flags().Changed("coordinators"):

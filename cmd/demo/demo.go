@@ -55,7 +55,8 @@ type demo struct {
 
 // Run runs the demo. All that it shows is an event.
 func Run(ctx context.Context, env carillon.Env, o Options) error {
-	d, began := &demo{Options: o, env: env}, time.Now()
+	began := time.Now()
+	d := &demo{Options: o, env: env}
 	if _, err := os.Stat(small.recipe); err != nil {
 		return fmt.Errorf("%s is missing: run the demo in the root directory of Carillon's repository", small.recipe)
 	}
@@ -101,7 +102,8 @@ func (d *demo) choose(ctx context.Context) (p *carillon.Plan, err error) {
 const assistantMemory = 6e9
 
 func (d *demo) checkAssistant(kind string) error {
-	switch memory, err := mem.VirtualMemory(); {
+	memory, err := mem.VirtualMemory()
+	switch {
 	case d.Small:
 		return errors.New("--small")
 	case kind == backend.Go:
@@ -121,10 +123,10 @@ func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
 	if err == nil {
 		recipe, err = recipe.With(append(s.set, fmt.Sprint("max_steps=", d.steps))...)
 	}
-	recipe.Name = "demo"
 	if err != nil {
 		return nil, err
 	}
+	recipe.Name = "demo"
 	return carillon.NewPlan(ctx, d.env, recipe)
 }
 
@@ -146,11 +148,14 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
 	dir := filepath.Join(d.Out, name)
 	recipe, err := p.Recipe.With(fmt.Sprint("nodes=", nodes), "output_dir="+dir)
-	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	// its notes are known
-	if p, err = carillon.NewPlan(ctx, carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline}, recipe); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	quiet := carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline} // the plan's notes were already shown
+	if p, err = carillon.NewPlan(ctx, quiet, recipe); err != nil {
 		return nil, err
 	}
 	r, err := carillon.Train(ctx, d.env, p, o)
@@ -175,8 +180,11 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 		d.note("\n  %s\n    before: %s\n    after:  %s",
 			report.OneLine(prompt), report.OneLine(answers[2*i].Text), report.OneLine(answers[2*i+1].Text))
 	}
-	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s",
-		map[bool]string{true: "chat", false: "generate"}[d.chat], r.Export, r.Path(r.Files.Report))
+	verb := "generate"
+	if d.chat {
+		verb = "chat"
+	}
+	d.note("\nask it yourself: carillon %s --adapter %s\nreport: %s", verb, r.Export, r.Path(r.Files.Report))
 	return nil
 }
 
@@ -195,7 +203,11 @@ func (d *demo) answers(ctx context.Context, r *carillon.Run) ([]carillon.Answer,
 	for _, prompt := range d.prompts {
 		requests = append(requests, d.request(base, prompt), d.request(tuned, prompt))
 	}
-	return carillon.Generate(ctx, requests, carillon.GenerationConfig{MaxNewTokens: map[bool]int{true: 32, false: 12}[d.chat]})
+	config := carillon.GenerationConfig{MaxNewTokens: 12}
+	if d.chat {
+		config.MaxNewTokens = 32
+	}
+	return carillon.Generate(ctx, requests, config)
 }
 
 func (d *demo) request(m *carillon.Model, prompt string) carillon.Request {
@@ -216,9 +228,14 @@ func losses(r *carillon.Run) (before, after float64, ok bool) {
 // check compares the two adapters. It returns an error if the demo has failed.
 func (d *demo) check(three, one *carillon.Run) error {
 	same := three.AdapterSHA256 == one.AdapterSHA256
+	relation := "=="
+	if !same {
+		relation = "!="
+	}
 	d.note("same result: adapter sha256 %s (3 nodes, a node and the leader killed, one joined) %s %s (1 node)",
-		three.AdapterSHA256, map[bool]string{true: "==", false: "!="}[same], one.AdapterSHA256)
-	switch before, after, _ := losses(three); {
+		three.AdapterSHA256, relation, one.AdapterSHA256)
+	before, after, _ := losses(three)
+	switch {
 	case !same:
 		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
 	case !d.chat && after >= before: // whoever reads a chat model's answers judges them

@@ -116,7 +116,8 @@ func inside(body *hclsyntax.Body, name string, fn func(*hclsyntax.Body)) {
 func (p *policy) resource(b *hclsyntax.Block) {
 	name, body := b.Labels[0]+"."+b.Labels[1], b.Body
 	p.need(!inState.MatchString(b.Labels[0]), "%s would put a secret into Terraform's state", name)
-	if role := p.text(body, "role"); strings.HasPrefix(b.Labels[0], "google_") && body.Attributes["role"] != nil {
+	role := p.text(body, "role")
+	if strings.HasPrefix(b.Labels[0], "google_") && body.Attributes["role"] != nil {
 		p.need(slices.Contains(roles, role), "%s gives the role %s", name, role)
 	}
 	switch b.Labels[0] {

@@ -78,7 +78,9 @@ func newSetup(p *plan.Plan, m Machines) (j setup, err error) {
 		return j, err
 	}
 	spec := p.Spec
-	m.Cores, spec.Nodes, spec.ReinitWeights = cmp.Or(m.Cores, 12*m.Devices), m.Count, true // config.json alone gives the shapes
+	spec.Nodes = m.Count
+	spec.ReinitWeights = true // config.json alone gives the shapes
+	m.Cores = cmp.Or(m.Cores, 12*m.Devices)
 	j = setup{
 		Machines: m,
 		plan: launch.MemoryPlan{

@@ -13,11 +13,9 @@ import (
 func (e Estimate) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
+	step := fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())
 	for _, line := range [][2]string{
-		{
-			"a step", fmt.Sprintf("%s for %s tokens, limited by %s",
-				seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit()),
-		},
+		{"a step", step},
 		{"  forward", phase(e.Step.Forward)},
 		{"  backward", phase(e.Step.Backward)},
 		{"  then", phase(e.Step.Update)},
@@ -68,7 +66,7 @@ func (e Estimate) jobText() string {
 
 // seconds formats a time with two or three digits.
 func seconds(s float64) string {
-	switch d := time.Duration(s * float64(time.Second)); {
+	switch {
 	case s >= 7200:
 		return fmt.Sprintf("%.1f hours", s/3600)
 	case s >= 600:
@@ -76,6 +74,7 @@ func seconds(s float64) string {
 	case s >= 1:
 		return fmt.Sprintf("%.1f s", s)
 	default:
+		d := time.Duration(s * float64(time.Second))
 		return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
 	}
 }

@@ -75,7 +75,8 @@ type setup struct {
 func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 	for _, k := range all {
 		k.FLOPs, k.Bytes = fill*k.FLOPs, fill*k.Bytes
-		if seconds := j.Device.Roofline(k) / rooflineShare; k.Backward {
+		seconds := j.Device.Roofline(k) / rooflineShare
+		if k.Backward {
 			j.backward += seconds
 		} else {
 			j.forward += seconds
@@ -91,13 +92,15 @@ func (j setup) busy() float64 {
 // step estimates a step of the machine, and of the device, with the most lanes.
 func (j setup) step() Step {
 	lanes := float64(ceilDiv(j.plan.Spec.Lanes, j.Count*j.Devices))
-	m, waiting := j.plan.Base.Memory, float64(j.plan.Predict().Offloaded())
+	m := j.plan.Base.Memory
+	waiting := float64(j.plan.Predict().Offloaded())
 	s := Step{
 		Forward:  []Resource{{computing, lanes * j.forward}, {copies, (float64(m.Trained) + waiting) / copyRate}},
 		Backward: []Resource{{computing, lanes * j.backward}, {copies, (j.gradientBytes(lanes) + waiting) / copyRate}},
 		Update:   []Resource{{updating, j.update()}},
 	}
-	if sum := j.sum(); m.Parts > 1 {
+	sum := j.sum()
+	if m.Parts > 1 {
 		s.Backward = append(s.Backward, sum...)
 	} else { // nothing overlaps the sum of a single part
 		last := busiest(append(sum, s.Update...))

@@ -33,7 +33,8 @@ func (p *Plan) choosePooling(env run.Env) (err error) {
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := p.Spec
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
-	if p.Base, err = model.Inspect(s); err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
+	p.Base, err = model.Inspect(s)
+	if err != nil || !p.Base.NewPooler || s.Method != "lora" || s.InitFrom != "" || p.savesPooler() {
 		return err
 	}
 	lora := *s.LoRA // other plans may share the section
@@ -52,7 +53,8 @@ func (p *Plan) savesPooler() bool {
 // templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
 // that had to be fixed.
 func (p *Plan) templateAsSaved() (template string, err error) {
-	if template = p.Spec.ChatTemplate; strings.HasSuffix(template, ".jinja") {
+	template = p.Spec.ChatTemplate
+	if strings.HasSuffix(template, ".jinja") {
 		if template, err = chat.TemplateText(template); err != nil {
 			return "", err
 		}
@@ -71,7 +73,8 @@ func (p *Plan) templateAsSaved() (template string, err error) {
 
 // announceBase says what the job leaves out of the base model, and what it adds.
 func (p *Plan) announceBase(env run.Env) {
-	if takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead(); p.Base.HeadNote != "" && !takesHead {
+	takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead()
+	if p.Base.HeadNote != "" && !takesHead {
 		env.Note(p.Base.HeadNote)
 	}
 	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {

@@ -28,14 +28,17 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.corpus, err = data.LoadFor(ctx, p.Spec, base, env); err != nil {
 		return err
 	}
-	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err == nil && p.Spec.TaskType.Output() == job.Number {
+	if p.Spec, err = resolveTask(p.corpus, p.Spec, base == guess.EncoderDecoder); err != nil {
+		return err
+	}
+	if p.Spec.TaskType.Output() == job.Number {
 		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
 		p.Spec.Input.Unit = p.Spec.TargetScale
-		p.Spec.NewHead, err = needsNewHead(p.Spec, env)
+		if p.Spec.NewHead, err = needsNewHead(p.Spec, env); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		p.Spec, err = p.corpus.WeighRare(p.Spec)
-	}
+	p.Spec, err = p.corpus.WeighRare(p.Spec)
 	return err
 }
 
@@ -103,8 +106,8 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
-	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context},
-		env)
+	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}
+	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m, env)
 	switch {
 	case err != nil:
 		return err

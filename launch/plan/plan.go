@@ -86,9 +86,14 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 	}
 	p.Spec, p.Resume = p.Spec.WithResolved(saved), true
 	if p.Spec.ChatTemplate != saved.ChatTemplate {
-		p.Spec.ChatTemplate, err = p.templateAsSaved()
+		if p.Spec.ChatTemplate, err = p.templateAsSaved(); err != nil {
+			return nil, job.BadInput(err)
+		}
 	}
-	return p, job.BadInput(cmp.Or(err, p.inspect(ctx, env), p.checkMetric()))
+	if err := p.inspect(ctx, env); err != nil {
+		return nil, job.BadInput(err)
+	}
+	return p, job.BadInput(p.checkMetric())
 }
 
 // locate validates a recipe, and fetches the models that it names.
@@ -134,7 +139,8 @@ func (p *Plan) inspect(ctx context.Context, env run.Env) (err error) {
 	if err := s.Validate(); err != nil { // some keys depend on the task
 		return err
 	}
-	switch err = p.inspectBase(ctx); {
+	err = p.inspectBase(ctx)
+	switch {
 	case err != nil:
 		return err
 	case s.SequenceLen > p.Base.Context-p.Base.VirtualTokens && p.Base.VirtualTokens > 0:

@@ -138,20 +138,28 @@ func readRecords[T any](dir string) (all []T, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	for i := 0; i < len(folders) && err == nil; i++ {
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range folders {
+		if !isID(f.Name()) { // it is not ours
+			continue
+		}
 		var record T
-		folder := filepath.Join(dir, folders[i].Name())
-		switch text, failed := os.ReadFile(filepath.Join(folder, recordFile)); {
-		case !isID(folders[i].Name()): // it is not ours
-		case errors.Is(failed, fs.ErrNotExist):
-			err = os.RemoveAll(folder)
-		case failed != nil || json.Unmarshal(text, &record) != nil:
-			err = errors.Join(fmt.Errorf("%s cannot be read: repair or remove its folder", filepath.Join(folder, recordFile)), failed)
+		path := filepath.Join(dir, f.Name(), recordFile)
+		text, err := os.ReadFile(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			if err := os.RemoveAll(filepath.Dir(path)); err != nil {
+				return nil, err
+			}
+		case err != nil || json.Unmarshal(text, &record) != nil:
+			return nil, errors.Join(fmt.Errorf("%s cannot be read: repair or remove its folder", path), err)
 		default:
 			all = append(all, record)
 		}
 	}
-	return all, err
+	return all, nil
 }
 
 // idLength is the number of digits in an id, until the year 2120.

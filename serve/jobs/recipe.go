@@ -129,7 +129,13 @@ func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
 // recipeText returns the checked recipe of a job, in JSON. q.mu is held.
 func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	keys := map[string]any{"output_dir": q.RunDir(id)}
-	if err := cmp.Or(r.check(), q.setModel(keys, r.Model), q.setFiles(keys, r)); err != nil {
+	if err := r.check(); err != nil {
+		return nil, err
+	}
+	if err := q.setModel(keys, r.Model); err != nil {
+		return nil, err
+	}
+	if err := q.setFiles(keys, r); err != nil {
 		return nil, err
 	}
 	r.setHyperparameters(keys)
@@ -191,7 +197,8 @@ func (q *Queue) setFiles(keys map[string]any, r Request) error {
 		}
 		own := map[string]any{}
 		maps.Copy(own, d)
-		own["path"], keys[set.key] = q.Path(f), []any{own}
+		own["path"] = q.Path(f)
+		keys[set.key] = []any{own}
 	}
 	return nil
 }

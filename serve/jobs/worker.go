@@ -42,7 +42,8 @@ func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 	if i < 0 {
 		return Job{}, false
 	}
-	q.current, q.stop, q.jobs[i].State = q.jobs[i].ID, stop, job.Preparing
+	q.current, q.stop = q.jobs[i].ID, stop
+	q.jobs[i].State = job.Preparing
 	return *q.jobs[i], true
 }
 
@@ -89,9 +90,7 @@ func (q *Queue) stopInCluster(ctx context.Context, id, reason string) error {
 			q.setLive(id, func(l *Live) { l.Activity = "waiting for the cluster: " + err.Error() })
 			continue
 		}
-		if !slices.ContainsFunc(all, func(s leader.JobSummary) bool {
-			return s.ID == job.ID(id) && !s.State.HasEnded()
-		}) {
+		if !slices.ContainsFunc(all, func(s leader.JobSummary) bool { return s.ID == job.ID(id) && !s.State.HasEnded() }) {
 			return nil
 		}
 		_ = q.Cluster.Stop(ctx, leader.StopRequest{Job: job.ID(id), Reason: reason}) // it is repeated
@@ -139,14 +138,14 @@ func (q *Queue) begin(id string, p *carillon.Plan) (err error) {
 	if next.State != job.Preparing {
 		return carillon.ErrStopped
 	}
-	if by := cmp.Or(j.Asked().Multiplier, 1); by != 1 && j.Chosen == nil {
-		next.Recipe, err = json.Marshal(p.Recipe)
+	multiplier := cmp.Or(j.Asked().Multiplier, 1)
+	if multiplier != 1 && j.Chosen == nil {
+		if next.Recipe, err = json.Marshal(p.Recipe); err != nil {
+			return err
+		}
 	}
-	next.State, next.Chosen = job.Running,
-		&Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), cmp.Or(j.Asked().Multiplier, 1)}
-	if err != nil {
-		return err
-	}
+	next.State = job.Running
+	next.Chosen = &Hyperparameters{Auto(p.Spec.NumEpochs), Auto(p.Spec.Lanes * p.Spec.MicroBatchSize), multiplier}
 	return q.save(j, next, "the job is running")
 }
 

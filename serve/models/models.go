@@ -129,7 +129,8 @@ func (c *Catalog) model(ctx context.Context, id string) (m *carillon.Model, err 
 	if err == nil && c.open[e.Path] == nil {
 		err = c.load(ctx, id, e.Path)
 	}
-	if m = c.open[e.Path]; err == nil && m.IsAdapter() {
+	m = c.open[e.Path]
+	if err == nil && m.IsAdapter() {
 		c.keepRecent(e.Path)
 	}
 	return m, err
@@ -165,7 +166,8 @@ func (c *Catalog) reset() error {
 }
 
 func (c *Catalog) newLibrary() {
-	c.library, c.open, c.recent = carillon.NewLibrary(c.env, c.maxPromptTokens), map[string]*carillon.Model{}, nil
+	c.library = carillon.NewLibrary(c.env, c.maxPromptTokens)
+	c.open, c.recent = map[string]*carillon.Model{}, nil
 }
 
 // Close waits for the request that is computed, and frees the models.

@@ -67,7 +67,8 @@ func pointAt(step uint64, loss float64) report.Point {
 
 // sideBySide returns a table with a row for each name that either run has a value for.
 func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.Table {
-	t, left, right := &report.Table{Head: []string{"", a.Name(), b.Name()}, Texts: 3}, values(a), values(b)
+	t := &report.Table{Head: []string{"", a.Name(), b.Name()}, Texts: 3}
+	left, right := values(a), values(b)
 	both := maps.Clone(left)
 	maps.Copy(both, right)
 	for _, name := range slices.Sorted(maps.Keys(both)) {

@@ -86,13 +86,20 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	if method := form.Get("method"); method != "" {
 		keys["method"] = method
 	}
+	var inputs []string
 	for column := range strings.SplitSeq(form.Get("input"), ",") {
-		if inputs, _ := dataset["input"].([]string); strings.TrimSpace(column) != "" {
-			dataset["input"], keys["dataset"] = append(inputs, strings.TrimSpace(column)), dataset
+		if name := strings.TrimSpace(column); name != "" {
+			inputs = append(inputs, name)
 		}
 	}
+	if inputs != nil {
+		dataset["input"] = inputs
+	}
 	if column := strings.TrimSpace(form.Get("output")); column != "" {
-		dataset["output"], keys["dataset"] = column, dataset
+		dataset["output"] = column
+	}
+	if len(dataset) > 0 {
+		keys["dataset"] = dataset
 	}
 	text, err := json.Marshal(keys)
 	if err != nil {

@@ -62,10 +62,12 @@ func (s shownRun) Model() string {
 func (p *Pages) all() (all []shownRun, dirs map[string]string) {
 	dirs = map[string]string{}
 	for _, j := range slices.Backward(p.jobs.Jobs()) {
-		all, dirs[j.ID] = append(all, shownRun{ID: j.ID, Job: j}), p.jobs.RunDir(j.ID)
+		all = append(all, shownRun{ID: j.ID, Job: j})
+		dirs[j.ID] = p.jobs.RunDir(j.ID)
 	}
 	for _, e := range p.jobs.Models.Runs() {
-		all, dirs[e.ID] = append(all, shownRun{ID: e.ID}), e.Path
+		all = append(all, shownRun{ID: e.ID})
+		dirs[e.ID] = e.Path
 	}
 	return all, dirs
 }
@@ -126,8 +128,11 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 // Report answers with a run's report.html.
 func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 	s, err := p.find(r.PathValue("id"))
-	if err != nil || s.Run == nil || s.Run.Files.Report == "" {
-		return cmp.Or(err, httperr.NotFound("report", s.ID))
+	if err != nil {
+		return err
+	}
+	if s.Run == nil || s.Run.Files.Report == "" {
+		return httperr.NotFound("report", s.ID)
 	}
 	text, err := os.ReadFile(s.Run.Path(report.PageFile))
 	if err == nil {

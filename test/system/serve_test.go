@@ -3,7 +3,6 @@ package system
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -85,7 +84,8 @@ func createJob(url, file string) string {
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
 	must(must(form.CreateFormFile("file", "data.jsonl")).Write(must(os.ReadFile(file))))
-	must(0, cmp.Or(form.WriteField("purpose", "fine-tune"), form.Close()))
+	must(0, form.WriteField("purpose", "fine-tune"))
+	must(0, form.Close())
 	id := answerOf(http.Post(url+"/v1/files", form.FormDataContentType(), &body)).ID
 	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 200, "lanes": 2, "micro_batch_size": `+
 		`1, "save_steps": 20, "watch": "none"}}`, id)

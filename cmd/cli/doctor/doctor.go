@@ -74,7 +74,8 @@ func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
 // check shows the result of a check, and reports whether it has passed.
 func (d *doctor) check(name, passed string, err error) bool {
 	if err != nil {
-		d.failed, passed = true, strings.Join(strings.Fields(err.Error()), " ")
+		d.failed = true
+		passed = strings.Join(strings.Fields(err.Error()), " ")
 	}
 	d.show(Line{name, passed, err != nil})
 	return err == nil
