@@ -129,8 +129,12 @@ func (t *Trainer) setState(s State, hash [32]byte) error {
 
 // useState is the part of setState that a new Trainer needs, too. t.mu is held.
 func (t *Trainer) useState(s State, hash [32]byte) {
-	t.state, t.stateHash, t.fetcher.partial, t.orders.evaluated = s, hash, nil, s.Step
-	t.onDevice, t.orders.savedLocally = [32]byte{}, min(t.orders.savedLocally, s.Step)
+	t.state = s
+	t.stateHash = hash
+	t.fetcher.partial = nil
+	t.orders.evaluated = s.Step
+	t.onDevice = [32]byte{}
+	t.orders.savedLocally = min(t.orders.savedLocally, s.Step)
 	t.server.publish(s, hash, nil)
 	if s.EvalDue {
 		t.orders.evaluated = 0

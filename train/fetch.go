@@ -141,7 +141,8 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 	g.SetLimit(concurrentRequests)
 	for off := chunkSize; off < len(canonical); off += chunkSize {
 		g.Go(func() error {
-			chunk, request := canonical[off:min(off+chunkSize, len(canonical))], sumRequest{step, int64(off)}
+			chunk := canonical[off:min(off+chunkSize, len(canonical))]
+			request := sumRequest{step, int64(off)}
 			if other := all[off/chunkSize%len(all)]; other.ID != peer.ID && f.fetchChunk(ctx, other, request, chunk) == nil {
 				return nil
 			}

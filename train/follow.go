@@ -48,7 +48,8 @@ func (t *Trainer) follow(ctx context.Context, r roster.Roster) (started bool, _ 
 			return false, nil
 		}
 		changed := t.changedChan()
-		mine, asked := t.hello(r.Number), time.Now()
+		mine := t.hello(r.Number)
+		asked := time.Now()
 		others, errs := t.exchangeHellos(ctx, r, followTimeout)
 		if started, err := t.hasStarted(r, mine, others); started || err != nil {
 			return started, err
@@ -110,8 +111,9 @@ func (t *Trainer) hasStarted(r roster.Roster, mine Hello, others []Hello) (start
 // reach all members, it cannot join, and needs no state.
 func (t *Trainer) followStep(ctx context.Context, r roster.Roster, mine Hello, others []Hello, silent silences) (err error) {
 	f := Following{Unreachable: silent.unreachable()}
-	if newest, from := newestMembers(r, others); (newest.Step > mine.Step || newest.hasState() && !mine.hasState()) &&
-		len(f.Unreachable) == 0 {
+	newest, from := newestMembers(r, others)
+	behind := newest.Step > mine.Step || newest.hasState() && !mine.hasState()
+	if behind && len(f.Unreachable) == 0 {
 		err = t.catchUp(ctx, from, newest)
 	}
 	if err == nil && silent.none() && !t.state.isEmpty() {
@@ -137,7 +139,8 @@ func newestMembers(r roster.Roster, others []Hello) (newest Hello, at []roster.M
 		case h.Step > newest.Step:
 			at = nil
 		}
-		newest, at = h, append(at, r.Members[i])
+		newest = h
+		at = append(at, r.Members[i])
 	}
 	return newest, at
 }

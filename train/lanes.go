@@ -117,7 +117,8 @@ func (t *Trainer) forward(l *laneGradient, step uint64) error {
 	}
 	var batch shard.Batch
 	t.cfg.Data.Batch(&batch, t.cfg.Sampler, step, l.lane)
-	if l.examples, l.tokens = int64(batch.Real), batch.Predicted(); l.examples > 0 {
+	l.examples, l.tokens = int64(batch.Real), batch.Predicted()
+	if l.examples > 0 {
 		backward, err := t.cfg.Model.Start(&batch, job.NewRandomKey(t.cfg.Spec.Seed, job.ForDropout, step, uint64(l.lane)))
 		if err != nil {
 			return err
@@ -156,7 +157,8 @@ func (t *Trainer) sumLanes(sum []int32, exps []byte, lanes []*laneGradient, part
 	var noise []job.RandomKey
 	for i, l := range lanes {
 		noise = append(noise, job.NewRandomKey(t.cfg.Spec.Seed, job.ForRounding, t.state.Step, uint64(l.lane), uint64(part)))
-		onHost, onDevice = append(onHost, l.grad.Lane(noise[i])), append(onDevice, l.onDevice)
+		onHost = append(onHost, l.grad.Lane(noise[i]))
+		onDevice = append(onDevice, l.onDevice)
 		l.onDevice = nil
 	}
 	if r := t.cfg.Rounder; r != nil {

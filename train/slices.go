@@ -133,7 +133,8 @@ func (p *partialState) beginStep() (change func(from, to int, update func(from, 
 	return func(from, to int, update func(from, to int)) {
 		first, end := from/p.sliceSize, (to+p.sliceSize-1)/p.sliceSize
 		parallel.Chunks(end-first, 1, func(i, _ int) {
-			if i += first; steps[i] == int64(p.Step) {
+			i += first
+			if steps[i] == int64(p.Step) {
 				sliceFrom, sliceTo := p.bounds(i)
 				update(max(from, sliceFrom), min(to, sliceTo))
 			}
@@ -150,7 +151,8 @@ func (p *partialState) endStep(at proof, updated bool) {
 			p.steps[i]++
 		}
 	}
-	p.Step, p.stepping = p.Step+1, false
+	p.Step++
+	p.stepping = false
 	if updated {
 		p.Updates++
 	}

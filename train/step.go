@@ -21,7 +21,9 @@ const laneTimeout = 10 * time.Minute
 // step, or fetches the sum from a member that has it. A fatalError means that repeating the
 // step would fail again, so the job ends.
 func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive Directive, err error) {
-	start, sentBefore, sumSeconds := time.Now(), mesh.BytesSent(), 0.0
+	start := time.Now()
+	sentBefore := mesh.BytesSent()
+	sumSeconds := 0.0
 	done := t.state.Step // steps done so far; random numbers use it, too
 	u := t.updater
 	defer t.lanes.endStep(t.reusesLanes())

@@ -53,7 +53,8 @@ func (t *Trainer) stopOnOrder(ctx context.Context, drop context.CancelCauseFunc)
 	t.stateLock <- struct{}{} // waits for an update
 	defer func() { <-t.stateLock }()
 	t.mu.Lock()
-	r, unsaved := t.rosters.current, t.state.Step > t.orders.saved
+	r := t.rosters.current
+	unsaved := t.state.Step > t.orders.saved
 	t.mu.Unlock()
 	if r.Has(t.cfg.Self) {
 		t.report()

@@ -45,7 +45,8 @@ func newUpdater(cfg Config) (_ *updater, err error) {
 	if len(cfg.Parts) > 0 {
 		u.bounds = append(slices.Clone(cfg.Parts), len(cfg.Start.W))
 	}
-	u.sum, u.exps = make([]int32, u.largestPart()), make([]byte, allreduce.Blocks(u.largestPart()))
+	u.sum = make([]int32, u.largestPart())
+	u.exps = make([]byte, allreduce.Blocks(u.largestPart()))
 	u.adam = optim.AdamW{Beta1: s.AdamBeta1, Beta2: s.AdamBeta2, Epsilon: s.AdamEpsilon, WeightDecay: s.WeightDecay}
 	for _, p := range cfg.Params {
 		u.adam.Groups = append(u.adam.Groups, optim.ParamGroup{From: p.Offset, To: p.Offset + p.Size, Decay: p.Decay, Rate: p.Rate})
@@ -114,13 +115,15 @@ func (u *updater) addMean(g *gradientSum, part int, sum []int32, exps []byte) (e
 
 // parseSum checks the canonical form of a step's sum from another node.
 func (u *updater) parseSum(step uint64, canonical []byte) (*gradientSum, error) {
-	g, at := u.newSum(step, canonical), 0
+	g := u.newSum(step, canonical)
+	at := 0
 	for part := u.parts() - 1; part >= 0; part-- {
 		if len(canonical)-at < lengthSize {
 			return nil, errors.New("the sum ends early")
 		}
 		n := binary.LittleEndian.Uint64(canonical[at:])
-		if at += lengthSize; n > uint64(len(canonical)-at) {
+		at += lengthSize
+		if n > uint64(len(canonical)-at) {
 			return nil, fmt.Errorf("part %d of the sum has %d bytes, but only %d came", part, n, len(canonical)-at)
 		}
 		exps, sum, counters, err := allreduce.ParseCanonical(canonical[at:at+int(n)], u.partSize(part))
@@ -151,7 +154,8 @@ func (g *gradientSum) norm() float64 {
 // apply makes the optimizer's update of s, part by part. change gets a range of the flat vector, and
 // the function that updates a part of it. A sum without tokens changes nothing.
 func (u *updater) apply(s *State, g *gradientSum, change func(from, to int, update func(from, to int))) error {
-	clip, rate := optim.ClipFactor(g.norm(), u.maxGradNorm), u.schedule.At(s.Step, u.steps)
+	clip := optim.ClipFactor(g.norm(), u.maxGradNorm)
+	rate := u.schedule.At(s.Step, u.steps)
 	for part := range u.parts() {
 		from, to := u.bounds[part], u.bounds[part+1]
 		if part > 0 { // the first part was added last, and its mean gradient is still here

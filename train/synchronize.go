@@ -156,7 +156,9 @@ const (
 // The highest step wins, and a node that is behind catches up and says hello again
 // (docs/internals/protocol.md#v3-say-hello-again).
 func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
-	lowest, highest, saved, missing, empty := mine.Step, mine.Step, newestSaved(mine, others), false, false
+	lowest, highest := mine.Step, mine.Step
+	saved := newestSaved(mine, others)
+	var missing, empty bool
 	for i, h := range others {
 		if i == self {
 			continue
@@ -168,7 +170,9 @@ func nextSyncAction(mine Hello, self int, others []Hello) (syncAction, error) {
 		if err := checkCompatible(mine, h); err != nil {
 			return 0, err
 		}
-		lowest, highest, empty = min(lowest, h.Step), max(highest, h.Step), empty || !h.hasState()
+		lowest = min(lowest, h.Step)
+		highest = max(highest, h.Step)
+		empty = empty || !h.hasState()
 	}
 	switch {
 	case highest > mine.Step && highest >= saved:

@@ -90,7 +90,13 @@ const pidFile = "node.pid"
 // certificate listens on all addresses, at wire.NodePort and the ports after it; without
 // one, on any free port of loopback.
 func Run(ctx context.Context, cfg Config, leave <-chan string) error {
-	a := &Agent{cfg: cfg, id: job.NewNodeID(cfg.Name), log: cfg.Log, out: &lineWriter{w: cfg.Output}, unanswered: make(chan struct{}, 1)}
+	a := &Agent{
+		cfg:        cfg,
+		id:         job.NewNodeID(cfg.Name),
+		log:        cfg.Log,
+		out:        &lineWriter{w: cfg.Output},
+		unanswered: make(chan struct{}, 1),
+	}
 	a.supervisor = NewSupervisor(SupervisorConfig{
 		ID: a.id, Devices: a.deviceNames(), SendHeartbeat: a.sendHeartbeat, RunNode: a.runNode, TrimCache: a.trimCache, Log: a.log,
 	})
@@ -130,7 +136,10 @@ func (a *Agent) lock() (unlock func(), err error) {
 	}
 	pid := filepath.Join(a.cfg.Dir, pidFile)
 	err = durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
-	return func() { os.Remove(pid); l.Unlock() }, err
+	return func() {
+		os.Remove(pid)
+		l.Unlock()
+	}, err
 }
 
 // watchForLeave waits for the first reason to leave.

@@ -69,9 +69,10 @@ const (
 
 // superviseNode runs a device's node, again and again, until starting ends.
 func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failures, start NodeStart) {
-	for delay := minRestartDelay; starting.Err() == nil; start.Attempt, delay = start.Attempt+1, min(2*delay, maxRestartDelay) {
+	for delay := minRestartDelay; starting.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		began := time.Now()
 		err := s.cfg.RunNode(ctx, start)
+		start.Attempt++
 		if starting.Err() != nil {
 			return
 		}

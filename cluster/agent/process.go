@@ -42,9 +42,12 @@ func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, opts := a.cfg.Devices[s.Device], a.cfg.Backend
-	opts.Name, opts.Threads = d.Backend, cmp.Or(spec.CPUThreads, backend.ShareOfCores(len(a.cfg.Devices)))
-	opts.ProberEnv, opts.FlashAttention = d.Env, spec.FlashAttention
+	d := a.cfg.Devices[s.Device]
+	opts := a.cfg.Backend
+	opts.Name = d.Backend
+	opts.Threads = cmp.Or(spec.CPUThreads, backend.ShareOfCores(len(a.cfg.Devices)))
+	opts.ProberEnv = d.Env
+	opts.FlashAttention = spec.FlashAttention
 	choice, err := backend.Choose(s.Leave, opts)
 	if err != nil {
 		return nil, err
@@ -82,14 +85,14 @@ func (a *Agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := append([]string{
-		"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", strings.Join(rotated(a.coordinators(), s.Attempt), ","),
-		"--cache", filepath.Join(a.cfg.Dir, "cache"),
-	}, append(c.Flags(), address...)...)
+	coordinators := strings.Join(rotated(a.coordinators(), s.Attempt), ",")
+	cache := filepath.Join(a.cfg.Dir, "cache")
+	args := []string{"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", coordinators, "--cache", cache}
+	args = slices.Concat(args, c.Flags(), address)
 	if a.identity != nil {
 		f := a.certFiles()
-		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked",
-			strings.Join(a.identity.RevokedNames(), ","))
+		revoked := strings.Join(a.identity.RevokedNames(), ",")
+		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked", revoked)
 	}
 	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {
 		args = append(args, "--weights", filepath.Join(a.cfg.Dir, "weights"))

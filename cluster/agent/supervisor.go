@@ -104,7 +104,11 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bo
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	hb := wire.Heartbeat{
-		ID: s.cfg.ID, Name: s.cfg.ID.Name(), Devices: s.cfg.Devices, State: "idle", AtRisk: s.atRisk.Load(),
+		ID:      s.cfg.ID,
+		Name:    s.cfg.ID.Name(),
+		Devices: s.cfg.Devices,
+		State:   "idle",
+		AtRisk:  s.atRisk.Load(),
 		Leaving: s.leaving.Err() != nil,
 	}
 	switch {

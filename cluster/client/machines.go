@@ -11,7 +11,8 @@ import (
 
 // Machines lists the machines, by name.
 func (c *Client) Machines(ctx context.Context) ([]leader.Machine, error) {
-	for all, after := []leader.Machine{}, ""; ; after = all[len(all)-1].Name {
+	all := []leader.Machine{}
+	for after := ""; ; after = all[len(all)-1].Name {
 		page, err := ask[[]leader.Machine](ctx, c, answerTimeout, coordinator.VerbMachines, leader.MachinesRequest{After: after})
 		if err != nil || len(page) == 0 {
 			return all, err

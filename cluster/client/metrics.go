@@ -57,7 +57,8 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint6
 			if err := json.Unmarshal([]byte(line), &m); err != nil {
 				return false, fmt.Errorf("metrics: %w", err)
 			}
-			lines[m.Step], last = m, m.Step
+			lines[m.Step] = m
+			last = m.Step
 		}
 		if last > *after && (reached == 0 || last < reached) {
 			reached = last // this coordinator may have more lines right after it

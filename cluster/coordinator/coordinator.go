@@ -70,7 +70,9 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	c := &Coordinator{cfg: cfg, reports: map[string]receivedReport{}}
 	hubConfig := wire.HubConfig{Listen: c.peer(cfg.ID).NATS, Identity: cfg.Identity, AllowJoin: cfg.Issuer != nil}
 	if k := cfg.Cluster; k != nil {
-		c.cfg.ID, hubConfig.Listen, hubConfig.Advertise = k.Name, k.Listen, k.Advertise
+		c.cfg.ID = k.Name
+		hubConfig.Listen = k.Listen
+		hubConfig.Advertise = k.Advertise
 	}
 	c.log = cfg.Log.With("coordinator", c.cfg.ID)
 	hubConfig.Log = c.log
@@ -99,9 +101,18 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 
 func (c *Coordinator) newLeader() *leader.Leader {
 	return leader.New(leader.Config{
-		ID: c.cfg.ID, Ledger: c.ledger, Hub: c.hub, Store: c.cfg.Store,
-		Cluster: c.cfg.Cluster != nil, StoreAddr: c.cfg.StoreAddr, OutputDir: c.cfg.OutputDir,
-		LeaderAddr: c.leaderAddr, Kill: c.cfg.Kill, HeartbeatTimeout: c.cfg.HeartbeatTimeout, Patience: c.cfg.Patience, Log: c.log,
+		ID:               c.cfg.ID,
+		Ledger:           c.ledger,
+		Hub:              c.hub,
+		Store:            c.cfg.Store,
+		Cluster:          c.cfg.Cluster != nil,
+		StoreAddr:        c.cfg.StoreAddr,
+		OutputDir:        c.cfg.OutputDir,
+		LeaderAddr:       c.leaderAddr,
+		Kill:             c.cfg.Kill,
+		HeartbeatTimeout: c.cfg.HeartbeatTimeout,
+		Patience:         c.cfg.Patience,
+		Log:              c.log,
 	})
 }
 

@@ -36,8 +36,8 @@ func NewGauges() *Gauges {
 			Name: "carillon_store_bytes_total", Help: "Bytes read from and written to the object store.",
 		}, []string{"call"}),
 	}
-	g.registry.MustRegister(g.calls, g.bytes, collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	process := collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
+	g.registry.MustRegister(g.calls, g.bytes, collectors.NewGoCollector(), process)
 	return g
 }
 

@@ -99,7 +99,8 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now, term := time.Now(), c.ledger.Term()
+		now := time.Now()
+		term := c.ledger.Term()
 		if g := c.gaveUp.Load(); g != nil && term > g.term {
 			c.gaveUp.Store(nil)
 		}

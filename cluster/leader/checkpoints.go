@@ -77,7 +77,8 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
 			p.idleSince = now
 		}
-		if isNew = !p.evaluated && !c.EvalDue; isNew {
+		isNew = !p.evaluated && !c.EvalDue
+		if isNew {
 			p.evaluated, p.eval = true, c.Eval
 		}
 		p.size = c.Size
@@ -86,7 +87,8 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 	if old, ok := p.chunks[c.Index]; ok && (!p.lost[c.Index] || old == c.Chunk) {
 		return false
 	}
-	p.chunks[c.Index], p.storedAt = c.Chunk, now
+	p.chunks[c.Index] = c.Chunk
+	p.storedAt = now
 	delete(p.lost, c.Index)
 	return true
 }
@@ -148,8 +150,8 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 		return s.Index == wire.WholeState && key == checkpointKey{s.Generation, s.Step, s.Digest}
 	}
 	for _, n := range v.nodes {
-		if id := n.heartbeat.ID; v.alive(n) && v.speaksForJob(n.heartbeat) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
-			ids = append(ids, id)
+		if v.alive(n) && v.speaksForJob(n.heartbeat) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
+			ids = append(ids, n.heartbeat.ID)
 		}
 	}
 	return ids
@@ -163,7 +165,8 @@ func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(c
 	if p == nil || p.size == 0 || now.Sub(p.idleSince) < holderTimeout {
 		return 0, nil
 	}
-	living, turn := holders(p.checkpointKey), int(now.Sub(p.firstSeen)/holderTimeout)-1
+	living := holders(p.checkpointKey)
+	turn := int(now.Sub(p.firstSeen)/holderTimeout) - 1
 	if living[turn%len(living)] != id {
 		return 0, nil
 	}

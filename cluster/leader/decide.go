@@ -95,8 +95,8 @@ const waitingForMetrics = "the last steps are being written to metrics.jsonl"
 // afterMetrics delays the end of the job until metrics.jsonl has all steps, but not forever:
 // its disk may hang.
 func (v *view) afterMetrics(d decision) decision {
-	if ends := d.entry != nil && d.entry.End != nil; ends && v.memory.unwritten.holds() &&
-		v.memory.unwritten.duration(v.now) < metricsTimeout {
+	ends := d.entry != nil && d.entry.End != nil
+	if ends && v.memory.unwritten.holds() && v.memory.unwritten.duration(v.now) < metricsTimeout {
 		return decision{reason: waitingForMetrics}
 	}
 	return d
@@ -175,9 +175,8 @@ func setFingerprint(v *view) decision {
 	for _, n := range v.nodes {
 		if hb := n.heartbeat; hb.Ready && hb.Fingerprint != "" && v.mayTrain(hb) {
 			f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host}
-			return decision{
-				&ledger.Entry{Fingerprint: f}, fmt.Sprintf("%s is the first node, with backend fingerprint %.16s", f.Node, f.Hash),
-			}
+			reason := fmt.Sprintf("%s is the first node, with backend fingerprint %.16s", f.Node, f.Hash)
+			return decision{&ledger.Entry{Fingerprint: f}, reason}
 		}
 	}
 	return decision{}
@@ -241,9 +240,8 @@ func changeRoster(v *view) decision {
 		return decision{nil, reason}
 	}
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
-		return decision{
-			&ledger.Entry{Mix: &ledger.Mix{}}, fmt.Sprintf("%s computes other bits: the result will not be reproducible", n.heartbeat.ID),
-		}
+		reason = fmt.Sprintf("%s computes other bits: the result will not be reproducible", n.heartbeat.ID)
+		return decision{&ledger.Entry{Mix: &ledger.Mix{}}, reason}
 	}
 	return decision{&ledger.Entry{Roster: &next}, reason}
 }

@@ -167,8 +167,10 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
 		w.memory.lastSave = time.Now()
 	}
-	w.memory.storeOpened, w.memory.savedStep, w.memory.evalDue, w.memory.headRead = true, head.Step, head.EvalDue && head.Step > 0,
-		time.Now()
+	w.memory.storeOpened = true
+	w.memory.savedStep = head.Step
+	w.memory.evalDue = head.EvalDue && head.Step > 0
+	w.memory.headRead = time.Now()
 	w.checkpoints.removeThrough(w.memory.settledStep())
 	w.l.wake()
 }

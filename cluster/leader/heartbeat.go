@@ -24,14 +24,16 @@ func (l *Leader) Disconnected(id job.NodeID) {
 func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, j := time.Now(), l.currentJob()
+	now := time.Now()
+	j := l.currentJob()
 	if j != nil && hb.Job != j.ID && !l.cfg.Cluster {
 		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", j.ID, hb.Job)
 		return reply
 	}
 	hb.Name = hb.ID.Name()
 	before := l.nodes.record(now, j, hb)
-	reply.Revoked, reply.Leader = l.cfg.Ledger.State().Revoked, l.isElected() && !l.mayHaveMissedJob(now, hb, j)
+	reply.Revoked = l.cfg.Ledger.State().Revoked
+	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, j)
 	if !reply.Leader { // its ledger may be behind
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
@@ -114,7 +116,8 @@ func (l *Leader) addReport(v *view, s *jobState, hb wire.Heartbeat) {
 func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire.HeartbeatReply) {
 	j := v.job
 	reply.RefusedCode, reply.Refused = errcode.Split(v.refusal(hb))
-	reply.Over, reply.Stop = v.isOver(hb), v.mustStop(hb)
+	reply.Over = v.isOver(hb)
+	reply.Stop = v.mustStop(hb)
 	reply.Recorded = s.records.written
 	if v.isClaimed() {
 		reply.SavedStep, reply.LastStep = s.memory.settledStep(), v.lastStep()
@@ -128,13 +131,16 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.Heartbeat, reply *wire
 	// A roster of an earlier ledger is not foreign: the next one replaces it.
 	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
 	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
-	reply.Released, reply.Follow = v.isReleased(hb), v.mustFollow(hb)
+	reply.Released = v.isReleased(hb)
+	reply.Follow = v.mustFollow(hb)
 	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.holders)
 	if hb.Holding > 0 {
-		reply.HoldAfter, reply.Hold = hb.Holding, v.holdsForJoiner(hb.Holding)
+		reply.HoldAfter = hb.Holding
+		reply.Hold = v.holdsForJoiner(hb.Holding)
 	}
 	if j.Roster.Rank(hb.ID) == 0 && v.saveDue() {
-		s.memory.saveFrom, s.memory.lastSave = hb.Step+1, v.now
+		s.memory.saveFrom = hb.Step + 1
+		s.memory.lastSave = v.now
 	}
 	reply.SaveFrom = s.memory.saveFrom
 }
@@ -186,11 +192,26 @@ func (v *view) rosterHeartbeats(nodes []*nodeState) []roster.Heartbeat {
 func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 	hb := &n.heartbeat
 	return roster.Heartbeat{
-		ID: hb.ID, Name: hb.Name, Addr: hb.Addr, Roster: hb.Roster, Step: v.stepOf(*hb),
-		Failed: hb.Failed, Ready: hb.Ready, Leaving: hb.Leaving, Finished: hb.Finished,
-		Devices: int(hb.DeviceCount), JoinAfter: hb.JoinAfter, Suspects: hb.Suspects, Fingerprint: hb.Fingerprint, Following: hb.Following,
-		Unreachable: hb.Unreachable,
-		LastSeen:    n.lastSeen, ReadySince: n.readySince, FailedSince: n.failedSince, Disconnected: n.disconnected, Broken: hb.Error != "",
+		ID:           hb.ID,
+		Name:         hb.Name,
+		Addr:         hb.Addr,
+		Roster:       hb.Roster,
+		Step:         v.stepOf(*hb),
+		Failed:       hb.Failed,
+		Ready:        hb.Ready,
+		Leaving:      hb.Leaving,
+		Finished:     hb.Finished,
+		Devices:      int(hb.DeviceCount),
+		JoinAfter:    hb.JoinAfter,
+		Suspects:     hb.Suspects,
+		Fingerprint:  hb.Fingerprint,
+		Following:    hb.Following,
+		Unreachable:  hb.Unreachable,
+		LastSeen:     n.lastSeen,
+		ReadySince:   n.readySince,
+		FailedSince:  n.failedSince,
+		Disconnected: n.disconnected,
+		Broken:       hb.Error != "",
 	}
 }
 

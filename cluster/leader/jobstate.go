@@ -36,10 +36,16 @@ type jobState struct {
 func (l *Leader) beginJob(ctx context.Context, term uint64, j *ledger.Job) *jobState {
 	now := time.Now()
 	s := &jobState{
-		term: term, log: l.log, done: make(chan struct{}), cancel: func() {}, storeCh: make(chan struct{}, 1),
-		metricsCh: make(chan struct{}, 1),
-		memory:    leaderMemory{jobSince: now, lastSave: now}, checkpoints: pendingCheckpoints{}, records: newRecords(),
-		errors: map[string]currentError{},
+		term:        term,
+		log:         l.log,
+		done:        make(chan struct{}),
+		cancel:      func() {},
+		storeCh:     make(chan struct{}, 1),
+		metricsCh:   make(chan struct{}, 1),
+		memory:      leaderMemory{jobSince: now, lastSave: now},
+		checkpoints: pendingCheckpoints{},
+		records:     newRecords(),
+		errors:      map[string]currentError{},
 	}
 	if j == nil {
 		return s

@@ -39,9 +39,8 @@ func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
 		}
 		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
 	}
-	if slices.ContainsFunc(hb.Chunks, func(c wire.StoredChunk) bool {
-		return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c)
-	}) {
+	isForeign := func(c wire.StoredChunk) bool { return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c) }
+	if slices.ContainsFunc(hb.Chunks, isForeign) {
 		return "chunks that are not of the job's state"
 	}
 	return ""

@@ -42,10 +42,12 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 	err := l.asLeader(func(now time.Time) error {
 		j := cmp.Or(l.currentJob(), &ledger.Job{End: &ledger.End{}})
 		v := l.view(now, l.term.job, j)
-		nodes, listed := v.nodeStatuses(), map[string]bool{}
+		nodes := v.nodeStatuses()
+		listed := map[string]bool{}
 		for _, m := range slices.SortedFunc(slices.Values(v.machines), newestFirst) {
 			if name := m.heartbeat.Name; name > r.After && !listed[name] {
-				out, listed[name] = append(out, v.describeMachine(m, nodes)), true
+				out = append(out, v.describeMachine(m, nodes))
+				listed[name] = true
 			}
 		}
 		return nil
@@ -58,7 +60,8 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 	hb := n.heartbeat
 	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
-	switch m.Error = wire.Shorten(v.machineError(n), maxErrorSize); {
+	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
+	switch {
 	case hb.Leaving && !v.alive(n):
 		m.State = StateLeft
 	case !v.alive(n):

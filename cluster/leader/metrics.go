@@ -107,7 +107,8 @@ func (j *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, 
 		var lines []train.Metrics
 		at := j.size
 		if j.lacks(e) {
-			lines, at = append(lines, j.last), j.size-j.lastSize
+			lines = append(lines, j.last)
+			at = j.size - j.lastSize
 		}
 		for _, r := range records {
 			if r.Step > j.last.Step {

@@ -82,8 +82,16 @@ func (l *Leader) Submit(info wire.JobInfo) error {
 	before := l.jobByID(info.ID)
 	s := &ledger.Submit{
 		NewSteps: before != nil && before.End != nil && info.Steps > 0 && info.Steps != before.Info.Steps,
-		Spec:     info.Spec, Identity: info.Identity, DataHash: info.DataHash, BaseHash: info.BaseHash, Params: info.Params,
-		Steps: info.Steps, Store: info.Store, Model: info.Model, Drills: info.Drills, Ledger: rand.Text(),
+		Spec:     info.Spec,
+		Identity: info.Identity,
+		DataHash: info.DataHash,
+		BaseHash: info.BaseHash,
+		Params:   info.Params,
+		Steps:    info.Steps,
+		Store:    info.Store,
+		Model:    info.Model,
+		Drills:   info.Drills,
+		Ledger:   rand.Text(),
 	}
 	if err := l.Propose(ledger.Entry{Job: info.ID, Submit: s}); err != nil {
 		return err
@@ -136,7 +144,8 @@ func (l *Leader) Stop(r StopRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
 	}
-	j, reason := l.listedJob(r.Job), wire.Shorten(cmp.Or(r.Reason, "requested by a user"), maxDetailSize)
+	j := l.listedJob(r.Job)
+	reason := wire.Shorten(cmp.Or(r.Reason, "requested by a user"), maxDetailSize)
 	switch {
 	case r.Job != "" && j == nil:
 		return noJobError(r.Job)

@@ -103,12 +103,19 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 		return s
 	}
 	current := l.currentJob()
-	s.Job, s.Identity, s.State, s.Steps, s.Generation = j.ID, j.Info.Identity, j.State(current), j.Info.Steps, j.Generation
+	s.Job = j.ID
+	s.Identity = j.Info.Identity
+	s.State = j.State(current)
+	s.Steps = j.Info.Steps
+	s.Generation = j.Generation
 	s.Roster, s.Rosters, s.Fired, s.End, s.Mixed = j.Roster, j.History, j.Fired, j.End, j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 	v := l.view(now, state, j)
 	if state.isOf(j) {
-		s.Record, s.Evaluated, s.RecordedStep, s.Waiting = state.records.last, state.records.evaluated, state.records.written, state.waiting
+		s.Record = state.records.last
+		s.Evaluated = state.records.evaluated
+		s.RecordedStep = state.records.written
+		s.Waiting = state.waiting
 		s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
 		s.MetricsError = state.errors[topicMetrics].text
 	} else if s.State == job.Queued {
@@ -117,7 +124,8 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 	if !state.isOf(j) || !state.memory.storeOpened {
 		v.memory.savedStep = j.SavedStep()
 	}
-	s.SavedStep, s.Step = v.memory.savedStep, v.step()
+	s.SavedStep = v.memory.savedStep
+	s.Step = v.step()
 	s.Nodes, s.MoreNodes = fit(v.nodeStatuses())
 	slices.Sort(s.Errors)
 	s.Errors = fitErrors(append(s.Errors, v.errors()...))
@@ -209,10 +217,19 @@ func (v *view) nodeStatuses() (out []NodeStatus) {
 func (v *view) nodeStatus(n *nodeState) NodeStatus {
 	hb, r := n.heartbeat, v.job.Roster
 	s := NodeStatus{
-		ID: hb.ID, Name: hb.Name, Host: hb.Host, PID: hb.PID, State: hb.State, Rank: r.Rank(hb.ID), Roster: hb.Roster, Step: hb.Step,
-		Silent: v.now.Sub(n.lastSeen).Seconds(), Error: wire.Shorten(hb.Error, maxErrorSize),
-		KeptOut: wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
-		Devices: int(hb.DeviceCount), FailedDevices: int(hb.FailedDevices),
+		ID:            hb.ID,
+		Name:          hb.Name,
+		Host:          hb.Host,
+		PID:           hb.PID,
+		State:         hb.State,
+		Rank:          r.Rank(hb.ID),
+		Roster:        hb.Roster,
+		Step:          hb.Step,
+		Silent:        v.now.Sub(n.lastSeen).Seconds(),
+		Error:         wire.Shorten(hb.Error, maxErrorSize),
+		KeptOut:       wire.Shorten(roster.KeptOut(v.now, r, v.rosterHeartbeat(n)), maxErrorSize),
+		Devices:       int(hb.DeviceCount),
+		FailedDevices: int(hb.FailedDevices),
 	}
 	if s.Rank >= 0 {
 		s.Lanes = r.Members[s.Rank].Lanes

@@ -48,7 +48,8 @@ func (j *Job) applyCheckpoint(c Checkpoint) error {
 		c.BestSoFar = &now
 	}
 	c.Mixed = j.Mixed
-	j.LastCheckpoint, j.Requeues = &c, 0
+	j.LastCheckpoint = &c
+	j.Requeues = 0
 	return nil
 }
 
@@ -82,7 +83,9 @@ func (j *Job) claim(c Claim) error {
 	if c.Fingerprint != "" && c.Fingerprint != j.Fingerprint.Hash || c.Name == "" && !c.Moved && j.Submission != "" {
 		j.Fingerprint = Fingerprint{Hash: c.Fingerprint}
 	}
-	j.Incarnation, j.Generation, j.Mixed = c.Incarnation, c.Generation, c.Mixed || j.Mixed && c.Moved
+	j.Incarnation = c.Incarnation
+	j.Generation = c.Generation
+	j.Mixed = c.Mixed || j.Mixed && c.Moved
 	j.LastCheckpoint, j.BestSoFar = nil, checkpoint.BestSoFar{}
 	if c.Name != "" {
 		j.LastCheckpoint = &Checkpoint{Name: c.Name, Generation: c.Generation, Step: c.Step, EvalDue: c.EvalDue}

@@ -71,7 +71,8 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		id.AddRevoked(strings.FieldsFunc(*revoked, func(r rune) bool { return r == ',' }))
 		cfg.Identity = id
 	}
-	cfg.Backend.Log, cfg.Backend.Threads = cfg.Log, cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
+	cfg.Backend.Log = cfg.Log
+	cfg.Backend.Threads = cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) // lanes hold one for each core while they are in XLA; heartbeats need one, too
 	if exe, err := os.Executable(); err == nil {
 		cfg.Backend.Prober = []string{exe, "probe"} // a command of the same program

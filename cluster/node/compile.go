@@ -58,7 +58,8 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
 	setState("opening backend")
 	opts := c.Backend
-	opts.Threads, opts.Batches = cmp.Or(spec.CPUThreads, opts.Threads), spec.Lanes/max(1, spec.Nodes, spec.MinNodes)
+	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
+	opts.Batches = spec.Lanes / max(1, spec.Nodes, spec.MinNodes)
 	be, err := backend.Open(ctx, opts)
 	if err != nil {
 		return nil, err
@@ -116,7 +117,8 @@ func (s *sessions) test() ([32]byte, error) {
 
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
 func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, _ *devices, _ error) {
-	options, all := model.OptionsOf(spec), &devices{log: c.log}
+	options := model.OptionsOf(spec)
+	all := &devices{log: c.log}
 	options.ShareDir = c.Weights
 	if c.Recompute && be.Kind() == backend.CPU {
 		spec.GradientCheckpointing = true
@@ -135,7 +137,8 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, 
 		if err != nil {
 			return nil, nil, err
 		}
-		shared, all.all = s, append(all.all, &device{Session: s, backend: on})
+		shared = s
+		all.all = append(all.all, &device{Session: s, backend: on})
 	}
 	if err := first.ShareError(); err != nil {
 		c.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)

@@ -80,8 +80,8 @@ func (s *devices) keepAlike(sums [][32]byte, errs []error) (common [32]byte, _ e
 	common = slices.MaxFunc(sums, func(a, b [32]byte) int { return cmp.Compare(count[a], count[b]) })
 	for i, d := range s.working() {
 		if errs[i] != nil || sums[i] != common {
-			_ = s.failed(d,
-				cmp.Or(errs[i], fmt.Errorf("its test batch gives the fingerprint %.8x, and that of others %.8x", sums[i], common)))
+			mismatch := fmt.Errorf("its test batch gives the fingerprint %.8x, and that of others %.8x", sums[i], common)
+			_ = s.failed(d, cmp.Or(errs[i], mismatch))
 		}
 	}
 	return common, nil

@@ -147,12 +147,23 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
-		Version: wire.Version, Protocol: train.Protocol, Job: n.cfg.Job, Submission: n.report.jobInfo.Submission, ID: n.ID,
-		Name: n.cfg.Name,
-		Addr: n.Links.Addr(), Host: hostname(), PID: os.Getpid(), State: n.report.state, Activity: n.report.activity.String(),
-		Warm: n.report.warm, JoinAfter: drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name), Leaving: n.report.leaving,
-		GaveUp:  n.report.leaving && !n.report.askedToLeave,
-		Records: n.report.records[:min(len(n.report.records), maxRecords)], RefusedCount: n.Links.Refused(),
+		Version:      wire.Version,
+		Protocol:     train.Protocol,
+		Job:          n.cfg.Job,
+		Submission:   n.report.jobInfo.Submission,
+		ID:           n.ID,
+		Name:         n.cfg.Name,
+		Addr:         n.Links.Addr(),
+		Host:         hostname(),
+		PID:          os.Getpid(),
+		State:        n.report.state,
+		Activity:     n.report.activity.String(),
+		Warm:         n.report.warm,
+		JoinAfter:    drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name),
+		Leaving:      n.report.leaving,
+		GaveUp:       n.report.leaving && !n.report.askedToLeave,
+		Records:      n.report.records[:min(len(n.report.records), maxRecords)],
+		RefusedCount: n.Links.Refused(),
 	}
 	b.ErrorCode, b.Error = errcode.Split(n.report.failure)
 	if m := n.report.model; m != nil {
@@ -224,7 +235,9 @@ func (n *node) noteReply(reply wire.HeartbeatReply) (*train.Trainer, *saver) {
 	if reply.KeptOut != r.keptOut && reply.KeptOut != "" {
 		n.log.Warn("this node is kept out of the roster", "why", reply.KeptOut)
 	}
-	r.keptOut, r.savedStep, r.lastReply = reply.KeptOut, max(r.savedStep, reply.SavedStep), time.Now()
+	r.keptOut = reply.KeptOut
+	r.savedStep = max(r.savedStep, reply.SavedStep)
+	r.lastReply = time.Now()
 	r.othersTrain = reply.Roster != nil
 	return r.trainer, r.saver
 }

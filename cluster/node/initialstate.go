@@ -61,7 +61,11 @@ func (l stateLoader) restore(ctx context.Context, into train.State, received fun
 func (l stateLoader) newest(ctx context.Context, into train.State, received func()) (train.State, error) {
 	activity := &l.node.report.activity
 	defer activity.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
-	s, err := loadCheckpoint(ctx, objstore.Counted(l.store, func(n int) { activity.Add(int64(n)); received() }), l.info, into)
+	counted := objstore.Counted(l.store, func(n int) {
+		activity.Add(int64(n))
+		received()
+	})
+	s, err := loadCheckpoint(ctx, counted, l.info, into)
 	return s, l.node.noteDamage(ctx, l.store, err)
 }
 

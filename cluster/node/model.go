@@ -66,7 +66,8 @@ func newSessions(be *backend.Backend, all *devices, spec job.Spec) (*sessions, e
 func (s *sessions) Upload(flat []float32) (_ []float32, err error) {
 	s.uploaded.Do(debug.FreeOSMemory) // what loading took
 	for _, d := range s.working() {
-		err, flat = errors.Join(err, d.Upload(flat)), d.Memory()
+		err = errors.Join(err, d.Upload(flat))
+		flat = d.Memory()
 	}
 	return flat, err
 }

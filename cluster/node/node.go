@@ -95,8 +95,12 @@ type Control interface {
 // cfg that env does not replace.
 func Serve(ctx context.Context, cfg Config, env Env) error {
 	n := &node{
-		cfg: cfg, Env: env, log: cfg.Log.With(job.LogNode, env.ID), wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1),
-		left: make(chan struct{}, 1),
+		cfg:        cfg,
+		Env:        env,
+		log:        cfg.Log.With(job.LogNode, env.ID),
+		wake:       make(chan struct{}, 1),
+		jobChanged: make(chan struct{}, 1),
+		left:       make(chan struct{}, 1),
 	}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
@@ -181,8 +185,8 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		return err
 	}
 	size := len(start.W)
-	saver := newSaver(n.cfg.Job, store, info.Generation, size, copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState)), n.log,
-		n.Changed, n.fail)
+	copies := copiesOf(spec, size, cmp.Or(n.MaxCopied, checkpoint.LargeState))
+	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed, n.fail)
 	defer saver.wait()
 	t, err := train.New(train.Config{
 		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,

@@ -161,13 +161,15 @@ func (s *saver) Release(stored func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.copies[len(s.copies)-1]
-	for c.reused = true; c.uploads > 0; stored() {
+	c.reused = true
+	for c.uploads > 0 {
 		if !c.failingSince.IsZero() && time.Since(c.failingSince) >= storePatience {
 			s.log.Warn("checkpoint given up, so that training goes on: the store is down", "step", c.whole.Step)
 			s.giveUp(c)
 			return
 		}
 		s.awaitChange(time.After(time.Second))
+		stored()
 	}
 }
 

@@ -30,7 +30,7 @@ type stateCopy struct {
 }
 
 // chunks is memory for chunks of a state that is not copied.
-var chunks = sync.Pool{New: func() any { b := make([]byte, 0, checkpoint.ChunkSize); return &b }}
+var chunks = sync.Pool{New: func() any { return new(make([]byte, 0, checkpoint.ChunkSize)) }}
 
 // encoded returns a part of the encoded state, and a function that frees its memory.
 func (c *stateCopy) encoded(r checkpoint.Range) (part []byte, free func()) {
@@ -65,7 +65,8 @@ func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	if c.started == nil || c.committed {
 		return nil
 	}
-	if whole := c.whole; !c.reused || c.uploads > 0 {
+	if !c.reused || c.uploads > 0 {
+		whole := c.whole
 		whole.Storing = c.uploads > 0
 		out = append(out, whole)
 	}

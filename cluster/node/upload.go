@@ -41,7 +41,8 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	c.uploads, c.cancels = c.uploads+1, append(c.cancels, cancel)
+	c.uploads++
+	c.cancels = append(c.cancels, cancel)
 	s.uploads.Go(func() {
 		defer cancel()
 		g, ctx := errgroup.WithContext(objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) }))
@@ -60,7 +61,9 @@ func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
 	defer s.mu.Unlock()
 	c.started[i] = err == nil
 	if err == nil {
-		c.chunks, c.failingSince, s.storeError = append(c.chunks, chunk), time.Time{}, ""
+		c.chunks = append(c.chunks, chunk)
+		c.failingSince = time.Time{}
+		s.storeError = ""
 		s.signal()
 	}
 	return err

@@ -115,7 +115,10 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ClientAuth: auth,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { _, own := id.current(); return own, nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			_, own := id.current()
+			return own, nil
+		},
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if allowNoCert && len(s.PeerCertificates) == 0 {
 				return nil
@@ -130,8 +133,11 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection verifies
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { _, own := id.current(); return own, nil },
-		VerifyConnection:     func(s tls.ConnectionState) error { return id.verify(s.PeerCertificates, roles) },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			_, own := id.current()
+			return own, nil
+		},
+		VerifyConnection: func(s tls.ConnectionState) error { return id.verify(s.PeerCertificates, roles) },
 	}
 }
 

@@ -44,7 +44,8 @@ func watchAzureAt(ctx context.Context, endpoint string, notify func(Notice)) {
 	poll(ctx, azurePollInterval, func() {
 		if name == "" {
 			body, err := readAzure(ctx, client, endpoint+"/metadata/instance/compute/name?api-version=2021-02-01&format=text")
-			if name = strings.TrimSpace(string(body)); err != nil || name == "" {
+			name = strings.TrimSpace(string(body))
+			if err != nil || name == "" {
 				return
 			}
 		}

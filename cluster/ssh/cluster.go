@@ -186,8 +186,8 @@ func (c *Cluster) copyFiles(ctx context.Context, i int, h Host) error {
 		if err != nil {
 			return err
 		}
-		if _, err := runScript(ctx, c.cfg.Runner, h, fmt.Sprintf("umask 077; cat > %s/%s", c.hostDir(i), name),
-			bytes.NewReader(text)); err != nil {
+		script := fmt.Sprintf("umask 077; cat > %s/%s", c.hostDir(i), name)
+		if _, err := runScript(ctx, c.cfg.Runner, h, script, bytes.NewReader(text)); err != nil {
 			return err
 		}
 	}

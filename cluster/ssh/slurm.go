@@ -62,7 +62,8 @@ func splitHostlist(list string) (items []string) {
 		case r == ']':
 			depth--
 		case r == ',' && depth == 0:
-			items, start = append(items, list[start:i]), i+1
+			items = append(items, list[start:i])
+			start = i + 1
 		}
 	}
 	return append(items, list[start:])

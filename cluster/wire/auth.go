@@ -224,7 +224,8 @@ func tlsOptions(cfg *tls.Config, check func(tls.ConnectionState) error) []nats.O
 	if cfg == nil {
 		return nil
 	}
-	if trusted := cfg.VerifyConnection; check != nil {
+	if check != nil {
+		trusted := cfg.VerifyConnection
 		cfg = cfg.Clone()
 		cfg.VerifyConnection = func(s tls.ConnectionState) error {
 			if err := trusted(s); err != nil {

@@ -82,11 +82,12 @@ func Dial(cfg ControlConfig) (*Control, error) {
 }
 
 func (c *Control) dial(h *hubConn) (err error) {
-	h.nc, err = nats.Connect(h.addr,
-		append(tlsOptions(c.cfg.TLS, h.server.store), h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)),
-			nats.SetCustomDialer(h.dialer), nats.Timeout(redialTimeout),
-			nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.IgnoreAuthErrorAbort(),
-			nats.IgnoreDiscoveredServers(), nats.ReconnectBufSize(-1), nats.FlusherTimeout(redialTimeout))...)
+	opts := append(tlsOptions(c.cfg.TLS, h.server.store),
+		h.recordErrors(), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)),
+		nats.SetCustomDialer(h.dialer), nats.Timeout(redialTimeout), nats.FlusherTimeout(redialTimeout),
+		nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.CustomReconnectDelay(h.redialDelay), nats.ReconnectBufSize(-1),
+		nats.IgnoreAuthErrorAbort(), nats.IgnoreDiscoveredServers())
+	h.nc, err = nats.Connect(h.addr, opts...)
 	if err != nil || c.cfg.Job == "" {
 		return err
 	}
@@ -121,7 +122,9 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 // found, the error is ErrNoLeader. The reply then comes from another coordinator, whose
 // roster counts too, or has Version 0 if none replied.
 func (c *Control) SendHeartbeat(ctx context.Context, hb Heartbeat) (HeartbeatReply, error) {
-	hb.Version, hb.Error, hb.StoreError = Version, Shorten(hb.Error, maxErrorSize), Shorten(hb.StoreError, maxErrorSize)
+	hb.Version = Version
+	hb.Error = Shorten(hb.Error, maxErrorSize)
+	hb.StoreError = Shorten(hb.StoreError, maxErrorSize)
 	data, err := json.Marshal(hb)
 	if err != nil {
 		return HeartbeatReply{}, fmt.Errorf("encode heartbeat: %w", err)

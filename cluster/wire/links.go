@@ -202,7 +202,8 @@ func (l *Links) Close() {
 		return
 	}
 	l.closed = true
-	mesh, all := l.mesh, make([]*link, 0, len(l.frameLinks)+len(l.requestLinks))
+	mesh := l.mesh
+	all := make([]*link, 0, len(l.frameLinks)+len(l.requestLinks))
 	for _, conn := range l.frameLinks {
 		all = append(all, conn)
 	}

@@ -102,10 +102,11 @@ func Shorten(text string, size int) string {
 // textSize returns the size of the texts that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode)
-	for _, s := range append([]string{
-		string(hb.Job), string(hb.ID), hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity, hb.State, hb.Activity, hb.Error,
-		hb.StoreError, hb.Submission,
-	}, hb.Devices...) {
+	texts := []string{
+		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
+		hb.State, hb.Activity, hb.Error, hb.StoreError,
+	}
+	for _, s := range append(texts, hb.Devices...) {
 		n += len(s)
 	}
 	return n

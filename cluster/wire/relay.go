@@ -39,11 +39,12 @@ func (l *Links) connectToHub(hubs []string) error {
 	errs := make([]error, len(hubs))
 	for i := range hubs {
 		url := hubs[(first+i)%len(hubs)]
-		nc, err := nats.Connect(url,
-			append(l.cfg.clientOptions(l.hub.store, pki.Coordinator), nats.Name(relayPrefix+string(l.cfg.Self)), ignoreErrors,
-				nats.NoReconnect(), nats.Timeout(dialTimeout), nats.FlusherTimeout(writeTimeout),
-				nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
-				nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))...)
+		opts := append(l.cfg.clientOptions(l.hub.store, pki.Coordinator),
+			nats.Name(relayPrefix+string(l.cfg.Self)), ignoreErrors,
+			nats.NoReconnect(), nats.Timeout(dialTimeout), nats.FlusherTimeout(writeTimeout),
+			nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPingsOutstanding),
+			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }))
+		nc, err := nats.Connect(url, opts...)
 		if err == nil {
 			l.nc, l.readers, l.addr = nc, []*nats.Conn{nc}, relayScheme+strings.TrimPrefix(url, "nats://")
 			return nil
@@ -75,12 +76,11 @@ func (l *Links) hubLost(from string, cause error) {
 // node in its own name, receive what is for itself, and answer. The subject of an answer
 // names both nodes, so that no node can answer for another.
 func relayPermissions(id job.NodeID) *server.Permissions {
-	return permissions(string(id),
-		[]string{
-			handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id),
-			peerInboxPrefix("*", id) + ".>",
-		},
-		[]string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*", "*"), requestSubject("*", id, "*", "*")})
+	publish := []string{
+		handshakeSubject("*", "*", id), frameSubject("*", "*", "*", id), requestSubject("*", "*", "*", id), peerInboxPrefix("*", id) + ".>",
+	}
+	subscribe := []string{handshakeSubject("*", id, "*"), frameSubject("*", id, "*", "*"), requestSubject("*", id, "*", "*")}
+	return permissions(string(id), publish, subscribe)
 }
 
 // peerInboxPrefix begins the subjects on which node id receives from's answers.

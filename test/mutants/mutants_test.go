@@ -59,7 +59,8 @@ func (m mutant) overlay(t *testing.T) string {
 func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.rule+": "+m.change, func(t *testing.T) {
-			if overlay := m.overlay(t); *run {
+			overlay := m.overlay(t)
+			if *run {
 				for _, test := range m.caughtBy {
 					mustFail(t, overlay, test)
 				}

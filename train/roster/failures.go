@@ -107,9 +107,12 @@ func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 	if !slices.ContainsFunc(v.failures, func(f Failure) bool { return f.keepsApart(v.now) }) {
 		return nodes
 	}
-	apart, all, recent := make(pairs, len(nodes)), make([]int, len(nodes)), make([]int, len(nodes))
+	apart := make(pairs, len(nodes))
+	all := make([]int, len(nodes))
+	recent := make([]int, len(nodes))
 	for i, a := range nodes {
-		all[i], apart[i] = i, make([]bool, len(nodes))
+		all[i] = i
+		apart[i] = make([]bool, len(nodes))
 		for j, b := range nodes {
 			_, apart[i][j] = v.apart(a.Name, b.Name)
 			if v.failedNow(a.Name, b.Name) {

@@ -204,7 +204,8 @@ func (v *view) isDue(b Heartbeat) bool {
 func (v *view) begin() (Roster, string) {
 	candidates := v.candidates()
 	ready := v.compatible(candidates)
-	minNodes, want := max(1, v.policy.MinNodes), min(max(1, v.policy.Nodes), v.maxMembers())
+	minNodes := max(1, v.policy.MinNodes)
+	want := min(max(1, v.policy.Nodes), v.maxMembers())
 	why := fmt.Sprintf("%d of %d nodes are ready", len(ready), want)
 	if minNodes < want && want == v.maxMembers() { // any number may come
 		why = fmt.Sprintf("%d nodes are ready, the job takes %d to %d", len(ready), minNodes, want)
