@@ -36,14 +36,15 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, spec, m.Tokenizer, m.ContextLength, env); err != nil {
 		return nil, err
 	}
-	if t.info, err = shardInfo(spec, m); err != nil || spec.IsFitted() {
+	t.info, err = shardInfo(spec, m)
+	if err != nil || spec.IsFitted() {
 		return t, err
 	}
 	if err := t.mix(ctx, c, env); err != nil {
 		return nil, err
 	}
-	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), spec.TotalSteps(t.Report.EpochRows()),
-		t.pools...)
+	steps := spec.TotalSteps(t.Report.EpochRows())
+	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.SamplerOf(spec), steps, t.pools...)
 	if err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}

@@ -19,8 +19,8 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	}
 	validation := countValidation(c.examples)
 	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec)}
-	if isCut := func(x schema.Example) bool { return x.Type == schema.TypeText }; !spec.SamplePacking &&
-		!slices.ContainsFunc(c.examples, isCut) {
+	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
+	if !spec.SamplePacking && !slices.ContainsFunc(c.examples, isPlainText) {
 		facts.Validation = validation
 	}
 	if spec.Auto.Lengths && base.ContextLength > 0 {

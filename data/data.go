@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,10 @@ func (s recipeDataset) read(
 		return readDataset(ctx, s, spec, o, env)
 	}
 	examples, source, err := readDataset(ctx, s, spec, o, env)
-	return examples, source, cmp.Or(err, checkBalanceBy(source, spec.BalanceBy))
+	if err != nil {
+		return nil, source, err
+	}
+	return examples, source, checkBalanceBy(source, spec.BalanceBy)
 }
 
 // recipeDataset is a dataset of a recipe, with its place there.
@@ -115,7 +117,8 @@ func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Op
 	}
 	for i := range examples {
 		examples[i].Validation = examples[i].Validation || d.validation
-		examples[i].Set, examples[i].Stratum = d.set, stratumOf(examples[i].Record, spec.BalanceBy)
+		examples[i].Set = d.set
+		examples[i].Stratum = stratumOf(examples[i].Record, spec.BalanceBy)
 	}
 	source.Path, source.Replay = d.Path, d.Replay
 	source.Examples, source.Validation = len(examples), countValidation(examples)

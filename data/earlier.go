@@ -30,12 +30,14 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 		return nil, fmt.Errorf("baseline: %s; %w", baseline, err)
 	}
 	n, _ := strconv.Atoi(form[1]) // it has at most four digits
-	dates, all := slices.Sorted(maps.Keys(byDate)), slices.Clone(c.examples)
+	dates := slices.Sorted(maps.Keys(byDate))
+	all := slices.Clone(c.examples)
 	for i, x := range all {
 		latest := before(dateOf(x.Group), n, form[2])
 		if k := sort.Search(len(dates), func(k int) bool { return dateOf(dates[k]).After(latest) }); k > 0 {
 			r := &all[i].Record
-			r.Columns, r.Fields = append(slices.Clone(r.Names()), baseline), maps.Clone(r.Fields)
+			r.Columns = append(slices.Clone(r.Names()), baseline)
+			r.Fields = maps.Clone(r.Fields)
 			r.Fields[baseline] = outputOf(byDate[dates[k-1]])
 		}
 	}

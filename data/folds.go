@@ -16,7 +16,9 @@ import (
 // after a first part that is only trained on, and the examples after the fold are removed: a model must not learn from
 // the future.
 func (v *ValidationSplit) holdOutFold(examples *exampleSet, spec job.Spec) error {
-	groups, divide, parts := examples.trainingGroups(), stratifiedFolds, spec.NumFolds
+	groups := examples.trainingGroups()
+	divide := stratifiedFolds
+	parts := spec.NumFolds
 	if v.byDate {
 		divide, parts = foldsInTime, parts+1
 	}
@@ -77,7 +79,8 @@ func (g grouping) sizes() (byClass map[string]int, all int) {
 // stratifiedFolds returns the fold of each group, from 1. Each group, the largest first, joins the fold that has the
 // smallest share of its classes so far, as in scikit-learn's StratifiedGroupKFold.
 func stratifiedFolds(g grouping, spec job.Spec) map[string]int {
-	order, foldOf := shuffledGroups(g.members, spec.SeedOfSplit()), map[string]int{}
+	order := shuffledGroups(g.members, spec.SeedOfSplit())
+	foldOf := map[string]int{}
 	slices.SortStableFunc(order, func(a, b string) int { return len(g.members[b]) - len(g.members[a]) })
 	sizes, _ := g.sizes()
 	folds := make([]*foldSize, spec.NumFolds)
@@ -103,7 +106,8 @@ type foldSize struct {
 
 func (f *foldSize) add(classes map[string]int) {
 	for class, n := range classes {
-		f.classes[class], f.size = f.classes[class]+n, f.size+n
+		f.classes[class] += n
+		f.size += n
 	}
 }
 
@@ -119,15 +123,18 @@ func (f *foldSize) crowding(group, sizes map[string]int) (sum float64) {
 // foldsInTime returns the fold of each date. The oldest have 0. All folds have about as many examples, and at least one
 // date (scikit-learn's TimeSeriesSplit, for whole dates).
 func foldsInTime(g grouping, spec job.Spec) map[string]int {
-	dates, foldOf := slices.Sorted(maps.Keys(g.members)), map[string]int{}
+	dates := slices.Sorted(maps.Keys(g.members))
+	foldOf := map[string]int{}
 	_, all := g.sizes()
 	fold, before := 0, 0
 	for i, date := range dates {
-		isDue, isNeeded := before*(spec.NumFolds+1) >= (fold+1)*all, len(dates)-i == spec.NumFolds-fold
+		isDue := before*(spec.NumFolds+1) >= (fold+1)*all
+		isNeeded := len(dates)-i == spec.NumFolds-fold
 		if isDue || isNeeded {
 			fold++
 		}
-		foldOf[date], before = fold, before+len(g.members[date])
+		foldOf[date] = fold
+		before += len(g.members[date])
 	}
 	return foldOf
 }
@@ -138,7 +145,9 @@ func (s *exampleSet) keepShare(spec job.Spec) (removed int) {
 	if spec.TrainShare == 0 || spec.TrainShare == 1 {
 		return 0
 	}
-	g, kept, earlier := s.trainingGroups(), map[string]bool{}, map[string]int{}
+	g := s.trainingGroups()
+	kept := map[string]bool{}
+	earlier := map[string]int{}
 	sizes, _ := g.sizes()
 	for _, name := range shuffledGroups(g.members, ^spec.SeedOfSplit()) { // another order than that of the split
 		for class, n := range g.classes(name) {

@@ -15,10 +15,15 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 		d.Path = ""
 	}
 	f := job.InputFormat{
-		Dataset: &d, Text: cmp.Or(d.FieldInstruction, d.FieldText, d.FieldSource, d.FieldPrompt), Text2: d.FieldText2,
-		InputField: d.FieldInput,
-		Template:   c.examples.template(d), SourcePrefix: spec.SourcePrefix,
-		MaskHistory: spec.MaskHistory, TrainOnInputs: spec.TrainOnInputs, MLMProbability: spec.MLMProbability,
+		Dataset:        &d,
+		Text:           cmp.Or(d.FieldInstruction, d.FieldText, d.FieldSource, d.FieldPrompt),
+		Text2:          d.FieldText2,
+		InputField:     d.FieldInput,
+		Template:       c.examples.template(d),
+		SourcePrefix:   spec.SourcePrefix,
+		MaskHistory:    spec.MaskHistory,
+		TrainOnInputs:  spec.TrainOnInputs,
+		MLMProbability: spec.MLMProbability,
 	}
 	if !spec.Auto.Lengths {
 		f.MaxLength = spec.SequenceLen

@@ -75,7 +75,8 @@ func (s exampleSet) renameClasses(own, labels []string) (renamed bool) {
 	}
 	for i, x := range s {
 		if number := slices.Index(own, x.Label); number >= 0 {
-			s[i].Label, renamed = labels[number], true
+			s[i].Label = labels[number]
+			renamed = true
 		}
 	}
 	return renamed

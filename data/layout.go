@@ -26,7 +26,8 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 		}
 		for i, x := range examples {
 			if _, _, answer, _ := x.Question(); strings.Contains(strings.TrimSpace(answer+x.Text), l.text) {
-				affected[i], lost = true, slices.Compact(append(lost, l.name))
+				affected[i] = true
+				lost = slices.Compact(append(lost, l.name))
 			}
 		}
 	}

@@ -55,7 +55,8 @@ func drawsOfSets(spec job.Spec, sizes []int) []float64 {
 	rows, share := sizes[0], draws[0]
 	for i, d := range spec.Datasets {
 		if draws[0] == 0 && !d.Replay {
-			rows, share = rows+sizes[i+1], share+draws[i+1]
+			rows += sizes[i+1]
+			share += draws[i+1]
 		}
 	}
 	for i := range draws {
@@ -96,7 +97,8 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 
 // newParts returns a part for each set.
 func newParts(spec job.Spec) []Part {
-	parts, open := make([]Part, 1), []string(nil)
+	parts := make([]Part, 1)
+	var open []string
 	for _, d := range spec.Datasets {
 		parts = append(parts, Part{Name: d.Path, Replayed: d.Replay})
 		if d.Share() == 0 {
@@ -117,7 +119,8 @@ func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
 
 // makePools gives each cell of training rows a pool, and completes the parts.
 func (t *Tokenized) makePools(parts []Part) error {
-	members, sizes := t.cells(), make([]int, len(parts))
+	members := t.cells()
+	sizes := make([]int, len(parts))
 	for c, rows := range members {
 		sizes[c.set] += len(rows)
 	}
@@ -158,10 +161,12 @@ func (t *Tokenized) cells() map[cell][]*shardRow {
 func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
 	trained := 0
 	for _, row := range rows {
-		row.Pool, trained = len(t.pools), trained+countTrained(row.Example)
+		row.Pool = len(t.pools)
+		trained += countTrained(row.Example)
 	}
 	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
-	part.Rows, part.Draws = part.Rows+len(rows), part.Draws+draws
+	part.Rows += len(rows)
+	part.Draws += draws
 	part.Trained += float64(trained) * float64(draws) / float64(len(rows))
 }
 

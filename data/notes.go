@@ -30,7 +30,8 @@ func (c *Corpus) Notes() []string { return c.report.Notes() }
 // incomplete returns the number of records that are left out because a value is missing, and that of all records.
 func (r Report) incomplete() (n, all int) {
 	for _, s := range r.Sources {
-		n, all = n+len(s.Incomplete), all+len(s.Incomplete)+s.Examples+s.BadRows
+		n += len(s.Incomplete)
+		all += len(s.Incomplete) + s.Examples + s.BadRows
 	}
 	return n, all
 }
@@ -68,7 +69,8 @@ func (c *collector) leavesOut(r records.Record, err error) bool {
 	if !errors.Is(err, schema.ErrMissing) {
 		return false
 	}
-	if c.source.Incomplete = append(c.source.Incomplete, r); len(c.source.Incomplete) == 1 {
+	c.source.Incomplete = append(c.source.Incomplete, r)
+	if len(c.source.Incomplete) == 1 {
 		c.firstIncomplete = err.Error()
 	}
 	return true

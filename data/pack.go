@@ -32,7 +32,8 @@ func (p *packer) add(row shardRow) {
 	if row.Validation {
 		key = math.MaxInt
 	}
-	if p.windows[key] = append(p.windows[key], row); len(p.windows[key]) == packWindow {
+	p.windows[key] = append(p.windows[key], row)
+	if len(p.windows[key]) == packWindow {
 		p.packWindow(key)
 	}
 }
@@ -75,9 +76,11 @@ func bestFit(rows []shardRow, maxLen int) [][]int {
 		}
 		if best < 0 {
 			best = len(packs)
-			packs, free = append(packs, nil), append(free, maxLen)
+			packs = append(packs, nil)
+			free = append(free, maxLen)
 		}
-		packs[best], free[best] = append(packs[best], i), free[best]-n
+		packs[best] = append(packs[best], i)
+		free[best] -= n
 	}
 	for _, p := range packs {
 		slices.Sort(p)

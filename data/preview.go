@@ -58,7 +58,8 @@ func (t *Tokenized) firstRows(n int) []int {
 		switch {
 		case row.Validation:
 		case !seen[row.set]:
-			firsts, seen[row.set] = append(firsts, i), true
+			firsts = append(firsts, i)
+			seen[row.set] = true
 		case len(others) < n:
 			others = append(others, i)
 		}

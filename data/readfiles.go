@@ -39,7 +39,8 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 		}
 		err = c.handleRowError(r.Record, r.err)
 	}
-	if err = cmp.Or(err, c.texts.Err()); err == nil {
+	err = cmp.Or(err, c.texts.Err())
+	if err == nil {
 		err = c.finish()
 	}
 	return c.examples, c.source, err
@@ -74,7 +75,8 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 		if c.texts.Err() != nil {
 			return nil, c.texts.Err()
 		}
-		if all = append(all, recordOrError{r, err}); len(all)%4096 == 0 {
+		all = append(all, recordOrError{r, err})
+		if len(all)%4096 == 0 {
 			env.Progress("reading "+d.Path, len(all), 0)
 		}
 	}
@@ -96,13 +98,16 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 	if err != nil {
 		return err
 	}
-	c.schema, c.source.Reading, c.source.Dataset = reading.Schema, reading, reading.Schema.Dataset(d)
+	c.schema = reading.Schema
+	c.source.Reading = reading
+	c.source.Dataset = reading.Schema.Dataset(d)
 	c.source.Classes = good[0].Classes(c.source.FieldLabel)
 	if columns := schema.OutputColumns(c.source.FieldLabel, good); c.source.Type == schema.TypeMultiLabel && len(columns) > 1 {
 		c.source.Classes = columns
 	}
 	c.schema.Classes = slices.Concat(labels, c.source.Classes)
-	if c.splitBy = reading.Column(o.SplitBy); o.SplitBy != "" && c.splitBy == nil {
+	c.splitBy = reading.Column(o.SplitBy)
+	if o.SplitBy != "" && c.splitBy == nil {
 		return fmt.Errorf("split_by: %s; it is an object: expected a column of texts, numbers or dates", o.SplitBy)
 	}
 	return nil
@@ -134,7 +139,8 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 		return err
 	}
 	r.From = rowErr.From
-	c.source.BadRows, c.source.Skipped = c.source.BadRows+1, append(c.source.Skipped, r)
+	c.source.BadRows++
+	c.source.Skipped = append(c.source.Skipped, r)
 	if len(c.source.BadRowErrors) < maxBadRowErrors {
 		c.source.BadRowErrors = append(c.source.BadRowErrors, err.Error())
 	}

@@ -46,10 +46,13 @@ func readReplayed(
 // givesAway returns a function that reports whether an example has the input or the group of a validation example, or with
 // dates is as new as one.
 func (c *Corpus) givesAway() func(schema.Example) bool {
-	inputs, groups, oldest := c.examples.validationInputs(), map[string]bool{}, ""
+	inputs := c.examples.validationInputs()
+	groups := map[string]bool{}
+	oldest := ""
 	for _, x := range c.examples {
 		if x.Validation && x.Group != "" {
-			groups[x.Group], oldest = true, min(x.Group, cmp.Or(oldest, x.Group))
+			groups[x.Group] = true
+			oldest = min(x.Group, cmp.Or(oldest, x.Group))
 		}
 	}
 	return func(x schema.Example) bool {

@@ -150,10 +150,8 @@ func (r Report) lines() [][2]string {
 		{"balance_by", r.Reweighed},
 		{"too long", r.tooLongLine()},
 		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
-		{
-			"split", countedIfAny(r.SplitChats, "conversation",
-				"became several examples, because the chat template changes an answer once others follow"),
-		},
+		{"split", countedIfAny(r.SplitChats, "conversation",
+			"became several examples, because the chat template changes an answer once others follow")},
 		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},

@@ -88,7 +88,8 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
 		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
 	}
-	hasChats, hasSources := has(schema.TypeMessages, schema.TypeShareGPT), encoderDecoder || has(schema.TypeSeq2Seq)
+	hasChats := has(schema.TypeMessages, schema.TypeShareGPT)
+	hasSources := encoderDecoder || has(schema.TypeSeq2Seq)
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",

@@ -86,7 +86,9 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 		}
 		t.cells[c] = n
 		if c.group != "" {
-			t.groups[c.group], t.classes[c.class], t.grouped = t.groups[c.group]+n, t.classes[c.class]+n, t.grouped+n
+			t.groups[c.group] += n
+			t.classes[c.class] += n
+			t.grouped += n
 		}
 	}
 	return t
@@ -104,7 +106,9 @@ func (t crossTable) shares(spec job.Spec, done *reweighed) map[cell]float64 {
 		} else if c.set == 0 || !spec.Datasets[c.set-1].Replay {
 			done.missing += int(n)
 		}
-		shares[c], ofClass[c.class], all = n, ofClass[c.class]+n, all+n
+		shares[c] = n
+		ofClass[c.class] += n
+		all += n
 	}
 	for c := range shares {
 		if spec.Balance == "sampling" {
@@ -126,9 +130,12 @@ type reweighed struct {
 // limit returns the rows that a cell of n rows gets instead of the wanted ones, and notes it.
 func (r *reweighed) limit(c cell, class string, n, wanted float64) float64 {
 	if wanted > maxRepeats*n {
-		wanted, r.tiny = maxRepeats*n, append(r.tiny, c.group+"/"+class)
+		wanted = maxRepeats * n
+		r.tiny = append(r.tiny, c.group+"/"+class)
 	}
-	r.groups[c.group], r.grouped, r.weights = true, r.grouped+int(n), append(r.weights, wanted/n)
+	r.groups[c.group] = true
+	r.grouped += int(n)
+	r.weights = append(r.weights, wanted/n)
 	return wanted
 }
 

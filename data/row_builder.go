@@ -105,8 +105,10 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 		b.flush(1-split, x.From)
 	}
 	s, n := &b.streams[split], b.spec.SequenceLen
-	for s.rest = append(s.rest, tokens...); len(s.rest) >= n; s.rest = s.rest[n:] {
+	s.rest = append(s.rest, tokens...)
+	for len(s.rest) >= n {
 		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
+		s.rest = s.rest[n:]
 	}
 	if b.spec.PackingStrategy != job.Wrapped && !x.Continued {
 		b.flush(split, x.From)

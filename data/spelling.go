@@ -23,11 +23,14 @@ func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 		if x.Type == schema.TypeClassification {
 			counts[x.Label]++
 		}
-		for i := 0; x.Type == schema.TypeMultiLabel && i < len(x.Labels); i++ {
-			counts[x.Labels[i]]++
+		if x.Type == schema.TypeMultiLabel {
+			for _, label := range x.Labels {
+				counts[label]++
+			}
 		}
 	}
-	chosen, renamed := chooseSpellings(counts, labels), map[string]string{}
+	chosen := chooseSpellings(counts, labels)
+	renamed := map[string]string{}
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
 		if to := chosen[spellingKey(label)]; to != label && !slices.Contains(labels, label) {
 			renamed[label] = to

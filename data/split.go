@@ -27,8 +27,9 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 	for _, stratified := range []bool{true, false} {
 		for _, g := range groups {
 			members := s.members[g]
-			if first := examples[members[0]]; s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0) &&
-				!takesLastOfClass(examples, members, s.remaining) {
+			first := examples[members[0]]
+			wanted := s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0)
+			if wanted && !takesLastOfClass(examples, members, s.remaining) {
 				s.holdOut(members, quotas)
 			}
 		}

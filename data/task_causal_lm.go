@@ -146,7 +146,8 @@ func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (t
 	maxLen := t.spec.SequenceLen
 	out := tokenizedExample{fullLen: len(tokens)}
 	var err error
-	if out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len"); out.outcome == dropped {
+	out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len")
+	if out.outcome == dropped {
 		return out, err
 	}
 	tokens, labels = tokens[:min(len(tokens), maxLen)], labels[:min(len(labels), maxLen)]

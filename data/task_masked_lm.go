@@ -32,11 +32,13 @@ func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 
 // encodeMasked splits a text that is too long into several rows, unless excess_length_strategy says otherwise.
 func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
-	tokens, room := t.tok.Encode(x.Text, nil), t.spec.SequenceLen-t.single.len()
+	tokens := t.tok.Encode(x.Text, nil)
+	room := t.spec.SequenceLen - t.single.len()
 	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
 	if t.spec.ExcessLengthStrategy != "" {
 		var err error
-		if out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
+		out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len")
+		if out.outcome == dropped {
 			return out, err
 		}
 		tokens = tokens[:min(len(tokens), room)]

@@ -27,7 +27,8 @@ func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
 	c.report.MaybeUnlabelled = c.report.MaybeUnlabelled || inDoubt
 	c.NameClasses(spec.Labels)
 	c.replayed.nameClasses(spec.Labels)
-	counts, validation := c.replayedClasses(spec), map[string]string{}
+	counts := c.replayedClasses(spec)
+	validation := map[string]string{}
 	for _, x := range c.examples {
 		if !x.Validation {
 			counts[x.Label]++

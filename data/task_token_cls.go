@@ -36,10 +36,14 @@ func (t *exampleTokenizer) wordRows(words []string, classes []int32, limit int) 
 	var tokens, labels []int32
 	for i, word := range words {
 		ids := t.encodeWord(word, i == 0)
-		if ids = ids[:min(len(ids), room)]; len(tokens)+len(ids) > room {
-			rows, tokens, labels = append(rows, t.wordRow(tokens, labels)), nil, nil
+		ids = ids[:min(len(ids), room)]
+		if len(tokens)+len(ids) > room {
+			rows = append(rows, t.wordRow(tokens, labels))
+			tokens = nil
+			labels = nil
 		}
-		tokens, labels = append(tokens, ids...), append(append(labels, classes[i]), ignored(len(ids)-1)...)
+		tokens = append(tokens, ids...)
+		labels = append(append(labels, classes[i]), ignored(len(ids)-1)...)
 	}
 	return append(rows, t.wordRow(tokens, labels))
 }
@@ -104,8 +108,11 @@ func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (w
 			to = starts[i+1]
 		}
 		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
-		words = append(words, Span{Text: " "[:min(i, 1)] + cmp.Or(word, tok.Token(x.Tokens[from])) + "/"},
-			Span{Text: names[x.Labels[from]], Trained: true})
+		word = cmp.Or(word, tok.Token(x.Tokens[from]))
+		if i > 0 {
+			word = " " + word
+		}
+		words = append(words, Span{Text: word + "/"}, Span{Text: names[x.Labels[from]], Trained: true})
 	}
 	return words
 }

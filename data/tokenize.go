@@ -28,7 +28,8 @@ func (c *Corpus) tokenizeRows(
 	if err != nil {
 		return nil, c.report, err
 	}
-	b, unknown := newRowBuilder(spec, c.report), m.newUnknownTokens()
+	b := newRowBuilder(spec, c.report)
+	unknown := m.newUnknownTokens()
 	err = m.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
 		b.add(x, tokenized)
 		unknown.add(x, tokenized)
@@ -38,8 +39,8 @@ func (c *Corpus) tokenizeRows(
 		return nil, c.report, err
 	}
 	rows, report := b.finish()
-	report.ContextLength, report.ModelWarnings = limit,
-		slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
+	report.ContextLength = limit
+	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples))
 	if report.Train == 0 {
 		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
 	}

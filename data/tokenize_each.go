@@ -27,12 +27,16 @@ const textRowLength = 512
 // divided into rows instead.
 func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]Tokens, error) {
 	f := spec.Input
-	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs, spec.MaxTargetLength = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs,
-		min(f.MaxTargetLength, limit)
-	spec.SequenceLen, spec.ExcessLengthStrategy, spec.OnBadRow = f.Limit(limit), "truncate", "skip"
+	spec.SourcePrefix, spec.MaskHistory, spec.TrainOnInputs = f.SourcePrefix, f.MaskHistory, f.TrainOnInputs
+	spec.MaxTargetLength = min(f.MaxTargetLength, limit)
+	spec.SequenceLen = f.Limit(limit)
+	spec.ExcessLengthStrategy = "truncate"
+	spec.OnBadRow = "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
 	if spec.TaskType.SplitsLongTexts() {
-		spec.SequenceLen, spec.ExcessLengthStrategy, spec.MLMProbability = rowLength, "", f.MLMProbability
+		spec.SequenceLen = rowLength
+		spec.ExcessLengthStrategy = ""
+		spec.MLMProbability = f.MLMProbability
 		spec.SetTask(spec.TaskType)
 	}
 	t, err := newExampleTokenizer(spec, tok, limit, examples)

@@ -14,7 +14,8 @@ func (t *exampleTokenizer) tokenizeLabelled(x schema.Example, labels []int32) (t
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
 	var err error
-	if out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len"); out.outcome == dropped {
+	out.outcome, err = t.checkLength(x, out.fullLen, t.spec.SequenceLen, "sequence_len")
+	if out.outcome == dropped {
 		return out, err
 	}
 	if len(texts.a)+len(texts.b) == 0 {

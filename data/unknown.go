@@ -47,7 +47,8 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 	var tokens, inInput, inTarget int
 	for _, row := range tokenized.rows {
 		n, unknown := u.count(row.Tokens)
-		tokens, inInput = tokens+n, inInput+unknown
+		tokens += n
+		inInput += unknown
 		if tokenized.plainText { // a plain text is its own target
 			row.Labels = row.Tokens
 		}
@@ -56,11 +57,13 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 			inTarget += unknown
 		}
 	}
-	u.examples, u.tokens = u.examples+1, u.tokens+tokens
+	u.examples++
+	u.tokens += tokens
 	if inInput+inTarget == 0 || !u.search(x) {
 		return
 	}
-	u.inInputs, u.targets = u.inInputs+inInput, u.targets+min(1, inTarget)
+	u.inInputs += inInput
+	u.targets += min(1, inTarget)
 	if inInput > 0 && 2*inInput >= tokens {
 		u.unreadable++
 	}

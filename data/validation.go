@@ -53,7 +53,8 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 // split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
 // third would be missing from the training.
 func (v *ValidationSplit) chooseSize(examples *exampleSet, spec job.Spec) {
-	size, all := job.ChooseValidation(len(*examples)), slices.Clone(*examples)
+	size := job.ChooseValidation(len(*examples))
+	all := slices.Clone(*examples)
 	err := v.split(all, size, spec.SeedOfSplit())
 	if err == nil && (spec.SplitBy != "" || 3*countValidation(all) <= len(all)) {
 		*examples, v.chosenSize = all, size

@@ -96,7 +96,8 @@ func (s Spec) Choose(f Facts) Spec {
 // withLengths chooses the unset lengths. Until then sequence_len is the limit of both sources and targets.
 func (s Spec) withLengths(f Facts) Spec {
 	if s.MaxTargetLength == 0 && f.Target > 0 {
-		s.MaxTargetLength, s.Auto.Target = min(PaddedLength(f.Target), s.SequenceLen), true
+		s.MaxTargetLength = min(PaddedLength(f.Target), s.SequenceLen)
+		s.Auto.Target = true
 	}
 	if s.Auto.Lengths && len(f.Lengths) > 0 {
 		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)

@@ -85,8 +85,8 @@ func (d Dataset) checkTemplate() *keyError {
 	if err := d.Template.check(); err != nil {
 		return &keyError{".template", err.Error()}
 	}
-	if columns := d.Template.Columns(); d.Input != nil &&
-		!slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
+	columns := d.Template.Columns()
+	if d.Input != nil && !slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input))) {
 		return &keyError{
 			".template", fmt.Sprintf("it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input),
 		}
@@ -125,7 +125,8 @@ func (d Dataset) Lines() (lines []string) {
 
 // Named returns the inputs and the output that a dataset names with any of its keys.
 func (d Dataset) Named() (inputs []string, output string) {
-	if inputs = d.Template.Columns(); inputs == nil {
+	inputs = d.Template.Columns()
+	if inputs == nil {
 		inputs = d.Input
 	}
 	if first := cmp.Or(d.FieldText, d.FieldPrompt, d.FieldSource, d.FieldInstruction); inputs == nil && first != "" {

@@ -99,9 +99,11 @@ func (r Recipe) WithReplay(path string, weight float64) Recipe {
 	all := slices.Clone(r.spec.Datasets)
 	i := slices.IndexFunc(all, func(d Dataset) bool { return d.Replay && samePath(d.Path, path) })
 	if i < 0 {
-		i, all = len(all), append(all, Dataset{Path: path, Replay: true})
+		i = len(all)
+		all = append(all, Dataset{Path: path, Replay: true})
 	}
-	all[i].Weight, r.spec.Datasets = weight, all
+	all[i].Weight = weight
+	r.spec.Datasets = all
 	return r
 }
 
@@ -115,7 +117,8 @@ func samePath(a, b string) bool {
 // target. Only the batches that have such an example are padded to that length. Neither exceeds limit.
 func (s Spec) WithRoomFor(longest, longestTarget, limit int) Spec {
 	if n := min(PaddedLength(longest), limit); s.Auto.Lengths && n > s.SequenceLen {
-		s.SequenceLen, s.LengthBuckets = n, append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxLengths):]), n)
+		s.SequenceLen = n
+		s.LengthBuckets = append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxLengths):]), n)
 	}
 	if s.Auto.Target {
 		s.MaxTargetLength = max(s.MaxTargetLength, min(PaddedLength(longestTarget), limit))

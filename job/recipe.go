@@ -53,7 +53,10 @@ func ParseRecipe(file string, text []byte) (Recipe, error) {
 func NewRecipe(base string, data Dataset) Recipe {
 	name, _, _ := strings.Cut(filepath.Base(data.Path), ".")
 	r := emptyRecipe(name + ".yaml")
-	r.file, r.spec.BaseModel, r.spec.Method, r.spec.Datasets = data.Path, base, "lora", []Dataset{data}
+	r.file = data.Path
+	r.spec.BaseModel = base
+	r.spec.Method = "lora"
+	r.spec.Datasets = []Dataset{data}
 	r.written = map[string]bool{"base_model": true, "method": true, "datasets": true}
 	r.spec.derive()
 	return r

@@ -219,8 +219,8 @@ func (p *Prompt) check(s Spec) *keyError {
 			fmt.Sprintf("set with prompt_tuning_init: %s; expected prompt_tuning_init: text", p.PromptTuningInit),
 		}
 	}
-	return cmp.Or(oneOf("prompt.prompt_tuning_init", cmp.Or(p.PromptTuningInit, "sample_vocab"), "sample_vocab", "random", "text",
-		"class_labels"),
+	return cmp.Or(
+		oneOf("prompt.prompt_tuning_init", cmp.Or(p.PromptTuningInit, "sample_vocab"), "sample_vocab", "random", "text", "class_labels"),
 		inBounds(bound{"prompt.num_virtual_tokens", float64(p.NumVirtualTokens), 1, 1 << 16, false, false}))
 }
 

@@ -16,9 +16,9 @@ func (s Spec) YAML() ([]byte, error) {
 	}
 	prune(&n)
 	keys, comment := s.chosenLengths()
-	n.Content = slices.Concat(slices.DeleteFunc(slices.Collect(slices.Chunk(n.Content, 2)), func(pair []*yaml.Node) bool {
-		return slices.Contains(keys, pair[0].Value)
-	})...)
+	pairs := slices.Collect(slices.Chunk(n.Content, 2))
+	pairs = slices.DeleteFunc(pairs, func(pair []*yaml.Node) bool { return slices.Contains(keys, pair[0].Value) })
+	n.Content = slices.Concat(pairs...)
 	text, err := yaml.Marshal(&n)
 	return append(text, comment...), err
 }

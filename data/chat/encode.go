@@ -180,7 +180,8 @@ func (t *chatText) checkWritten(i int, end string) error {
 	}
 	for name, value := range parts {
 		text, _ := value.(string)
-		if text = strings.TrimSpace(text); !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
+		text = strings.TrimSpace(text)
+		if !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
 			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: "+
 				"expected a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
 		}
@@ -202,7 +203,8 @@ func (t *chatText) span(i int) (from, to int, end string, err error) {
 	if err != nil {
 		return 0, 0, "", err
 	}
-	from, to = t.commonTokens(prompt), len(t.Tokens)
+	from = t.commonTokens(prompt)
+	to = len(t.Tokens)
 	if len(end) < len(t.text) {
 		to = t.commonTokens(end)
 	}

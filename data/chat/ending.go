@@ -24,7 +24,8 @@ const endAnswers = `{%- set ended = namespace(all=[]) -%}
 // Both are "" if nothing is wrong. If nothing helps, there is only the sentence.
 func (c *Template) WithEnd() (text, warning string) {
 	after, ok := c.afterAnswer()
-	end, eos := mark.FindString(strings.TrimSpace(after)), c.tok.SpecialText("eos_token")
+	end := mark.FindString(strings.TrimSpace(after))
+	eos := c.tok.SpecialText("eos_token")
 	_, ends := c.EndOfTurn()
 	switch isLacking := end != "" && !c.isSpecial(end); {
 	case !ok || ends && !isLacking:
@@ -33,9 +34,9 @@ func (c *Template) WithEnd() (text, warning string) {
 		return "", fmt.Sprintf(
 			"chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
 	case isLacking && strings.Contains(c.text, end):
-		return strings.ReplaceAll(c.text, end, eos), fmt.Sprintf("chat template %s ends a turn with %s, "+
-			"which is no special token of the base model: its end of text, %s, is used instead, also in the result's template", c.name,
-			end, eos)
+		warning = fmt.Sprintf("chat template %s ends a turn with %s, which is no special token of the base model: "+
+			"its end of text, %s, is used instead, also in the result's template", c.name, end, eos)
+		return strings.ReplaceAll(c.text, end, eos), warning
 	}
 	return endAnswers + c.text, fmt.Sprintf(
 		"chat template %s ends an answer with no special token: the base model's end of text, %s, is added, also in the result's template",

@@ -3,7 +3,6 @@
 package chat
 
 import (
-	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -77,8 +76,10 @@ func (c *Template) checkTools(x Conversation) error {
 		calls = append(calls, m.Calls()...)
 		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f jinja.Pair) bool { return f.Key == CallsField })
 	}
-	return cmp.Or(c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)),
-		c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls))
+	if err := c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)); err != nil {
+		return err
+	}
+	return c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls)
 }
 
 // checkWrites returns an error if the text of x lacks one of the names, or is that of the conversation without them.

@@ -127,7 +127,8 @@ func (c *Column) addList(items []any, row int) {
 	var cells []string
 	for _, item := range items {
 		cell := records.Text(item)
-		cells, c.spans = append(cells, cell), c.spans || isSpan(item)
+		cells = append(cells, cell)
+		c.spans = c.spans || isSpan(item)
 		c.items[cell]++
 		c.nested = c.nested || cell == "" && item != "" && item != nil
 	}
@@ -163,7 +164,9 @@ func (c *Column) meanWords() float64 { return float64(c.words) / float64(max(1, 
 func (c *Column) span() (low, high float64, whole bool) {
 	low, high, whole = math.Inf(1), math.Inf(-1), true
 	for x := range c.values {
-		low, high, whole = min(low, x), max(high, x), whole && x == math.Trunc(x)
+		low = min(low, x)
+		high = max(high, x)
+		whole = whole && x == math.Trunc(x)
 	}
 	return low, high, whole
 }

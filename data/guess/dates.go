@@ -11,8 +11,8 @@ import (
 var (
 	plainLayouts = []string{
 		"2006-1-2", "2006/1/2", "2006-01", "2.1.2006", "2.1.06", "January 2, 2006", "Jan 2, 2006", "2 January 2006", "2 Jan 2006",
-		"2-Jan-06", "2-Jan-2006",
-		"January 2006", "Jan 2006", time.RFC3339, "2006-01-02T15:04:05", time.RFC1123, time.RFC1123Z, time.UnixDate, time.RubyDate,
+		"2-Jan-06", "2-Jan-2006", "January 2006", "Jan 2006",
+		time.RFC3339, "2006-01-02T15:04:05", time.RFC1123, time.RFC1123Z, time.UnixDate, time.RubyDate,
 	}
 	monthFirstLayouts = []string{"1/2/2006", "1/2/06", "1-2-2006"}
 	dayFirstLayouts   = []string{"2/1/2006", "2/1/06", "2-1-2006"}
@@ -28,7 +28,8 @@ func (c *Column) findDates() bool {
 		return false
 	}
 	monthFirst := c.countOtherThanDates()
-	if c.dayFirst = monthFirst > 0; c.dayFirst {
+	c.dayFirst = monthFirst > 0
+	if c.dayFirst {
 		c.dayFirst = c.countOtherThanDates() < monthFirst
 	}
 	return float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
@@ -39,7 +40,8 @@ func (c *Column) countOtherThanDates() (others int) {
 	tooMany := int((1-mostly)*float64(c.filled)) + 1
 	for cell, n := range c.counts {
 		if _, ok := c.Time(cell); !ok {
-			if others += n; others >= tooMany {
+			others += n
+			if others >= tooMany {
 				return tooMany
 			}
 		}

@@ -18,8 +18,9 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}
-	if c := outputs[0]; given.Type == "" && t.Task == "" && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 &&
-		len(c.values) > 2 {
+	c := outputs[0]
+	typeIsGuessed := given.Type == "" && t.Task == ""
+	if typeIsGuessed && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 && len(c.values) > 2 {
 		warnings = append(warnings,
 			fmt.Sprintf("the numbers in %q are taken for classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
@@ -31,8 +32,8 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 					"add them to input", texts.names()))
 		}
 	}
-	if n := t.countConflicts(inputs, outputs); !writes(read.Type) && 5*n > len(t.records) ||
-		2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
+	n := t.countConflicts(inputs, outputs)
+	if !writes(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
 		warnings = append(warnings,
 			fmt.Sprintf("%d of %d records have the input of another one, but a different output; the input %q may lack a column",
 				n, len(t.records), inputs.names()))

@@ -6,7 +6,9 @@ import "slices"
 func (all columns) findFlags(rows int) {
 	if ticked := all.where(func(c *Column) bool { return c.hasOnly(1) && c.filled < rows }); len(ticked) > 1 {
 		for _, c := range ticked { // an empty cell is a 0
-			c.Kind, c.counts["0"], c.filled = Class, rows-c.filled, rows
+			c.Kind = Class
+			c.counts["0"] = rows - c.filled
+			c.filled = rows
 		}
 	}
 	signed := all.where(func(c *Column) bool { return c.hasOnly(-1, 0, 1) && c.values[0] > 0 && c.minusOnes != nil })

@@ -75,7 +75,8 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 		return r, err
 	}
 	t.assignRoles(r.Schema)
-	r.Columns, r.Warnings = t.columns, slices.Concat(t.giveaways(), t.doubts(d, r.Dataset))
+	r.Columns = t.columns
+	r.Warnings = slices.Concat(t.giveaways(), t.doubts(d, r.Dataset))
 	return r, nil
 }
 
@@ -119,7 +120,8 @@ func (t *table) checkNames(d job.Dataset) error {
 // complete fills in the unset keys of a dataset, and reports whether there were any.
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if d.Type == "" {
-		if d.Type, err = t.usualType(d); err == nil && d.Type == "" {
+		d.Type, err = t.usualType(d)
+		if err == nil && d.Type == "" {
 			d, err = t.byContents(d)
 		}
 		return d, true, err
@@ -180,7 +182,8 @@ func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 		d.Input, err = t.findInputs(typ, output)
 	}
 	if err == nil && t.needsTemplate(d) {
-		d.Template, err = t.template(d, output), checkPlaceable(append([]string{cmp.Or(output, "text")}, d.Input...))
+		d.Template = t.template(d, output)
+		err = checkPlaceable(append([]string{cmp.Or(output, "text")}, d.Input...))
 	}
 	return d, err
 }

@@ -24,7 +24,11 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 	if output != "" && typ != schema.TypeTokenCls {
 		texts = withChoices(texts, free)
 	}
-	switch most := map[bool]int{false: 3, true: 1}[output == "" || typ == schema.TypeTokenCls]; {
+	most := 3
+	if output == "" || typ == schema.TypeTokenCls {
+		most = 1
+	}
+	switch {
 	case len(texts) == 0:
 		return nil, t.undecided("no column has texts", inputs(free.where(func(c *Column) bool { return c.Kind != Empty }), output)...)
 	case len(texts) > most && !(output != "" && texts[0].says(text|question)):

@@ -72,7 +72,9 @@ func (c *Column) hasPlaceholders() bool {
 func (c *Column) kindOfLists() Kind {
 	items, words, letters := 0, 0, false
 	for item, n := range c.items {
-		items, words, letters = items+n, words+n*countWords(item), letters || strings.ContainsFunc(item, unicode.IsLetter)
+		items += n
+		words += n * countWords(item)
+		letters = letters || strings.ContainsFunc(item, unicode.IsLetter)
 	}
 	switch {
 	case c.nested:
@@ -139,7 +141,8 @@ func sameLengths(a, b []int) bool {
 
 func (c *Column) kindOfNumbers() Kind {
 	low, high, whole := c.span()
-	n, isDense := len(c.values), high-low < 1.25*float64(len(c.values))
+	n := len(c.values)
+	isDense := high-low < 1.25*float64(len(c.values))
 	switch isTarget := c.says(label | target); {
 	case !whole && c.hasSections():
 		return Class

@@ -56,7 +56,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if d.Type == schema.TypeText || d.Type == "completion" || t.RecordType == schema.TypeText {
 		return "", nil
 	}
-	free, typ := t.free(inputs...), cmp.Or(d.Type, t.RecordType)
+	free := t.free(inputs...)
+	typ := cmp.Or(d.Type, t.RecordType)
 	targets, answers := t.targets(free, typ), t.answers(free, typ, inputs)
 	if d.FieldText != "" { // no type with an answer has this key
 		answers = nil
@@ -79,7 +80,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	default:
 		return t.chooseTarget(targets)
 	}
-	switch answers = answers.prefer(func(c *Column) bool { return !c.says(question) }); {
+	answers = answers.prefer(func(c *Column) bool { return !c.says(question) })
+	switch {
 	case len(answers) == 1:
 		return answers[0].Name, nil
 	case len(answers) > 1:
@@ -141,8 +143,9 @@ func (t *table) targets(free columns, typ string) columns {
 	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != Encoder && typ == "" {
 		all = described
 	}
-	return all.prefer(said(label | target | answer)).prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) }).prefer(
-		(*Column).hasPlainName)
+	all = all.prefer(said(label | target | answer))
+	all = all.prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) })
+	return all.prefer((*Column).hasPlainName)
 }
 
 // minFlags is how many columns of 0 and 1 are taken for the labels of one task.
@@ -150,7 +153,8 @@ const minFlags = 3
 
 func (t *table) chooseTarget(targets columns) (string, error) {
 	flags := targets.where((*Column).isFlag)
-	switch all := strings.Join(flags.names(), ","); {
+	all := strings.Join(flags.names(), ",")
+	switch {
 	case len(flags) < 2 || t.Base == EncoderDecoder:
 		return t.only(targets)
 	case len(flags) == len(targets) && len(flags) >= minFlags:

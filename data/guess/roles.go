@@ -79,7 +79,8 @@ func (t *table) determines(c, output *Column) bool {
 	first, seen := map[string]string{}, map[string]bool{}
 	return t.allPairs(c, output, func(cell, answer string) bool {
 		if _, ok := first[cell]; !ok {
-			first[cell], seen[answer] = answer, true
+			first[cell] = answer
+			seen[answer] = true
 		}
 		return first[cell] == answer
 	}) && len(seen) > 1
@@ -139,7 +140,8 @@ var trailingSpace = regexp.MustCompile(` +\n`)
 // Table returns an indented row for each column: its name, its kind and its role.
 func Table(all []*Column) string {
 	var b strings.Builder
-	w, unused := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0), 0
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	unused := 0
 	for _, c := range all {
 		if c.Role == NotUsed || c.Role == "" {
 			unused++

@@ -102,10 +102,12 @@ func without(text, chars string) string {
 func decimalMark(cells []string, usual byte) byte {
 	var point, comma bool
 	for _, cell := range cells {
-		if cell = strings.TrimSpace(cell); startsLikeNumber(cell) {
+		cell = strings.TrimSpace(cell)
+		if startsLikeNumber(cell) {
 			_, isPoint := withPoint(cell)
 			_, isComma := withComma(cell)
-			point, comma = point || isPoint && !isComma, comma || isComma && !isPoint
+			point = point || isPoint && !isComma
+			comma = comma || isComma && !isPoint
 		}
 	}
 	switch {

@@ -49,7 +49,8 @@ func conllWidth(start string) (width int) {
 		case len(cells) < 2 || width > 0 && len(cells) != width || !IsEntityTag(cells[len(cells)-1]):
 			return 0
 		default:
-			width, hasEntity = len(cells), hasEntity || cells[len(cells)-1] != "O"
+			width = len(cells)
+			hasEntity = hasEntity || cells[len(cells)-1] != "O"
 		}
 	}
 	if !hasGap || !hasEntity {
@@ -79,7 +80,8 @@ func (c *conllReader) next() (Record, error) {
 		case err != nil && err != io.EOF:
 			return Record{}, err
 		case len(cells) == c.width:
-			words, tags = append(words, cells[0]), append(tags, cells[c.width-1])
+			words = append(words, cells[0])
+			tags = append(tags, cells[c.width-1])
 			if from == "" {
 				from = c.from()
 			}

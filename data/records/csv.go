@@ -26,10 +26,12 @@ func newCSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		return nil, err
 	}
 	if first, rest, _ := strings.Cut(text, "\n"); len(first) == len("sep=;") && strings.HasPrefix(first, "sep=") { // for Excel
-		text, d.Delimiter = "\n"+rest, cmp.Or(d.Delimiter, first[len("sep="):])
+		text = "\n" + rest
+		d.Delimiter = cmp.Or(d.Delimiter, first[len("sep="):])
 	}
 	if d.Delimiter == "" {
-		if d.Delimiter = csvDelimiter(text); d.Delimiter != "," {
+		d.Delimiter = csvDelimiter(text)
+		if d.Delimiter != "," {
 			f.note("the columns are separated by %s", delimiterName(d.Delimiter))
 		}
 	}

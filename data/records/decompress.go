@@ -115,7 +115,8 @@ func newDecompressor(name, compression string, in io.Reader, size *countingReade
 
 func (d *decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
-	if d.content += int64(n); tooExpanded(d.content, d.size.n) {
+	d.content += int64(n)
+	if tooExpanded(d.content, d.size.n) {
 		return 0, fmt.Errorf(
 			"%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first",
 			d.name, maxExpansion)

@@ -142,9 +142,11 @@ func isWestern(data []byte) bool {
 		case i < len(data) && data[i] >= utf8.RuneSelf:
 			run++
 		case run >= long:
-			inLong, run = inLong+run, 0
+			inLong += run
+			run = 0
 		default:
-			inShort, run = inShort+run, 0
+			inShort += run
+			run = 0
 		}
 	}
 	return inShort >= inLong && bytes.IndexByte(data, 0) < 0

@@ -31,7 +31,8 @@ func Notes(rows []Record) (notes []string) {
 		}
 		seen[r.File] = true
 		for _, note := range r.File.Notes {
-			if names[note] = append(names[note], r.File.Name); len(names[note]) == 1 {
+			names[note] = append(names[note], r.File.Name)
+			if len(names[note]) == 1 {
 				notes = append(notes, note)
 			}
 		}

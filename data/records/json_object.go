@@ -51,7 +51,8 @@ func (o *keyOrder) of(fields map[string]any, data []byte) []string {
 	*o = nil
 	for _, pair := range ParseOrdered(plain).(jinja.Dict) {
 		if !seen[pair.Key] {
-			seen[pair.Key], *o = true, append(*o, pair.Key)
+			seen[pair.Key] = true
+			*o = append(*o, pair.Key)
 		}
 	}
 	return *o
@@ -127,7 +128,8 @@ func withoutNaN(data []byte) (plain []byte, found bool) {
 		case quoted:
 		default:
 			if n := lenNaN(data[at:]); n > 0 {
-				plain, found = append(plain, "null"...), true
+				plain = append(plain, "null"...)
+				found = true
 				at += n - 1
 				continue
 			}

@@ -86,7 +86,8 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 			config, _, _ := strings.Cut(name, "/")
 			configs = append(configs, config)
 		}
-		if configs = slices.Compact(configs); len(configs) > 1 { // names are sorted
+		configs = slices.Compact(configs)
+		if len(configs) > 1 { // names are sorted
 			return nil, "", fmt.Errorf("the dataset has several configurations: set name to one of %s", strings.Join(configs, ", "))
 		}
 	}

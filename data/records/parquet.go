@@ -174,7 +174,8 @@ func (p *parquetReader) read() error {
 		p.groups = p.groups[1:]
 	}
 	n, err := p.rows.ReadRows(p.buffer)
-	p.batch, p.unread = p.buffer[:n], p.unread-int64(n)
+	p.batch = p.buffer[:n]
+	p.unread -= int64(n)
 	switch {
 	case err != nil && err != io.EOF:
 		return fmt.Errorf("%s: broken Parquet after row %d: %w", p.name, p.n+n, err)

@@ -61,9 +61,11 @@ func (t *table) dropTitle() {
 
 // findHeader takes the names of the columns from the recipe or the first row, if it has them.
 func (t *table) findHeader(d job.Dataset) error {
-	first, named := t.rows[0], d.Header != nil && *d.Header
+	first := t.rows[0]
+	named := d.Header != nil && *d.Header
 	if d.Header == nil && len(d.Columns) == 0 {
-		if named = hasHeader(t.rows); !named {
+		named = hasHeader(t.rows)
+		if !named {
 			t.file.note("no header: the first line is a record, and the columns are called column1, column2, ... " +
 				"(header: true or columns say otherwise)")
 		}
@@ -94,7 +96,8 @@ func (t *table) nameColumns() error {
 		if k := slices.Index(t.columns, name); k >= 0 {
 			return fmt.Errorf("%s:1: columns %d and %d are both named %q: expected different names", t.file.Name, t.places[k]+1, i+1, name)
 		}
-		t.columns, t.places = append(t.columns, name), append(t.places, i)
+		t.columns = append(t.columns, name)
+		t.places = append(t.places, i)
 	}
 	if n := t.width - len(t.columns); n > 0 {
 		t.file.note("%s without a name left out", plural(n, "empty column"))
@@ -104,7 +107,8 @@ func (t *table) nameColumns() error {
 
 // nameOf returns the name of the i-th column, or "" if it is left out.
 func (t *table) nameOf(i int) string {
-	name, cells := "", column(t.rows, i)
+	name := ""
+	cells := column(t.rows, i)
 	if t.header != nil {
 		name = strings.TrimSpace(t.header[i])
 	}
@@ -153,7 +157,8 @@ func (t *table) next() (Record, error) {
 	if len(t.rows) == 0 {
 		return Record{}, io.EOF
 	}
-	from, cells := fmt.Sprintf("%s:%d", t.file.Name, t.rows[0].line), t.rows[0].cells
+	from := fmt.Sprintf("%s:%d", t.file.Name, t.rows[0].line)
+	cells := t.rows[0].cells
 	t.rows = t.rows[1:]
 	if err := t.check(cells); err != nil {
 		return Record{}, &Error{from, err}

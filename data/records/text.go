@@ -33,7 +33,8 @@ type textReader struct {
 func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	start, _ := r.Peek(bufferSize)
 	asTable := d
-	if asTable.Delimiter = cmp.Or(d.Delimiter, tableDelimiter(withNewlines(string(start)))); d.DsType != "" || asTable.Delimiter == "" {
+	asTable.Delimiter = cmp.Or(d.Delimiter, tableDelimiter(withNewlines(string(start))))
+	if d.DsType != "" || asTable.Delimiter == "" {
 		return newText(f, r, d)
 	}
 	var text strings.Builder
@@ -72,10 +73,8 @@ func Lines(rows []Record) (all []Record) {
 		for field, text := range r.Fields { // there is one
 			for line := range strings.Lines(text.(string)) {
 				lines[r.File]++
-				all = append(all, Record{
-					Fields: map[string]any{field: strings.TrimSpace(line)}, From: fmt.Sprintf("%s:%d", r.File.Name, lines[r.File]),
-					File: r.File,
-				})
+				from := fmt.Sprintf("%s:%d", r.File.Name, lines[r.File])
+				all = append(all, Record{Fields: map[string]any{field: strings.TrimSpace(line)}, From: from, File: r.File})
 			}
 		}
 	}
@@ -97,7 +96,8 @@ func (t *textReader) next() (Record, error) {
 	t.n++
 	t.line += bytes.Count(chunk, []byte("\n"))
 	r := Record{Fields: map[string]any{t.field: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
-	t.text, t.seen = append(t.text[:0], t.text[n:]...), 0
+	t.text = append(t.text[:0], t.text[n:]...)
+	t.seen = 0
 	r.Continued = len(t.text) > 0 || !t.atEnd()
 	return r, nil
 }

@@ -105,7 +105,8 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 	rows, width := map[int][]string{}, 0
 	for line := 1; it.Next(); line++ {
 		cells, err := it.Columns(o)
-		if width = max(width, len(cells)); line > excelize.TotalRows || tooExpanded(cellBytes*int64(width)*int64(len(rows)), b.size) {
+		width = max(width, len(cells))
+		if line > excelize.TotalRows || tooExpanded(cellBytes*int64(width)*int64(len(rows)), b.size) {
 			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV",
 				maxExpansion)
 		}
@@ -123,7 +124,8 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 func rectangle(byLine map[int][]string) (rows []row) {
 	width := 0
 	for line, cells := range byLine {
-		rows, width = append(rows, row{line, cells}), max(width, len(cells))
+		rows = append(rows, row{line, cells})
+		width = max(width, len(cells))
 	}
 	for i, r := range rows {
 		rows[i].cells = append(r.cells, make([]string, width-len(r.cells))...)

@@ -22,7 +22,8 @@ func (p *rowParser) alpaca(x *Example) {
 		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: expected type %s", "history", TypeInstruction)
 	}
 	instruction, input := p.text(keyInstruction), p.optionalText(keyInput)
-	x.Prompt, x.Completion = alpacaPrompt(instruction, input, p.optionalText(keySystem)), p.text(keyOutput)
+	x.Prompt = alpacaPrompt(instruction, input, p.optionalText(keySystem))
+	x.Completion = p.text(keyOutput)
 	x.given = instructionMessage(instruction, input)
 }
 
@@ -54,11 +55,12 @@ func (p *rowParser) instruction(x *Example) {
 			p.fail("field %q: expected a list of pairs of question and answer", "history")
 			return
 		}
-		x.Messages = append(x.Messages, chat.Message{Role: "user", Content: pair[0].(string)}, chat.Message{
-			Role: "assistant", Content: pair[1].(string),
-		})
+		x.Messages = append(x.Messages,
+			chat.Message{Role: "user", Content: pair[0].(string)},
+			chat.Message{Role: "assistant", Content: pair[1].(string)})
 	}
-	x.Type, x.Messages = TypeMessages, p.addSystem(x.Messages)
+	x.Type = TypeMessages
+	x.Messages = p.addSystem(x.Messages)
 	p.finishConversation(x)
 }
 

@@ -54,7 +54,8 @@ func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]recor
 	}
 	rows = records.Lines(rows)
 	from, to := d.Range(len(rows))
-	if rows = rows[from:to]; len(rows) == 0 {
+	rows = rows[from:to]
+	if len(rows) == 0 {
 		return nil, fmt.Errorf("%s: there are no records", d.Path)
 	}
 	return rows, nil
@@ -105,7 +106,8 @@ func (in Input) As(f job.InputFormat) Input {
 // Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
-	input, system := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context")), in.field("system")
+	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
+	system := in.field("system")
 	if f.Dataset != nil && f.InputField == "" && f.Dataset.FieldInstruction != "" { // it was trained without one
 		input = ""
 	}

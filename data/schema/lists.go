@@ -16,7 +16,8 @@ func ListIn(cell any) (items []any, ok bool) {
 		return items, true
 	}
 	text, _ := cell.(string)
-	if text = strings.TrimSpace(text); len(text) < 2 {
+	text = strings.TrimSpace(text)
+	if len(text) < 2 {
 		return nil, false
 	}
 	if text == "set()" {
@@ -49,7 +50,8 @@ func quotedItems(text string) (items []any, ok bool) {
 		if !ok {
 			return nil, false
 		}
-		items, text = append(items, item), strings.TrimLeft(rest, ", \t\r\n")
+		items = append(items, item)
+		text = strings.TrimLeft(rest, ", \t\r\n")
 	}
 	return items, true
 }

@@ -94,7 +94,8 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	if !ok {
 		return chat.Message{}, fmt.Errorf("%s, expected an object", records.Describe(turn))
 	}
-	fields, roleField := object.Map(), p.messageField(keyRole)
+	fields := object.Map()
+	roleField := p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
 	name, isString := value.(string)
 	role, known := job.Roles[name]

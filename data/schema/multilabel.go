@@ -88,7 +88,8 @@ func labelColumns(field string, first []records.Record) (columns []string) {
 		return []string{field}
 	}
 	for name := range strings.SplitSeq(field, ",") {
-		if name = strings.TrimSpace(name); !slices.Contains(columns, name) {
+		name = strings.TrimSpace(name)
+		if !slices.Contains(columns, name) {
 			columns = append(columns, name)
 		}
 	}
@@ -173,7 +174,8 @@ func (p *rowParser) flagValues() (values []any) {
 		return values
 	}
 	field := p.fields[keyLabel]
-	if values, _ = ListIn(p.cell(field)); len(values) != len(p.flags.names) {
+	values, _ = ListIn(p.cell(field))
+	if len(values) != len(p.flags.names) {
 		p.fail("field %q has %d items; expected a 0 or a 1 for each of %d labels, as in the first records",
 			field, len(values), len(p.flags.names))
 		return nil

@@ -35,7 +35,8 @@ func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
 	if len(inputs) > len(keys) || len(inputs) == 2 && keys[1] == "" {
 		return d, fmt.Errorf("input: %q; type %s needs a template to read so many columns", inputs, t.name)
 	}
-	keys, columns := append(keys[:len(inputs)], t.keyAmong(outputKeys)), append(slices.Clip(inputs), d.Output)
+	keys = append(keys[:len(inputs)], t.keyAmong(outputKeys))
+	columns := append(slices.Clip(inputs), d.Output)
 	for i, key := range keys {
 		switch {
 		case columns[i] == "":
@@ -113,7 +114,8 @@ func templateText(value any) (text string, ok bool) {
 	}
 	lines := make([]string, len(items))
 	for i, item := range items {
-		if lines[i] = records.Text(item); lines[i] == "" && item != nil && item != "" {
+		lines[i] = records.Text(item)
+		if lines[i] == "" && item != nil && item != "" {
 			return "", false
 		}
 	}

@@ -53,7 +53,8 @@ func wordsStandAlone(cells map[string]int) bool {
 	for cell, n := range cells {
 		for word := range strings.FieldsSeq(cell) {
 			if word != cell {
-				all, alone = all+n, alone+n*min(1, cells[word])
+				all += n
+				alone += n * min(1, cells[word])
 			}
 		}
 	}
@@ -96,7 +97,8 @@ func (s Separator) forKnown(labels []string, cell any) Separator {
 }
 
 func (s Separator) split(text string) []string {
-	switch text = strings.TrimSpace(text); {
+	text = strings.TrimSpace(text)
+	switch {
 	case s == " ":
 		return strings.Fields(text)
 	case s == angles && inAngles.MatchString(text):

@@ -26,7 +26,8 @@ func withContent(m chat.Message, change func(string) string) chat.Message {
 		m.Content += change(old.Content[at:r.From])
 		from := len(m.Content)
 		m.Content += change(old.Content[r.From:r.To])
-		m.NoLoss, at = append(m.NoLoss, chat.TextRange{From: from, To: len(m.Content)}), r.To
+		m.NoLoss = append(m.NoLoss, chat.TextRange{From: from, To: len(m.Content)})
+		at = r.To
 	}
 	m.Content += change(old.Content[at:])
 	return m

@@ -48,7 +48,8 @@ func (p *rowParser) items(key string) []any {
 
 func (p *rowParser) words() (words []string) {
 	for i, item := range p.items(keyText) {
-		if words = append(words, records.Text(item)); words[i] == "" && item != "" {
+		words = append(words, records.Text(item))
+		if words[i] == "" && item != "" {
 			p.fail("field %q: word %d is %s, expected a string", p.fields[keyText], i+1, records.Describe(item))
 		}
 	}

@@ -52,7 +52,8 @@ func Open(source string) (*Lists, error) {
 func Parse(name, text string) (*Lists, error) {
 	l := &Lists{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		if err := l.add(line); err != nil {
@@ -91,7 +92,8 @@ func wordsOf(line string) (list []string, err error) {
 		return nil, errors.New("expected text in UTF-8")
 	}
 	for word := range strings.SplitSeq(strings.NewReplacer("，", ",", "、", ",", "،", ",").Replace(norm.NFC.String(line)), ",") {
-		switch word = strings.Join(strings.Fields(word), " "); {
+		word = strings.Join(strings.Fields(word), " ")
+		switch {
 		case word == "":
 			return nil, errors.New("a word is empty; expected one before and after each comma")
 		case slices.ContainsFunc(list, func(other string) bool { return strings.Map(fold, other) == strings.Map(fold, word) }):

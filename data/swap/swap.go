@@ -82,7 +82,9 @@ func (l *Lists) match(text string, start int) (found *node, end int) {
 	}
 	for n, at := &l.root, start; n != nil && at < len(text); {
 		r, size := utf8.DecodeRuneInString(text[at:])
-		if n, at = n.next[fold(r)], at+size; n != nil && unicode.IsSpace(r) {
+		n = n.next[fold(r)]
+		at += size
+		if n != nil && unicode.IsSpace(r) {
 			at = len(text) - len(strings.TrimLeftFunc(text[at:], unicode.IsSpace))
 		}
 		if n != nil && n.list != nil && isBoundary(text, at) {

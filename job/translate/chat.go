@@ -64,7 +64,8 @@ func (r *recipe) templateNamed(name string) chatTemplate {
 
 // isOwnTemplate reports whether a name stands for the base model's own chat template.
 func (r *recipe) isOwnTemplate(name string) bool {
-	base, family := cmp.Or(textOf(r.top.from["model_name_or_path"]), textOf(r.top.from["base_model"])), r.templateNamed(name).family
+	base := cmp.Or(textOf(r.top.from["model_name_or_path"]), textOf(r.top.from["base_model"]))
+	family := r.templateNamed(name).family
 	return strings.HasPrefix(name, "tokenizer_default") || family != "" && strings.Contains(strings.ToLower(base), family)
 }
 
@@ -134,7 +135,8 @@ func (r *recipe) chatChoices() (all map[choice]bool, inherited bool) {
 // axolotlTemplate translates chat_template and chat_template_jinja, of the recipe or of a dataset.
 func axolotlTemplate(k key) Note {
 	all, inherited := k.chatChoices()
-	c, isTop := choiceOf(k.from), k.section == k.top
+	c := choiceOf(k.from)
+	isTop := k.section == k.top
 	switch {
 	case c.name == "" || c.name == "jinja" && c.jinja == "":
 		return refused("expected the name of a chat template, or its text in chat_template_jinja")

@@ -78,8 +78,8 @@ func listed(here string) rule {
 			if entries[name] == nil {
 				return refused("%s does not list %s", path, name)
 			}
-			all = append(all,
-				k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name]).translateEntry())
+			entry := k.dataset("dataset", fmt.Sprintf("%s[%s]", k.name, name), fmt.Sprintf("%s[%d]", here, i), entries[name])
+			all = append(all, entry.translateEntry())
 		}
 		if here == "datasets" {
 			k.weigh(all)

@@ -154,7 +154,8 @@ func quantizationBit(k key) Note {
 func adapter(k key) Note {
 	n := oneOf("method", map[string]string{"lora": "lora", "qlora": "lora"}, "the method is not supported")(k)
 	if k.value == "qlora" && isOff(k.from["load_in_4bit"]) && isOff(k.from["load_in_8bit"]) {
-		k.to["load_in_4bit"], n.Why = true, "with load_in_4bit"
+		k.to["load_in_4bit"] = true
+		n.Why = "with load_in_4bit"
 	}
 	return n
 }

@@ -81,7 +81,8 @@ func Recipe(path string, text []byte, files Files) (result []byte, notes []Note,
 func read(path string, text []byte) (r *recipe, err error) {
 	var doc yaml.Node
 	var from values
-	if err = yaml.Unmarshal(text, &doc); err == nil {
+	err = yaml.Unmarshal(text, &doc)
+	if err == nil {
 		err = yaml.Unmarshal(text, &from)
 	}
 	if err != nil {

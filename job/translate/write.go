@@ -21,7 +21,8 @@ func (r *recipe) write() ([]byte, error) {
 			return nil, err
 		}
 		if i := slices.IndexFunc(r.notes, func(n Note) bool { return n.Fate == Assumed && n.Here == here }); i >= 0 {
-			value.LineComment, value.Style = r.notes[i].Why, value.Style|yaml.FlowStyle
+			value.LineComment = r.notes[i].Why
+			value.Style = value.Style | yaml.FlowStyle
 		}
 		add(root, here, &value)
 	}
