@@ -46,10 +46,7 @@ func (s exampleSet) listedLabels() map[string]string {
 func (c *Corpus) NameLabelLists(names []string) bool { return c.examples.nameLabelLists(names) }
 
 func (s exampleSet) nameLabelLists(names []string) bool {
-	found := map[string]bool{}
-	for label := range s.listedLabels() {
-		found[label] = true
-	}
+	found := s.listedLabels()
 	if !areNumbered(found, len(names)) || slices.ContainsFunc(names, isNumber) {
 		return false
 	}

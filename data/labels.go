@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -100,7 +101,7 @@ func (c *Corpus) inFileOrder(labels []string) []string {
 }
 
 // areNumbered reports whether all labels are among the numbers from 0 to n-1.
-func areNumbered(found map[string]bool, n int) bool {
+func areNumbered[V any](found map[string]V, n int) bool {
 	for label := range found {
 		number, err := strconv.Atoi(label)
 		if err != nil || number < 0 || number >= n || strconv.Itoa(number) != label {
@@ -113,18 +114,10 @@ func areNumbered(found map[string]bool, n int) bool {
 // sortedLabels returns the labels in the order of their ids: by value if all are numbers,
 // else alphabetically.
 func sortedLabels[V any](labels map[string]V) []string {
-	names := make([]string, 0, len(labels))
-	numbers := true
-	for name := range labels {
-		names = append(names, name)
-		numbers = numbers && isNumber(name)
+	names := slices.Sorted(maps.Keys(labels))
+	if !slices.ContainsFunc(names, func(name string) bool { return !isNumber(name) }) {
+		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(parseNumber(a), parseNumber(b)) })
 	}
-	slices.SortFunc(names, func(a, b string) int {
-		if !numbers {
-			return strings.Compare(a, b)
-		}
-		return cmp.Or(cmp.Compare(parseNumber(a), parseNumber(b)), strings.Compare(a, b))
-	})
 	return names
 }
 

@@ -160,10 +160,9 @@ func (b *rowBuilder) finish() ([]shardRow, Report) {
 	for _, row := range b.rows {
 		if row.Validation {
 			r.Validation++
-			continue
 		}
-		r.Train++
 	}
+	r.Train = len(b.rows) - r.Validation
 	r.setLengths(b.lengths)
 	return b.rows, b.report
 }

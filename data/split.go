@@ -29,7 +29,7 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 			members := s.members[g]
 			first := examples[members[0]]
 			wanted := s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0)
-			if wanted && !takesLastOfClass(examples, members, s.remaining) {
+			if wanted && !s.takesLastOfClass(members) {
 				s.holdOut(members, quotas)
 			}
 		}
@@ -120,12 +120,12 @@ func (s *splitter) holdOut(members []int, quotas map[string]int) {
 
 // takesLastOfClass reports whether holding out these members would leave some class
 // without a training example. Data without classes counts as one class.
-func takesLastOfClass(examples []schema.Example, members []int, remaining map[string]int) bool {
+func (s *splitter) takesLastOfClass(members []int) bool {
 	taken := map[string]int{}
 	for _, i := range members {
-		label := examples[i].Label
+		label := s.examples[i].Label
 		taken[label]++
-		if taken[label] == remaining[label] {
+		if taken[label] == s.remaining[label] {
 			return true
 		}
 	}

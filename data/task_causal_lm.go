@@ -165,12 +165,7 @@ func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (t
 // hasTrainedToken reports whether any label has a loss. The first never has one, because
 // nothing comes before it.
 func hasTrainedToken(labels []int32) bool {
-	for _, l := range labels[min(1, len(labels)):] {
-		if l != shard.Ignore {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(labels[min(1, len(labels)):], func(l int32) bool { return l != shard.Ignore })
 }
 
 func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {

@@ -57,12 +57,8 @@ func (s Spec) IdentityDiff(other Spec) []string {
 		delete(a, "max_steps")
 		delete(b, "max_steps")
 	}
-	keys := map[string]bool{}
-	for _, m := range []map[string]any{a, b} {
-		for key := range m {
-			keys[key] = true
-		}
-	}
+	keys := maps.Clone(a)
+	maps.Copy(keys, b)
 	var diff []string
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if !reflect.DeepEqual(a[key], b[key]) {

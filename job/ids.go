@@ -92,13 +92,8 @@ func (e *locationError) Unwrap() error { return e.err }
 // Wrap adds the location and the failed operation to err, unless err is nil or has a
 // location already.
 func (l Location) Wrap(op string, err error) error {
-	if err == nil || hasLocation(err) {
+	if _, located := errors.AsType[*locationError](err); err == nil || located {
 		return err
 	}
 	return &locationError{l, op, err}
-}
-
-func hasLocation(err error) bool {
-	var located *locationError
-	return errors.As(err, &located)
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// maxLengths is how many lengths are chosen at most. Each costs a compilation, so each must save a
+// maxBuckets is the maximum number of length_buckets. Each costs a compilation, so one is chosen only if it saves a
 // tenth of the computation.
-const maxLengths = 4
+const maxBuckets = 4
 
 // chooseLengths returns the padded length of the longest example, after shorter ones if they save enough. None
 // is above maxLen.
@@ -19,7 +19,7 @@ func chooseLengths(lengths []int, maxLen int) []int {
 	}
 	sorted := slices.Sorted(maps.Keys(count))
 	chosen := sorted[len(sorted)-1:]
-	for len(chosen) < maxLengths {
+	for len(chosen) < maxBuckets {
 		better, limit := chosen, computed(count, chosen)*9/10
 		for _, n := range sorted {
 			if with := append([]int{n}, chosen...); !slices.Contains(chosen, n) && computed(count, with) <= limit {

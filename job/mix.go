@@ -118,7 +118,7 @@ func samePath(a, b string) bool {
 func (s Spec) WithRoomFor(longest, longestTarget, limit int) Spec {
 	if n := min(PaddedLength(longest), limit); s.Auto.Lengths && n > s.SequenceLen {
 		s.SequenceLen = n
-		s.LengthBuckets = append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxLengths):]), n)
+		s.LengthBuckets = append(slices.Clone(s.LengthBuckets[max(0, len(s.LengthBuckets)+1-maxBuckets):]), n)
 	}
 	if s.Auto.Target {
 		s.MaxTargetLength = max(s.MaxTargetLength, min(PaddedLength(longestTarget), limit))

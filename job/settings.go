@@ -35,10 +35,7 @@ func (s Spec) checkSettings() *keyError {
 
 // oneOf returns an error if the value of a section's key is not one of the given values.
 func oneOf(key, value string, supported ...string) *keyError {
-	if problem := (choice{supported: supported}).problem(value); problem != "" {
-		return &keyError{key, problem}
-	}
-	return nil
+	return choice{key: key, supported: supported}.check(value)
 }
 
 // LoRA configures method lora, with the keys of PEFT.

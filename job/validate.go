@@ -32,7 +32,7 @@ func (s Spec) problems() (all []*keyError) {
 	}
 	add(s.checkData())
 	for _, c := range choices {
-		add(c.check(s))
+		add(c.check(c.value(s)))
 	}
 	if len(all) == 0 { // what follows needs a known method
 		add(s.checkMethod())
@@ -127,27 +127,21 @@ var choices = []choice{
 		}},
 }
 
-func (c choice) check(s Spec) *keyError {
-	if problem := c.problem(c.value(s)); problem != "" {
-		return &keyError{c.key, problem}
-	}
-	return nil
-}
-
-func (c choice) problem(value string) string {
+// check returns an error unless value is supported.
+func (c choice) check(value string) *keyError {
 	want := "expected " + joinOr(c.supported)
 	here, isOther := c.suggestions[value]
 	switch {
 	case slices.Contains(c.supported, value):
-		return ""
+		return nil
 	case value == "":
-		return "missing; " + want
+		return &keyError{c.key, "missing; " + want}
 	case slices.Contains(c.unsupported, value):
-		return value + " is not supported yet; " + want
+		return &keyError{c.key, value + " is not supported yet; " + want}
 	case isOther && slices.Contains(c.supported, strings.Fields(here)[0]):
-		return fmt.Sprintf("%s is spelled %s here", value, here)
+		return &keyError{c.key, fmt.Sprintf("%s is spelled %s here", value, here)}
 	}
-	return fmt.Sprintf("%q is unknown; %s", value, want)
+	return &keyError{c.key, fmt.Sprintf("%q is unknown; %s", value, want)}
 }
 
 // joinOr returns "a, b or c".
@@ -267,6 +261,3 @@ func (s Spec) checkBuckets() *keyError {
 	}
 	return nil
 }
-
-// maxBuckets limits the number of compilations.
-const maxBuckets = 4

@@ -14,11 +14,8 @@ func (s Spec) YAML() ([]byte, error) {
 	if err := n.Encode(s); err != nil {
 		return nil, err
 	}
-	prune(&n)
 	keys, comment := s.chosenLengths()
-	pairs := slices.Collect(slices.Chunk(n.Content, 2))
-	pairs = slices.DeleteFunc(pairs, func(pair []*yaml.Node) bool { return slices.Contains(keys, pair[0].Value) })
-	n.Content = slices.Concat(pairs...)
+	prune(&n, keys)
 	text, err := yaml.Marshal(&n)
 	return append(text, comment...), err
 }
@@ -36,15 +33,15 @@ func (s Spec) chosenLengths() (keys []string, comment string) {
 	return keys, comment
 }
 
-// prune removes the keys of a mapping, and of those in it, that have no value.
-func prune(n *yaml.Node) {
+// prune removes the given keys from a mapping. It also removes all keys without a value, at any depth.
+func prune(n *yaml.Node, keys []string) {
 	if n.Kind == yaml.MappingNode {
 		pairs := slices.Collect(slices.Chunk(n.Content, 2))
-		pairs = slices.DeleteFunc(pairs, func(pair []*yaml.Node) bool { return isEmpty(pair[1]) })
+		pairs = slices.DeleteFunc(pairs, func(pair []*yaml.Node) bool { return isEmpty(pair[1]) || slices.Contains(keys, pair[0].Value) })
 		n.Content = slices.Concat(pairs...)
 	}
 	for _, child := range n.Content {
-		prune(child)
+		prune(child, nil)
 	}
 }
 

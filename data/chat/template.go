@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -164,9 +165,7 @@ func (c *Template) render(messages []Message, tools []any, generationPrompt bool
 	if len(tools) > 0 {
 		values["tools"] = tools
 	}
-	for name, text := range c.special {
-		values[name] = text
-	}
+	maps.Copy(values, c.special)
 	text, err := c.template.Render(values)
 	if err != nil {
 		return "", fmt.Errorf("chat template %s: %w", c.name, err)

@@ -39,14 +39,13 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// magics are the first bytes of compressed files.
-var magics = []struct {
-	compression string
-	magic       []byte
-}{
-	{"gzip", []byte{0x1F, 0x8B}},
-	{"zstd", []byte{0x28, 0xB5, 0x2F, 0xFD}},
+// compression is a supported compression of whole files. The zero value means none.
+type compression struct {
+	name, extension string
+	magic           string // the first bytes of a file
 }
+
+var compressions = []compression{{"gzip", ".gz", "\x1F\x8B"}, {"zstd", ".zst", "\x28\xB5\x2F\xFD"}}
 
 // decompress returns a reader of the decompressed file. The compression follows from the
 // name's extension, and the first bytes must agree with it.
@@ -57,34 +56,24 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	_, compression := cutCompression(name)
-	found := ""
-	for _, m := range magics {
-		if bytes.HasPrefix(start, m.magic) {
-			found = m.compression
+	_, expected := cutCompression(name)
+	var found compression
+	for _, c := range compressions {
+		if bytes.HasPrefix(start, []byte(c.magic)) {
+			found = c
 		}
 	}
 	switch {
-	case compression == "" && found == "":
+	case expected == "" && found.name == "":
 		return io.NopCloser(r), nil
-	case compression == "":
-		return nil, fmt.Errorf("%s: compressed with %s: expected a name with that extension, %s",
-			name, found, name+compressionExtension(found))
+	case expected == "":
+		return nil, fmt.Errorf("%s: compressed with %s: expected a name with that extension, %s", name, found.name, name+found.extension)
 	case len(start) == 0:
-		return nil, fmt.Errorf("%s: empty: expected a %s file", name, compression)
-	case compression != found:
-		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, compression, start)
+		return nil, fmt.Errorf("%s: empty: expected a %s file", name, expected)
+	case expected != found.name:
+		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, expected, start)
 	}
-	return newDecompressor(name, compression, r, size)
-}
-
-func compressionExtension(compression string) string {
-	for ext, c := range compressionByExtension {
-		if c == compression {
-			return ext
-		}
-	}
-	return ""
+	return newDecompressor(name, expected, r, size)
 }
 
 // decompressor adds the file's name to the errors of the compression libraries.

@@ -62,18 +62,16 @@ var unsupportedExtensions = []string{
 	".safetensors", ".npy", ".npz", ".pkl", ".pdf",
 }
 
-// compressionByExtension maps file extensions to compressions.
-var compressionByExtension = map[string]string{".gz": "gzip", ".zst": "zstd"}
-
 // cutCompression returns the name without the extension of its compression, and the
 // compression.
 func cutCompression(name string) (inner, compression string) {
 	ext := filepath.Ext(name)
-	compression = compressionByExtension[strings.ToLower(ext)]
-	if compression == "" {
-		return name, ""
+	for _, c := range compressions {
+		if c.extension == strings.ToLower(ext) {
+			return strings.TrimSuffix(name, ext), c.name
+		}
 	}
-	return strings.TrimSuffix(name, ext), compression
+	return name, ""
 }
 
 func extension(name string) string {

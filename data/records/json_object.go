@@ -76,11 +76,7 @@ func hasObject(value any) bool {
 	case map[string]any:
 		return true
 	case []any:
-		for _, item := range v {
-			if hasObject(item) {
-				return true
-			}
-		}
+		return slices.ContainsFunc(v, hasObject)
 	}
 	return false
 }

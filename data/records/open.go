@@ -59,8 +59,7 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 
 // withoutPath removes the path from an error. The caller adds it.
 func withoutPath(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return p.Err
 	}
 	return err

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"io/fs"
@@ -119,7 +120,7 @@ func checkParquet(name string, in io.ReaderAt, size int64) error {
 	if _, err := in.ReadAt(end[:], max(size-8, 0)); err != nil && err != io.EOF {
 		return err
 	}
-	index := int64(end[0]) | int64(end[1])<<8 | int64(end[2])<<16 | int64(end[3])<<24
+	index := int64(binary.LittleEndian.Uint32(end[:]))
 	if size < 12 || string(end[4:]) != "PAR1" || index > size-12 {
 		return fmt.Errorf("%s: incomplete: the file of %d bytes does not end with an index and PAR1", name, size)
 	}

@@ -38,17 +38,17 @@ func namedFields(d job.Dataset) (named []namedField) {
 // checkNamedFields returns an error if none of the first rows has a named field.
 // datasetType.match checks the fields of messages.
 func checkNamedFields(named []namedField, first []records.Record) error {
-	present := records.FieldNames(first)
 	for _, n := range named {
-		if isMessageKey(n.key) {
-			continue
+		if !isMessageKey(n.key) && !HasField(first, n.field) {
+			return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, records.ListNames(records.FieldNames(first), n.field))
 		}
-		if HasField(first, n.field) {
-			continue
-		}
-		return fmt.Errorf("%s: no field %q; the fields are %s", n.key, n.field, records.ListNames(present, n.field))
 	}
 	return nil
+}
+
+// listFields lists the names of fields for an error, those most similar to wanted first.
+func listFields(fields map[string]any, wanted string) string {
+	return records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
 }
 
 // isMessageKey reports whether a key names a field of messages, not of rows.

@@ -101,8 +101,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	role, known := job.Roles[name]
 	switch {
 	case !ok:
-		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s",
-			roleField, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), roleField))
+		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, listFields(fields, roleField))
 	case !isString:
 		return chat.Message{}, fmt.Errorf("field %q is %s, expected a string", roleField, records.Describe(value))
 	case !known:
@@ -119,12 +118,9 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	return m, p.markLoss(&m, fields)
 }
 
-// messageField returns the name of a message's field.
+// messageField returns the name of a message's field for keyRole or keyContent: by default, role and content.
 func (p *rowParser) messageField(key string) string {
-	if name := p.fields[key]; name != "" {
-		return name
-	}
-	return map[string]string{keyRole: "role", keyContent: "content"}[key]
+	return cmp.Or(p.fields[key], strings.TrimPrefix(key, "message_field_"))
 }
 
 // otherFields returns what a chat template may read besides role and content.
@@ -163,8 +159,7 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 		return v, nil
 	case nil:
 		if !ok && !isCall {
-			return "", fmt.Errorf("no field %q; the fields are %s",
-				name, records.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), name))
+			return "", fmt.Errorf("no field %q; the fields are %s", name, listFields(fields, name))
 		}
 		return "", nil
 	case []any:

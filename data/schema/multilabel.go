@@ -42,7 +42,7 @@ type labelFlags struct {
 
 // findFlags returns the flags of the first records: several fields, or lists of one length that have only 0 and 1.
 func findFlags(field string, first []records.Record) labelFlags {
-	if columns := labelColumns(field, first); len(columns) > 1 {
+	if columns := OutputColumns(field, first); len(columns) > 1 {
 		return labelFlags{names: columns, ticked: tickedColumns(columns, first)}
 	}
 	f := labelFlags{inList: true}
@@ -82,8 +82,8 @@ func areUnlabelled(flags []any) bool {
 
 func isNoFlag(value any) bool { _, err := isOn(value); return err != nil }
 
-// labelColumns returns the fields that field_label names: several if it has commas and is no field itself.
-func labelColumns(field string, first []records.Record) (columns []string) {
+// OutputColumns returns the columns that an output names: several if it has commas and is not itself a column.
+func OutputColumns(field string, first []records.Record) (columns []string) {
 	if HasField(first, field) {
 		return []string{field}
 	}
@@ -96,14 +96,14 @@ func labelColumns(field string, first []records.Record) (columns []string) {
 	return columns
 }
 
-// withLabelColumns returns the named fields of a type, with each of multi_label's labelColumns on its own.
+// withLabelColumns returns the named fields of a type, with each of multi_label's OutputColumns on its own.
 func withLabelColumns(named []namedField, typ string, first []records.Record) (all []namedField) {
 	for _, n := range named {
 		if n.key != keyLabel || typ != TypeMultiLabel || !strings.Contains(n.field, ",") {
 			all = append(all, n)
 			continue
 		}
-		for _, column := range labelColumns(n.field, first) {
+		for _, column := range OutputColumns(n.field, first) {
 			all = append(all, namedField{keyLabel, column})
 		}
 	}
@@ -132,8 +132,7 @@ func (p *rowParser) multiLabel(x *Example) {
 func (p *rowParser) cell(name string) any {
 	value, ok := records.LookUp(p.row.Fields, name)
 	if !ok {
-		p.fail("no field %q, which type %s needs; the fields are %s",
-			name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
+		p.fail("no field %q, which type %s needs; the fields are %s", name, p.typ, listFields(p.row.Fields, name))
 	}
 	return value
 }

@@ -58,11 +58,8 @@ func (p *rowParser) value(key string) any {
 		return p.filledTemplate()
 	}
 	name := p.fields[key]
-	value, ok := records.LookUp(p.row.Fields, name)
-	if !ok {
-		p.fail("no field %q, which type %s needs; the fields are %s",
-			name, p.typ, records.ListNames(records.FieldNames([]records.Record{p.row}), name))
-	} else if value == nil {
+	value := p.cell(name)
+	if value == nil {
 		p.lack("field %q is null, expected %s", name, p.expected(key))
 	}
 	return value

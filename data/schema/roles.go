@@ -94,8 +94,7 @@ func (p *rowParser) filledTemplate() string {
 		text, isText := templateText(value)
 		filled = filled || text != ""
 		if !ok {
-			p.fail("no field %q, which the template needs; the fields are %s",
-				column, records.ListNames(records.FieldNames([]records.Record{p.row}), column))
+			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
 		} else if !isText {
 			p.fail("field %q is %s; the template wants a text, a number or a list of these", column, records.Describe(value))
 		}
@@ -129,9 +128,6 @@ func (s Schema) afterTemplate(prompt, completion string) string {
 	}
 	return " " + completion
 }
-
-// OutputColumns returns the columns that an output names: several if it has commas and is no column itself.
-func OutputColumns(output string, all []records.Record) []string { return labelColumns(output, all) }
 
 // AnsweredBy returns the example with another column of its record as the output. ok is false if that has no value of
 // the right kind.

@@ -42,6 +42,13 @@ type typeField struct {
 	optional bool
 }
 
+var instructionFields = []typeField{
+	{keyInstruction, []string{"instruction"}, false},
+	{keyInput, []string{"input", "context"}, true},
+	{keyOutput, []string{"output", "response"}, false},
+	{keySystem, []string{"system"}, true},
+}
+
 var datasetTypes = []datasetType{
 	{TypeText, "completion",
 		func(p *rowParser, x *Example) { x.Text = p.text(keyText) }, []typeField{{keyText, []string{"text", "content"}, false}}},
@@ -50,20 +57,8 @@ var datasetTypes = []datasetType{
 			{keyPrompt, []string{"prompt"}, false},
 			{keyCompletion, []string{"completion", "response"}, false},
 		}},
-	{TypeAlpaca, "",
-		(*rowParser).alpaca, []typeField{
-			{keyInstruction, []string{"instruction"}, false},
-			{keyInput, []string{"input", "context"}, true},
-			{keyOutput, []string{"output", "response"}, false},
-			{keySystem, []string{"system"}, true},
-		}},
-	{TypeInstruction, "",
-		(*rowParser).instruction, []typeField{
-			{keyInstruction, []string{"instruction"}, false},
-			{keyInput, []string{"input", "context"}, true},
-			{keyOutput, []string{"output", "response"}, false},
-			{keySystem, []string{"system"}, true},
-		}},
+	{TypeAlpaca, "", (*rowParser).alpaca, instructionFields},
+	{TypeInstruction, "", (*rowParser).instruction, instructionFields},
 	{TypeShareGPT, "",
 		(*rowParser).conversation, []typeField{
 			{keyMessages, []string{"conversations", "messages"}, false},
