@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"carillon/families"
+	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model/backend"
@@ -67,7 +68,7 @@ func BenchmarkStep(b *testing.B) {
 		if _, err := s.Gradient(in, job.RandomKey{1, 2}, grad); err != nil {
 			b.Fatal(err)
 		}
-		adam.UpdateAll(flat, grad, m, v, update, 1e-4, 1)
+		parallel.Chunks(len(flat), 1<<15, adam.Updater(0, flat, grad, m, v, update, 1e-4, 1))
 		update++
 	}
 	graph := func() {

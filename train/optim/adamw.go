@@ -17,8 +17,6 @@ package optim
 
 import (
 	"math"
-
-	"carillon/internal/parallel"
 )
 
 // ParamGroup is the elements [From, To) of a flat vector, which have the same settings.
@@ -140,14 +138,4 @@ func (c *constants) apply(w, g, m, v []float32, from, to int) {
 		root := float32(math.Sqrt(float64(vi)))
 		w[i] = float32(w[i]*c.keep) - float32(c.step*float32(mi/(float32(root/c.root)+c.eps)))
 	}
-}
-
-// parallelSize is how many elements are worth a core of their own. It is a multiple of
-// block.
-const parallelSize = 1 << 15
-
-// UpdateAll makes one update of all elements, on all cores. The bits are the same as with
-// Updater.
-func (a *AdamW) UpdateAll(w, g, m, v []float32, updates uint64, lr, clip float64) {
-	parallel.Chunks(len(w), parallelSize, a.Updater(0, w, g, m, v, updates, lr, clip))
 }

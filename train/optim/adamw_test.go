@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"carillon/internal/parallel"
 	"carillon/job"
 )
 
@@ -226,4 +227,14 @@ func ExampleAdamW() {
 	a.UpdateAll(w, g, m, v, 0, 0.1, ClipFactor(math.Sqrt(mean.Squares()), 1))
 	fmt.Println(w)
 	// Output: [0.9 1.1]
+}
+
+// parallelSize is how many elements are worth a core of their own. It is a multiple of
+// block.
+const parallelSize = 1 << 15
+
+// UpdateAll makes one update of all elements, on all cores. The bits are the same as with
+// Updater.
+func (a *AdamW) UpdateAll(w, g, m, v []float32, updates uint64, lr, clip float64) {
+	parallel.Chunks(len(w), parallelSize, a.Updater(0, w, g, m, v, updates, lr, clip))
 }
