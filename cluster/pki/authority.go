@@ -2,8 +2,6 @@ package pki
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
@@ -11,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/big"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -51,14 +48,11 @@ func Init(dir string) error {
 		return fmt.Errorf("%s already holds a certificate authority; choose another directory for another cluster", dir)
 	}
 	now := time.Now()
-	tmpl, err := template(pkix.Name{CommonName: "carillon"}, nil, now.Add(-clockSkew), now.Add(authorityValidity))
-	if err != nil {
-		return err
-	}
+	tmpl := template(pkix.Name{CommonName: "carillon"}, nil, now.Add(-clockSkew), now.Add(authorityValidity))
 	tmpl.IsCA = true
 	tmpl.MaxPathLen = 1
 	tmpl.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
-	key, err := newKey()
+	key, text, err := newKey()
 	if err != nil {
 		return err
 	}
@@ -68,10 +62,6 @@ func Init(dir string) error {
 	}
 	secret := make([]byte, sha256.Size)
 	rand.Read(secret) // never fails (crypto/rand)
-	text, err := keyPEM(key)
-	if err != nil {
-		return err
-	}
 	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, CAFile, certPEM(der), false), write(dir, CAKeyFile, text, true))
 }
 
@@ -96,16 +86,12 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	key, err := newKey()
+	key, text, err := newKey()
 	if err != nil {
 		return err
 	}
 	end := time.Now().Add(validity)
 	der, err := a.certify(n, key.Public(), end)
-	if err != nil {
-		return err
-	}
-	text, err := keyPEM(key)
 	if err != nil {
 		return err
 	}
@@ -120,16 +106,13 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 // issueIntermediate creates a coordinator's intermediate CA, which can certify only nodes.
 func (a *Authority) issueIntermediate(name string, end time.Time, dir string) error {
 	n := Name{issuer, name}
-	tmpl, err := template(pkix.Name{CommonName: n.String()}, n.uri(), a.cert.NotBefore, end)
-	if err != nil {
-		return err
-	}
+	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), a.cert.NotBefore, end)
 	tmpl.IsCA = true
 	tmpl.MaxPathLenZero = true
 	tmpl.KeyUsage = x509.KeyUsageCertSign
 	tmpl.PermittedURIDomains = []string{string(Node) + trustDomain}
 	tmpl.PermittedDNSDomainsCritical = true // covers the URI domains too
-	key, err := newKey()
+	key, text, err := newKey()
 	if err != nil {
 		return err
 	}
@@ -141,32 +124,21 @@ func (a *Authority) issueIntermediate(name string, end time.Time, dir string) er
 	if err != nil {
 		return err
 	}
-	text, err := keyPEM(key)
-	if err != nil {
-		return err
-	}
 	return errors.Join(write(dir, TokenKeyFile, secret, true), write(dir, IssuerKeyFile, text, true),
 		write(dir, IssuerFile, certPEM(der, a.cert.Raw), false))
 }
 
 // certify returns a certificate (DER) for the holder of a key.
 func (s signer) certify(n Name, key crypto.PublicKey, end time.Time) ([]byte, error) {
-	tmpl, err := template(pkix.Name{CommonName: n.String()}, n.uri(), s.cert.NotBefore, end)
-	if err != nil {
-		return nil, err
-	}
+	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), s.cert.NotBefore, end)
 	tmpl.KeyUsage = x509.KeyUsageDigitalSignature
 	tmpl.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
 	return x509.CreateCertificate(rand.Reader, tmpl, s.cert, key, s.key)
 }
 
-func template(subject pkix.Name, uri *url.URL, begin, end time.Time) (*x509.Certificate, error) {
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, err
-	}
+// template leaves the serial number unset, so that x509.CreateCertificate generates a random one.
+func template(subject pkix.Name, uri *url.URL, begin, end time.Time) *x509.Certificate {
 	tmpl := &x509.Certificate{
-		SerialNumber:          serial,
 		Subject:               subject,
 		NotBefore:             begin,
 		NotAfter:              end,
@@ -175,10 +147,8 @@ func template(subject pkix.Name, uri *url.URL, begin, end time.Time) (*x509.Cert
 	if uri != nil {
 		tmpl.URIs = []*url.URL{uri}
 	}
-	return tmpl, nil
+	return tmpl
 }
-
-func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
 
 func readSigner(dir, certFile, keyFile string) (s signer, err error) {
 	certs, err := readCerts(filepath.Join(dir, certFile))

@@ -57,11 +57,7 @@ func createKeyFile(dir string) (crypto.Signer, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	key, err := newKey()
-	if err != nil {
-		return nil, err
-	}
-	text, err := keyPEM(key)
+	key, text, err := newKey()
 	if err != nil {
 		return nil, err
 	}

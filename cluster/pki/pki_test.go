@@ -181,14 +181,11 @@ func TestAnIssuerCertifiesNodesOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		key, err := newKey()
+		key, _, err := newKey()
 		if err != nil {
 			t.Fatal(err)
 		}
-		tmpl, err := template(pkix.Name{CommonName: "x"}, u, files.cert.NotBefore, time.Now().Add(time.Hour))
-		if err != nil {
-			t.Fatal(err)
-		}
+		tmpl := template(pkix.Name{CommonName: "x"}, u, files.cert.NotBefore, time.Now().Add(time.Hour))
 		tmpl.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		der, err := x509.CreateCertificate(rand.Reader, tmpl, files.cert, key.Public(), files.key)
 		if err != nil {
