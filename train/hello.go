@@ -19,17 +19,16 @@ const Protocol = 5
 // on a roster only after all sums of older rosters have ended on it. From then on its step
 // rises only by catching up, for which it may first fall to 0.
 type Hello struct {
-	Protocol    int              `json:"protocol"`
-	Node        job.NodeID       `json:"node"`
-	Roster      job.RosterNumber `json:"roster"`
-	Identity    string           `json:"identity"`
-	Fingerprint string           `json:"fingerprint,omitempty"`
-	Step        uint64           `json:"step"`
-	Digest      string           `json:"digest"`    // "": its state is empty
-	Evaluated   uint64           `json:"evaluated"` // last step with a finished evaluation
-	Final       uint64           `json:"final"`     // the job's last step, as far as this node knows
-	Saved       uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
-	Work        uint64           `json:"work"`      // rises while it fetches a state, or computes
+	Protocol  int              `json:"protocol"`
+	Node      job.NodeID       `json:"node"`
+	Roster    job.RosterNumber `json:"roster"`
+	Identity  string           `json:"identity"`
+	Step      uint64           `json:"step"`
+	Digest    string           `json:"digest"`    // "": its state is empty
+	Evaluated uint64           `json:"evaluated"` // last step with a finished evaluation
+	Final     uint64           `json:"final"`     // the job's last step, as far as this node knows
+	Saved     uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
+	Work      uint64           `json:"work"`      // rises while it fetches a state, or computes
 }
 
 // hasState reports whether a node has answered, and its state is not empty.
@@ -69,17 +68,16 @@ func (t *Trainer) hello(n job.RosterNumber) Hello {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return Hello{
-		Protocol:    Protocol,
-		Node:        t.cfg.Self,
-		Roster:      n,
-		Identity:    t.cfg.Identity,
-		Fingerprint: t.cfg.Fingerprint,
-		Step:        t.state.Step,
-		Digest:      t.state.hexDigest(),
-		Evaluated:   t.orders.evaluated,
-		Final:       t.orders.final,
-		Saved:       t.orders.saved,
-		Work:        t.work.Load(),
+		Protocol:  Protocol,
+		Node:      t.cfg.Self,
+		Roster:    n,
+		Identity:  t.cfg.Identity,
+		Step:      t.state.Step,
+		Digest:    t.state.hexDigest(),
+		Evaluated: t.orders.evaluated,
+		Final:     t.orders.final,
+		Saved:     t.orders.saved,
+		Work:      t.work.Load(),
 	}
 }
 

@@ -107,14 +107,13 @@ type Param struct {
 // Config is everything that a Trainer needs. All fields are required unless they say
 // otherwise.
 type Config struct {
-	Job         job.ID
-	Self        job.NodeID
-	Spec        job.Spec
-	Steps       uint64 // optimizer updates of the whole job
-	Identity    string // the job's identity, in hex; sent in hellos
-	Fingerprint string // the compute backend's fingerprint, in hex; sent in hellos
-	Params      []Param
-	Rounder     Rounder // the Model's device, if that rounds the lanes' gradients; nil: the host does
+	Job      job.ID
+	Self     job.NodeID
+	Spec     job.Spec
+	Steps    uint64 // optimizer updates of the whole job
+	Identity string // the job's identity, in hex; sent in hellos
+	Params   []Param
+	Rounder  Rounder // the Model's device, if that rounds the lanes' gradients; nil: the host does
 	// where the parts of the parameters begin whose gradients are computed and added up one after the other; nil: it is one part
 	Parts  []int
 	Limits Limits // optional

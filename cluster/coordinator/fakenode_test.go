@@ -31,7 +31,7 @@ func (c *testCluster) node(name string, change ...func(*wire.Heartbeat)) *fakeNo
 	id := job.NewNodeID(name)
 	p := &fakeNode{cluster: c, ctl: c.control(id), done: make(chan struct{})}
 	p.heartbeat = wire.Heartbeat{
-		Job: "j", ID: id, Name: name, Addr: "nats://127.0.0.1:1", Host: "here", PID: 7, Ready: true, Warm: true, Fingerprint: "aa",
+		Job: "j", ID: id, Name: name, Addr: "nats://127.0.0.1:1", Host: "here", PID: 7, Ready: true, Fingerprint: "aa",
 		Identity: "ee", State: "ready",
 	}
 	for _, fn := range change {

@@ -26,8 +26,7 @@ type report struct {
 
 	mu           sync.Mutex // guards the fields below
 	state        string     // for people
-	warm         bool       // the programs are compiled
-	model        *Model     // nil until then
+	model        *Model     // nil until the programs are compiled
 	failure      error      // it ends the job
 	leaving      bool
 	askedToLeave bool           // else it leaves because it cannot go on
@@ -78,7 +77,7 @@ func (n *node) setState(state string) {
 // setCompiled reports that the programs are compiled, the backend's fingerprint, and from now on its devices.
 func (n *node) setCompiled(m *Model) {
 	n.report.mu.Lock()
-	n.report.warm, n.report.model = true, m
+	n.report.model = m
 	n.report.mu.Unlock()
 	n.setState("compiled")
 }
@@ -148,7 +147,6 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 	defer n.report.mu.Unlock()
 	b := wire.Heartbeat{
 		Version:      wire.Version,
-		Protocol:     train.Protocol,
 		Job:          n.cfg.Job,
 		Submission:   n.report.jobInfo.Submission,
 		ID:           n.ID,
@@ -158,7 +156,6 @@ func (n *node) newHeartbeat() wire.Heartbeat {
 		PID:          os.Getpid(),
 		State:        n.report.state,
 		Activity:     n.report.activity.String(),
-		Warm:         n.report.warm,
 		JoinAfter:    drillStep(n.cfg.Drills, job.DrillJoin, n.cfg.Name),
 		Leaving:      n.report.leaving,
 		GaveUp:       n.report.leaving && !n.report.askedToLeave,

@@ -189,7 +189,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	saver := newSaver(n.cfg.Job, store, info.Generation, size, copies, n.log, n.Changed, n.fail)
 	defer saver.wait()
 	t, err := train.New(train.Config{
-		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity, Fingerprint: m.Fingerprint,
+		Job: n.cfg.Job, Self: n.ID, Spec: spec, Steps: info.Steps, Identity: info.Identity,
 		Params: m.Params, Parts: m.Parts, Rounder: m.Rounder, Start: start, Limits: n.Limits,
 		Model: m, Data: data, Sampler: shard.SamplerOf(spec), Links: n.Links, Reporter: n, Saver: saver,
 		Restore: states.restore,

@@ -36,7 +36,6 @@ type StoredChunk struct {
 // no harm, and a new leader needs only the next.
 type Heartbeat struct {
 	Version    int              `json:"version"`              // Version
-	Protocol   int              `json:"protocol"`             // train.Protocol
 	Job        job.ID           `json:"job"`                  // "": from a machine, whose nodes report for themselves
 	Submission string           `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
 	ID         job.NodeID       `json:"id"`
@@ -49,7 +48,6 @@ type Heartbeat struct {
 	Digest     string           `json:"digest"`           // digest of the state after Step, in hex
 	Failed     bool             `json:"failed,omitempty"` // a sum of Roster failed
 	Ready      bool             `json:"ready,omitempty"`  // the node can train
-	Warm       bool             `json:"warm,omitempty"`   // the programs are compiled
 	Leaving    bool             `json:"leaving,omitempty"`
 	// with Leaving: nobody asked the node to leave; it cannot go on
 	GaveUp      bool             `json:"gave_up,omitempty"`
