@@ -3,6 +3,7 @@ package train
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -13,20 +14,18 @@ const holdTimeout = 5 * time.Minute
 // waitForDrillJoiner lets rank 0 wait for the joiner of a drill after this step, if there
 // is one.
 func (t *Trainer) waitForDrillJoiner(ctx context.Context, rank int) error {
-	for _, after := range t.cfg.HoldAfter {
-		if rank != 0 || after != t.state.Step {
-			continue
-		}
-		ctx, cancel := context.WithTimeoutCause(ctx, holdTimeout,
-			fatal(fmt.Errorf("drill: no node has joined after step %d within %v", after, holdTimeout)))
-		defer cancel()
-		t.locked(func() { t.orders.holding = after })
-		t.cfg.Reporter.Changed()
-		err := t.await(ctx, func() bool { return t.orders.warmJoiners[after] })
-		t.locked(func() { t.orders.holding = 0 })
-		return err
+	after := t.state.Step
+	if rank != 0 || !slices.Contains(t.cfg.HoldAfter, after) {
+		return nil
 	}
-	return nil
+	ctx, cancel := context.WithTimeoutCause(ctx, holdTimeout,
+		fatal(fmt.Errorf("drill: no node has joined after step %d within %v", after, holdTimeout)))
+	defer cancel()
+	t.locked(func() { t.orders.holding = after })
+	t.cfg.Reporter.Changed()
+	err := t.await(ctx, func() bool { return t.orders.warmJoiners[after] })
+	t.locked(func() { t.orders.holding = 0 })
+	return err
 }
 
 // maybeKill kills this process if a drill wants that in this step.

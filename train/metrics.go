@@ -26,8 +26,7 @@ func NewMetrics(r Record) Metrics {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.EvalCounters != nil {
-		loss := MeanLoss(*r.EvalCounters)
-		m.EvalLoss = &loss
+		m.EvalLoss = new(MeanLoss(*r.EvalCounters))
 	}
 	return m
 }

@@ -119,7 +119,7 @@ func (a *Agent) requestJoin(ctx context.Context, c *wire.Control, payload []byte
 		requestCtx, cancel := context.WithTimeoutCause(ctx, noAnswerTimeout, fmt.Errorf("no answer within %v", noAnswerTimeout))
 		answer, err := c.Join(requestCtx, payload)
 		cancel()
-		if err == nil || isRefusal(err) || ctx.Err() != nil {
+		if err == nil || wire.IsRemote(err) || ctx.Err() != nil {
 			return answer, err
 		}
 		a.log.Warn("no coordinator answers; trying again", "error", err)
@@ -147,7 +147,7 @@ func (a *Agent) renewLoop(ctx context.Context) {
 			switch err := a.renew(ctx); {
 			case err == nil:
 				renewed = time.Now()
-			case isRefusal(err): // run reports if nobody answers
+			case wire.IsRemote(err): // run reports if nobody answers
 				a.log.Warn("the certificate cannot be renewed; trying again", "error", err)
 			}
 		}
@@ -185,7 +185,7 @@ func (a *Agent) renew(ctx context.Context) error {
 // by their clocks. Its key proves who asks, and if that is refused, the token.
 func (a *Agent) rejoin(ctx context.Context) error {
 	bundle, err := a.joinWithOldCert(ctx)
-	if isRefusal(err) && a.cfg.Token != "" {
+	if wire.IsRemote(err) && a.cfg.Token != "" {
 		old := err
 		if bundle, err = a.joinWithToken(ctx); err != nil {
 			err = errors.Join(old, err)
@@ -195,12 +195,6 @@ func (a *Agent) rejoin(ctx context.Context) error {
 		return err
 	}
 	return bundle.SaveRenewed(a.certDir())
-}
-
-// isRefusal says whether a coordinator has answered with an error.
-func isRefusal(err error) bool {
-	var remote *wire.RemoteError
-	return errors.As(err, &remote)
 }
 
 // renewConnected requests the next certificate over the agent's own connection.

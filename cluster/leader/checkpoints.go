@@ -95,11 +95,7 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 
 // removeThrough forgets the checkpoints up to the saved step.
 func (ps pendingCheckpoints) removeThrough(saved uint64) {
-	for key := range ps {
-		if key.step <= saved {
-			delete(ps, key)
-		}
-	}
+	maps.DeleteFunc(ps, func(key checkpointKey, _ *pendingCheckpoint) bool { return key.step <= saved })
 }
 
 // newest returns the checkpoint of the highest step for which ok is true, or nil.

@@ -127,11 +127,7 @@ func (r *records) isBehind(v *view) bool {
 // markWritten records that the file is complete through step.
 func (r *records) markWritten(step uint64) {
 	r.written = max(r.written, step)
-	for s := range r.pending {
-		if s <= r.written {
-			delete(r.pending, s)
-		}
-	}
+	maps.DeleteFunc(r.pending, func(s uint64, _ train.Record) bool { return s <= r.written })
 }
 
 // metricsWorker writes the steps of one job to its metrics file.

@@ -217,16 +217,11 @@ func (j *Job) submit(e Entry) error {
 	if len(s.Spec) > 0 {
 		j.Info.Spec = s.Spec
 	}
-	fill := func(to *string, from string) {
-		if from != "" {
-			*to = from
-		}
-	}
-	fill(&j.Info.Identity, s.Identity)
-	fill(&j.Info.DataHash, s.DataHash)
-	fill(&j.Info.BaseHash, s.BaseHash)
-	fill(&j.Info.Store, s.Store)
-	fill(&j.Info.Model, s.Model)
+	j.Info.Identity = cmp.Or(s.Identity, j.Info.Identity)
+	j.Info.DataHash = cmp.Or(s.DataHash, j.Info.DataHash)
+	j.Info.BaseHash = cmp.Or(s.BaseHash, j.Info.BaseHash)
+	j.Info.Store = cmp.Or(s.Store, j.Info.Store)
+	j.Info.Model = cmp.Or(s.Model, j.Info.Model)
 	if s.NewSteps || j.Info.Steps == 0 {
 		j.Info.Steps = s.Steps
 	}

@@ -13,6 +13,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/wire"
+	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
@@ -148,10 +149,7 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, 
 
 func paramsOf(session *model.Session) (out []train.Param) {
 	for _, p := range session.Params() {
-		size := 1
-		for _, d := range p.Shape {
-			size *= d
-		}
+		size := safetensors.Info{Shape: p.Shape}.Size()
 		out = append(out, train.Param{Name: p.Name, Offset: p.Offset, Size: size, Decay: p.Decay, Rate: p.Rate})
 	}
 	return out

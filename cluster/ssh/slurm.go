@@ -81,9 +81,12 @@ func expandItem(item string) ([]string, error) {
 	if !ok {
 		return nil, fmt.Errorf("%q: a bracket is not closed", item)
 	}
-	suffixes, err := expandOptionalItem(after)
-	if err != nil {
-		return nil, err
+	suffixes := []string{""}
+	if after != "" {
+		var err error
+		if suffixes, err = expandItem(after); err != nil {
+			return nil, err
+		}
 	}
 	var hosts []string
 	for r := range strings.SplitSeq(inside, ",") {
@@ -101,13 +104,6 @@ func expandItem(item string) ([]string, error) {
 		}
 	}
 	return hosts, nil
-}
-
-func expandOptionalItem(item string) ([]string, error) {
-	if item == "" {
-		return []string{""}, nil
-	}
-	return expandItem(item)
 }
 
 // expandRange expands "7" or "01-03", and keeps leading zeros.

@@ -16,12 +16,6 @@ const (
 	NodePort = 7402 // nodes, for each other; a machine's next devices use the next ports
 )
 
-// HubURL returns the URL of the coordinator at "host" or "host:port".
-func HubURL(s string) (string, error) {
-	addr, err := HubAddress(s)
-	return "nats://" + addr, err
-}
-
 // HubAddress returns "host:port", with HubPort if s has no port.
 func HubAddress(s string) (string, error) {
 	s = strings.TrimPrefix(strings.TrimSpace(s), "nats://")
@@ -38,11 +32,11 @@ func HubAddress(s string) (string, error) {
 // HubURLs returns the URLs of several coordinators, separated by commas in list.
 func HubURLs(list string) (urls []string, err error) {
 	for s := range strings.SplitSeq(list, ",") {
-		u, err := HubURL(s)
+		addr, err := HubAddress(s)
 		if err != nil {
 			return nil, err
 		}
-		urls = append(urls, u)
+		urls = append(urls, "nats://"+addr)
 	}
 	return urls, nil
 }

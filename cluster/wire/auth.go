@@ -107,12 +107,8 @@ func (a *authenticator) hasTooMany(client pki.Name) bool {
 	if srv == nil || srv.NumClients() < a.maxOfMachine {
 		return false
 	}
-	all, err := srv.Connz(&server.ConnzOptions{Username: true, Limit: maxConnections})
-	if err != nil {
-		return false // the server is being stopped
-	}
 	n := 0
-	for _, c := range all.Conns {
+	for _, c := range connections(srv) {
 		if c.AuthorizedUser == client.String()+a.userSuffix {
 			n++
 		}
@@ -153,11 +149,7 @@ func (a *authenticator) Refused() uint64 {
 
 // closeRevoked closes the connections of revoked names.
 func (a *authenticator) closeRevoked(revoked func(pki.Name) bool) {
-	all, err := a.srv.Load().Connz(&server.ConnzOptions{Username: true, Limit: maxConnections})
-	if err != nil {
-		return // the server is being stopped
-	}
-	for _, c := range all.Conns {
+	for _, c := range connections(a.srv.Load()) {
 		if n, ok := a.parseUser(c.AuthorizedUser); ok && revoked(n) {
 			_ = a.srv.Load().DisconnectClientByID(c.Cid) // it may be closed already
 		}

@@ -240,7 +240,7 @@ func (c *Control) sendToLeader(
 				left = append([]int{j}, slices.DeleteFunc(left, func(k int) bool { return k == j })...)
 				followed = true // only once: two coordinators may name each other
 			}
-		case isRemote(err):
+		case IsRemote(err):
 			return err
 		case errors.Is(err, context.DeadlineExceeded): // it may be cut off; the next call begins with another
 			c.setLeader((i + 1) % len(c.hubs))
@@ -248,11 +248,6 @@ func (c *Control) sendToLeader(
 		reasons = append(reasons, fmt.Errorf("%s: %w", c.hubs[i].addr, err))
 	}
 	return withCause(ctx, fmt.Errorf("%w (%w)", ErrNoLeader, reasons))
-}
-
-func isRemote(err error) bool {
-	var remote *RemoteError
-	return errors.As(err, &remote)
 }
 
 // leaderFirst lists all coordinators, beginning with the last known leader.

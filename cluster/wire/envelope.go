@@ -24,6 +24,12 @@ func (e *RemoteError) Error() string { return e.Err.Error() }
 // Unwrap lets errors.Is find the code.
 func (e *RemoteError) Unwrap() error { return e.Err }
 
+// IsRemote reports whether err came from another process's handler, rather than from the connection.
+func IsRemote(err error) bool {
+	_, ok := errors.AsType[*RemoteError](err)
+	return ok
+}
+
 // NotLeaderError is returned by a coordinator's handler if only the leader may answer.
 // Control.Request then asks the leader.
 type NotLeaderError struct{ Addr string } // Addr is the leader's hub; "" if it is not known

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -26,16 +27,11 @@ func (l errorList) Unwrap() []error { return l }
 
 // joinErrors joins the errors that are not nil; it returns nil if there are none.
 func joinErrors(errs []error) error {
-	var l errorList
-	for _, err := range errs {
-		if err != nil {
-			l = append(l, err)
-		}
-	}
+	l := slices.DeleteFunc(slices.Clone(errs), func(err error) bool { return err == nil })
 	if len(l) == 0 {
 		return nil
 	}
-	return l
+	return errorList(l)
 }
 
 // withCause adds the reason why ctx ended to an error that follows from it.

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,7 +31,7 @@ const flushTimeout = time.Second
 func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer, onBroken func(job.NodeID, error)) (*Mesh, error) {
 	l.forming.Lock()
 	defer l.forming.Unlock()
-	rank := rankOf(l.cfg.Self, peers)
+	rank := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == l.cfg.Self })
 	if rank < 0 || len(peers) > 1<<16 {
 		return nil, fmt.Errorf("form roster %v: %s is not among its %d members", number, l.cfg.Self, len(peers))
 	}
@@ -58,42 +59,29 @@ func rosterOf(number job.RosterNumber, peers []Peer) roster.Roster {
 	return r
 }
 
-func rankOf(id job.NodeID, peers []Peer) int {
-	for r, p := range peers {
-		if p.ID == id {
-			return r
-		}
-	}
-	return -1
-}
-
 // closePrevious closes the previous Mesh and the connections that the new roster does
 // not need.
 func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
-	staying := map[Peer]bool{}
-	for _, p := range peers {
-		staying[p] = true
-	}
 	l.mu.Lock()
 	previous := l.mesh
+	l.mu.Unlock()
 	if previous != nil && !previous.number.Less(number) {
-		l.mu.Unlock()
 		return fmt.Errorf("roster %v is formed already", previous.number)
 	}
-	l.mu.Unlock()
 	if previous != nil {
 		previous.Close()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for p, conn := range l.frameLinks {
-		if !staying[p.Peer] || !conn.alive() {
+		if !slices.Contains(peers, p.Peer) || !conn.alive() {
 			delete(l.frameLinks, p)
 			l.flushAndClose(conn)
 		}
 	}
 	for p, conn := range l.requestLinks {
-		if !staying[p] && strings.HasPrefix(p.Addr, relayScheme) { // the coordinator's end would stay open after the peer's death
+		// A relayed link would stay open at the coordinator after the peer's death.
+		if !slices.Contains(peers, p) && strings.HasPrefix(p.Addr, relayScheme) {
 			delete(l.requestLinks, p)
 			l.flushAndClose(conn)
 		}

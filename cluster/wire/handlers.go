@@ -29,14 +29,12 @@ func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject st
 		return
 	}
 	h.queues = append(h.queues, q)
-	h.running.Add(1)
-	h.mu.Unlock()
-	go func() {
-		defer h.running.Done()
+	h.running.Go(func() {
 		for m := q.next(); m != nil; m = q.next() {
 			fn(m)
 		}
-	}()
+	})
+	h.mu.Unlock()
 	h.subscribe(nc, subject, func(m *nats.Msg) {
 		if from := machine(m.Subject); !q.add(from, m) {
 			h.refusals.add("requests that come faster than they are answered", from)

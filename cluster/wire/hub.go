@@ -181,11 +181,7 @@ func (h *Hub) HandleRenew(fn func(machine string, payload []byte) ([]byte, error
 
 // Nodes returns the ids of the nodes and machines that are connected.
 func (h *Hub) Nodes() (ids []job.NodeID) {
-	all, err := h.srv.Connz(&server.ConnzOptions{Username: true, Limit: maxConnections})
-	if err != nil {
-		return nil // the server is being stopped
-	}
-	for _, c := range all.Conns {
+	for _, c := range connections(h.srv) {
 		if id := job.NodeID(c.Name); h.isNode(c.AuthorizedUser, id) {
 			ids = append(ids, id)
 		}

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -203,16 +205,9 @@ func (l *Links) Close() {
 	}
 	l.closed = true
 	mesh := l.mesh
-	all := make([]*link, 0, len(l.frameLinks)+len(l.requestLinks))
-	for _, conn := range l.frameLinks {
-		all = append(all, conn)
-	}
-	for _, conn := range l.requestLinks {
-		all = append(all, conn)
-	}
-	for conn := range l.closing {
-		all = append(all, conn)
-	}
+	all := slices.Collect(maps.Values(l.frameLinks))
+	all = slices.AppendSeq(all, maps.Values(l.requestLinks))
+	all = slices.AppendSeq(all, maps.Keys(l.closing))
 	l.mu.Unlock()
 	if mesh != nil {
 		mesh.Close()

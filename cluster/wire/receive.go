@@ -143,9 +143,7 @@ func (c *channel) expectFrom(r int) {
 	}
 	msg.missing, msg.data = true, c.in[r].last[:0]
 	c.pending.missing++
-	if len(c.in[r].queue) > 0 {
-		c.in[r].remove(c.isExpected, func(f frame) { c.addFrame(f) })
-	}
+	c.in[r].remove(c.isExpected, c.addFrame)
 }
 
 // isExpected says whether the current exchange waits for f. c.mu is held.

@@ -48,8 +48,7 @@ func startServer(addr string, auth *authenticator, log *slog.Logger, adjust func
 	srv.SetLoggerV2(l, false, false, false)
 	srv.Start()
 	if srv.Addr() == nil || !srv.ReadyForConnections(startTimeout) {
-		srv.Shutdown()
-		srv.WaitForShutdown()
+		stopServer(srv)
 		return nil, fmt.Errorf("listen on %s: %w", addr, l.startError())
 	}
 	return srv, nil
@@ -79,8 +78,16 @@ func serverOptions(addr string, encrypted bool) (*server.Options, error) {
 }
 
 func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// connections lists the clients of a server.
+func connections(srv *server.Server) []*server.ConnInfo {
+	all, err := srv.Connz(&server.ConnzOptions{Username: true, Limit: maxConnections})
+	if err != nil {
+		return nil // the server is being stopped
+	}
+	return all.Conns
 }
 
 // stopServer stops a server and waits for its goroutines.
