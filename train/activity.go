@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Activity is what a node does besides steps, for people. It is safe for concurrent use; the zero value is no activity.
+// Activity is what a node does besides steps, for display. It is safe for concurrent use; the zero value means no activity.
 type Activity struct {
 	mu          sync.Mutex // guards the fields below
 	what        string
 	done, total int64
 }
 
-// Begin begins an activity of so many units, such as bytes. Call end when it is over.
+// Begin begins an activity of total units, such as bytes. Call end when it is over.
 func (a *Activity) Begin(what string, done, total int64) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -27,7 +27,7 @@ func (a *Activity) Add(n int64) {
 	a.done += n
 }
 
-// String returns a text such as "evaluating: 40 %", or "" if there is no activity.
+// String returns a text such as "evaluating: 40 %", or "" if there means no activity.
 func (a *Activity) String() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -48,7 +48,7 @@ func (t *Trainer) report() {
 	}
 }
 
-// saveDue reports whether the current state has to be saved. If the job can go on without this
+// saveDue reports whether the current state has to be saved. If the job can continue without this
 // checkpoint, needed is false: it may be skipped, because the next one follows.
 func (t *Trainer) saveDue() (due, needed bool) {
 	t.mu.Lock()

@@ -13,7 +13,7 @@ import (
 
 // catchUp brings this node to the step of the given members, which are all at to's step. It
 // applies the sums that this node missed if the members still have them. Otherwise it
-// fetches their whole state.
+// fetches their full state.
 func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) error {
 	before := t.state.Step
 	err := t.replayMissedSums(ctx, from, to)
@@ -34,7 +34,7 @@ func (t *Trainer) catchUp(ctx context.Context, from []roster.Member, to Hello) e
 	return nil
 }
 
-// replayMissedSums fetches and applies one finished sum after another. Each proves itself:
+// replayMissedSums fetches and applies one finished sum after another. Each is verified:
 // it must lead to the digest that the others have.
 func (t *Trainer) replayMissedSums(ctx context.Context, from []roster.Member, to Hello) error {
 	if t.state.isEmpty() {
@@ -69,7 +69,7 @@ func (t *Trainer) replay(sum *gradientSum, other job.NodeID, at proof) error {
 	return nil
 }
 
-// recordMissedStep keeps the record of a step that other nodes made, in case they died
+// recordMissedStep keeps the record of a step that other nodes ran, in case they died
 // before they reported it. A node that only follows reports none before it has joined.
 func (t *Trainer) recordMissedStep(rec Record) {
 	if t.isMember(t.cfg.Self) {
@@ -81,7 +81,7 @@ func (t *Trainer) recordMissedStep(rec Record) {
 	t.orders.record = &rec
 }
 
-// restore replaces this node's state by the newest checkpoint, which is of step saved or a later one.
+// restore replaces this node's state by the newest checkpoint, which is from step saved or a later one.
 func (t *Trainer) restore(ctx context.Context, saved uint64) error {
 	t.fetcher.partial = nil // it is in the same memory
 	err := t.replaceState(func(into State) (s State, hash [32]byte, err error) {
@@ -89,7 +89,7 @@ func (t *Trainer) restore(ctx context.Context, saved uint64) error {
 			return s, hash, err
 		}
 		if s.Step < saved {
-			return s, hash, fmt.Errorf("it is of step %d, expected %d", s.Step, saved)
+			return s, hash, fmt.Errorf("it is from step %d, expected %d", s.Step, saved)
 		}
 		return s, checkpoint.StateHash(s.W, s.M, s.V), nil
 	})
@@ -100,7 +100,7 @@ func (t *Trainer) restore(ctx context.Context, saved uint64) error {
 	return t.upload()
 }
 
-// replaceState lets fill make another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
+// replaceState lets fill build another state, with its hash, in the memory of this node's. Meanwhile, and after an error, the
 // node's state is empty (docs/internals/protocol.md#a-node-holds-one-state).
 func (t *Trainer) replaceState(fill func(into State) (State, [32]byte, error)) error {
 	if !t.state.isEmpty() {

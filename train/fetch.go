@@ -16,7 +16,7 @@ import (
 	"carillon/train/roster"
 )
 
-// fetcher gets finished sums, or the whole state, from the stateServers of other nodes.
+// fetcher gets finished sums, or the full state, from the stateServers of other nodes.
 // Only the trainer's goroutine uses it, except for answeredSince.
 type fetcher struct {
 	links     Links
@@ -129,7 +129,7 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 	case err != nil:
 		return at, nil, err
 	case total == 0 && at.step < step:
-		return at, nil, fmt.Errorf("it is at step %d still", at.step)
+		return at, nil, fmt.Errorf("it is still at step %d", at.step)
 	case total == 0:
 		return at, nil, errNotKept
 	case at.step != step || total > maxSize || int64(len(first)) != min(total, chunkSize):

@@ -51,7 +51,7 @@ func checkCompatible(a, b Hello) error {
 }
 
 // DivergenceError says that two nodes have different digests at the same step. One of them
-// has computed wrongly, so the job ends.
+// has computed a wrong result, so the job ends.
 type DivergenceError struct {
 	Step             uint64
 	A, B             job.NodeID
@@ -59,7 +59,7 @@ type DivergenceError struct {
 }
 
 func (e *DivergenceError) Error() string {
-	return fmt.Sprintf("step %d has digest %.16s on %v and %.16s on %v: one of the two machines computes wrongly or has bad memory",
+	return fmt.Sprintf("step %d has digest %.16s on %v and %.16s on %v: one of the two machines computes wrong results or has bad memory",
 		e.Step, e.DigestA, e.A, e.DigestB, e.B)
 }
 
@@ -163,7 +163,7 @@ func (t *Trainer) answerHello(from job.NodeID, payload []byte) ([]byte, error) {
 	return json.Marshal(t.hello(number))
 }
 
-// isAhead reports whether h is of a member of the current roster, on that roster, and at a
+// isAhead reports whether h is from a member of the current roster, on that roster, and at a
 // higher step than this node. t.mu is held.
 func (t *Trainer) isAhead(h Hello) bool {
 	return h.Roster == t.rosters.current.Number && h.Step > t.state.Step && t.rosters.current.Has(h.Node)

@@ -16,9 +16,9 @@ type laneGradient struct {
 	lane             int
 	started          bool                // its forward pass has run
 	backward         Backward            // nil after the last part
-	grad             *allreduce.Gradient // one part's gradient, summed over the lane's tokens with loss
+	grad             *allreduce.Gradient // one part's gradient, summed over the lane's target tokens
 	onDevice         DeviceGradient      // with a Rounder, in place of grad, until the lanes are added up
-	loss             float32             // summed alike
+	loss             float32             // summed likewise
 	tokens, examples int64
 }
 

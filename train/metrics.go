@@ -12,11 +12,11 @@ import (
 // Metrics is a line of metrics.jsonl: one finished step.
 type Metrics struct {
 	StepInfo
-	Loss            float64  `json:"loss"` // mean over the step's tokens with loss
+	Loss            float64  `json:"loss"` // mean over the step's target tokens
 	GradNorm        float64  `json:"grad_norm"`
-	Tokens          int64    `json:"tokens"` // tokens with loss
+	Tokens          int64    `json:"tokens"` // target tokens
 	TokensPerSecond float64  `json:"tokens_per_second"`
-	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the validation tokens with loss
+	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the target tokens of the validation set
 }
 
 // NewMetrics turns the sums of a record into means.

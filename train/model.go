@@ -15,9 +15,9 @@ type Model interface {
 	// the trainer changes them from now on: flat or, if the device computes with the host's
 	// memory, the device's own.
 	Upload(flat []float32) ([]float32, error)
-	// Concurrency returns how many batches are worth running at the same time, at least 1.
+	// Concurrency returns how many batches should run concurrently, at least 1.
 	Concurrency() int
-	// Start runs one lane's batch. Until the returned pass is closed, the parameters stay.
+	// Start runs one lane's batch. The parameters must not change until the returned pass is closed.
 	Start(b *shard.Batch, dropout job.RandomKey) (Backward, error)
 	// Loss returns a batch's loss as Backward.Next does, but without dropout.
 	Loss(b *shard.Batch) (float32, error)
@@ -29,7 +29,7 @@ type Model interface {
 type Backward interface {
 	// Next computes the gradient of the next part of the parameters (Config.Parts), the last part first.
 	// The gradient is the sum of the pieces that it gives to add, each with its index in the part; add may not
-	// keep them. Next returns the batch's loss, summed over the tokens with loss.
+	// keep them. Next returns the batch's loss, summed over the target tokens.
 	Next(add func(at int, piece []float32)) (loss float32, err error)
 	// Close frees the pass's memory.
 	Close() error
@@ -51,7 +51,7 @@ type DeviceGradient interface {
 	Close() error
 }
 
-// ErrDeviceLost is in the chain of an error of a Model or a Rounder if one of its devices has failed, and it goes on with the
+// ErrDeviceLost is in the chain of an error of a Model or a Rounder if one of its devices has failed, and it continues with the
 // others. The step is then repeated on a new roster. All their other errors end the node.
 var ErrDeviceLost = errors.New("a device has failed")
 

@@ -44,7 +44,7 @@ type Status struct {
 	Eval     checkpoint.Eval // the last finished evaluation
 
 	Activity  string    // the text of its Activity
-	Following Following // if this node is no member
+	Following Following // if this node is not a member
 }
 
 // Status returns the node's status.

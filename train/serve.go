@@ -12,10 +12,10 @@ import (
 
 const (
 	// keptBytes is about how much memory the kept sums may use: enough for sixteen sums of an
-	// adapter, or for one of a large model that is trained whole.
+	// adapter, or for one of a large model in full fine-tuning.
 	keptBytes = 64 << 20
 	// sumsForJoiners is how many sums a node keeps at least while another one follows it. The
-	// follower fetches a sum while the next step is made, and may be a little late.
+	// follower fetches a sum while the next step runs, and may be a little late.
 	sumsForJoiners = 3
 	// joinerSteps is for how many steps a node counts as following after a request.
 	joinerSteps = 20
@@ -78,7 +78,7 @@ func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 }
 
 // sumMemory returns memory for the canonical form of a step's sum, which the caller then gives
-// to publish. So a model that is trained whole does not allocate hundreds of megabytes in each
+// to publish. So full fine-tuning does not allocate hundreds of megabytes in each
 // step. A node that trains alone needs no sum of a large model: nobody has missed one.
 func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	s.mu.Lock()

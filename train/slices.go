@@ -17,8 +17,8 @@ import (
 	"carillon/train/roster"
 )
 
-// A node that needs the whole state gets it in slices, while the others train. Each slice is
-// of the step that its sender had finished. After each step, the node also gets the step's
+// A node that needs the full state gets it in slices, while the others train. Each slice is
+// from the step that its sender had finished. After each step, the node also gets the step's
 // sum, and applies it to the slices that it has. So it never has to catch up afterwards,
 // however large the state is (docs/internals/protocol.md#a-joiner-listens).
 
@@ -26,7 +26,7 @@ const (
 	// maxSlice is how many parameters, with their moments, one answer may hold: 384 KiB. That
 	// is below the limit of a message, and so little that heartbeats are not delayed.
 	maxSlice = 1 << 15
-	// concurrentRequests is how many requests are under way at once, so that a link with a
+	// concurrentRequests is how many requests are in flight at once, so that a link with a
 	// long delay is busy. More would delay the next sum.
 	concurrentRequests = 8
 	// steadyTimeout is how long a request for a slice may wait for the end of a sum.
@@ -86,7 +86,7 @@ func (p *partialState) missingSlices() (out []int) {
 	return out
 }
 
-// isComplete reports whether all slices are here, and of one step.
+// isComplete reports whether all slices are here, and from the same step.
 func (p *partialState) isComplete() bool {
 	return !slices.ContainsFunc(p.steps, func(step int64) bool { return step != int64(p.proof.step) })
 }
@@ -159,7 +159,7 @@ func (p *partialState) endStep(at proof, updated bool) {
 	p.see(at)
 }
 
-// fetchState returns the state of the given members, who may go on training, and its hash. It
+// fetchState returns the state of the given members, who may continue training, and its hash. It
 // takes the memory of an empty state. After an error the next call continues.
 func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into State) (_ State, hash [32]byte, _ error) {
 	if f.partial == nil {
@@ -186,7 +186,7 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into Sta
 }
 
 // dropSlicesAfter forgets slices from a step later than the members' step, while they wait for this
-// node: the nodes that made the later step have died, so its other slices would never come.
+// node: the nodes that ran the later step have died, so its other slices would never come.
 func (f *fetcher) dropSlicesAfter(step uint64) {
 	if f.partial != nil && f.partial.proof.step > step {
 		f.partial = nil
@@ -208,12 +208,12 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 		workers.Go(func() {
 			first := true // only the first request waits for the end of a sum
 			for i := range wanted {
-				goOn, err := f.fetchSlice(ctx, from[w%len(from)], p, i, first)
+				more, err := f.fetchSlice(ctx, from[w%len(from)], p, i, first)
 				errs[w] = err
 				if err == nil {
 					answered.Store(true)
 				}
-				if err != nil || !goOn {
+				if err != nil || !more {
 					return
 				}
 				first = false
@@ -229,7 +229,7 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 // fetchSlice gets slice i from a member, unless a sum is under way there. It reports whether
 // this is a good time for another slice.
-func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (goOn bool, err error) {
+func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (more bool, err error) {
 	from, to := p.bounds(i)
 	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{from, to, wait})
 	if err != nil || len(data) == 0 {
@@ -244,7 +244,7 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 	return at.step <= p.Step+1, nil
 }
 
-// applyNewSums fetches the sums of the steps that the members have made meanwhile. If a sum
+// applyNewSums fetches the sums of the steps that the members have run meanwhile. If a sum
 // is gone, all slices are worthless: this machine gets them more slowly than the job changes
 // them.
 func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *partialState) error {

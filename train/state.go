@@ -12,7 +12,7 @@ import (
 // the same bits.
 type State struct {
 	Step    uint64    // steps done
-	Updates uint64    // optimizer updates done; a step without any token with loss makes none
+	Updates uint64    // optimizer updates done; a step without any target token skips the update
 	W, M, V []float32 // trainable parameters and AdamW's two moments, [parameters] each
 	Digest  [32]byte
 
@@ -21,7 +21,7 @@ type State struct {
 	EvalDue bool             // its evaluation has not finished
 }
 
-// Empty returns a state that has only the memory of s. It is of step 0, has no digest, and must be fetched or restored before it
+// Empty returns a state that has only the memory of s. It is at step 0, has no digest, and must be fetched or restored before it
 // is used (docs/internals/protocol.md#a-node-holds-one-state).
 func (s State) Empty() State { return State{W: s.W, M: s.M, V: s.V} }
 

@@ -15,7 +15,7 @@ import (
 // broken connection or its missing heartbeats; this is for one that lives, but hangs.
 const laneTimeout = 10 * time.Minute
 
-// step makes one optimizer update on roster r and returns rank 0's directive.
+// step runs one optimizer update on roster r and returns rank 0's directive.
 //
 // The state is unchanged until point 5. If a node dies before, the next roster repeats the
 // step, or fetches the sum from a member that has it. A fatalError means that repeating the
@@ -116,7 +116,7 @@ func (t *Trainer) agree(ctx context.Context, mesh Mesh, exps []byte, counters al
 	return counters, directive, err
 }
 
-// optimizerStep makes the optimizer's update: mean, clipping, AdamW. g is the finished sum of a
+// optimizerStep runs the optimizer: mean, clipping, AdamW. g is the finished sum of a
 // step, computed with the other nodes or fetched from one of them. Only changeState may call it.
 func (t *Trainer) optimizerStep(g *gradientSum) (Record, error) {
 	defer t.server.pause()()

@@ -8,8 +8,8 @@ import (
 )
 
 // A node that is told to stop saves first (docs/internals/protocol.md#saving-comes-first). It needs no other
-// node for that, and does not wait for a lane, which may take minutes: the state stands still
-// until the next update, so another goroutine can save it.
+// node for that, and does not wait for a lane, which may take minutes: the state does not
+// change until the next update, so another goroutine can save it.
 
 // errStopped says that the state must not change any more.
 var errStopped = errors.New("the job is stopped")

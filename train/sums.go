@@ -13,7 +13,7 @@ import (
 	"carillon/train/optim"
 )
 
-// gradientSum is the finished sum of a step. It is made part by part, the last one first. Only its
+// gradientSum is the finished sum of a step. It is built part by part, the last one first. Only its
 // canonical form is kept of all parts, because that is a quarter as large as the integers or the mean
 // gradient.
 type gradientSum struct {
@@ -102,7 +102,7 @@ func (u *updater) addPart(g *gradientSum, part int, sum []int32, exps []byte, co
 	return u.addMean(g, part, sum, exps)
 }
 
-// addMean computes the mean gradient of a part, over all tokens with loss of all lanes.
+// addMean computes the mean gradient of a part, over all target tokens of all lanes.
 func (u *updater) addMean(g *gradientSum, part int, sum []int32, exps []byte) (err error) {
 	mean := optim.NewMean(len(sum), max(1, g.counters[allreduce.Tokens]))
 	if g.mean, err = u.quantizer.Dequantize(sum, exps, mean.Divide); err != nil {
@@ -151,7 +151,7 @@ func (g *gradientSum) norm() float64 {
 	return math.Sqrt(total)
 }
 
-// apply makes the optimizer's update of s, part by part. change gets a range of the flat vector, and
+// apply applies the optimizer's update to s, part by part. change gets a range of the flat vector, and
 // the function that updates a part of it. A sum without tokens changes nothing.
 func (u *updater) apply(s *State, g *gradientSum, change func(from, to int, update func(from, to int))) error {
 	clip := optim.ClipFactor(g.norm(), u.maxGradNorm)
@@ -172,7 +172,7 @@ func (u *updater) apply(s *State, g *gradientSum, change func(from, to int, upda
 	return nil
 }
 
-// readMean makes the mean gradient of a part again from its canonical form.
+// readMean recomputes the mean gradient of a part from its canonical form.
 func (u *updater) readMean(g *gradientSum, part int) error {
 	sum, exps := u.buffers(part)
 	at := g.begin[part]
@@ -201,7 +201,7 @@ func updateAndHash(h *checkpoint.StateHasher, size int) func(from, to int, updat
 			blockFrom := (first + i) * block
 			blockTo := min(blockFrom+block, size)
 			update(max(from, blockFrom), min(to, blockTo))
-			if blockTo <= to { // else the next range goes on with this block
+			if blockTo <= to { // else the next range continues with this block
 				h.HashRange(blockFrom, blockTo)
 			}
 		})

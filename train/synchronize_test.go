@@ -61,7 +61,7 @@ func TestNextSyncAction(t *testing.T) {
 		{name: "nobody trains with an empty state", mine: at("a", 0), b: at("b", 0), c: at("c", 0, empty), do: syncPrepare},
 		{
 			name: "another digest", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Digest = "x" }), c: at("c", 3),
-			err: "computes wrongly or has bad memory",
+			err: "computes wrong results or has bad memory",
 		},
 		{
 			name: "another job", mine: at("a", 3), b: at("b", 3, func(h *Hello) { h.Identity = "x" }), c: at("c", 3),

@@ -16,7 +16,7 @@
 // A failed sum leaves the state unchanged. The node reports the failure, and which members
 // it suspects, and waits for the next roster. If the sum succeeded on some of the members,
 // these are one step ahead. The next hellos show that, and the others fetch the sum that
-// they missed, or the whole state. If it succeeded on none, the next roster repeats the
+// they missed, or the full state. If it succeeded on none, the next roster repeats the
 // step. Its result does not depend on which nodes compute it.
 //
 // # Who decides
@@ -91,8 +91,8 @@ type Saver interface {
 	// replaces an older one, and any other is skipped. The same state may be saved again.
 	Save(s *State, rank, size int, needed bool) error
 	// Release returns when the state of the last Save may change: one that is too large for a copy
-	// is stored while it stands still. stored is called for each piece meanwhile. It gives the
-	// checkpoint up if the store is down.
+	// is stored in place. stored is called for each piece meanwhile. It abandons the
+	// checkpoint if the store is down.
 	Release(stored func())
 }
 
@@ -101,7 +101,7 @@ type Param struct {
 	Name         string
 	Offset, Size int
 	Decay        bool    // has weight decay
-	Rate         float64 // factor of its learning rate; 0 means 1
+	Rate         float64 // learning rate multiplier; 0 means 1
 }
 
 // Config is everything that a Trainer needs. All fields are required unless they say

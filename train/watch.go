@@ -14,8 +14,8 @@ import (
 )
 
 // Two members may lose the network between them while both still reach the coordinators. No
-// heartbeat shows that, and the connection does not break for many minutes. So each member asks
-// each other one for a sign of life while they train. The answer says whether it makes progress.
+// heartbeat shows that, and the connection does not break for many minutes. So each member pings
+// every other one while they train. The answer reports whether it makes progress.
 
 const (
 	pingInterval = time.Second
@@ -51,7 +51,7 @@ func (t *Trainer) watchMember(ctx context.Context, m roster.Member) {
 			progress = answer
 			t.news.Add(1)
 		}
-		// Data that is on its way may delay the answer on a slow link, but is a sign of life, too.
+		// Data that is on its way may delay the answer on a slow link, but also shows that the member is alive.
 		silent.update(asked, err == nil || t.fetcher.answeredSince(m.ID, asked))
 		if silent.isLong() && ctx.Err() == nil {
 			t.memberLost(m.ID, errSilent)

@@ -9,7 +9,7 @@
 //
 // # Failure
 //
-// A child that dies is started again as a new node, after a growing delay. The heartbeats
+// A child that dies is restarted as a new node, after a growing delay. The heartbeats
 // say how often that has happened, and why. The children end with the agent, even if that is
 // killed. Without coordinators the agent waits.
 //
@@ -78,11 +78,11 @@ type Agent struct {
 
 // Errors in the chain of Run's error.
 var (
-	ErrFolderInUse    = errors.New("another carillon node uses this folder")
+	ErrFolderInUse    = errors.New("another carillon node is using this directory")
 	ErrNoCoordinators = errors.New("no coordinators are known")
 )
 
-// pidFile is the file in the agent's folder with its process id.
+// pidFile is the file in the agent's directory with its process id.
 const pidFile = "node.pid"
 
 // Run offers the machine to the cluster until it has left, for the first reason of
@@ -122,7 +122,7 @@ func Run(ctx context.Context, cfg Config, leave <-chan string) error {
 	return nil
 }
 
-// lock makes sure that no other agent uses the folder, and writes the PID file.
+// lock makes sure that no other agent uses the directory, and writes the PID file.
 func (a *Agent) lock() (unlock func(), err error) {
 	if err := os.MkdirAll(a.cfg.Dir, 0o700); err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (a *Agent) connect(ctx context.Context) (err error) {
 	return err
 }
 
-var errLeft = errors.New("told to leave before it had joined")
+var errLeft = errors.New("told to leave before joining")
 
 // coordinators returns the coordinators' URLs.
 func (a *Agent) coordinators() []string {
@@ -229,7 +229,7 @@ func (a *Agent) deviceNames() (names []string) {
 	return names
 }
 
-// sendHeartbeat implements SupervisorConfig.SendHeartbeat, and looks after the certificates.
+// sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
 func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
 	hb.Host, _ = os.Hostname()
 	hb.PID = os.Getpid()
@@ -255,7 +255,7 @@ func (a *Agent) warnNoAnswer(err error) {
 		a.log.Warn("no coordinator answers; trying again", "error", err)
 		select {
 		case a.unanswered <- struct{}{}:
-		default: // renewLoop is at it
+		default: // renewLoop has already been notified
 		}
 	}
 }

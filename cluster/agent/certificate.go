@@ -16,10 +16,10 @@ import (
 	"carillon/cluster/wire"
 )
 
-// certDir returns the folder of the certificate that the machine got with a token.
+// certDir returns the directory of the certificate that the machine got with a token.
 func (a *Agent) certDir() string { return filepath.Join(a.cfg.Dir, "tls") }
 
-// hasExternalCert says whether the user provides and renews the certificate.
+// hasExternalCert reports whether the user provides and renews the certificate.
 func (a *Agent) hasExternalCert() bool { return a.cfg.TLS != pki.Files{} }
 
 // certFiles returns the files of the machine's certificate.
@@ -63,7 +63,7 @@ func (a *Agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 	return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon ca token)", dir, id.Name())
 }
 
-// certMatchesToken says whether the certificate is of the token's cluster, or there is
+// certMatchesToken reports whether the certificate belongs to the token's cluster, or there is
 // no token.
 func (a *Agent) certMatchesToken() bool {
 	if a.cfg.Token == "" {
@@ -85,12 +85,12 @@ func (a *Agent) joinWithToken(ctx context.Context) (pki.CertBundle, error) {
 	return a.join(ctx, t.ClientTLS(), coordinator.JoinRequest{Token: a.cfg.Token})
 }
 
-// joinWithOldCert requests a certificate for the proof that this machine owns the last one.
+// joinWithOldCert requests a certificate by proving that this machine owns the previous one.
 func (a *Agent) joinWithOldCert(ctx context.Context) (pki.CertBundle, error) {
 	return a.join(ctx, a.identity.AnonymousTLS(), coordinator.JoinRequest{Cert: a.identity.Chain()})
 }
 
-// join requests a certificate without showing one. The private key never leaves the machine.
+// join requests a certificate without presenting one. The private key never leaves the machine.
 func (a *Agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.JoinRequest) (bundle pki.CertBundle, err error) {
 	j.Machine = a.cfg.Name
 	if j.Request, err = pki.CreateCertificateRequest(a.certDir()); err != nil {
@@ -161,7 +161,7 @@ func (a *Agent) renewLoop(ctx context.Context) {
 	}
 }
 
-// renewalDue compares what the clock shows, because timers stand still while a machine
+// renewalDue compares wall-clock times, because timers stop while a machine
 // sleeps. If the clock was set back, it is due too.
 func renewalDue(now, renewed time.Time) bool {
 	age := now.Round(0).Sub(renewed.Round(0))
@@ -182,7 +182,7 @@ func (a *Agent) renew(ctx context.Context) error {
 }
 
 // rejoin gets the next certificate if coordinators refuse connections with the present one,
-// by their clocks. Its key proves who asks, and if that is refused, the token.
+// by their clocks. It authenticates with the old key or, if that is refused, with the token.
 func (a *Agent) rejoin(ctx context.Context) error {
 	bundle, err := a.joinWithOldCert(ctx)
 	if wire.IsRemote(err) && a.cfg.Token != "" {
@@ -200,7 +200,7 @@ func (a *Agent) rejoin(ctx context.Context) error {
 // renewConnected requests the next certificate over the agent's own connection.
 func (a *Agent) renewConnected(ctx context.Context) (bundle pki.CertBundle, err error) {
 	if time.Now().After(a.identity.Expires()) {
-		return bundle, errors.New("the certificate has ended")
+		return bundle, errors.New("the certificate has expired")
 	}
 	request, err := pki.CreateCertificateRequest(a.certDir())
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// Drain tells the agent that uses a folder on this machine to leave, and waits until it has ended. Saving a large state
+// Drain tells the agent that uses a directory on this machine to leave, and waits until it has ended. Saving a large state
 // takes minutes, so it has no time limit.
 func Drain(ctx context.Context, dir string) error {
 	path := filepath.Join(dir, pidFile)
 	pid, err := readPID(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("no carillon node is running with the folder %s (%w)", dir, err)
+		return fmt.Errorf("no carillon node is running in directory %s (%w)", dir, err)
 	}
 	if err != nil {
 		return err

@@ -59,15 +59,15 @@ func (run *jobRun) hasEnded() bool {
 	}
 }
 
-// The delay before a dead node is started again doubles from the minimum to the
-// maximum. After a node that ended well or lived for stableUptime, it is the minimum again.
+// The delay before a dead node is restarted doubles from the minimum to the
+// maximum. After a node that exited cleanly or lived for stableUptime, it is the minimum again.
 const (
 	minRestartDelay = time.Second
 	maxRestartDelay = 30 * time.Second
 	stableUptime    = time.Minute
 )
 
-// superviseNode runs a device's node, again and again, until starting ends.
+// superviseNode runs and restarts a device's node until the context starting ends.
 func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failures, start NodeStart) {
 	for delay := minRestartDelay; starting.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		began := time.Now()
@@ -82,7 +82,7 @@ func (s *Supervisor) superviseNode(ctx, starting context.Context, failed *failur
 		if err == nil || time.Since(began) > stableUptime {
 			delay = minRestartDelay
 		}
-		s.cfg.Log.Warn("a node has ended; starting it again", "node", start.Name, "error", err, "in", delay)
+		s.cfg.Log.Warn("a node has exited; restarting it", "node", start.Name, "error", err, "in", delay)
 		select {
 		case <-time.After(delay):
 		case <-starting.Done():
@@ -114,7 +114,7 @@ func (f *failures) add(device int, err error) {
 	f.last = err
 }
 
-// noteStep begins to count again if the job has come further than ever.
+// noteStep resets the counts when the job reaches a new highest step.
 func (f *failures) noteStep(step uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,7 +124,7 @@ func (f *failures) noteStep(step uint64) {
 	}
 }
 
-// report returns how often each device's node has failed at least, and the last error.
+// report returns the lowest failure count of any device, and the last error.
 func (f *failures) report() (count int, last error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

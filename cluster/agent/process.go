@@ -29,7 +29,7 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 	case p.ExitStatus() == node.RestartStatus:
 		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
 	case p.Killed():
-		return fmt.Errorf("its node was killed (%v); the usual cause is a lack of memory", p.Err())
+		return fmt.Errorf("its node was killed (%v); the usual cause is running out of memory", p.Err())
 	case p.Err() != nil:
 		return p.ExitError()
 	}

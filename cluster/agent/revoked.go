@@ -29,7 +29,7 @@ func (a *Agent) addRevoked(names []string) {
 	if a.identity.AddRevoked(names) {
 		all := strings.Join(a.identity.RevokedNames(), "\n")
 		if err := durable.WriteFile(a.revokedPath(), []byte(all+"\n"), 0o600); err != nil {
-			a.log.Warn("remember the revoked certificates", "error", err)
+			a.log.Warn("cannot save the list of revoked certificates", "error", err)
 		}
 	}
 	a.control.CloseRevoked(a.identity.Revoked)

@@ -18,7 +18,7 @@ type SupervisorConfig struct {
 	// SendHeartbeat is (*wire.Control).SendHeartbeat.
 	SendHeartbeat func(context.Context, wire.Heartbeat) (wire.HeartbeatReply, error)
 	// RunNode runs a node until it has ended, and kills it when ctx ends. The error is
-	// node.ErrRestart if the node only has to be started again.
+	// node.ErrRestart if the node only needs a restart.
 	RunNode func(context.Context, NodeStart) error
 	// TrimCache makes room on the disk between two jobs, while no node runs. next may be zero.
 	TrimCache func(next wire.JobInfo)

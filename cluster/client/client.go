@@ -122,7 +122,7 @@ func (c *Client) Revoke(ctx context.Context, name string) error {
 	return c.order(ctx, coordinator.VerbRevoke, name)
 }
 
-// RevokeToken lets no more machines join with a token.
+// RevokeToken stops further machines from joining with a token.
 func (c *Client) RevokeToken(ctx context.Context, token string) error {
 	t, err := pki.ParseToken(token)
 	if err != nil {
@@ -131,7 +131,7 @@ func (c *Client) RevokeToken(ctx context.Context, token string) error {
 	return c.Revoke(ctx, coordinator.TokenPrefix+t.ID)
 }
 
-// order sends a request that is a name, and has no answer.
+// order sends a request whose payload is a name and whose answer is empty.
 func (c *Client) order(ctx context.Context, verb, name string) error {
 	_, err := c.send(ctx, answerTimeout, verb, []byte(name))
 	return err

@@ -24,8 +24,8 @@ type JoinRequest struct {
 	Request []byte `json:"request"`        // certificate signing request, DER
 }
 
-// join issues a certificate to a machine that has no valid one. Only the leader surely knows
-// all that was revoked.
+// join issues a certificate to a machine that has no valid one. Only the leader is sure
+// to know all revocations.
 func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	var j JoinRequest
 	if err := json.Unmarshal(payload, &j); err != nil {
@@ -124,15 +124,15 @@ func (c *Coordinator) applyRevocations() {
 	}
 }
 
-// expiryNotice is how long before its end a coordinator's certificate is reported. Only the
+// expiryNotice is how long before its expiry a coordinator's certificate is reported. Only the
 // holder of ca.key can renew it.
 const expiryNotice = 30 * 24 * time.Hour
 
-// expiryWarning says when this coordinator's certificate ends, if that is soon.
+// expiryWarning says when this coordinator's certificate expires, if that is soon.
 func (c *Coordinator) expiryWarning(now time.Time) string {
 	if c.cfg.Identity == nil || c.cfg.Identity.Expires().Sub(now) > expiryNotice {
 		return ""
 	}
-	return fmt.Sprintf("the certificate of coordinator %s ends at %s; replace its directory with a new one of carillon ca issue",
+	return fmt.Sprintf("the certificate of coordinator %s expires at %s; replace its directory with a new one from carillon ca issue",
 		c.cfg.ID, c.cfg.Identity.Expires().Format(time.RFC3339))
 }

@@ -21,8 +21,8 @@ import (
 	"carillon/job"
 )
 
-// ClusterConfig tells a coordinator of a cluster how to find the others. Its folder
-// keeps its id: the name and some random characters. A coordinator that lost its folder
+// ClusterConfig tells a coordinator of a cluster how to find the others. Its directory
+// keeps its id: the name and some random characters. A coordinator that lost its directory
 // is therefore a new voter, which replaces the old one of that name.
 type ClusterConfig struct {
 	Name      string
@@ -121,7 +121,7 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 
 func ledgerDir(dir string) string { return filepath.Join(dir, "ledger") }
 
-// loadOrCreateID returns the id in the coordinator's folder, and creates it if it is
+// loadOrCreateID returns the id in the coordinator's directory, and creates it if it is
 // missing.
 func loadOrCreateID(dir, name string) (string, error) {
 	path := filepath.Join(dir, "id")
@@ -136,7 +136,7 @@ func loadOrCreateID(dir, name string) (string, error) {
 			"or move %s away, and this coordinator joins as a new one", path, name, dir)
 	case id != "":
 		if job.NodeID(id).Name() != name {
-			return "", fmt.Errorf("%s: this folder belongs to coordinator %s, not %s", path, job.NodeID(id).Name(), name)
+			return "", fmt.Errorf("%s: this directory belongs to coordinator %s, not %s", path, job.NodeID(id).Name(), name)
 		}
 		return id, nil
 	}
@@ -245,7 +245,7 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 			continue
 		}
 		if answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self); err == nil && string(answer) == removedAnswer {
-			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty folder", c.self.ID)
+			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.self.ID)
 		}
 	}
 }
@@ -254,7 +254,7 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 const removedAnswer = "removed"
 
 // addNonvoter answers verbAddNonvoter. If another voter has the new one's name or
-// address, it is dead and its folder is lost, so it is removed first.
+// address, it is dead and its directory is lost, so it is removed first.
 func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 	return nil, c.changeVoters(payload, func(p ledger.Peer) error {
 		for _, old := range c.ledger.Servers() {

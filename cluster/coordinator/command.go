@@ -20,9 +20,9 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.SetOutput(stderr)
 	flags.StringVar(&cfg.ID, "id", "", "this coordinator's id in --peers")
 	peers := flags.String("peers", "", "all coordinators as ID=RAFT_ADDRESS=HUB_ADDRESS, separated by commas")
-	flags.StringVar(&cfg.Dir, "dir", "", "folder of the ledger")
-	store := flags.String("store", "", "address of the object store: a folder, or s3://BUCKET/PREFIX")
-	flags.StringVar(&cfg.OutputDir, "out", "", "folder for metrics.jsonl")
+	flags.StringVar(&cfg.Dir, "dir", "", "directory of the ledger")
+	store := flags.String("store", "", "address of the object store: a directory, or s3://BUCKET/PREFIX")
+	flags.StringVar(&cfg.OutputDir, "out", "", "directory for metrics.jsonl")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

@@ -34,13 +34,13 @@ type Config struct {
 	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
 	Issuer   *pki.Issuer   // nil: it issues no certificates
 
-	Dir              string // the ledger's folder
+	Dir              string // the ledger's directory
 	Store            objstore.Store
 	StoreAddr        string        // the store's address, which users ask for
-	OutputDir        string        // the leader writes metrics.jsonl here; with Cluster, into a folder for each job
+	OutputDir        string        // the leader writes metrics.jsonl here; with Cluster, into a directory for each job
 	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
 	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: leader.DefaultHeartbeatTimeout
-	Patience         time.Duration // a leader that cannot serve for longer gives up leading; 0: DefaultPatience
+	Patience         time.Duration // a leader that cannot serve for longer steps down; 0: DefaultPatience
 	Log              *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: see ledger.Config

@@ -158,9 +158,9 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 2 }), Identity: "ee", Steps: 20})
 	c.waitForRoster("n1 n2", n1, n2)
 	for want, change := range map[string]func(*wire.Heartbeat){
-		"give different bits":                func(hb *wire.Heartbeat) { hb.Fingerprint, hb.Host = "bb", "there" },
-		"another recipe, base model or data": func(hb *wire.Heartbeat) { hb.Identity = "ff" },
-		"cluster trains job j,":              func(hb *wire.Heartbeat) { hb.Job = "k" },
+		"give different bits":              func(hb *wire.Heartbeat) { hb.Fingerprint, hb.Host = "bb", "there" },
+		"job's recipe, base model or data": func(hb *wire.Heartbeat) { hb.Identity = "ff" },
+		"cluster trains job j,":            func(hb *wire.Heartbeat) { hb.Job = "k" },
 	} {
 		p := c.node("odd", change)
 		testtool.Until(t, want, func() bool { return strings.Contains(p.last().Refused, want) })
@@ -171,7 +171,7 @@ func TestUnfitNodesAreRefused(t *testing.T) {
 		t.Errorf("status %+v", st)
 	}
 	if err := c.request(VerbSubmit, wire.JobInfo{ID: "j", Identity: "other"}, nil); err == nil ||
-		!strings.Contains(err.Error(), "another identity") {
+		!strings.Contains(err.Error(), "a different identity") {
 		t.Errorf("another identity: err = %v", err)
 	}
 	if err := c.request(VerbSubmit, wire.JobInfo{ID: "k"}, nil); err == nil || !strings.Contains(err.Error(), "start others") {

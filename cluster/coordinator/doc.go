@@ -11,10 +11,10 @@
 // # Failure
 //
 // Raft replaces a leader that is silent. A leader that cannot serve, because its disk hangs or no
-// node reaches it, gives up leading (handover.go). A coordinator that lost its folder joins as a
+// node reaches it, steps down (handover.go). A coordinator that lost its directory joins as a
 // new voter, and replaces the old one of its name.
 //
 // # Who decides
 //
-// Raft decides who leads. A leader decides by itself to give up, from the reports of the others.
+// Raft decides who leads. A leader decides by itself to step down, from the reports of the others.
 package coordinator

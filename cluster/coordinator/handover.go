@@ -13,19 +13,19 @@ import (
 
 // Raft replaces a leader that is silent. It does not notice one that no node can reach, whose
 // disk hangs, or that waits for a lock. So the coordinators tell each other which machines
-// reach them and what is wrong with them, and a leader gives up leading if another coordinator
+// reach them and what is wrong with them, and a leader steps down if another coordinator
 // would serve better. The rules are pure functions, like the leader's.
 
 // report is what a coordinator tells the others about itself.
 type report struct {
 	ID      string   `json:"id"`                // its voter's
-	Fault   string   `json:"fault,omitempty"`   // why it cannot lead, or why it gave up leading
+	Fault   string   `json:"fault,omitempty"`   // why it cannot lead, or why it stepped down
 	Heard   []string `json:"heard,omitempty"`   // machines that have sent it heartbeats lately
 	Reached []string `json:"reached,omitempty"` // these, and the machines that are connected to it
 }
 
 // successor returns the coordinator that should lead instead of me, and why. It returns nil if
-// none would serve better: leadership must not go round in circles.
+// none would serve better: leadership must not flap.
 func successor(me report, others []report) (best *report, why string) {
 	for _, r := range others {
 		reason := r.servesBetter(me)
@@ -54,7 +54,7 @@ func (r report) compare(other report) int {
 	return cmp.Or(cmp.Compare(len(r.Reached), len(other.Reached)), cmp.Compare(other.Fault, r.Fault), cmp.Compare(r.ID, other.ID))
 }
 
-// tenure decides when a leader gives up leading.
+// tenure decides when a leader steps down.
 type tenure struct {
 	unfitSince time.Time // since when another coordinator would serve better; zero: none would
 	resigned   time.Time // the last time
@@ -68,7 +68,7 @@ const (
 	backOffMemory = 10 * time.Minute
 )
 
-// mustResign reports whether the leader must give up leading now. After each time it waits
+// mustResign reports whether the leader must step down now. After each time it waits
 // longer, in case a change of the leader does not help.
 func (t *tenure) mustResign(now time.Time, unfit bool, patience time.Duration) bool {
 	if now.Sub(t.resigned) > backOffMemory {
@@ -87,7 +87,7 @@ func (t *tenure) mustResign(now time.Time, unfit bool, patience time.Duration) b
 	return true
 }
 
-// supervise lets this coordinator give up leading when another would serve better. It takes no
+// supervise lets this coordinator step down when another would serve better. It takes no
 // lock that the coordinator's other work holds, because that may be what hangs.
 func (c *Coordinator) supervise(ctx context.Context) {
 	var t tenure
@@ -108,32 +108,32 @@ func (c *Coordinator) supervise(ctx context.Context) {
 		if !t.mustResign(now, to != nil && c.ledger.Elected(), c.cfg.Patience) {
 			continue
 		}
-		c.log.Warn("this coordinator gives up leading", "to", to.ID, "why", why)
+		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
 		c.gaveUp.Store(&resignation{now, term, why})
 		c.ledger.Resign(to.ID)
 	}
 }
 
-// resignation says when and why a coordinator gave up leading.
+// resignation says when and why a coordinator stepped down.
 type resignation struct {
 	at   time.Time
 	term uint64
 	why  string
 }
 
-// resignationMemory is how long a coordinator that gave up leading is thought to have the same
+// resignationMemory is how long a coordinator that stepped down is thought to have the same
 // fault still. Only a leader finds out whether it has.
 const resignationMemory = time.Hour
 
 // ownReport returns what this coordinator tells the others.
 func (c *Coordinator) ownReport(now time.Time) report {
-	if fault := c.standstill(now); fault != "" { // it serves nobody
+	if fault := c.stallReason(now); fault != "" { // it serves nobody
 		return report{ID: c.voterID(), Fault: fault}
 	}
 	h := c.leader.Health()
 	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
 	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
-		r.Fault = fmt.Sprintf("gave up leading at %s: %s", g.at.Format(time.TimeOnly), g.why)
+		r.Fault = fmt.Sprintf("stepped down at %s: %s", g.at.Format(time.TimeOnly), g.why)
 	}
 	for _, id := range c.hub.Nodes() {
 		r.Reached = append(r.Reached, wire.MachineOf(id.Name()))
@@ -143,14 +143,14 @@ func (c *Coordinator) ownReport(now time.Time) report {
 	return r
 }
 
-// standstill returns why this coordinator can do nothing at all, or "": its disk cannot be
-// written, or the loop has not turned for longer than any of its work may take.
-func (c *Coordinator) standstill(now time.Time) string {
+// stallReason returns why this coordinator can do nothing at all, or "": its disk cannot be
+// written, or the leader's loop has not run for longer than any of its work may take.
+func (c *Coordinator) stallReason(now time.Time) string {
 	if err := c.ledger.DiskError(c.cfg.Patience); err != nil {
 		return err.Error()
 	}
 	if still := now.Sub(c.leader.Health().At); still > 2*c.cfg.Patience {
-		return fmt.Sprintf("its work has stood still for %v; restart it", still.Round(time.Second))
+		return fmt.Sprintf("it has been stalled for %v; restart it", still.Round(time.Second))
 	}
 	return ""
 }

@@ -139,7 +139,7 @@ func TestLeaderThatStandsStillIsReplaced(t *testing.T) {
 	c.submit(oneNode(t))
 	old := c.leader()
 	c.waitForRoster("n1", c.node("n1"))
-	c.checkReplaced(old, "its work has stood still")
+	c.checkReplaced(old, "it has been stalled")
 }
 
 // hangingLog holds up the first leader that logs a decision, until release is closed.

@@ -171,7 +171,7 @@ func TestClusterGoesOnFromARestoredCheckpoint(t *testing.T) {
 	})
 }
 
-// All nodes die, and the newest checkpoint is damaged. The leader finds the newest whole one.
+// All nodes die, and the newest checkpoint is damaged. The leader finds the newest intact one.
 func TestClusterGoesBackFromADamagedCheckpoint(t *testing.T) {
 	t.Parallel()
 	c, n1, _ := savedTwice(t)

@@ -91,7 +91,7 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 
 // coordinatorFaults lists what is wrong with the coordinators, for the job's status.
 func (c *Coordinator) coordinatorFaults(now time.Time) (out []string) {
-	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: c.standstill(now)})
+	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: c.stallReason(now)})
 	for _, r := range all {
 		if r.Fault != "" {
 			out = append(out, fmt.Sprintf("coordinator %s: %s", job.NodeID(r.ID).Name(), r.Fault))

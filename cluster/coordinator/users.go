@@ -125,11 +125,11 @@ func (s ClusterStatus) CoordinatorID(want string) (string, error) {
 		}
 		ids = append(ids, p.ID)
 	}
-	return "", fmt.Errorf("there is no coordinator %s, only %s", want, strings.Join(ids, ", "))
+	return "", fmt.Errorf("there is no coordinator %s; available: %s", want, strings.Join(ids, ", "))
 }
 
-// remove answers VerbRemove: a coordinator loses its vote for good. One that has none is
-// no error, since the request is repeated when a leader resigns before it has answered.
+// remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not
+// an error, since the request is repeated when a leader resigns before it has answered.
 func (c *Coordinator) remove(id []byte) ([]byte, error) {
 	return nil, c.asLeader(func() error {
 		all := c.ledger.Servers()

@@ -7,7 +7,7 @@ import (
 	"carillon/internal/errcode"
 )
 
-// This file says which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
+// This file decides which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
 
 // mayTrain reports whether a node may be in a roster.
 func (v *view) mayTrain(hb wire.Heartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
@@ -32,7 +32,7 @@ func (v *view) isOutdated(hb wire.Heartbeat) bool {
 func (v *view) refusal(hb wire.Heartbeat) error {
 	switch j, first := v.job, v.job.Fingerprint; {
 	case hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity:
-		return fmt.Errorf("%s has another recipe, base model or data than this job (identity %.16s, expected %.16s); "+
+		return fmt.Errorf("%s does not have this job's recipe, base model or data (identity %.16s, expected %.16s); "+
 			"start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
 	case j.Incarnation == 0 || first.Hash == "" || hb.Fingerprint == "" || hb.Fingerprint == first.Hash || v.spec.Mixed:
 		return nil
@@ -45,6 +45,6 @@ func (v *view) refusal(hb wire.Heartbeat) error {
 	}
 }
 
-// ErrOtherBackend is in the chain of the error if a node's backend computes other bits than the job's.
+// ErrOtherBackend is in the chain of the error if a node's backend computes different bits from the job's.
 var ErrOtherBackend = errcode.New(errcode.OtherBackend,
-	"use equal machines and the same backend, or continue with mixed: true, whose result is not reproducible")
+	"use identical machines and the same backend, or continue with mixed: true, whose result is not reproducible")

@@ -44,7 +44,7 @@ type pendingCheckpoint struct {
 // pendingCheckpoints are the checkpoints above the last saved one.
 type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 
-// addHeartbeat adds the chunks that a heartbeat reports, if they are of this generation
+// addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation
 // and above the saved step. It reports whether anything is new.
 func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.Heartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
@@ -71,9 +71,9 @@ func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheck
 	return ps[key]
 }
 
-// add adds a reported chunk, and reports whether it is news.
+// add adds a reported chunk, and reports whether it is new.
 func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) {
-	if c.Index == wire.WholeState {
+	if c.Index == wire.FullState {
 		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
 			p.idleSince = now
 		}
@@ -143,7 +143,7 @@ func (p *pendingCheckpoint) entry() *ledger.Checkpoint {
 // holders returns the live nodes that have a copy of a state, by id.
 func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 	isCopy := func(s wire.StoredChunk) bool {
-		return s.Index == wire.WholeState && key == checkpointKey{s.Generation, s.Step, s.Digest}
+		return s.Index == wire.FullState && key == checkpointKey{s.Generation, s.Step, s.Digest}
 	}
 	for _, n := range v.nodes {
 		if v.alive(n) && v.speaksForJob(n.heartbeat) && slices.ContainsFunc(n.heartbeat.Chunks, isCopy) {
@@ -153,8 +153,8 @@ func (v *view) holders(key checkpointKey) (ids []job.NodeID) {
 	return ids
 }
 
-// wanted lists the chunks that node id must store, because the nodes whose share they are
-// have not, or because the store has lost them. They belong to the newest state of which
+// wanted lists the chunks that node id must store, because the nodes that they are assigned
+// to have not, or because the store has lost them. They belong to the newest state of which
 // there are holders, who take turns. A lost chunk is requested once after each setLost.
 func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
 	p := ps.newest(func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 })

@@ -17,7 +17,7 @@ func storedChunks(step uint64, digest string, indices ...int) (out []wire.Stored
 	for _, i := range indices {
 		p := wire.StoredChunk{Step: step, Digest: digest, Chunk: checkpoint.Chunk{Index: i, SHA256: fmt.Sprintf("%064d", i)}}
 		switch i {
-		case wire.WholeState:
+		case wire.FullState:
 			p.Size = twoChunks
 		case 0:
 			p.Size = checkpoint.ChunkSize
@@ -31,8 +31,8 @@ func storedChunks(step uint64, digest string, indices ...int) (out []wire.Stored
 
 func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 	ps := pendingCheckpoints{}
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.WholeState, 0)}, 0, 0)
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "b", Chunks: storedChunks(5, "other", wire.WholeState, 1)}, 0, 0)
+	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0)}, 0, 0)
+	ps.addHeartbeat(start, wire.Heartbeat{ID: "b", Chunks: storedChunks(5, "other", wire.FullState, 1)}, 0, 0)
 	if p := ps.newest((*pendingCheckpoint).isComplete); p != nil {
 		t.Fatalf("chunks of two states were combined: %+v", p)
 	}
@@ -62,7 +62,7 @@ func TestCheckpointIsCompleteWithAllChunksOfOneState(t *testing.T) {
 func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 	ps := pendingCheckpoints{}
 	for _, id := range []job.NodeID{"a", "b", "c"} {
-		ps.addHeartbeat(start, wire.Heartbeat{ID: id, Chunks: storedChunks(5, "d", wire.WholeState)}, 0, 0)
+		ps.addHeartbeat(start, wire.Heartbeat{ID: id, Chunks: storedChunks(5, "d", wire.FullState)}, 0, 0)
 	}
 	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", 0)}, 0, 0)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a", "c"} }
@@ -84,7 +84,7 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 	ps, now := pendingCheckpoints{}, start
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a"} }
-	storing := storedChunks(5, "d", wire.WholeState)
+	storing := storedChunks(5, "d", wire.FullState)
 	storing[0].Storing = true
 	isAskedWithin := func(d time.Duration) bool {
 		for end := now.Add(d); now.Before(end); now = now.Add(time.Second) {
@@ -111,7 +111,7 @@ func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 // still missing later. Another chunk that is reported in its place counts.
 func TestLostChunkIsRequestedAgain(t *testing.T) {
 	ps := pendingCheckpoints{}
-	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.WholeState, 0, 1)}, 0, 0)
+	ps.addHeartbeat(start, wire.Heartbeat{ID: "a", Chunks: storedChunks(5, "d", wire.FullState, 0, 1)}, 0, 0)
 	p := ps.newest((*pendingCheckpoint).isComplete)
 	living := func(checkpointKey) []job.NodeID { return []job.NodeID{"a"} }
 	for range 2 {

@@ -29,22 +29,22 @@ type view struct {
 }
 
 // leaderMemory is what the leader knows of its current job that is neither in the ledger
-// nor in a heartbeat. The next leader finds it out again.
+// nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince    time.Time // when it became the current job
-	storeOpened bool      // HEAD was read, and this ledger has claimed the store
-	headRead    time.Time // when HEAD was read last
-	savedStep   uint64    // HEAD names the checkpoint of this step
-	evalDue     bool      // the checkpoint of savedStep lacks its evaluation
-	wholeStep   uint64    // the leader has verified the checkpoint of this step
-	lastSave    time.Time // when a checkpoint was last requested or saved
-	saveFrom    uint64    // rank 0 is asked for a checkpoint of this step or a later one
-	unwritten   lasting   // there are steps that metrics.jsonl lacks
-	fault       error     // why the job must end; nil: it can continue
+	jobSince     time.Time // when it became the current job
+	storeOpened  bool      // HEAD was read, and this ledger has claimed the store
+	headRead     time.Time // when HEAD was read last
+	savedStep    uint64    // HEAD names the checkpoint of this step
+	evalDue      bool      // the checkpoint of savedStep lacks its evaluation
+	verifiedStep uint64    // the leader has verified the checkpoint of this step
+	lastSave     time.Time // when a checkpoint was last requested or saved
+	saveFrom     uint64    // rank 0 is asked for a checkpoint of this step or a later one
+	unwritten    lasting   // there are steps that metrics.jsonl lacks
+	fault        error     // why the job must end; nil: it can continue
 }
 
-// settledStep returns the newest step that is saved with all that belongs to it. Nodes hear only
-// of this one, so they evaluate a checkpoint that lacks its evaluation, and save it again.
+// settledStep returns the newest step that is saved with all that belongs to it. Nodes are told
+// only this step, so they evaluate a checkpoint that lacks its evaluation, and save it again.
 func (m leaderMemory) settledStep() uint64 {
 	if m.evalDue {
 		return m.savedStep - 1
@@ -59,7 +59,7 @@ type decision struct {
 	reason string
 }
 
-// rules are asked in this order, until one returns an entry or a reason to wait.
+// rules are evaluated in this order, until one returns an entry or a reason to wait.
 var rules = []func(*view) decision{
 	failOnFault,
 	failOnMemberError,
@@ -70,7 +70,7 @@ var rules = []func(*view) decision{
 	failOnStartErrors,
 	setFingerprint,
 	fireDrill,
-	awaitWholeCheckpoint,
+	awaitIntactCheckpoint,
 	changeRoster,
 }
 
@@ -124,10 +124,10 @@ func failOnMemberError(v *view) decision {
 		return !v.job.Roster.Has(n.heartbeat.ID) || v.isPlanned(n)
 	})
 	for _, failed := range members {
-		goesOn := func(n *nodeState) bool {
+		continues := func(n *nodeState) bool {
 			return v.inCluster && v.alive(n) && n.heartbeat.Error == "" && n.machine() != failed.machine()
 		}
-		if failed.heartbeat.Error != "" && !slices.ContainsFunc(members, goesOn) {
+		if failed.heartbeat.Error != "" && !slices.ContainsFunc(members, continues) {
 			return v.fail(failed.errorOf(string(failed.heartbeat.ID)))
 		}
 	}
@@ -149,7 +149,7 @@ func endWhenComplete(v *view) decision {
 	reason := fmt.Sprintf("step %d of %d is saved", saved, v.job.Info.Steps)
 	stopsEarly := v.spec.StopsEarly(v.job.BestSoFar.Since)
 	if stopsEarly && last < v.job.Info.Steps {
-		reason += fmt.Sprintf(", and no validation loss was lower since step %d", v.job.BestSoFar.Best.Step)
+		reason += fmt.Sprintf(", and the validation loss has not improved since step %d", v.job.BestSoFar.Best.Step)
 	}
 	return decision{&ledger.Entry{End: &ledger.End{Step: saved, Paused: !stopsEarly && saved < v.job.Info.Steps}}, reason}
 }
@@ -205,13 +205,13 @@ func canCommit(j *ledger.Job, s job.Spec, step uint64) bool {
 	return !s.CountsForBest(step, j.Info.Steps) || j.BestSoFar.Step >= step
 }
 
-// awaitWholeCheckpoint starts no roster while the leader looks for a checkpoint from which
+// awaitIntactCheckpoint starts no roster while the leader looks for a checkpoint from which
 // its members can start.
-func awaitWholeCheckpoint(v *view) decision {
+func awaitIntactCheckpoint(v *view) decision {
 	if !v.needsOlderCheckpoint() {
 		return decision{}
 	}
-	return decision{nil, fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest whole one", v.memory.savedStep)}
+	return decision{nil, fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
 }
 
 // needsOlderCheckpoint reports whether a node cannot read the newest checkpoint, and no node
@@ -227,7 +227,7 @@ func (v *view) needsOlderCheckpoint() bool {
 			damaged = true
 		}
 	}
-	return damaged && saved > 0 && saved != v.memory.wholeStep && v.job.End == nil
+	return damaged && saved > 0 && saved != v.memory.verifiedStep && v.job.End == nil
 }
 
 // changeRoster follows roster.Next. Nodes that are refused do not take part.
@@ -240,7 +240,7 @@ func changeRoster(v *view) decision {
 		return decision{nil, reason}
 	}
 	if n := v.otherBackend(next); n != nil && !v.job.Mixed {
-		reason = fmt.Sprintf("%s computes other bits: the result will not be reproducible", n.heartbeat.ID)
+		reason = fmt.Sprintf("%s computes different bits: the result will not be reproducible", n.heartbeat.ID)
 		return decision{&ledger.Entry{Mix: &ledger.Mix{}}, reason}
 	}
 	return decision{&ledger.Entry{Roster: &next}, reason}
@@ -276,7 +276,7 @@ func (v *view) policy() roster.Policy {
 
 func (v *view) alive(n *nodeState) bool { return n.alive(v.now, v.heartbeatTimeout) }
 
-// errorOf returns the error in the heartbeat of a node or a machine, after the name of its sender.
+// errorOf returns the error in the heartbeat of a node or a machine, prefixed with its sender's name.
 func (n *nodeState) errorOf(name string) error {
 	return errcode.New(n.heartbeat.ErrorCode, name+": "+n.heartbeat.Error)
 }

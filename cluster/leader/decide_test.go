@@ -389,7 +389,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"nor before the first step is done", []change{drillAt(1), both(func(hb *wire.Heartbeat) { hb.Step = 0 })}, "", ""},
 		{
 			"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4",
-			"no validation loss was lower since step 2",
+			"the validation loss has not improved since step 2",
 		},
 		{"which must be saved, and no later evaluation counts", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
 		{"a new evaluation counts", []change{bestIsOld(1), node("n2", evaluated(6))}, "eval 6", "step 6 was evaluated"},
@@ -428,7 +428,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"the roster follows roster.Next", []change{node("n3", nil)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
 		{"nobody joins who trains another job", []change{node("n3", func(hb *wire.Heartbeat) { hb.Identity = "ff" })}, "", ""},
 		{"nor whose backend gives other bits", []change{node("n3", func(hb *wire.Heartbeat) { hb.Fingerprint = "bb" })}, "", ""},
-		{"if the recipe allows it, the ledger notes that first", []change{mixed, node("n3", otherBits)}, "mix", "n3 computes other bits"},
+		{"if the recipe allows it, that is recorded first", []change{mixed, node("n3", otherBits)}, "mix", "n3 computes different bits"},
 		{
 			"and then it joins", []change{mixed, func(v *view) { v.job.Mixed = true }, node("n3", otherBits)}, "roster n1 n2 n3",
 			"2 -> 3 nodes: n3 joins",
@@ -441,8 +441,8 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		},
 		{
 			"unless the leader found it whole",
-			[]change{notStarted, node("n1", cannotRead), node("n2", cannotRead), func(v *view) { v.memory.wholeStep = 4 }}, "roster n1 n2",
-			"2 of 2 nodes are ready",
+			[]change{notStarted, node("n1", cannotRead), node("n2", cannotRead), func(v *view) { v.memory.verifiedStep = 4 }},
+			"roster n1 n2", "2 of 2 nodes are ready",
 		},
 		{"or another node has a newer state", []change{node("n3", cannotRead)}, "roster n1 n2 n3", "2 -> 3 nodes: n3 joins"},
 		{

@@ -1,4 +1,4 @@
-// Package leader runs a cluster's jobs: it hears the nodes, decides, and moves HEAD. It knows
+// Package leader runs a cluster's jobs: it receives the nodes' heartbeats, decides, and moves HEAD. It knows
 // neither raft nor NATS, so package coordinator runs it on real ones, and test/sim in memory.
 // Its decisions are in decide.go, as pure functions. More rules are elsewhere: who trains next in
 // roster, what was agreed on in ledger, and in which order a checkpoint is written in checkpoint.
@@ -16,7 +16,7 @@
 //
 // Heartbeats are kept in memory only. Each is a full report, so a new leader knows all nodes
 // after one round of them; until then it takes the roster's members to be alive. While there is
-// no leader, the nodes go on training, but nobody joins and no checkpoint counts. The next leader
+// no leader, the nodes continue training, but nobody joins and no checkpoint counts. The next leader
 // finishes what the last one left: a complete checkpoint that HEAD does not name yet is in the
 // ledger, and everything else comes again with the heartbeats. A deposed leader that does not
 // know it yet cannot do harm: HEAD only moves forward, and the metrics file is locked.

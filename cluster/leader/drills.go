@@ -26,7 +26,7 @@ func fireDrill(v *view) decision {
 	return decision{}
 }
 
-// holdsForJoiner reports whether rank 0 must go on waiting after a step of a drill: a node
+// holdsForJoiner reports whether rank 0 must keep waiting after a step of a drill: a node
 // that is to join after this step is neither a member nor, if all lanes are taken, ready
 // as a spare.
 func (v *view) holdsForJoiner(step uint64) bool {

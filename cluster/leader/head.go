@@ -18,8 +18,8 @@ import (
 // headInterval is how often the leader reads HEAD.
 const headInterval = 2 * time.Second
 
-// syncHead claims HEAD for this ledger after a submission. Later it reads HEAD again and
-// again, and goes back if the newest checkpoint is damaged and no node has a newer state.
+// syncHead claims HEAD for this ledger after a submission. Later it polls
+// HEAD, and goes back if the newest checkpoint is damaged and no node has a newer state.
 func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation == 0 {
 		return w.claimHead(ctx, j)
@@ -61,7 +61,7 @@ func (w storeWorker) hasMoved(j *ledger.Job, head checkpoint.Head) bool {
 }
 
 // headMoved handles a HEAD that this ledger has not written. If another ledger has claimed
-// it, the job goes on there and ends here.
+// it, the job continues there and ends here.
 func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoint.Head) error {
 	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
@@ -85,14 +85,14 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 		return fmt.Errorf("open the store: %w", err)
 	}
 	by := w.writer(j)
-	by.Incarnation = uint64(j.Roster.Number.Incarnation) // the rosters of a reopened job count on
+	by.Incarnation = uint64(j.Roster.Number.Incarnation) // a reopened job continues its roster numbers
 	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, by); err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
 }
 
-// isOtherJob reports whether a checkpoint is not the job's, and ends the job then
+// isOtherJob reports whether a checkpoint is not the job's, and if so ends the job
 // (docs/internals/protocol.md#a-checkpoint-belongs-to-one-job).
 func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
 	err := m.CheckIdentity(j.Info.Identity)
@@ -140,10 +140,10 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 
 // ErrDamagedCheckpoint ends a job of carillon train that has lost its state. A cluster goes back by itself.
 var ErrDamagedCheckpoint = errcode.New(errcode.DamagedCheckpoint,
-	"the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest whole one")
+	"the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest intact one")
 
 // goBack verifies the newest checkpoint. If it is damaged, HEAD goes back to the newest
-// whole one, and the ledger follows.
+// intact one, and the ledger follows.
 func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 	if !w.l.cfg.Cluster && len(j.Roster.Members) > 0 {
 		w.fail(ErrDamagedCheckpoint)
@@ -151,10 +151,10 @@ func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
 	}
 	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)
 	if err != nil {
-		return fmt.Errorf("look for the newest whole checkpoint: %w", err)
+		return fmt.Errorf("look for the newest intact checkpoint: %w", err)
 	}
 	if back == nil {
-		w.l.locked(func() { w.memory.wholeStep = w.memory.savedStep })
+		w.l.locked(func() { w.memory.verifiedStep = w.memory.savedStep })
 		return nil
 	}
 	return w.followHead(ctx, j, back.Damage.Error())

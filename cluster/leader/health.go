@@ -40,7 +40,7 @@ func (l *Leader) fault(now time.Time) string {
 	return ""
 }
 
-// noteHangingWork sets the errors of work that does not even fail. l.mu is held.
+// noteHangingWork sets errors for work that hangs instead of failing. l.mu is held.
 func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 	if s.memory.unwritten.duration(now) > gapTimeout+l.cfg.Patience {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))

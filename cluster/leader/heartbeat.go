@@ -62,11 +62,11 @@ func isOfJob(hb wire.Heartbeat, j *ledger.Job) bool {
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
 
 // mayHaveMissedJob reports whether a heartbeat is about a job that another leader may have begun
-// while this one stood still. Until raft has had the time to depose this leader, it must not say
+// while this one was stalled. Until raft has had the time to depose this leader, it must not say
 // that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
 func (l *Leader) mayHaveMissedJob(now time.Time, hb wire.Heartbeat, current *ledger.Job) bool {
 	isOther := hb.Submission != "" && (current == nil || hb.Submission != current.Submission)
-	return isOther && (l.hasStoodStill(now) || now.Sub(l.wokeAt) < deposeTime)
+	return isOther && (l.hasStalled(now) || now.Sub(l.wokeAt) < deposeTime)
 }
 
 // hasMemberOn reports whether a machine has a member of the job's roster.

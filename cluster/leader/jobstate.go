@@ -95,7 +95,7 @@ func (s *jobState) awaitWork(ch <-chan struct{}, tick <-chan time.Time) bool {
 	}
 }
 
-// currentError is an error of work that the leader tries again and again.
+// currentError is an error of work that the leader keeps retrying.
 type currentError struct {
 	text  string
 	since time.Time
@@ -108,15 +108,15 @@ const (
 	topicStore   = "store"
 )
 
-// setError stores the current error of a topic; nil clears it. The caller tries again
-// and again, so an error is logged only the first time. Leader.mu is held.
+// setError stores the current error of a topic; nil clears it. The caller keeps
+// retrying, so an error is logged only the first time. Leader.mu is held.
 func (s *jobState) setError(topic string, err error) {
 	if err == nil {
 		delete(s.errors, topic)
 		return
 	}
 	if _, known := s.errors[topic]; known {
-		return // texts are not compared: they may name temporary files
+		return // messages are not compared: they may name temporary files
 	}
 	s.log.Error(topic, "error", err)
 	s.errors[topic] = currentError{fmt.Sprintf("%s: %v", topic, err), time.Now()}

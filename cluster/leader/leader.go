@@ -81,7 +81,7 @@ type Leader struct {
 	nodes   nodeTable
 	term    *term     // nil: this coordinator is not elected
 	noStore lasting   // the leader has not read HEAD yet
-	wokeAt  time.Time // when the loop last turned after it had stood still
+	wokeAt  time.Time // when the loop last resumed after a stall
 }
 
 // term is a time in which this coordinator is elected.
@@ -144,22 +144,22 @@ func (l *Leader) locked(change func()) {
 	change()
 }
 
-// tidy records that the loop turns, and forgets old nodes.
+// tidy records that the loop is running, and forgets old nodes.
 func (l *Leader) tidy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if j := l.currentJob(); j != nil && now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout { // the machine has slept, maybe with all nodes
 		l.nodes.expectMembers(now, j)
 	}
-	if l.hasStoodStill(now) {
+	if l.hasStalled(now) {
 		l.wokeAt = now
 	}
 	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.nodes.heardMachines(now)})
 	l.nodes.removeStale(now, l.currentJob())
 }
 
-// hasStoodStill reports whether the loop has missed a turn.
-func (l *Leader) hasStoodStill(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
+// hasStalled reports whether the loop has missed an iteration.
+func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
 
 // publishedRoster names the roster that was published last.
 type publishedRoster struct {
@@ -280,7 +280,7 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 }
 
 // propose adds an entry about a job to the ledger, and reports whether it was applied. An
-// entry that is void or comes too late is no problem: the leader then decides again on
+// entry that is void or comes too late is harmless: the leader then decides again on
 // the newer state.
 func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
 	e.Job, e.Submission, e.Time = s.id, s.submission, time.Now().UTC()

@@ -24,7 +24,7 @@ type reportLimits struct {
 // maxStateSize bounds a state whose parameters the submission does not list, in bytes.
 const maxStateSize = 1 << 40
 
-// check returns what kind of report is impossible in a heartbeat, or "".
+// check returns which kind of report in a heartbeat is invalid, or "".
 func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
 	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, func(r train.Record) bool { return r.Step > j.Info.Steps }) {
 		return "steps beyond the job's last one"
@@ -34,14 +34,14 @@ func (l *reportLimits) check(j *ledger.Job, hb wire.Heartbeat) string {
 	}
 	maxSize := cmp.Or(l.stateSize, maxStateSize)
 	isWrong := func(c wire.StoredChunk) bool {
-		if c.Index == wire.WholeState {
+		if c.Index == wire.FullState {
 			return c.Size <= 0 || c.Size > maxSize || l.stateSize > 0 && c.Size != l.stateSize
 		}
 		return c.Index < 0 || int64(c.Index) > maxSize/checkpoint.ChunkSize || !job.IsSHA256(c.SHA256)
 	}
 	isForeign := func(c wire.StoredChunk) bool { return c.Step > j.Info.Steps || !job.IsSHA256(c.Digest) || isWrong(c) }
 	if slices.ContainsFunc(hb.Chunks, isForeign) {
-		return "chunks that are not of the job's state"
+		return "chunks that do not belong to the job's state"
 	}
 	return ""
 }
@@ -59,8 +59,8 @@ func stateSize(j *ledger.Job) int64 {
 	return checkpoint.StateSize(total)
 }
 
-// The bounds of answers to users, in bytes. A message has at most 2 MiB, and JSON may write a byte
-// as six.
+// The bounds of answers to users, in bytes. A message has at most 2 MiB, and JSON escaping can expand a
+// byte to six.
 const (
 	maxNameSize   = 100       // a host's name, or a state
 	maxDetailSize = 200       // an error in a list of nodes or jobs

@@ -89,10 +89,10 @@ func TestReportsOfAMemberHaveBounds(t *testing.T) {
 		}
 	}
 	for name, report := range map[string]func(*wire.Heartbeat){
-		"a huge state":         func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.WholeState, 1<<62) },
-		"a smaller state":      func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.WholeState, 1) },
+		"a huge state":         func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.FullState, 1<<62) },
+		"a smaller state":      func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, wire.FullState, 1) },
 		"a chunk beyond it":    func(hb *wire.Heartbeat) { hb.Chunks = chunk(1, 1<<40, 1) },
-		"a later checkpoint":   func(hb *wire.Heartbeat) { hb.Chunks = chunk(21, wire.WholeState, checkpoint.StateSize(10)) },
+		"a later checkpoint":   func(hb *wire.Heartbeat) { hb.Chunks = chunk(21, wire.FullState, checkpoint.StateSize(10)) },
 		"a step after the end": func(hb *wire.Heartbeat) { hb.Records = []train.Record{record(21)} },
 	} {
 		testtool.Bubble(t, func(t *testing.T) {

@@ -35,8 +35,8 @@ type MachinesRequest struct {
 	After string `json:"after"`
 }
 
-// Machines lists machines by name, as many as fit into an answer. The last answer is empty. Of a
-// machine that was started again it lists the newest start.
+// Machines lists machines by name, as many as fit into an answer. The last answer is empty. For a
+// restarted machine it lists the newest start.
 func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 	out := []Machine{}
 	err := l.asLeader(func(now time.Time) error {
@@ -87,7 +87,7 @@ func (l *Leader) Drain(name string) error {
 			}
 		}
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("there is no machine %s, only %s",
+			return fmt.Errorf("there is no machine %s; available: %s",
 				name, cmp.Or(wire.Shorten(strings.Join(known, ", "), maxErrorSize), "none"))
 		}
 		return nil

@@ -21,12 +21,12 @@ import (
 type metricsLog struct {
 	f        *os.File
 	size     int64         // after this leader's last write
-	last     train.Metrics // the last line; zero: there is none
+	last     train.Metrics // the last line; zero if the file is empty
 	lastSize int64         // its length in bytes
 }
 
-// openMetricsLog opens the file to append to it. It cuts off an unfinished last line,
-// which a leader left that died while writing.
+// openMetricsLog opens the file to append to it. It truncates an incomplete last line, left
+// by a leader that died while writing.
 func openMetricsLog(path string) (*metricsLog, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -63,10 +63,10 @@ func (j *metricsLog) withLock(fn func() error) error {
 	}
 }
 
-// lastLineSize is more than any line is long, in bytes.
+// lastLineSize is an upper bound on the length of a line, in bytes.
 const lastLineSize = 64 << 10
 
-// readLastStep reads the last complete line, and cuts off the rest.
+// readLastStep reads the last complete line, and truncates the file after it.
 func (j *metricsLog) readLastStep() error {
 	info, err := j.f.Stat()
 	if err != nil {
@@ -90,7 +90,7 @@ func (j *metricsLog) readLastStep() error {
 	return j.f.Truncate(j.size)
 }
 
-// lacks reports whether the last line is of an evaluation's step, and does not have it.
+// lacks reports whether the last line is for the evaluation's step but lacks its loss.
 func (j *metricsLog) lacks(e checkpoint.Eval) bool {
 	return e.Step > 0 && j.last.Step == e.Step && j.last.EvalLoss == nil
 }

@@ -148,9 +148,9 @@ func (t *nodeTable) heardMachines(now time.Time) (names []string) {
 const (
 	// staleNodeTimeout is how long a lost node stays in the table.
 	staleNodeTimeout = 10 * time.Minute
-	// maxNodesOfMachine is how many nodes of one machine the table has, besides members. A node
-	// that is started again is a new one.
-	maxNodesOfMachine = 256
+	// maxNodesPerMachine is how many nodes of one machine the table has, besides members. A restarted
+	// node counts as a new one.
+	maxNodesPerMachine = 256
 )
 
 // removeStale forgets nodes that have been silent for staleNodeTimeout, and the oldest nodes of
@@ -158,7 +158,7 @@ const (
 func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
 	isMember := func(n *nodeState) bool { return j != nil && j.Roster.Has(n.heartbeat.ID) }
 	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
-	if len(t.byID) <= maxNodesOfMachine {
+	if len(t.byID) <= maxNodesPerMachine {
 		return
 	}
 	count := map[string]int{}
@@ -167,7 +167,7 @@ func (t *nodeTable) removeStale(now time.Time, j *ledger.Job) {
 			continue
 		}
 		count[n.machine()]++
-		if count[n.machine()] > maxNodesOfMachine {
+		if count[n.machine()] > maxNodesPerMachine {
 			delete(t.byID, n.heartbeat.ID)
 		}
 	}

@@ -162,7 +162,7 @@ func (l *Leader) Stop(r StopRequest) error {
 	return nil
 }
 
-// Forget takes a job that has ended off the list. A job that is not listed is no error, because the
+// Forget takes a job that has ended off the list. A job that is not listed is not an error, because the
 // request may be a repeated one.
 func (l *Leader) Forget(id job.ID) error {
 	if err := l.checkElected(); err != nil {

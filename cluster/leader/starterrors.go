@@ -12,7 +12,7 @@ const (
 	// maxFailedStarts is how often the nodes of each machine must fail before a cluster gives up a job.
 	maxFailedStarts = 3
 	// A job that has trained waits for better machines: for maxFailedRestarts failures, which take about an
-	// hour, or while the queue goes first, maxRequeues times.
+	// hour, or until it has yielded to the queue maxRequeues times.
 	maxFailedRestarts = 100
 	maxRequeues       = 3
 )
@@ -53,7 +53,7 @@ func (v *view) firstStartError() error {
 	return nil
 }
 
-// failedStarts returns how often the nodes of each machine that stays have failed at least, and one
+// failedStarts returns the lowest failure count of the machines that are not leaving, and one
 // of the errors. It returns 0 if a node is ready, or there is no machine.
 func (v *view) failedStarts() (count int, why error) {
 	for _, m := range v.machines {

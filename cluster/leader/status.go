@@ -59,7 +59,7 @@ type NodeStatus struct {
 	Silent   float64          `json:"silent_seconds"`
 	Error    string           `json:"error,omitempty"`
 
-	KeptOut string `json:"kept_out,omitempty"` // which members do not answer it, or it them
+	KeptOut string `json:"kept_out,omitempty"` // which members it cannot reach, or cannot be reached by
 
 	Devices       int `json:"devices,omitempty"` // GPUs or TPU chips that work
 	FailedDevices int `json:"failed_devices,omitempty"`
@@ -167,8 +167,8 @@ func (v *view) errors() (all []string) {
 	}
 	if v.job.End == nil && v.skipsCheckpoints() {
 		all = append(all,
-			"checkpoints are skipped, because the store has not taken the earlier ones yet: "+
-				"it does not answer, or is too slow for save_steps")
+			"checkpoints are skipped, because earlier ones are still being uploaded: "+
+				"the store does not respond, or is too slow for save_steps")
 	}
 	byMachine := map[string]string{}
 	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
@@ -194,8 +194,8 @@ func (v *view) skipsCheckpoints() bool {
 	})
 }
 
-// nodeStatuses describes the job's nodes: the roster's by rank, then the others. Of a node that
-// was started again and again it has only the members and the last maxEnded that have ended.
+// nodeStatuses describes the job's nodes: the roster's by rank, then the others. For a node that
+// was restarted repeatedly it lists only the members and the last maxEnded that have ended.
 func (v *view) nodeStatuses() (out []NodeStatus) {
 	const maxEnded = 4
 	ended := map[string]int{}

@@ -36,7 +36,7 @@ func (v *view) allLeave() (asked bool) {
 	return asked
 }
 
-// mustStop reports whether a node has to stop and save. Spares go on if only the others leave.
+// mustStop reports whether a node has to stop and save. Spares continue if only the others leave.
 func (v *view) mustStop(hb wire.Heartbeat) bool {
 	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
 }

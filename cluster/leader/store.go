@@ -125,7 +125,7 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	case errors.Is(err, checkpoint.ErrDeposed) && w.hasMoved(j, head):
 		return w.headMoved(ctx, j, head)
 	case errors.As(err, &missing) && !w.requestAgain(j, missing.Chunks):
-		w.log.Error("a checkpoint is given up: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
+		w.log.Error("checkpoint abandoned: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
 		return w.followHead(ctx, j, "")
 	case err != nil:
 		return fmt.Errorf("save step %d: %w", j.LastCheckpoint.Step, err)
@@ -179,7 +179,7 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 }
 
 // manifestOf returns the manifest of the job's newest complete checkpoint. Every leader
-// makes the same one.
+// builds the same one.
 func manifestOf(j *ledger.Job) checkpoint.Manifest {
 	c := j.LastCheckpoint
 	m := checkpoint.Manifest{

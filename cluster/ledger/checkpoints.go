@@ -20,7 +20,7 @@ func (j *Job) applyEval(e checkpoint.Eval) error {
 	return nil
 }
 
-// Follows reports whether c may become complete after last, which may be nil: it is of a later
+// Follows reports whether c may become complete after last, which may be nil: it is from a later
 // step, has the evaluation that last lacks, or replaces chunks that are lost.
 func (c *Checkpoint) Follows(last *Checkpoint) bool {
 	if last == nil || c.Step != last.Step {

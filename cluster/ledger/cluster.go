@@ -16,7 +16,7 @@ type Redeem struct {
 	Uses    int    `json:"uses"`    // how many machines may use it
 }
 
-// Revoke says that the certificates of a name are refused for good.
+// Revoke says that the certificates of a name are refused permanently.
 type Revoke struct {
 	Name string `json:"name"` // role/name
 }

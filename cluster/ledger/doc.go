@@ -14,7 +14,7 @@
 // leader dies during a proposal, the entry may or may not be applied later. So every entry
 // can be proposed again: the second time it changes nothing. An entry that no longer fits,
 // because it was decided on an older state, is void: it stays in the log and changes
-// nothing. A voter that lost its folder also lost its votes, so it must come back under
+// nothing. A voter that lost its directory also lost its votes, so it must come back under
 // another id. If the whole ledger is lost, the next one claims a higher incarnation from
 // the object store.
 //

@@ -15,9 +15,9 @@ import (
 
 // Version is the version of entries and of the state's snapshots. A coordinator stops at an
 // entry or a field that it does not know, so an addition needs no new version: give the new
-// field omitempty, and older coordinators go on until it is used. Raise Version if Apply
+// field omitempty, and older coordinators keep working until it is used. Raise Version if Apply
 // treats an old entry differently, and keep the old rule for entries of older versions: all
-// coordinators must make the same state from the same log.
+// coordinators must derive the same state from the same log.
 const Version = 2
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
@@ -177,7 +177,7 @@ func Decode(data []byte) (e Entry, err error) {
 
 // ErrNewer is in the chain of the errors about data that another version of this program wrote.
 var ErrNewer = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
-	"and start this one again with the same folder")
+	"and restart this one with the same directory")
 
 // decodeKnown decodes JSON of this version, all of whose fields are known.
 func decodeKnown(data []byte, to any) error {

@@ -54,7 +54,7 @@ var ErrNotLeader = errors.New("this coordinator is not the leader")
 
 // Peer is a voter.
 type Peer struct {
-	ID   string `json:"id"`   // belongs to the voter's folder
+	ID   string `json:"id"`   // belongs to the voter's directory
 	Addr string `json:"addr"` // host:port of its raft listener
 }
 
@@ -77,7 +77,7 @@ type Ledger struct {
 	fsm       *fsm
 	transport *raft.NetworkTransport
 	stream    *stream
-	lock      *flock.Flock       // on the folder; without it, opening another voter's log would block forever
+	lock      *flock.Flock       // on the directory; without it, opening another voter's log would block forever
 	meta      *metadb.BoltMetaDB // the log's; the log does not close it
 	log       *wal.WAL
 	disk      *disk // the same log
@@ -88,7 +88,7 @@ type Ledger struct {
 	changed   chan struct{}
 }
 
-// Open starts this voter. If its folder is empty it also starts the ledger, with
+// Open starts this voter. If its directory is empty it also starts the ledger, with
 // cfg.Peers as voters. It does not wait for a leader.
 func Open(cfg Config) (*Ledger, error) {
 	addr, err := cfg.check()
@@ -130,7 +130,7 @@ func (c Config) check() (addr string, err error) {
 		}
 		if ip := net.ParseIP(host); c.Identity == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 			return "", fmt.Errorf("raft address %s is not on loopback, so coordinator %s needs a certificate: "+
-				"make one with carillon ca issue, or use 127.0.0.1", a, c.ID)
+				"create one with carillon ca issue, or use 127.0.0.1", a, c.ID)
 		}
 	}
 	return addr, nil
@@ -186,18 +186,18 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	return durable.WriteFile(filepath.Join(cfg.Dir, voterFile), []byte(cfg.ID), 0o644)
 }
 
-// voterFile marks the folder of a voter that has started, and holds its ID. (The log's files
+// voterFile marks the directory of a voter that has started, and holds its ID. (The log's files
 // are there before that.)
 const voterFile = "voter"
 
-// lockDir locks the folder against other processes.
+// lockDir locks the directory against other processes.
 func lockDir(dir string) (*flock.Flock, error) {
 	lock := flock.New(filepath.Join(dir, "lock"))
 	switch ok, err := lock.TryLock(); {
 	case err != nil:
 		return nil, err
 	case !ok:
-		return nil, errors.New("another coordinator uses this folder")
+		return nil, errors.New("another coordinator is using this directory")
 	}
 	return lock, nil
 }
@@ -252,7 +252,7 @@ func (l *Ledger) Watch() <-chan struct{} { return l.changed }
 // State returns the state as this voter has applied it. The caller must not modify it.
 func (l *Ledger) State() State { return *l.fsm.state.Load() }
 
-// Err returns an error if this voter cannot go on, because another version of the program wrote
+// Err returns an error if this voter cannot continue, because another version of the program wrote
 // an entry that this one does not know. It votes until Close.
 func (l *Ledger) Err() error { return l.fsm.err() }
 

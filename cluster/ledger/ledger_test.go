@@ -172,7 +172,7 @@ func TestFolderIsForOneVoterAtATime(t *testing.T) {
 	if err == nil {
 		l.Close()
 	}
-	if err == nil || !strings.Contains(err.Error(), "another coordinator uses this folder") {
+	if err == nil || !strings.Contains(err.Error(), "another coordinator is using this directory") {
 		t.Errorf("err = %v", err)
 	}
 }

@@ -48,7 +48,7 @@ type Job struct {
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
 	WentBack       string      `json:"went_back,omitempty"` // how many steps were lost with a damaged checkpoint or by a restore
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
-	Requeues       int         `json:"requeues,omitempty"`  // how often it let the queue go first since its last checkpoint
+	Requeues       int         `json:"requeues,omitempty"`  // how often it yielded to the queue since its last checkpoint
 
 	// BestSoFar is zero unless the recipe has load_best_model_at_end.
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
@@ -81,7 +81,7 @@ func (j *Job) HasTrained(id job.NodeID) bool {
 	return j.Roster.Has(id) || slices.Contains(j.Former, id)
 }
 
-// Apply is the whole state machine. It reads no clock and no random numbers: the same
+// Apply is the full state machine. It reads no clock and no random numbers: the same
 // entries in the same order give the same State on every coordinator. It never modifies
 // what an earlier copy of s refers to, so a copy of the struct is a snapshot.
 func (s *State) Apply(e Entry) error {
@@ -121,7 +121,7 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	case e.Job == "" || old == nil && e.Submit == nil:
 		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
 	case e.Submit != nil && (old == nil || old.End != nil) && s.openJobs() >= MaxOpenJobs:
-		return nil, fmt.Errorf("the queue has %d jobs, its maximum; submit it when one has ended: %w", MaxOpenJobs, ErrVoid)
+		return nil, fmt.Errorf("the queue is full (%d jobs); submit again when one has ended: %w", MaxOpenJobs, ErrVoid)
 	case old == nil:
 		next.beginSubmission(e)
 		next.FirstSubmission = next.Submission
@@ -186,7 +186,7 @@ func (j *Job) apply(e Entry) error {
 	return nil
 }
 
-// IsCancelled reports whether the job is being stopped for good, and not only until other nodes come.
+// IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
 func (j *Job) suspend(s Suspend) {
@@ -207,10 +207,10 @@ func (j *Job) submit(e Entry) error {
 	old, s := j.Info, *e.Submit
 	switch {
 	case conflicts(old.Identity, s.Identity), conflicts(old.DataHash, s.DataHash), conflicts(old.BaseHash, s.BaseHash):
-		return fmt.Errorf("the list of jobs has one of this name with another identity (recipe, base model or data); "+
+		return fmt.Errorf("a job with this name already exists with a different identity (recipe, base model or data); "+
 			"choose another name, or remove that job: %w", ErrVoid)
 	case s.NewSteps && (j.End == nil || j.LastCheckpoint != nil && j.LastCheckpoint.Step > s.Steps):
-		return fmt.Errorf("it is running, or has made more than %d steps: %w", s.Steps, ErrVoid)
+		return fmt.Errorf("it is running, or has run more than %d steps: %w", s.Steps, ErrVoid)
 	case old.Steps > 0 && s.Steps > 0 && old.Steps != s.Steps && !s.NewSteps:
 		return fmt.Errorf("it has %d steps, not %d: %w", old.Steps, s.Steps, ErrVoid)
 	}

@@ -74,7 +74,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	return s.track(c)
 }
 
-var errSilent = errors.New("this coordinator has given up leading, and is silent for a moment")
+var errSilent = errors.New("this coordinator has stepped down and briefly refuses connections")
 
 // track remembers a connection until it is closed. During a silence it closes it at once.
 func (s *stream) track(c net.Conn) (net.Conn, error) {

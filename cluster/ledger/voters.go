@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// HasState reports whether a folder belongs to a voter that has started.
+// HasState reports whether a directory belongs to a voter that has started.
 func HasState(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, voterFile))
 	return err == nil
 }
 
-// VoterID returns the ID of the voter that a folder belongs to, or "".
+// VoterID returns the ID of the voter that a directory belongs to, or "".
 func VoterID(dir string) string {
 	id, _ := os.ReadFile(filepath.Join(dir, voterFile)) // HasState tells whether there is one
 	return string(id)
@@ -60,7 +60,7 @@ func (l *Ledger) AddVoter(p Peer) error {
 	return await(changeVoters, l.raft.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
 }
 
-// RemoveServer removes a coordinator for good.
+// RemoveServer removes a coordinator permanently.
 func (l *Ledger) RemoveServer(id string) error {
 	return await(changeVoters, l.raft.RemoveServer(raft.ServerID(id), 0, proposeTimeout))
 }

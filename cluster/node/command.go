@@ -31,27 +31,27 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Name, "name", "", "name of this node, unique in the job")
 	coordinators := flags.String("coordinators", "", "addresses of the coordinators, separated by commas")
 	flags.StringVar(&cfg.Listen, "listen", "", "host:port for other nodes (default: any free port of 127.0.0.1)")
-	flags.StringVar(&cfg.Advertise, "advertise", "", "host under which other nodes reach this one")
+	flags.StringVar(&cfg.Advertise, "advertise", "", "host at which other nodes reach this one")
 	flags.BoolVar(&cfg.ViaHub, "hub", false, "accept no connections: other nodes reach this one through a coordinator")
 	var certs pki.Files
 	flags.StringVar(&certs.CA, "tls-ca", "", "certificates of the authorities to trust (default: none, only for 127.0.0.1)")
 	flags.StringVar(&certs.Cert, "tls-cert", "", "this machine's certificate")
 	flags.StringVar(&certs.Key, "tls-key", "", "private key of --tls-cert")
 	revoked := flags.String("revoked", "", "names of revoked certificates (role/name), separated by commas")
-	flags.StringVar(&cfg.Cache, "cache", "", "folder for data and models from the store")
+	flags.StringVar(&cfg.Cache, "cache", "", "directory for datasets and models downloaded from the store")
 	flags.StringVar(&cfg.Weights, "weights", "",
-		"folder for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
+		"directory for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
 	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false,
-		"on the CPU: compute activations again for the gradient, which takes less memory and gives the same bits")
+		"on the CPU: recompute activations in the backward pass; uses less memory and gives identical results")
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto,
 		"compute backend: auto, cuda, tpu, cpu (XLA) or go; cuda:FILE and tpu:FILE name a plugin")
 	flags.IntVar(&cfg.Backend.Threads, "threads", 0, "cores for XLA on the CPU, unless the recipe has cpu_threads (default: all)")
 	flags.Var((*backend.DeviceList)(&cfg.Backend.Devices), "use-devices", "the numbers of the devices to use (default: all)")
 	flags.Int64Var(&cfg.Backend.Memory, "device-memory", 0, "bytes of the device's memory to use (default: all)")
-	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "folder for the backend's plugins")
+	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "directory for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
-	flags.Func("drill", "a drill that concerns this node; may be repeated", func(s string) error {
+	flags.Func("drill", "a drill for this node; may be repeated", func(s string) error {
 		d, err := job.ParseDrills(s)
 		cfg.Drills = append(cfg.Drills, d...)
 		return err

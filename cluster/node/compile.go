@@ -29,11 +29,11 @@ type compiler struct {
 	log *slog.Logger
 }
 
-// compile implements Env.Compile. The base model is in the recipe's folder if the job was submitted
+// compile implements Env.Compile. The base model is in the recipe's directory if the job was submitted
 // on this machine, else in the store.
 func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	if info.Model == "" {
-		return c.compileFolder(ctx, spec, setState)
+		return c.compileDir(ctx, spec, setState)
 	}
 	setState("fetching")
 	store, err := open.Store(ctx, info.Store)
@@ -44,7 +44,7 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	if spec.BaseModel, err = upload.Get(ctx, store, info.Model, cache, func(int64, int64) {}); err != nil {
 		return nil, err
 	}
-	m, err := c.compileFolder(ctx, spec, setState)
+	m, err := c.compileDir(ctx, spec, setState)
 	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
 		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", spec.BaseModel, m.BaseHash, info.BaseHash)
@@ -55,8 +55,8 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 	return m, err
 }
 
-// compileFolder opens the backend, loads the model and compiles the job's programs.
-func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
+// compileDir opens the backend, loads the model and compiles the job's programs.
+func (c compiler) compileDir(ctx context.Context, spec job.Spec, setState func(string)) (*Model, error) {
 	setState("opening backend")
 	opts := c.Backend
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
@@ -83,7 +83,7 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 	compiled, loaded := backend.Compilations()
 	c.log.Info("programs", "compiled", compiled, "from the cache", loaded)
 	if found := backend.MachineDependent(); len(found) > 0 {
-		c.log.Warn("other kinds of processor may compute other bits, and would be refused", "operations", found)
+		c.log.Warn("other processor types may compute different bits, and would be refused", "operations", found)
 	}
 	m := &Model{Device: s, Params: paramsOf(s.first), Parts: s.first.Parts(), Fingerprint: hex.EncodeToString(fingerprint[:])}
 	if s.first.RoundsOnDevice() {
@@ -96,7 +96,7 @@ func (c compiler) compileFolder(ctx context.Context, spec job.Spec, setState fun
 	return m, err
 }
 
-// test runs the test batch on each device, and tests its rounding. It returns the fingerprint of those that go on.
+// test runs the test batch on each device, and tests its rounding. It returns the fingerprint of the devices that remain.
 func (s *sessions) test() ([32]byte, error) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(s.spec.Compression), s.spec.Lanes)
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *sessions) test() ([32]byte, error) {
 			errs[i] = session.CheckRounding(q)
 		}
 	}
-	return s.keepAlike(sums, errs)
+	return s.keepMatching(sums, errs)
 }
 
 // load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
@@ -142,7 +142,7 @@ func (c compiler) load(be *backend.Backend, spec job.Spec) (first *model.Model, 
 		all.all = append(all.all, &device{Session: s, backend: on})
 	}
 	if err := first.ShareError(); err != nil {
-		c.log.Warn("cannot share the base weights with other nodes of this machine; using an own copy", "error", err)
+		c.log.Warn("cannot share the base weights with other nodes of this machine; using a private copy", "error", err)
 	}
 	return first, all, nil
 }

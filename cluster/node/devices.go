@@ -19,7 +19,7 @@ type device struct {
 	lanes   int // whose passes are open; guarded by devices.mu
 }
 
-// devices are those of a node that work. A node goes on without one that has failed
+// devices are those of a node that work. A node continues without one that has failed
 // (docs/internals/protocol.md#a-machine-is-one-node).
 type devices struct {
 	log *slog.Logger
@@ -43,8 +43,8 @@ func (s *devices) take() *device {
 	return d
 }
 
-// give ends a lane of take.
-func (s *devices) give(d *device) {
+// release undoes take when the lane has ended.
+func (s *devices) release(d *device) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d.lanes--
@@ -60,14 +60,14 @@ func (s *devices) failed(d *device, err error) error {
 	}
 	if i := slices.Index(s.all, d); i >= 0 {
 		s.all = slices.Delete(s.all, i, i+1)
-		s.log.Error("a device has failed; this node goes on without it", "device", d.backend.Number(), "left", len(s.all), "error", err)
+		s.log.Error("a device has failed; this node continues without it", "device", d.backend.Number(), "left", len(s.all), "error", err)
 	}
 	return fmt.Errorf("%w: number %d: %w", train.ErrDeviceLost, d.backend.Number(), err)
 }
 
-// keepAlike takes each working device's fingerprint or error, and keeps those with the most common fingerprint, which it
+// keepMatching takes each working device's fingerprint or error, and keeps those with the most common fingerprint, which it
 // returns. Of equally common ones it takes the first; the leader then compares it with the job's.
-func (s *devices) keepAlike(sums [][32]byte, errs []error) (common [32]byte, _ error) {
+func (s *devices) keepMatching(sums [][32]byte, errs []error) (common [32]byte, _ error) {
 	count := map[[32]byte]int{}
 	for i, sum := range sums {
 		if errs[i] == nil {
@@ -80,7 +80,7 @@ func (s *devices) keepAlike(sums [][32]byte, errs []error) (common [32]byte, _ e
 	common = slices.MaxFunc(sums, func(a, b [32]byte) int { return cmp.Compare(count[a], count[b]) })
 	for i, d := range s.working() {
 		if errs[i] != nil || sums[i] != common {
-			mismatch := fmt.Errorf("its test batch gives the fingerprint %.8x, and that of others %.8x", sums[i], common)
+			mismatch := fmt.Errorf("its fingerprint on the test batch is %.8x, but that of the other devices is %.8x", sums[i], common)
 			_ = s.failed(d, cmp.Or(errs[i], mismatch))
 		}
 	}

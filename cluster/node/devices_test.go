@@ -35,7 +35,7 @@ func TestADeviceWithOtherBitsIsLeftOut(t *testing.T) {
 		for _, sum := range tt.sums {
 			sums, errs = append(sums, [32]byte{sum}), append(errs, map[byte]error{0: broken}[sum])
 		}
-		common, err := s.keepAlike(sums, errs)
+		common, err := s.keepMatching(sums, errs)
 		if err != nil || common != sums[tt.want[0]] ||
 			!slices.EqualFunc(s.working(), tt.want, func(d *device, i int) bool { return d == all[i] }) {
 			t.Errorf("%s: fingerprint %.1x, %v, %d devices; want the devices %v", name, common, err, len(s.working()), tt.want)

@@ -9,13 +9,13 @@ import (
 	"carillon/checkpoint"
 )
 
-// Most of a node's memory is large vectors without pointers, so collecting is cheap, and garbage would cost more.
+// Most of a node's memory is large vectors without pointers, so frequent collections cost less than the garbage would.
 const (
 	maxGarbage  = 256 << 20 // bytes at which GOGC starts the collector
 	slowGarbage = 32 << 20  // bytes at which collectEverySecond does
 )
 
-// GCPercent returns the GOGC of a node with so many trainable parameters.
+// GCPercent returns the GOGC of a node with the given number of trainable parameters.
 func GCPercent(trainable int) int {
 	return int(max(1, min(10, 100*maxGarbage/checkpoint.StateSize(trainable))))
 }

@@ -25,12 +25,12 @@ type report struct {
 	activity train.Activity // what it reads from the store
 
 	mu           sync.Mutex // guards the fields below
-	state        string     // for people
+	state        string     // for display
 	model        *Model     // nil until the programs are compiled
 	failure      error      // it ends the job
 	leaving      bool
-	askedToLeave bool           // else it leaves because it cannot go on
-	restart      bool           // it has to be started again
+	askedToLeave bool           // else it leaves because it cannot continue
+	restart      bool           // it must be restarted
 	trainer      *train.Trainer // nil until the node is ready
 	saver        *saver
 	generation   uint64         // the job's generation when trainer was made
@@ -51,7 +51,7 @@ var _ train.Reporter = (*node)(nil)
 func (n *node) Stepped(r train.Record) {
 	n.report.mu.Lock()
 	n.report.records = append(n.report.records, r)
-	if r.Seconds > 0 { // this node made the step; it did not fetch the sum
+	if r.Seconds > 0 { // this node ran the step; it did not fetch the sum
 		n.report.reachability.removals = 0
 	}
 	n.report.mu.Unlock()

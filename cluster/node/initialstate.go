@@ -21,7 +21,7 @@ import (
 	"carillon/train"
 )
 
-// stateLoader makes a node's state from the store.
+// stateLoader loads a node's state from the store.
 type stateLoader struct {
 	node     *node
 	store    objstore.Store

@@ -109,7 +109,7 @@ func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward,
 	d := s.take()
 	backward, err := d.Start(*b, dropout)
 	if err != nil {
-		s.give(d)
+		s.release(d)
 		return nil, s.failed(d, err)
 	}
 	return &lane{backward, d, s.devices}, nil
@@ -117,7 +117,7 @@ func (s *sessions) Start(b *shard.Batch, dropout job.RandomKey) (train.Backward,
 
 func (s *sessions) Loss(b *shard.Batch) (float32, error) {
 	d := s.take()
-	defer s.give(d)
+	defer s.release(d)
 	loss, err := d.Loss(*b)
 	return loss, s.failed(d, err)
 }
@@ -138,7 +138,7 @@ func (s *sessions) Close() {
 	for _, d := range s.backend.Devices() {
 		if cache := d.Offload(); cache != nil {
 			bytes := cache.Stats()
-			s.log.Info("bytes of a device", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down)
+			s.log.Info("device memory in bytes", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down)
 		}
 	}
 	s.backend.Close()
@@ -180,6 +180,6 @@ func (l *lane) Next(add func(at int, piece []float32)) (float32, error) {
 }
 
 func (l *lane) Close() error {
-	defer l.of.give(l.device)
+	defer l.of.release(l.device)
 	return l.of.failed(l.device, l.Backward.Close())
 }

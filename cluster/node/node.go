@@ -13,7 +13,7 @@
 // # Failure
 //
 // If a new roster can help, package train waits for one. Any other error goes into the last
-// heartbeats, and Run returns it. The coordinators then go on without this node, or end the job
+// heartbeats, and Run returns it. The coordinators then continue without this node, or end the job
 // if the others fail, too. A node that is killed sends nothing: the others notice it.
 package node
 
@@ -45,7 +45,7 @@ import (
 // Config has the settings of a node.
 type Config struct {
 	Job          job.ID
-	Name         string        // for people, unique in the job
+	Name         string        // for display, unique in the job
 	Coordinators []string      // NATS addresses of all coordinators
 	Listen       string        // host:port of its own server; "": any free port of 127.0.0.1
 	Advertise    string        // host under which other nodes reach it; "": Listen's host
@@ -53,9 +53,9 @@ type Config struct {
 	Identity     *pki.Identity // nil: no encryption, only for 127.0.0.1
 	Leave        <-chan string // receives the reason once, if the node should leave; may be nil
 	Backend      backend.Options
-	Cache        string // folder for data and models from the store
-	Recompute    bool   // on the CPU: compute activations again for the gradient (gradient_checkpointing)
-	Weights      string // folder for base weights that all nodes of this machine share; "": an own copy
+	Cache        string // directory for data and models from the store
+	Recompute    bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
+	Weights      string // directory for base weights that all nodes of this machine share; "": a private copy
 	Drills       []job.Drill
 	Log          *slog.Logger
 }
@@ -212,7 +212,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 
 // noteDamage reports it to the leader if err says that the newest checkpoint is damaged, and
 // returns err. Then this node gets the state from the other nodes. If they do not have it,
-// the leader goes back to an older checkpoint, and this node starts again.
+// the leader goes back to an older checkpoint, and this node restarts.
 func (n *node) noteDamage(ctx context.Context, store objstore.Store, err error) error {
 	step := uint64(0)
 	if errors.Is(err, checkpoint.ErrDamaged) {

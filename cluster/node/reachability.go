@@ -9,11 +9,11 @@ import (
 )
 
 // A node with ViaHub may be connected to a coordinator that the other nodes cannot reach.
-// Then it joins a roster, no member can reach it, and the next roster is without it, again
-// and again.
+// Then it joins a roster, no member can reach it, and the next roster drops it, over and
+// over.
 
 // maxRemovals is how often that may happen without a step in between. Then the node ends,
-// and its machine's agent starts it with another coordinator. Once may be chance.
+// and its machine's agent starts it with another coordinator. A single removal may be a coincidence.
 const maxRemovals = 2
 
 // reachability finds out whether the other nodes can reach this one.
@@ -28,7 +28,7 @@ type reachability struct {
 // removal.
 const unansweredTimeout = 5 * time.Second
 
-// update adds a roster, and says whether this node counts as unreachable.
+// update adds a roster, and reports whether this node counts as unreachable.
 func (c *reachability) update(r roster.Roster, self job.NodeID) (unreachable bool) {
 	if !c.newest.Less(r.Number) {
 		return false
@@ -51,14 +51,14 @@ func (n *node) noteUnanswered() {
 	n.report.reachability.lastUnanswered = time.Now()
 }
 
-// ErrRestart is in the chain of Run's error if this node cannot go on, but a new one on this
+// ErrRestart is in the chain of Run's error if this node cannot continue, but a new one on this
 // machine probably can. Command then ends with RestartStatus.
-var ErrRestart = errors.New("this node has to be started again")
+var ErrRestart = errors.New("this node must be restarted")
 
-// RestartStatus is the exit status of a node that has to be started again: EX_TEMPFAIL of sysexits.h.
+// RestartStatus is the exit status of a node that must be restarted: EX_TEMPFAIL of sysexits.h.
 const RestartStatus = 75
 
-// exitForRestart ends this node, so that its parent process starts it again. It also
+// exitForRestart ends this node, so that its parent process restarts it. It also
 // reports that the node is leaving, because it must not join a roster while it still stores
 // chunks.
 func (n *node) exitForRestart(why error) {

@@ -16,15 +16,15 @@ func (n *node) applyRevocations(revoked []string) {
 	n.Control.CloseRevoked(n.cfg.Identity.Revoked) // always: one may have connected meanwhile
 }
 
-// errForeignRoster ends a node on a roster that the coordinators have never made. It came from a
-// coordinator that was revoked later, and its high number hides all true ones.
-var errForeignRoster = errors.New("the coordinators have never made this node's roster")
+// errForeignRoster ends a node on a roster that the coordinators never issued. It came from a
+// coordinator that was revoked later, and its high number hides all real ones.
+var errForeignRoster = errors.New("the coordinators never issued this node's roster")
 
 // foreignTimeout is how long the leader must say so. For a moment, a node can know a new roster
 // before the leader does.
 const foreignTimeout = 5 * time.Second
 
-// checkRoster ends this node if it is on a foreign roster. Its machine's agent starts it again.
+// checkRoster ends this node if it is on a foreign roster. Its machine's agent restarts it.
 func (n *node) checkRoster(foreign bool) {
 	n.report.mu.Lock()
 	switch {

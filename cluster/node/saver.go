@@ -18,7 +18,7 @@ import (
 
 // saver copies the state for checkpoints, and stores this node's share of the chunks in the
 // background (upload.go). Training only waits for the copy. A large state is not copied: it is
-// stored while it stands still, and the next update waits for that, unless the store is down.
+// stored in place, and the next update waits for that, unless the store is down.
 type saver struct {
 	copying    bool
 	job        job.ID
@@ -39,8 +39,8 @@ type saver struct {
 
 var _ train.Saver = (*saver)(nil)
 
-// newSaver returns a saver for states with size parameters. It prepares the memory of so
-// many copies in the background. Otherwise the first checkpoints of a job take many times
+// newSaver returns a saver for states with size parameters. It prepares the memory for the
+// copies in the background. Otherwise the first checkpoints of a job take many times
 // longer than the others, because the system has to provide new pages.
 func newSaver(
 	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(), onFailure func(error),
@@ -69,8 +69,8 @@ func prefault(n int64) []byte {
 	return b
 }
 
-// CheckpointCopies returns how many copies of the state a node keeps for checkpoints, if it has so
-// many trainable parameters: none if it is large, one if the job saves only by the clock and at
+// CheckpointCopies returns how many copies of the state a node keeps for checkpoints, for the given number
+// of trainable parameters: none if it is large, one if the job saves only by the clock and at
 // its end, else two, because one may still be on its way to the store.
 func CheckpointCopies(s job.Spec, trainable int) int {
 	return copiesOf(s, trainable, checkpoint.LargeState)
@@ -95,10 +95,10 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 	}
 	s.locked(func() {
 		c.reused, c.retryAt, c.failingSince = false, time.Time{}, time.Time{}
-		c.whole.Eval, c.whole.EvalDue = st.Eval, st.EvalDue
+		c.header.Eval, c.header.EvalDue = st.Eval, st.EvalDue
 	})
 	if rank >= 0 {
-		s.upload(c, checkpoint.ChunksOfRank(len(checkpoint.Ranges(c.whole.Size)), rank, size))
+		s.upload(c, checkpoint.ChunksOfRank(len(checkpoint.Ranges(c.header.Size)), rank, size))
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 	defer s.mu.Unlock()
 	oldest, newest := s.copies[0], s.copies[len(s.copies)-1]
 	switch {
-	case newest.whole.Step == st.Step && newest.started != nil:
+	case newest.header.Step == st.Step && newest.started != nil:
 		return newest
 	case oldest.uploads > 0 && !needed:
 		s.skipped = st.Step
@@ -128,8 +128,8 @@ func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 
 // newCopy encodes a state into memory, if it is copied.
 func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
-	c := &stateCopy{state: *st, started: map[int]bool{}, whole: wire.StoredChunk{
-		Chunk:      checkpoint.Chunk{Index: wire.WholeState, Size: checkpoint.StateSize(len(st.W))},
+	c := &stateCopy{state: *st, started: map[int]bool{}, header: wire.StoredChunk{
+		Chunk:      checkpoint.Chunk{Index: wire.FullState, Size: checkpoint.StateSize(len(st.W))},
 		Generation: s.generation, Step: st.Step, Digest: hex.EncodeToString(st.Digest[:]),
 		Eval: st.Eval, EvalDue: st.EvalDue, // a heartbeat may report the copy at once
 	}}
@@ -139,7 +139,7 @@ func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
 	return c
 }
 
-// giveUp ends the uploads of a copy, and waits for that. s.mu is held, but not all the time.
+// giveUp cancels the uploads of a copy and waits for them. s.mu is held, and released while waiting.
 func (s *saver) giveUp(c *stateCopy) {
 	c.reused = true
 	for _, cancel := range c.cancels {
@@ -164,7 +164,7 @@ func (s *saver) Release(stored func()) {
 	c.reused = true
 	for c.uploads > 0 {
 		if !c.failingSince.IsZero() && time.Since(c.failingSince) >= storePatience {
-			s.log.Warn("checkpoint given up, so that training goes on: the store is down", "step", c.whole.Step)
+			s.log.Warn("checkpoint abandoned so that training can continue: the store is down", "step", c.header.Step)
 			s.giveUp(c)
 			return
 		}
@@ -179,7 +179,7 @@ func (s *saver) locked(change func()) {
 	change()
 }
 
-// awaitChange waits for the next call of signal, or for a timer. s.mu is held, but not meanwhile.
+// awaitChange waits for the next call of signal, or for a timer. s.mu is held, and released while waiting.
 func (s *saver) awaitChange(timer <-chan time.Time) {
 	changed := s.changed
 	s.mu.Unlock()
@@ -204,7 +204,7 @@ func (s *saver) report(hb *wire.Heartbeat) {
 	for _, c := range s.copies {
 		hb.Chunks = append(hb.Chunks, c.nextChunks()...)
 		if c.uploads > 0 && hb.Activity == "" {
-			hb.Activity = train.ActivityText(fmt.Sprintf("saving step %d", c.whole.Step), int64(len(c.chunks)), int64(len(c.started)))
+			hb.Activity = train.ActivityText(fmt.Sprintf("saving step %d", c.header.Step), int64(len(c.chunks)), int64(len(c.started)))
 		}
 	}
 	hb.SkippedCheckpoint, hb.StoreError = s.skipped, s.storeError
@@ -215,7 +215,7 @@ func (s *saver) setCommitted(saved uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.copies {
-		if c.whole.Step <= saved {
+		if c.header.Step <= saved {
 			c.committed, c.chunks = true, nil
 		}
 	}

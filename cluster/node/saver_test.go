@@ -92,7 +92,7 @@ func TestStoredChunksAreOfTheirStep(t *testing.T) {
 	s.wait()
 	seen := map[string]uint64{}
 	for _, p := range s.chunks() {
-		if p.Index == wire.WholeState {
+		if p.Index == wire.FullState {
 			continue
 		}
 		if at, ok := seen[p.SHA256]; ok {
@@ -140,7 +140,7 @@ func TestLostChunkIsStoredAgain(t *testing.T) {
 func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	const chunks = 50_000 // 400 GB
 	c := &stateCopy{
-		whole:   wire.StoredChunk{Chunk: checkpoint.Chunk{Index: wire.WholeState}, Step: 3, Digest: strings.Repeat("a", 64)},
+		header:  wire.StoredChunk{Chunk: checkpoint.Chunk{Index: wire.FullState}, Step: 3, Digest: strings.Repeat("a", 64)},
 		started: map[int]bool{},
 	}
 	for i := range chunks {
@@ -149,7 +149,7 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	s, seen := &saver{copies: []*stateCopy{c}}, map[int]bool{}
 	for range chunks/maxListed + 1 {
 		all := s.chunks()
-		if text, err := json.Marshal(all); err != nil || len(text) > 1<<19 || all[0].Index != wire.WholeState {
+		if text, err := json.Marshal(all); err != nil || len(text) > 1<<19 || all[0].Index != wire.FullState {
 			t.Fatalf("%d bytes begin with chunk %d, %v", len(text), all[0].Index, err)
 		}
 		for _, chunk := range all[1:] {
@@ -161,15 +161,15 @@ func TestHeartbeatsOfALargeStateAreShort(t *testing.T) {
 	}
 }
 
-// slowStore blocks until goOn is closed.
+// slowStore blocks until more is closed.
 type slowStore struct {
 	objstore.Store
-	goOn chan struct{}
+	more chan struct{}
 }
 
 func (s slowStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
 	select {
-	case <-s.goOn:
+	case <-s.more:
 	case <-ctx.Done():
 	}
 	return s.Store.PutIfAbsent(ctx, key, r, size)
@@ -196,11 +196,11 @@ func slowStoreDoesNotHoldTraining(t *testing.T) {
 		t.Errorf("the last skipped checkpoint is of step %d, want 9", got)
 	}
 	save(10, true) // the job's last checkpoint takes the place of the oldest one
-	close(slow.goOn)
+	close(slow.more)
 	s.wait()
 	stored := map[uint64]bool{}
 	for _, p := range s.chunks() {
-		if p.Index != wire.WholeState {
+		if p.Index != wire.FullState {
 			stored[p.Step] = true
 		}
 	}
@@ -245,8 +245,8 @@ func TestStateThatIsNotCopied(t *testing.T) {
 	if err := s.Save(state, 0, 1, true); err != nil {
 		t.Fatal(err)
 	}
-	if whole := s.chunks()[0]; whole.Index != wire.WholeState {
-		t.Errorf("the node has the whole state, and reports %+v", whole)
+	if header := s.chunks()[0]; header.Index != wire.FullState {
+		t.Errorf("the node has the whole state, and reports %+v", header)
 	}
 	s.Release(func() {})
 	state.W[0] = 2 // the next update

@@ -13,9 +13,9 @@ import (
 
 // stateCopy is an encoded state, parts of which this node stores.
 type stateCopy struct {
-	whole wire.StoredChunk // describes it for the heartbeats
-	data  []byte           // nil: state is not copied
-	state train.State
+	header wire.StoredChunk // describes it for the heartbeats
+	data   []byte           // nil: state is not copied
+	state  train.State
 
 	started      map[int]bool       // chunks that this node is storing or has stored; nil: it has no state yet
 	chunks       []checkpoint.Chunk // the started chunks that are stored
@@ -59,16 +59,16 @@ func (c *stateCopy) forgetReported(indices []int) {
 // too long for a message.
 const maxListed = 1000
 
-// nextChunks returns an entry that says that this node has the whole state, and the stored
+// nextChunks returns an entry that says that this node has the full state, and the stored
 // chunks: if they are many, some of them, and the next ones with the next call.
 func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	if c.started == nil || c.committed {
 		return nil
 	}
 	if !c.reused || c.uploads > 0 {
-		whole := c.whole
-		whole.Storing = c.uploads > 0
-		out = append(out, whole)
+		header := c.header
+		header.Storing = c.uploads > 0
+		out = append(out, header)
 	}
 	from := c.listed
 	if from >= len(c.chunks) || len(c.chunks) <= maxListed {
@@ -77,7 +77,7 @@ func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	c.listed = min(from+maxListed, len(c.chunks))
 	c.reported = max(c.reported, c.listed)
 	for _, chunk := range c.chunks[from:c.listed] {
-		out = append(out, wire.StoredChunk{Chunk: chunk, Generation: c.whole.Generation, Step: c.whole.Step, Digest: c.whole.Digest})
+		out = append(out, wire.StoredChunk{Chunk: chunk, Generation: c.header.Generation, Step: c.header.Step, Digest: c.header.Digest})
 	}
 	return out
 }
@@ -87,7 +87,7 @@ func (c *stateCopy) claimChunks(indices []int) (now []int) {
 	if c.reused || time.Now().Before(c.retryAt) {
 		return nil
 	}
-	count := len(checkpoint.Ranges(c.whole.Size))
+	count := len(checkpoint.Ranges(c.header.Size))
 	for _, i := range indices {
 		if i >= 0 && i < count && !c.started[i] {
 			c.started[i] = true

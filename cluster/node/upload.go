@@ -21,7 +21,7 @@ const putRetryDelay = time.Second
 // them, or because the store has lost them.
 func (s *saver) storeChunks(step uint64, chunks []int) {
 	s.mu.Lock()
-	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.whole.Step == step && c.started != nil })
+	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.header.Step == step && c.started != nil })
 	if i < 0 || len(chunks) == 0 {
 		s.mu.Unlock()
 		return
@@ -33,7 +33,7 @@ func (s *saver) storeChunks(step uint64, chunks []int) {
 }
 
 // upload stores chunks of c in the background, except those that are being stored already. After
-// one has failed for good it stores no others: the leader asks this node or another one for them.
+// one has failed permanently it stores no others: the leader asks this node or another one for them.
 func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,7 +46,7 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.uploads.Go(func() {
 		defer cancel()
 		g, ctx := errgroup.WithContext(objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) }))
-		g.SetLimit(checkpoint.Concurrency(c.whole.Size))
+		g.SetLimit(checkpoint.Concurrency(c.header.Size))
 		for _, i := range chunks {
 			g.Go(func() error { return s.storeChunk(ctx, c, i) })
 		}
@@ -75,9 +75,9 @@ func (s *saver) noteFailure(c *stateCopy, err error) {
 	defer s.mu.Unlock()
 	if c.failingSince.IsZero() {
 		c.failingSince = time.Now()
-		s.log.Error("cannot store a chunk of a checkpoint", "step", c.whole.Step, "error", err)
+		s.log.Error("cannot store a chunk of a checkpoint", "step", c.header.Step, "error", err)
 	}
-	s.storeError = fmt.Sprintf("the checkpoint of step %d cannot be stored: %v", c.whole.Step, err)
+	s.storeError = fmt.Sprintf("the checkpoint of step %d cannot be stored: %v", c.header.Step, err)
 }
 
 // endUpload ends an upload of c. Only a full store ends the job, because a person has to make room.
@@ -87,7 +87,7 @@ func (s *saver) endUpload(c *stateCopy, err error) {
 		s.noteFailure(c, err)
 	}
 	if errors.Is(err, objstore.ErrFull) {
-		s.onFailure(fmt.Errorf("save step %d: %w", c.whole.Step, err))
+		s.onFailure(fmt.Errorf("save step %d: %w", c.header.Step, err))
 	}
 	s.locked(func() {
 		c.uploads--
@@ -110,8 +110,8 @@ func (c *stateCopy) put(ctx context.Context, store objstore.Store, id job.ID, i 
 	if err := ctx.Err(); err != nil {
 		return checkpoint.Chunk{}, err
 	}
-	data, free := c.encoded(checkpoint.Ranges(c.whole.Size)[i])
+	data, free := c.encoded(checkpoint.Ranges(c.header.Size)[i])
 	defer free()
-	sha, err := checkpoint.PutChunk(ctx, store, id, c.whole.Generation, c.whole.Step, data)
+	sha, err := checkpoint.PutChunk(ctx, store, id, c.header.Generation, c.header.Step, data)
 	return checkpoint.Chunk{Index: i, SHA256: sha, Size: int64(len(data))}, err
 }

@@ -12,16 +12,16 @@
 //
 // A coordinator also has an Issuer, an intermediate CA for node certificates only: its
 // certificate is constrained to node.carillon, and every verification checks that. A new
-// node creates its own key, shows a Token to a coordinator, and sends a signing request.
+// node creates its own key, presents a Token to a coordinator, and sends a signing request.
 //
 // # Failure
 //
 // Files are read again when they change, so certificates and CAs can be replaced without a
 // restart. If a new file cannot be read, the old content stays in use. A revoked name is
-// refused forever, whatever certificate it shows. An expired certificate cannot open a
+// refused forever, whatever certificate it presents. An expired certificate cannot open a
 // connection, but existing connections stay open, and a node's can still be renewed for some
-// weeks: its key proves who asks. A certificate is valid from the same time as the CA, so a
-// clock that is behind shuts nobody out.
+// weeks: its key authenticates the request. A certificate is valid from the same time as the CA, so a
+// slow clock locks nobody out.
 //
 // # Who decides
 //

@@ -51,14 +51,14 @@ func Load(f Files) (*Identity, error) {
 	return id, id.reload()
 }
 
-// Name returns the role and name in the own certificate.
+// Name returns the role and name in this process's certificate.
 func (id *Identity) Name() Name {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.name
 }
 
-// Expires returns when the own certificate expires.
+// Expires returns when this process's certificate expires.
 func (id *Identity) Expires() time.Time {
 	_, own := id.current()
 	return own.Leaf.NotAfter
@@ -196,7 +196,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) 
 // reloadInterval is how often the files are checked for changes.
 const reloadInterval = time.Second
 
-// current returns the CAs and the own certificate, and reads changed files first.
+// current returns the CAs and this process's certificate, and reads changed files first.
 func (id *Identity) current() (*x509.CertPool, *tls.Certificate) {
 	id.mu.Lock()
 	due := time.Since(id.checkedAt) >= reloadInterval

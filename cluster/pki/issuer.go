@@ -15,7 +15,7 @@ const (
 	// NodeValidity is how long a node's certificate is valid. Nodes renew it every day, so
 	// coordinators may be away for weeks.
 	NodeValidity = 30 * 24 * time.Hour
-	// RenewalGrace is how long after its end a node's certificate can still be renewed.
+	// RenewalGrace is how long after its expiry a node's certificate can still be renewed.
 	RenewalGrace = 60 * 24 * time.Hour
 )
 
@@ -87,7 +87,7 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	}
 	now, end := i.clock.now(), files.cert.NotAfter
 	if now.Before(files.cert.NotBefore) || now.After(end) {
-		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, and this coordinator's clock says %s; "+
+		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, but this coordinator's clock says %s; "+
 			"set the clock, or renew the certificate with carillon ca issue",
 			files.cert.NotBefore.Format(time.RFC3339), end.Format(time.RFC3339), now.Format(time.RFC3339))
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clock tells the time; nil is time.Now. Tests hand in one that is wrong.
+// clock tells the time; nil is time.Now. Tests inject a wrong one.
 type clock func() time.Time
 
 func (c clock) now() time.Time {
@@ -17,22 +17,22 @@ func (c clock) now() time.Time {
 	return c()
 }
 
-// AnonymousTLS is ClientTLS without the own certificate, which the server would refuse if it
-// has ended. The server must be a coordinator.
+// AnonymousTLS is ClientTLS without this process's certificate, which the server would refuse if it
+// has expired. The server must be a coordinator.
 func (id *Identity) AnonymousTLS() *tls.Config {
 	cfg := id.ClientTLS(Coordinator)
 	cfg.GetClientCertificate = nil
 	return cfg
 }
 
-// Chain returns the own certificate chain (PEM).
+// Chain returns this process's certificate chain (PEM).
 func (id *Identity) Chain() []byte {
 	_, own := id.current()
 	return certPEM(own.Certificate...)
 }
 
 // CheckRenewal verifies that a machine may get another certificate instead of its last one
-// (PEM). That one may have ended, at most RenewalGrace ago. The signing request (DER) must
+// (PEM). That one may have expired, at most RenewalGrace ago. The signing request (DER) must
 // have the same key, and so proves that the machine is the owner.
 func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	chain, err := parseCerts(last)
@@ -53,10 +53,10 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 	switch {
 	case err != nil:
 	case now.After(end.Add(RenewalGrace)):
-		err = fmt.Errorf("the certificate of %s ended at %s, which is too long ago; give the machine a token (carillon ca token)",
+		err = fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; give the machine a token (carillon ca token)",
 			name, end.Format(time.RFC3339))
 	case name.Name != machine || owner == nil || !owner.Equal(key):
-		err = fmt.Errorf("the certificate of %s does not belong to who asks for one for %s", name, machine)
+		err = fmt.Errorf("the certificate of %s does not belong to the machine that requests one for %s", name, machine)
 	default:
 		return nil
 	}

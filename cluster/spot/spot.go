@@ -40,7 +40,7 @@ const (
 // row here.
 var clouds = []struct {
 	cloud Cloud
-	// runs reports whether a machine runs in the cloud, by the texts of its firmware.
+	// runs reports whether a machine runs in the cloud, judging by its firmware's DMI strings.
 	runs func(firmware func(name string) string) bool
 	// watch calls notify for each notice, until ctx ends. Notices may repeat.
 	watch func(ctx context.Context, notify func(Notice))

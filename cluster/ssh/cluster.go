@@ -27,7 +27,7 @@ type Config struct {
 	Hosts   []Host
 	Runner  Runner
 	Program string // file of this program
-	Job     job.ID // part of the remote folder's name
+	Job     job.ID // part of the remote directory's name
 	Store   string
 	Devices string   // as in carillon node --devices, for hosts without slots
 	Port    int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
@@ -194,7 +194,7 @@ func (c *Cluster) copyFiles(ctx context.Context, i int, h Host) error {
 	return nil
 }
 
-// hostDir returns the remote folder of host i. It has a number because several hosts may be
+// hostDir returns the remote directory of host i. It has a number because several hosts may be
 // one machine.
 func (c *Cluster) hostDir(i int) string { return fmt.Sprintf("%s/%d", c.remoteDir, i+1) }
 
@@ -237,7 +237,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 		if list != "" {
 			given := strings.Split(list, ",")
 			if len(given) < h.Slots {
-				return "", fmt.Errorf("host %s has slots=%d, but the devices %s are fewer GPUs", h.Name, h.Slots, c.Devices)
+				return "", fmt.Errorf("host %s has slots=%d, but the device list %s has fewer GPUs", h.Name, h.Slots, c.Devices)
 			}
 			return "cuda:" + strings.Join(given[:h.Slots], ","), nil
 		}
@@ -249,7 +249,7 @@ func (c Config) devicesOf(h Host) (string, error) {
 	case "go", "cpu":
 		return fmt.Sprintf("%s:%d", kind, h.Slots), nil
 	}
-	return "", fmt.Errorf("host %s has slots=%d, but the devices %q do not say of which kind: expected cuda, cpu or go",
+	return "", fmt.Errorf("host %s has slots=%d, but the device list %q names no device type; use cuda, cpu or go",
 		h.Name, h.Slots, c.Devices)
 }
 

@@ -265,7 +265,7 @@ func TestOneMachineCannotTakeAllConnections(t *testing.T) {
 	t.Parallel()
 	a := pkitest.New(t)
 	l, p := openTLS(t, a, "n1-a")
-	l.auth.maxOfMachine = 5
+	l.auth.maxPerMachine = 5
 	evil := a.Identity(t, "node/n3")
 	for i := range 10 {
 		if _, err := rogue(t, evil, p.Addr, "n3-e"); (err == nil) != (i < 5) {

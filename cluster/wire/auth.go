@@ -28,7 +28,7 @@ type authenticator struct {
 	srv        atomic.Pointer[server.Server]
 	refusals   *refusals
 
-	maxOfMachine int // how many connections a machine may have; the constant, except in a test
+	maxPerMachine int // how many connections a machine may have; the constant, except in a test
 
 	anonymous atomic.Int32 // clients without a certificate that are connected
 }
@@ -48,8 +48,8 @@ const (
 	// maxConnections limits the clients of a process. Each costs some goroutines and
 	// buffers.
 	maxConnections = 4096
-	// maxOfMachine limits one machine's connections, so that it cannot lock out the others.
-	maxOfMachine = maxConnections / 4
+	// maxPerMachine limits one machine's connections, so that it cannot lock out the others.
+	maxPerMachine = maxConnections / 4
 )
 
 // maxSubscriptions limits the subscriptions of a client, which needs only a few.
@@ -58,7 +58,7 @@ const maxSubscriptions = 4096
 // configure sets a server's options for authentication.
 func (a *authenticator) configure(o *server.Options) {
 	a.secret, a.userSuffix = rand.Text(), " "+rand.Text()
-	a.maxOfMachine = maxOfMachine
+	a.maxPerMachine = maxPerMachine
 	o.CustomClientAuthentication = a
 	o.MaxConn, o.MaxSubs = maxConnections, maxSubscriptions
 	o.AuthTimeout = handshakeTimeout
@@ -89,22 +89,22 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	switch {
 	// it may have been revoked since the handshake
 	case p == nil || checkSubjectToken("name", opts.Name) != nil || !ok && !a.allowAnonymous, ok && a.identity.Revoked(client):
-		a.refusals.add("connections without a right to be here", c.RemoteAddress())
+		a.refusals.add("unauthorized connections", c.RemoteAddress())
 		return false
 	case !ok:
 		return a.admitAnonymous(c, p)
 	case a.hasTooMany(client):
-		a.refusals.add("connections of a machine that has too many", client)
+		a.refusals.add("connections over a machine's limit", client)
 		return false
 	}
 	c.RegisterUser(&server.User{Username: client.String() + a.userSuffix, Permissions: p})
 	return true
 }
 
-// hasTooMany says whether the holder of a certificate has all connections that it may have.
+// hasTooMany reports whether the holder of a certificate has reached its connection limit.
 func (a *authenticator) hasTooMany(client pki.Name) bool {
 	srv := a.srv.Load()
-	if srv == nil || srv.NumClients() < a.maxOfMachine {
+	if srv == nil || srv.NumClients() < a.maxPerMachine {
 		return false
 	}
 	n := 0
@@ -113,14 +113,14 @@ func (a *authenticator) hasTooMany(client pki.Name) bool {
 			n++
 		}
 	}
-	return n >= a.maxOfMachine
+	return n >= a.maxPerMachine
 }
 
 // admitAnonymous accepts a client without a certificate for a short time.
 func (a *authenticator) admitAnonymous(c server.ClientAuthentication, p *server.Permissions) bool {
 	if a.anonymous.Add(1) > maxAnonymous {
 		a.anonymous.Add(-1)
-		a.refusals.add("connections without a certificate, of which there are too many", c.RemoteAddress())
+		a.refusals.add("connections without a certificate over the limit", c.RemoteAddress())
 		return false
 	}
 	time.AfterFunc(anonymousTimeout, func() { a.anonymous.Add(-1) })
@@ -190,7 +190,7 @@ func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 	_ = m.Respond(answer) // the sender tries again
 }
 
-// canActAs says whether the holder of a certificate may use a node id: the id of its
+// canActAs reports whether the holder of a certificate may use a node id: the id of its
 // machine or of one of the machine's devices.
 func canActAs(client pki.Name, id job.NodeID) bool {
 	name := id.Name()

@@ -11,7 +11,7 @@ import (
 	"carillon/allreduce"
 )
 
-// channel makes one exchange of a Mesh at a time, on a connection of its own to each member.
+// channel runs one exchange of a Mesh at a time, on a connection of its own to each member.
 type channel struct {
 	mesh  *Mesh
 	index int
@@ -78,7 +78,7 @@ func (c *channel) begin(next op) {
 		return
 	}
 	if next.less(c.op) {
-		c.fail(fmt.Errorf("begin step %d round %d after step %d round %d: steps must rise within a roster",
+		c.fail(fmt.Errorf("begin step %d round %d after step %d round %d: steps must increase within a roster",
 			next.step, next.round, c.op.step, c.op.round))
 		return
 	}
@@ -199,7 +199,7 @@ func (c *channel) failExchange(err error) error {
 	return c.failed
 }
 
-// arrived says whether all messages of the exchange are complete; the error says that
+// arrived reports whether all messages of the exchange are complete; the error says that
 // they never will be.
 func (c *channel) arrived() (bool, error) {
 	c.mu.Lock()

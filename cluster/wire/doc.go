@@ -3,7 +3,7 @@
 // # How
 //
 // There is no message broker. Each process embeds a NATS server. To send to a node, connect
-// to that node's server. To find your way:
+// to that node's server. The main files:
 //
 //   - messages.go is what nodes and coordinators tell each other;
 //   - links.go connects a node to other nodes, and mesh.go the members of one roster, with a channel.go for each
@@ -18,7 +18,7 @@
 //   - control: a node's Control sends heartbeats and requests to each coordinator's Hub,
 //     and the Hubs send rosters back.
 //
-// A Mesh cuts messages into frames of at most 60 KiB, each with a trailer that says where
+// A Mesh splits messages into frames of at most 60 KiB, each with a trailer that says where
 // it belongs. NATS does not slow down a fast sender, so the Mesh does: a sender waits when
 // too many of its bytes to a rank are not acknowledged. Each step starts a new count.
 //
@@ -32,7 +32,7 @@
 // Connections for frames never reconnect. A broken one is reported at once, so that a
 // killed process is noticed within milliseconds. A stopped process cannot block a sender,
 // because writes have deadlines, and the TCP connection is closed if a write outlives its
-// context. Control connections do reconnect. A node goes on sending heartbeats even if no
+// context. Control connections do reconnect. A node keeps sending heartbeats even if no
 // coordinator answers.
 //
 // # Who decides

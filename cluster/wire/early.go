@@ -46,7 +46,7 @@ func (l *Links) expect(u *upcoming) {
 	l.upcoming = append(slices.DeleteFunc(l.upcoming, u.replaces), u)
 }
 
-// replaces says whether old is not formed any more once u is known: a forced roster cancels
+// replaces reports whether old is not formed any more once u is known: a forced roster cancels
 // all before it, and there is only one planned roster at a time.
 func (u *upcoming) replaces(old *upcoming) bool {
 	return old.number.Less(u.number) && (u.kind == roster.Forced || old.kind == roster.Planned)

@@ -45,7 +45,7 @@ func (e *NotLeaderError) Error() string {
 // wrapReply encodes a handler's answer or error as a message.
 func wrapReply(answer []byte, err error) []byte {
 	if err == nil && len(answer)+1 > maxPayload {
-		err = fmt.Errorf("the answer has %d bytes, but a message at most %d: request it in pieces", len(answer), maxPayload-1)
+		err = fmt.Errorf("the answer has %d bytes, but a message holds at most %d; request it in pieces", len(answer), maxPayload-1)
 	}
 	var notLeader *NotLeaderError
 	kind := byte(replyOK)

@@ -103,7 +103,7 @@ func (t trailer) appendTo(buf []byte) []byte {
 	return buf
 }
 
-var errCRC = errors.New("the frame's CRC is wrong: it was damaged on its way")
+var errCRC = errors.New("the frame's CRC is wrong: it was corrupted in transit")
 
 // parseFrame parses a frame, whose data aliases msg. It never panics. If the CRC is
 // wrong, it returns errCRC and the trailer as it is, which is the best guess at the

@@ -80,7 +80,7 @@ func (h *Hub) connect() (err error) {
 // permissionsFor returns what a client may do at a coordinator; nil: it must not
 // connect.
 func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissions {
-	isVisitor := strings.HasPrefix(self, clientPrefix)
+	isNonNode := strings.HasPrefix(self, clientPrefix)
 	switch client.Role {
 	case pki.Node:
 		if name, ok := strings.CutPrefix(self, relayPrefix); ok && canActAs(client, job.NodeID(name)) {
@@ -90,15 +90,15 @@ func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissi
 			return permissions(self, []string{heartbeatSubject(job.NodeID(self)), renewSubject(client.Name)}, []string{rosterSubject("*")})
 		}
 	case pki.User:
-		if isVisitor {
+		if isNonNode {
 			return permissions(self, []string{controlPrefix + string(Users) + ".*"}, nil)
 		}
 	case pki.Coordinator:
-		if isVisitor {
+		if isNonNode {
 			return permissions(self, []string{controlPrefix + string(Users) + ".*", controlPrefix + string(Voters) + ".*"}, nil)
 		}
 	case "":
-		if isVisitor && c.AllowJoin {
+		if isNonNode && c.AllowJoin {
 			return permissions(self, []string{joinSubject}, nil)
 		}
 	}
@@ -230,7 +230,7 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 		reply.Refused = fmt.Sprintf("%s has message version %d, this coordinator %d; run one version of carillon everywhere",
 			hb.ID, hb.Version, Version)
 	case hb.textSize() > maxTextSize:
-		reply.Refused = fmt.Sprintf("the texts of the heartbeat have %d bytes, more than %d", hb.textSize(), maxTextSize)
+		reply.Refused = fmt.Sprintf("the heartbeat's strings have %d bytes, more than %d", hb.textSize(), maxTextSize)
 	case fn != nil:
 		reply = fn(hb)
 		reply.Version = Version
@@ -243,7 +243,7 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 	h.auth.respond(m, strings.TrimPrefix(m.Subject, heartbeatSubject(""))+".", data)
 }
 
-// isNode says whether a disconnected client was a node. A client that was refused may
+// isNode reports whether a disconnected client was a node. A client that was refused may
 // have claimed any id.
 func (h *Hub) isNode(user string, id job.NodeID) bool {
 	if h.cfg.Identity == nil {

@@ -23,7 +23,7 @@ type hubConn struct {
 	before    uint64 // connections that dialer had made when the last one was lost; for redialDelay
 }
 
-// serverName is who the server at the other end of the last connection is, by its certificate.
+// serverName is the name in the server's certificate on the last connection.
 // (nats.go's TLSConnectionState has data races.)
 type serverName struct{ name atomic.Pointer[pki.Name] }
 

@@ -98,7 +98,7 @@ func (m *Mesh) connectionLost(r int, err error) {
 	}
 }
 
-// sourceMatches says whether a frame's sender has the rank that the frame names.
+// sourceMatches reports whether a frame's sender has the rank that the frame names.
 func (m *Mesh) sourceMatches(f frame) bool {
 	return int(f.source) < len(m.peers) && m.ID(int(f.source)) == f.from
 }

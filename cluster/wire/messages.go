@@ -15,18 +15,18 @@ import (
 // Processes with different versions refuse each other.
 const Version = 5
 
-// WholeState is the Index of a StoredChunk that is not a chunk. It says that the sender
-// has a copy of the whole state, of Size bytes, and can store any chunk of it.
-const WholeState = -1
+// FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
+// has a copy of the full state, of Size bytes, and can store any chunk of it.
+const FullState = -1
 
 // StoredChunk is a chunk of a checkpoint that a node has stored.
 type StoredChunk struct {
-	checkpoint.Chunk        // its Index may be WholeState
+	checkpoint.Chunk        // its Index may be FullState
 	Generation       uint64 `json:"generation"`
 	Step             uint64 `json:"step"`
 	Digest           string `json:"digest"` // the state's digest, in hex
 
-	// Only with WholeState:
+	// Only with FullState:
 	Storing bool             `json:"storing,omitempty"`        // the sender is storing chunks of it now
 	Eval    *checkpoint.Eval `json:"eval,omitempty"`           // this state's evaluation
 	EvalDue bool             `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
@@ -49,7 +49,7 @@ type Heartbeat struct {
 	Failed     bool             `json:"failed,omitempty"` // a sum of Roster failed
 	Ready      bool             `json:"ready,omitempty"`  // the node can train
 	Leaving    bool             `json:"leaving,omitempty"`
-	// with Leaving: nobody asked the node to leave; it cannot go on
+	// with Leaving: nobody asked the node to leave; it cannot continue
 	GaveUp      bool             `json:"gave_up,omitempty"`
 	Finished    bool             `json:"finished,omitempty"`     // the job's last step is done and evaluated
 	Stopped     bool             `json:"stopped,omitempty"`      // it has obeyed HeartbeatReply.Stop: Step is its last one
@@ -71,17 +71,17 @@ type Heartbeat struct {
 	// machines only: how often each device's node has failed since the job's last new step
 	FailedStarts  int          `json:"failed_starts,omitempty"`
 	DeviceCount   uint8        `json:"device_count,omitempty"`   // nodes only: the GPUs or TPU chips that work
-	FailedDevices uint8        `json:"failed_devices,omitempty"` // and those that it goes on without
+	FailedDevices uint8        `json:"failed_devices,omitempty"` // and those that it continues without
 	Devices       []string     `json:"devices,omitempty"`        // machines only
 	AtRisk        bool         `json:"at_risk,omitempty"`        // the cloud may soon take this machine away
-	State         string       `json:"state,omitempty"`          // one word for people: installing, compiling, ready, …
-	Activity      string       `json:"activity,omitempty"`       // for people: what it does besides steps, and how far it is
+	State         string       `json:"state,omitempty"`          // one word for display: installing, compiling, ready, …
+	Activity      string       `json:"activity,omitempty"`       // for display: what it does besides steps, and its progress
 	Error         string       `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
 	ErrorCode     errcode.Code `json:"error_code,omitempty"`     // of Error
 	RefusedCount  uint64       `json:"refused_count,omitempty"`  // connections and messages that this node has refused
 }
 
-// A coordinator keeps the texts of a node's last heartbeat, and sends them to users.
+// A coordinator keeps the strings of a node's last heartbeat, and sends them to users.
 const (
 	maxErrorSize = 8 << 10
 	maxTextSize  = 4 * maxErrorSize
@@ -97,7 +97,7 @@ func Shorten(text string, size int) string {
 	return strings.ToValidUTF8(text[:half]+" [...] "+text[len(text)-half:], "")
 }
 
-// textSize returns the size of the texts that a coordinator keeps, in bytes.
+// textSize returns the size of the strings that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
 	n := len(hb.Devices) + len(hb.ErrorCode)
 	texts := []string{
@@ -118,7 +118,7 @@ type HeartbeatReply struct {
 	LeaderAddr string         `json:"leader_addr,omitempty"` // "" if it is not known
 	Job        *JobInfo       `json:"job,omitempty"`
 	Roster     *roster.Roster `json:"roster,omitempty"`    // set if it is newer than the heartbeat's
-	Foreign    bool           `json:"foreign,omitempty"`   // the leader's ledger has never made the heartbeat's roster
+	Foreign    bool           `json:"foreign,omitempty"`   // the leader's ledger never issued the heartbeat's roster
 	Recorded   uint64         `json:"recorded"`            // metrics.jsonl is complete through this step
 	Released   bool           `json:"released,omitempty"`  // a leaving node may exit
 	Over       bool           `json:"over,omitempty"`      // the job has ended or was suspended: the node must exit now
@@ -136,7 +136,7 @@ type HeartbeatReply struct {
 	Hold        bool         `json:"hold,omitempty"`         // the joining node is not ready yet
 	Refused     string       `json:"refused,omitempty"`      // why this node can never take part
 	RefusedCode errcode.Code `json:"refused_code,omitempty"` // of Refused
-	KeptOut     string       `json:"kept_out,omitempty"`     // which members do not answer this node, or it them
+	KeptOut     string       `json:"kept_out,omitempty"`     // which members this node cannot reach, or cannot be reached by
 	Drain       bool         `json:"drain,omitempty"`        // the machine must leave
 	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }
@@ -152,7 +152,7 @@ type JobInfo struct {
 	DataHash   string          `json:"data_hash,omitempty"`
 	Steps      uint64          `json:"steps,omitempty"` // the job's total steps
 	Store      string          `json:"store,omitempty"` // address of the object store
-	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the folder that Spec names
+	Model      string          `json:"model,omitempty"` // hash of the base model in the store; "": use the directory that Spec names
 	BaseHash   string          `json:"base_hash,omitempty"`
 	Generation uint64          `json:"generation,omitempty"`
 

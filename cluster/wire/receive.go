@@ -78,7 +78,7 @@ func (msg *message) add(f frame, limit int) error {
 	}
 	switch {
 	case int(f.pieces) > pieceCount(limit) || len(msg.data)+len(f.data) > limit:
-		return fmt.Errorf("it sends a message of %d pieces, but at most %d bytes are due", f.pieces, limit)
+		return fmt.Errorf("it sends a message of %d pieces, but at most %d bytes are expected", f.pieces, limit)
 	case int(f.pieces) != msg.pieces:
 		return fmt.Errorf("a message of %d pieces has a piece that says %d", msg.pieces, f.pieces)
 	case int(f.piece) != msg.got:
@@ -146,7 +146,7 @@ func (c *channel) expectFrom(r int) {
 	c.in[r].remove(c.isExpected, c.addFrame)
 }
 
-// isExpected says whether the current exchange waits for f. c.mu is held.
+// isExpected reports whether the current exchange waits for f. c.mu is held.
 func (c *channel) isExpected(f frame) bool {
 	return c.pending != nil && f.op == c.op && f.hop == c.pending.hop && c.pending.ranks[f.source].missing
 }

@@ -32,8 +32,8 @@ const (
 )
 
 // connectToHub connects to one of the coordinators, through which this node is then
-// reached. Different nodes start with different coordinators. A node that is started
-// again with a rotated list starts with the next one.
+// reached. Different nodes start with different coordinators. A node that is restarted
+// with a rotated list starts with the next one.
 func (l *Links) connectToHub(hubs []string) error {
 	first := int(job.HashName(l.cfg.Self.Name()) % uint64(len(hubs)))
 	errs := make([]error, len(hubs))

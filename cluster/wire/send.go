@@ -23,7 +23,7 @@ const (
 	maxQueued = 3 * (maxWindow + frameData)
 )
 
-// window returns how many bytes may be under way on a link: four times bandwidth (bytes
+// window returns how many bytes may be in flight on a link: four times bandwidth (bytes
 // per second) x delay, within bounds, which keeps the link busy if acknowledgements are
 // late.
 func window(bytesPerSecond float64, rtt time.Duration) uint64 {
@@ -44,7 +44,7 @@ type sendState struct {
 // acknowledgements of the previous step no longer count.
 func (s *sendState) reset() { s.sent, s.acked = 0, 0 }
 
-// reserve adds n bytes to those under way, if the window allows it.
+// reserve adds n bytes to those in flight, if the window allows it.
 func (s *sendState) reserve(n int) bool {
 	if s.sent-s.acked >= s.window {
 		return false

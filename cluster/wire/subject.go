@@ -52,7 +52,7 @@ func rosterSubject(j job.ID) string { return controlPrefix + "roster." + string(
 func checkSubjectToken(what, s string) error {
 	bad := func(r rune) bool { return strings.ContainsRune(".*>", r) || unicode.IsSpace(r) || unicode.IsControl(r) }
 	if s == "" || strings.ContainsFunc(s, bad) {
-		return fmt.Errorf("%s %q: expected a word without spaces, control characters, and . * >", what, s)
+		return fmt.Errorf("%s %q: expected a word without spaces, control characters or any of . * >", what, s)
 	}
 	return nil
 }

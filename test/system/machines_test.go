@@ -58,7 +58,7 @@ func hostBytes(t *testing.T, res *run.Run) float64 {
 		t.Fatal(err)
 	}
 	bytes := float64(res.PeakBytes)
-	for _, m := range regexp.MustCompile(`bytes of a device.* peak=(\d+)`).FindAllSubmatch(log, -1) {
+	for _, m := range regexp.MustCompile(`device memory in bytes.* peak=(\d+)`).FindAllSubmatch(log, -1) {
 		peak, _ := strconv.ParseFloat(string(m[1]), 64) // it is digits
 		bytes -= peak
 	}

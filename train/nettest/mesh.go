@@ -107,7 +107,7 @@ func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 		}
 		if len(in[r]) > limit {
 			return nil, &allreduce.PeerError{
-				Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(in[r]), limit),
+				Rank: r, ID: m.ID(r), Err: fmt.Errorf("its message has %d bytes, expected at most %d", len(in[r]), limit),
 			}
 		}
 	}

@@ -64,7 +64,7 @@ func (n *Network) Break(f Fault, ways ...Way) (fix func()) {
 func (n *Network) Reach(a, b *Process) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.whyApart(a, b, false) == nil && n.whyApart(b, a, false) == nil
+	return n.whyUnreachable(a, b, false) == nil && n.whyUnreachable(b, a, false) == nil
 }
 
 // change changes the network or a process, and lets every await look again.
@@ -123,9 +123,9 @@ func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time
 	return sent.Add(n.latency + f.Delay + f.PerKB*time.Duration(size)/1000)
 }
 
-// whyApart says why a process cannot connect to another one now or, if it is connected already,
+// whyUnreachable says why a process cannot connect to another one now or, if it is connected already,
 // why it gets no answer. n.mu is held.
-func (n *Network) whyApart(from, to *Process, connected bool) error {
+func (n *Network) whyUnreachable(from, to *Process, connected bool) error {
 	there, back := n.fault(from, to), n.fault(to, from)
 	switch {
 	case to == from:

@@ -101,7 +101,7 @@ func (p *Process) Run(ctx context.Context) (ended error) {
 	return errors.Join(err, ended)
 }
 
-// Send waits until a message of so many bytes has arrived at another process. It fails if that one
+// Send waits until a message of size bytes has arrived at another process. It fails if that one
 // has ended. A message that is under way arrives also if its sender ends.
 func (p *Process) Send(ctx context.Context, to *Process, size int) (failed error) {
 	if err := p.Run(ctx); err != nil {
@@ -140,7 +140,7 @@ func (p *Process) connect(ctx context.Context, to []*Process, open map[job.NodeI
 	errs := make([]error, len(to))
 	_ = p.net.await(ctx, func() time.Time { // errs says who is missing after the timeout
 		for i, o := range to {
-			errs[i] = p.net.whyApart(p, o, open[o.ID])
+			errs[i] = p.net.whyUnreachable(p, o, open[o.ID])
 		}
 		if slices.Contains(errs, errTimeout) {
 			return time.Time{}

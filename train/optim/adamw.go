@@ -23,7 +23,7 @@ import (
 type ParamGroup struct {
 	From, To int
 	Decay    bool    // they have weight decay
-	Rate     float64 // factor of their learning rate; 0 means 1
+	Rate     float64 // learning rate multiplier; 0 means 1
 }
 
 // AdamW is Adam with decoupled weight decay (Loshchilov and Hutter, 2019,
@@ -93,7 +93,7 @@ func power(x float64, n uint64) float64 {
 	return p
 }
 
-// Updater returns a function that makes one update of the elements [from, to) of the
+// Updater returns a function that performs one update of the elements [from, to) of the
 // parameters w and the moments m and v. g is a part of the gradient: g[0] belongs to the element first.
 // updates is the number of updates before this one, lr the learning rate, and clip the
 // factor of the gradient (ClipFactor). Call the function once for each element; ranges may

@@ -4,7 +4,7 @@ package optim
 // allreduce.Block.
 const block = 256
 
-// Mean converts the sum of a gradient to its mean over the tokens with loss, and computes
+// Mean converts the sum of a gradient to its mean over the target tokens, and computes
 // the norm of the mean.
 type Mean struct {
 	tokens float64
@@ -17,7 +17,7 @@ func NewMean(size int, tokens int64) *Mean {
 }
 
 // Divide divides a part of the gradient by the number of tokens, in float64, rounded once.
-// The part starts at index from. It must be whole blocks; only the last one of the gradient
+// The part starts at index from. It must be complete blocks; only the last one of the gradient
 // may be shorter. Parts may be divided concurrently.
 func (m *Mean) Divide(from int, g []float32) {
 	divide(g, m.tokens)

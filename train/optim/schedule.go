@@ -11,7 +11,7 @@ import (
 type Schedule struct {
 	kind   string
 	peak   float64
-	ratio  float64 // warm-up as a share of all steps
+	ratio  float64 // warm-up as a fraction of all steps
 	warmup int     // warm-up in steps; if set, ratio is ignored
 }
 

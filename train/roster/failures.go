@@ -27,7 +27,7 @@ const (
 	// each further one for twice as long, up to maxPause. The first may be a lost message.
 	firstPause = 10 * time.Second
 	maxPause   = 10 * time.Minute
-	// Two nodes that have trained together for calmSteps and calmTime since then begin anew.
+	// Two nodes that have trained together for calmSteps and calmTime since then start with a clean record.
 	calmSteps = 20
 	calmTime  = time.Minute
 )
@@ -133,14 +133,14 @@ func (v *view) failedNow(a, b string) bool {
 	return slices.ContainsFunc(v.failures, func(f Failure) bool { return f.isBetween(a, b) && f.Roster == v.cur.Number })
 }
 
-// pairs tells for each two nodes, by index, whether they are kept apart.
+// pairs records for each pair of nodes, by index, whether they are kept apart.
 type pairs [][]bool
 
 // maxBranches limits the search for the largest set. After that, the node with most pairs is
 // left out each time, which gives nearly as large a set.
 const maxBranches = 1000
 
-// largest returns the largest part of nodes without a pair. Either the node with most pairs
+// largest returns the largest subset of nodes without a pair. Either the node with most pairs
 // stays out, or all its partners do. If several have as many, it is the one with most recent
 // failures: a node that reaches nobody must not drive out one after another.
 func (p pairs) largest(nodes, recent []int, branches *int) []int {
@@ -174,8 +174,8 @@ func without(nodes []int, out func(int) bool) []int {
 	return slices.DeleteFunc(slices.Clone(nodes), out)
 }
 
-// KeptOut says why a node that is ready stays outside cur: which members do not answer it, or
-// it them, and at which address. It returns "" if there is no such reason.
+// KeptOut says why a node that is ready stays outside cur: which members it cannot reach, or cannot
+// be reached by, and at which address. It returns "" if there is no such reason.
 func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 	if cur.Has(b.ID) {
 		return ""

@@ -268,7 +268,7 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 	for _, b := range members {
 		r.Members = append(r.Members, Member{ID: b.ID, Name: b.Name, Addr: b.Addr, Devices: b.Devices})
 	}
-	shareLanes(v.policy.Lanes, r.Members)
+	distributeLanes(v.policy.Lanes, r.Members)
 	return r
 }
 

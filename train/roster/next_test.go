@@ -580,7 +580,7 @@ func TestLanesFollowTheDevices(t *testing.T) {
 		for _, n := range tt.devices {
 			members = append(members, Member{Devices: n})
 		}
-		shareLanes(tt.lanes, members)
+		distributeLanes(tt.lanes, members)
 		var all, counts []int
 		for _, m := range members {
 			all, counts = append(all, m.Lanes...), append(counts, len(m.Lanes))

@@ -66,7 +66,7 @@ func (v *view) joinAndLeave() (Roster, string) {
 	return r, r.Reason
 }
 
-// maxPlanSteps is how many steps the members make while a joiner of a planned roster is behind.
+// maxPlanSteps is how many steps the members run while a joiner of a planned roster is behind.
 const maxPlanSteps = 20
 
 // lostJoiners says which joiners of the planned roster cur can no longer join, or not soon.
@@ -87,7 +87,7 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 	return why
 }
 
-// isNear reports whether a node that is no member has the members' state, or nearly, and
+// isNear reports whether a node that is not a member has the members' state, or nearly, and
 // reaches them all.
 func (v *view) isNear(b Heartbeat) bool {
 	on := b.Following == v.cur.Number || v.planned && b.Following == v.cur.Base

@@ -18,8 +18,8 @@ func (v *view) failed() []Heartbeat {
 	return out
 }
 
-// retry makes a roster of the same members, or leaves out some that fail together again and
-// again.
+// retry makes a roster of the same members, or leaves out some that repeatedly fail
+// together.
 func (v *view) retry(failed []Heartbeat) (Roster, string) {
 	if wait := v.waitForReports(failed); wait != "" {
 		return v.cur, wait

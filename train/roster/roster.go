@@ -59,7 +59,7 @@ type Member struct {
 	Devices int        `json:"devices,omitempty"` // how many GPUs or TPU chips it has; 0 counts as 1
 }
 
-// Rank returns the rank of a node, or -1 if it is no member.
+// Rank returns the rank of a node, or -1 if it is not a member.
 func (r Roster) Rank(id job.NodeID) int {
 	return slices.IndexFunc(r.Members, func(m Member) bool { return m.ID == id })
 }
@@ -96,9 +96,9 @@ func AssignLanes(lanes, members int) [][]int {
 	return out
 }
 
-// shareLanes gives lanes to members by their devices: AssignLanes deals them to each member's first device, then to each
+// distributeLanes gives lanes to members by their devices: AssignLanes deals them to each member's first device, then to each
 // second one, and so on. So every member gets a lane before any gets two.
-func shareLanes(lanes int, members []Member) {
+func distributeLanes(lanes int, members []Member) {
 	var owners []int
 	for round, total := 0, devicesOf(members); len(owners) < total; round++ {
 		for i, m := range members {
@@ -121,7 +121,7 @@ func devicesOf(members []Member) (n int) {
 	return n
 }
 
-// Efficiency is the share of their time in which n nodes compute v lanes. In the rest,
+// Efficiency is the fraction of the time that n nodes spend computing v lanes. In the rest,
 // nodes with fewer lanes wait for those with more.
 func Efficiency(v, n int) float64 {
 	maxLanes := (v + n - 1) / n // lanes of one node
