@@ -135,12 +135,14 @@ func (b *Backward) last(x []compute.Buffer, take taker) error {
 	}
 	var p *program
 	err = b.eachPart(x, func() error {
-		all, before := []compute.Buffer(nil), sums
+		var all []compute.Buffer
+		before := sums
 		if p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: before}); err != nil {
 			return err
 		}
 		loss, err := scalar(all[0])
-		b.loss, sums = b.loss+loss, all[1:]
+		b.loss += loss
+		sums = all[1:]
 		return errors.Join(err, b.drop(append(before, all[0])...))
 	})
 	if err != nil {

@@ -28,8 +28,8 @@ func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, 
 
 // Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
-	key, sums, errs := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows)), make([][sha256.Size]byte, len(all)),
-		make([]error, len(all))
+	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
+	sums, errs := make([][sha256.Size]byte, len(all)), make([]error, len(all))
 	err := all[0].Reset()
 	disturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
 	var devices sync.WaitGroup
@@ -37,9 +37,10 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 		devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
 	}
 	devices.Wait()
-	err = cmp.Or(err, all[0].Reset())
+	err = errors.Join(err, all[0].Reset())
 	for i, s := range all {
-		errs[i] = cmp.Or(err, errs[i], s.Upload(s.trainables.flat))
+		uploadErr := s.Upload(s.trainables.flat)
+		errs[i] = cmp.Or(err, errs[i], uploadErr)
 	}
 	return sums, errs
 }

@@ -80,10 +80,9 @@ func (g generation) check(prompts [][]int32) error {
 			n = max(len(prompt), c.MaxNewTokens)
 		}
 		if n > context {
-			return &PromptError{
-				i, fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
-					len(prompt), c.MaxNewTokens, context),
-			}
+			reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
+				len(prompt), c.MaxNewTokens, context)
+			return &PromptError{i, reason}
 		}
 	}
 	return nil

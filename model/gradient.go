@@ -133,7 +133,8 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 	if err == nil {
 		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
 	}
-	if n := s.task.outputs; err == nil && s.task.name.Output() == job.ClassSet {
+	if err == nil && s.task.name.Output() == job.ClassSet {
+		n := s.task.outputs
 		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}
 	if err == nil && key.target > 0 {

@@ -182,7 +182,8 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	if err != nil {
 		return err
 	}
-	f.HeadNote, f.NewPooler = task.headNote(m.arch, job.MethodNamed(spec.Method)), m.lacksPooler(o.decls)
+	f.HeadNote = task.headNote(m.arch, job.MethodNamed(spec.Method))
+	f.NewPooler = m.lacksPooler(o.decls)
 	f.CouldFlash = o.params.FlashObstacle() == ""
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(spec); err != nil {
@@ -190,7 +191,8 @@ func (f *Facts) declare(m *Model, spec job.Spec, look func(*Session) error) erro
 	}
 	f.Trainables, f.TrainableSize = s.trainables.params, s.trainables.size
 	for _, d := range o.decls {
-		f.Total, f.TotalBytes = f.Total+d.Size(), f.TotalBytes+precision.Bytes(m.formatOf(d, false), d.Shape)
+		f.Total += d.Size()
+		f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
 	}
 	return look(s)
 }

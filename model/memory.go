@@ -68,8 +68,10 @@ func (m *Memory) measure(s *Session, key programKey) {
 		g, outputs := p.graph, p.outputs
 		fused := p.workspace(s.model.backendKind)
 		inputs := cost.Bytes(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
-		maxFused, maxUnfused = max(maxFused, fused), max(maxUnfused, cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak())
-		m.Operations, m.Least = max(m.Operations, len(g.Nodes())), max(m.Least, inputs+fused)
+		maxFused = max(maxFused, fused)
+		maxUnfused = max(maxUnfused, cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak())
+		m.Operations = max(m.Operations, len(g.Nodes()))
+		m.Least = max(m.Least, inputs+fused)
 	})
 	m.Activations, m.Unfused = m.Kept+maxFused, m.Kept+maxUnfused
 }
@@ -99,7 +101,8 @@ func (m *Memory) addRounding(s *Session) {
 		pieces += m.Part
 	}
 	if m.Rounds {
-		m.Activations, m.Least = max(m.Activations, m.Kept+pieces), max(m.Least, pieces+m.Part)
+		m.Activations = max(m.Activations, m.Kept+pieces)
+		m.Least = max(m.Least, pieces+m.Part)
 	}
 }
 

@@ -226,7 +226,8 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	all = append(all, found[:key.wanted]...)
 	for k, f := range finish {
 		outputs := f(found[ends[k]:ends[k+1]])
-		all, p.packOutputs = append(all, outputs...), append(p.packOutputs, len(outputs))
+		all = append(all, outputs...)
+		p.packOutputs = append(p.packOutputs, len(outputs))
 	}
 	return all
 }

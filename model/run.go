@@ -48,7 +48,8 @@ func (r *pass) upload(flat any, shape shapes.Shape) error {
 	if err != nil {
 		return oneLine{err}
 	}
-	r.fixed, r.live[b] = append(r.fixed, b), true
+	r.fixed = append(r.fixed, b)
+	r.live[b] = true
 	return nil
 }
 
@@ -142,7 +143,8 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	}
 	if r.key.kind == gradients {
 		v := visit{u, r.site, in, kept}
-		r.visited, r.site = append(r.visited, v), r.site+p.dropouts
+		r.visited = append(r.visited, v)
+		r.site += p.dropouts
 		r.park(v.saved()...)
 	} else if len(in) > 0 {
 		err = r.drop(in[0])

@@ -44,7 +44,8 @@ type terms struct {
 func (s *Session) addTerms(spec job.Spec) error {
 	all, isOn := &terms{}, false
 	for _, term := range lossTerms {
-		all.weights, isOn = append(all.weights, term.weight(spec)), isOn || term.weight(spec) > 0
+		all.weights = append(all.weights, term.weight(spec))
+		isOn = isOn || term.weight(spec) > 0
 	}
 	if !isOn {
 		return nil
@@ -110,7 +111,8 @@ func (b *Backward) startTerm(key programKey, text shard.Batch, baseLogits comput
 		return err
 	}
 	term := newBackward(r, b.once)
-	b.terms, r.fixed = append(b.terms, term), append(r.fixed, baseLogits)
+	b.terms = append(b.terms, term)
+	r.fixed = append(r.fixed, baseLogits)
 	if err := r.upload([]float32{factor}, shapes.Make(dtypes.Float32, 1)); err != nil {
 		return err
 	}
@@ -145,7 +147,9 @@ func (m *Memory) addTerms(s *Session) {
 		var term Memory
 		term.measure(s, key)
 		logits := 4 * int64(key.outputLen()*s.model.config.Vocab)
-		m.Activations, m.Unfused, m.Kept = m.Activations+term.Activations+logits, m.Unfused+term.Unfused+logits, m.Kept+term.Kept+logits
+		m.Activations += term.Activations + logits
+		m.Unfused += term.Unfused + logits
+		m.Kept += term.Kept + logits
 	}
 }
 

@@ -27,7 +27,8 @@ func (k *keeper) audit(c *client, program []byte) {
 	}
 	found := slices.Repeat([]string{"dot"}, bytes.Count(program, []byte(dotOpcode)))
 	for i := bytes.Index(program, []byte(elf.ELFMAG)); i >= 0; i = bytes.Index(program, []byte(elf.ELFMAG)) {
-		found, program = append(found, libraryCalls(program[i:])...), program[i+1:]
+		found = append(found, libraryCalls(program[i:])...)
+		program = program[i+1:]
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

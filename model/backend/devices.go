@@ -26,11 +26,8 @@ func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
 func onDevices(c Choice, log *slog.Logger, backendOf func(number int) compute.Backend) *Backend {
 	var all []*Backend
 	for _, number := range c.Devices {
-		all = append(all,
-			&Backend{
-				compute: offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number)), choice: c,
-				number: number,
-			})
+		cache := offload.New(backendOf(number), number, c.Memory, temporaryBytes, log.With("device", number))
+		all = append(all, &Backend{compute: cache, choice: c, number: number})
 	}
 	return &Backend{compute: all[0].compute, choice: c, number: all[0].number, devices: all}
 }

@@ -106,8 +106,8 @@ func openPlugin(path string) (*plugin, error) {
 		return nil, fmt.Errorf("it has no %s", pjrt.GetPJRTApiFunctionName)
 	}
 	api := C.api_of(get)
-	if err := pjrt.RegisterPreloadedPlugin(path,
-		uintptr(unsafe.Pointer(C.changed(api, clientCreate, clientCompile, loadedDestroy)))); err != nil {
+	hooked := C.changed(api, clientCreate, clientCompile, loadedDestroy)
+	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(hooked))); err != nil {
 		return nil, err
 	}
 	plugins[path] = &plugin{api, sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}

@@ -56,7 +56,8 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	c.Device, c.Memory = be.DeviceDescription(0), o.Memory
 	for _, number := range slices.Backward(c.Devices) { // the first names them all
 		model, memory := client.describe(own.AddressableDevices()[number])
-		c.Device, c.Memory = cmp.Or(model, c.Device), lesserLimit(memory, c.Memory)
+		c.Device = cmp.Or(model, c.Device)
+		c.Memory = lesserLimit(memory, c.Memory)
 	}
 	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, own.PlatformVersion(), Driver(c.Kind), processor())
 	return onDevices(c, o.Log, func(int) compute.Backend { return be }), nil

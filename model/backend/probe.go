@@ -57,9 +57,11 @@ func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, 
 	result := TestResult{Device: cmp.Or(be.choice.Device, be.Kind()), Memory: be.choice.Memory}
 	if o.FlashAttention {
 		for _, device := range be.Devices() {
-			err = cmp.Or(err, tryFlashAttention(device.Compute()))
+			if err := tryFlashAttention(device.Compute()); err != nil {
+				return result, err
+			}
 		}
-		return result, err
+		return result, nil
 	}
 	o.Name = Go
 	reference, err := Open(ctx, o)
@@ -71,7 +73,9 @@ func probe(ctx context.Context, o Options, runReference trialFunc) (TestResult, 
 		return result, err
 	}
 	for _, device := range be.Devices() {
-		err = cmp.Or(result.add(device, want[0]), err)
+		if failure := result.add(device, want[0]); failure != nil {
+			err = failure
+		}
 	}
 	if len(result.Passed) > 0 {
 		return result, nil
@@ -90,6 +94,7 @@ func (r *TestResult) add(device *Backend, want []trialOutput) error {
 		r.Failed = append(r.Failed, fmt.Sprintf("device %d is not used: %s", device.number, oneLine(err)))
 		return err
 	}
-	r.Passed, r.Worst = append(r.Passed, device.number), max(r.Worst, worst)
+	r.Passed = append(r.Passed, device.number)
+	r.Worst = max(r.Worst, worst)
 	return nil
 }

@@ -135,7 +135,8 @@ func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, factor := range l.bfloat16Factors() {
 		if x := source(factor.Inputs()[0]); !seen[x] {
-			seen[x], bytes = true, bytes+2*resultBytes(factor)
+			seen[x] = true
+			bytes += 2 * resultBytes(factor)
 		}
 	}
 	return bytes
@@ -148,7 +149,8 @@ func (l *Liveness) Padded() (bytes int64) {
 	for _, factor := range l.bfloat16Factors() {
 		odd := slices.ContainsFunc(factor.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
 		if x := unconverted(factor); odd && ofParameter(factor) && !seen[x] {
-			seen[x], bytes = true, bytes+resultBytes(factor)
+			seen[x] = true
+			bytes += resultBytes(factor)
 		}
 	}
 	return bytes
@@ -195,8 +197,7 @@ func fateOf(n *Node) fate {
 	case NodeTypeReduceSum, NodeTypeReduceMax, NodeTypeReduceMin, NodeTypeReduceProduct:
 		return summing
 	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax,
-		NodeTypeCumSum,
-		NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
+		NodeTypeCumSum, NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
 		return stored
 	}
 	return fused

@@ -86,7 +86,8 @@ func (p Strategy) next(logits []float32, text []int32, n int) int32 {
 	candidates := p.candidates(penalised)
 	u := float64(job.NewRandomKey(p.Seed, job.ForSampling, uint64(n)).Uniform(uint64(len(text))))
 	for _, c := range candidates[:len(candidates)-1] {
-		if u -= c.logit; u < 0 {
+		u -= c.logit
+		if u < 0 {
 			return c.token
 		}
 	}
@@ -146,7 +147,8 @@ func byLogit(logits []float32) []uint64 {
 
 // rank is smaller for larger x, and equal for equal ones; NaN comes last.
 func rank(x float32) uint32 {
-	switch bits := math.Float32bits(x); {
+	bits := math.Float32bits(x)
+	switch {
 	case x != x:
 		return math.MaxUint32
 	case x == 0:

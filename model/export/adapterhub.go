@@ -1,7 +1,6 @@
 package export
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -165,7 +164,10 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		if sum, err = writeWeights(filepath.Join(tmp, hubWeightsFile), safetensors.F32, bottlenecks); err != nil {
 			return err
 		}
-		if err := cmp.Or(writeConfig(filepath.Join(tmp, adapterConfigFile), c), a.writeMetadata(tmp)); err != nil || len(head) == 0 {
+		if err := writeConfig(filepath.Join(tmp, adapterConfigFile), c); err != nil {
+			return err
+		}
+		if err := a.writeMetadata(tmp); err != nil || len(head) == 0 {
 			return err
 		}
 		sum, err = a.writeHead(tmp, c, head)

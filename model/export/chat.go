@@ -36,14 +36,25 @@ func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
 	if spec.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
+	if err != nil {
+		return err
+	}
 	for _, e := range entries {
-		if isTemplateFile(e.Name()) && err == nil {
-			var text []byte
-			text, err = bounded.ReadFile(filepath.Join(from, e.Name()), bounded.Config)
-			err = errors.Join(err, os.MkdirAll(to, 0o755), os.WriteFile(filepath.Join(to, e.Name()), text, 0o644))
+		if !isTemplateFile(e.Name()) {
+			continue
+		}
+		text, err := bounded.ReadFile(filepath.Join(from, e.Name()), bounded.Config)
+		if err != nil {
+			return err
+		}
+		if err := os.MkdirAll(to, 0o755); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(to, e.Name()), text, 0o644); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }

@@ -18,9 +18,8 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 			name = strings.TrimSuffix(name, ".weight")
 		}
 		module := name[strings.LastIndex(name, ".")+1:]
-		isCopy := isLayer ||
-			name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module) &&
-				!slices.Contains(a.Spec.LoRA.ModulesToSave, module)
+		isEmbedding := name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module)
+		isCopy := isLayer || isEmbedding && !slices.Contains(a.Spec.LoRA.ModulesToSave, module)
 		if isCopy {
 			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
 		}

@@ -2,7 +2,6 @@ package export
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -147,7 +146,10 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	if head, _ := splitHead(tensors); len(head) > 0 && info.Spec.TaskType.HasHead() {
 		info.Spec.TaskType, info.Spec.Labels, err = headTask(info.Spec.TaskType, head)
 	}
-	if err = cmp.Or(err, r.check(info, tensors)); err != nil {
+	if err == nil {
+		err = r.check(info, tensors)
+	}
+	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterWeightsFile, err)
 	}
 	return info, tensors, nil
@@ -156,18 +158,21 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 // writePEFT makes dir an adapter's directory in PEFT's format.
 func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Tensor) (sum string, err error) {
 	text, err := sorted(config, nil)
-	if name, commit := hub.SplitRevision(a.Base); err == nil && commit != "" {
-		text = bytes.Replace(text, []byte(a.Base), []byte(name), 1)
-		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
-	}
 	if err != nil {
 		return "", err
+	}
+	if name, commit := hub.SplitRevision(a.Base); commit != "" {
+		text = bytes.Replace(text, []byte(a.Base), []byte(name), 1)
+		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
 	}
 	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
 		if sum, err = writeWeights(filepath.Join(tmp, adapterWeightsFile), safetensors.F32, tensors); err != nil {
 			return err
 		}
-		return cmp.Or(os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644), a.writeMetadata(tmp))
+		if err := os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644); err != nil {
+			return err
+		}
+		return a.writeMetadata(tmp)
 	})
 	return sum, err
 }
@@ -202,9 +207,8 @@ func encode(config any) ([]byte, error) {
 // checkEarlierAdapter returns an error if Adapter did not write dir: other libraries
 // write their version into the configuration, and no newline at its end.
 func checkEarlierAdapter(dir string) error {
-	if err := checkOnlyFiles(dir, func(name string) bool {
-		return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile
-	}); err != nil {
+	known := func(name string) bool { return slices.Contains(adapterFiles, name) || name == hub.ReferenceFile }
+	if err := checkOnlyFiles(dir, known); err != nil {
 		return err
 	}
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)

@@ -52,7 +52,8 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
 	}
-	data, infos := map[string][]float32{}, []safetensors.Info(nil)
+	data := map[string][]float32{}
+	var infos []safetensors.Info
 	for _, t := range tensors {
 		data[t.Name] = t.Data
 		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: storedType(spec, t.Name, stored)})
@@ -80,8 +81,19 @@ func publishModel(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := cmp.Or(copyFiles(tmp, baseDir), writeInputNames(tmp), copyNamedTemplates(tmp, baseDir, spec),
-			writeChatTemplate(tmp, spec), writeModelMetadata(tmp, baseDir, spec)); err != nil || spec.TaskType.Output() != job.NextTokens {
+		if err := copyFiles(tmp, baseDir); err != nil {
+			return err
+		}
+		if err := writeInputNames(tmp); err != nil {
+			return err
+		}
+		if err := copyNamedTemplates(tmp, baseDir, spec); err != nil {
+			return err
+		}
+		if err := writeChatTemplate(tmp, spec); err != nil {
+			return err
+		}
+		if err := writeModelMetadata(tmp, baseDir, spec); err != nil || spec.TaskType.Output() != job.NextTokens {
 			return err
 		}
 		return writeStopTokens(tmp)
@@ -186,7 +198,10 @@ func copyFiles(dir, baseDir string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err = cmp.Or(err, os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644)); err != nil {
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644)
+		}
+		if err != nil {
 			return fmt.Errorf("copy %s of the base model: %w", name, err)
 		}
 	}

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -102,12 +101,12 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = cmp.Or(err, base.Close()) }()
+	defer func() { err = errors.Join(err, base.Close()) }()
 	result, err := safetensors.OpenDir(resultDir)
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = cmp.Or(err, result.Close()) }()
+	defer func() { err = errors.Join(err, result.Close()) }()
 	s.adjust = func(name string, x []float32) {
 		if names.Tied && name == names.LMHead+".weight" {
 			foldTiedScale(x, names.TiedScale)
@@ -116,7 +115,10 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 	infos := slices.DeleteFunc(slices.Clone(result.Tensors()), func(t safetensors.Info) bool { return !t.DType.Float() })
 	return writeModel(dir, infos, shardSize, func(t safetensors.Info, dst []float32) error {
 		inBase, err := counterpart(base, names, t)
-		if err = cmp.Or(err, result.Float32(t.Name, dst)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := result.Float32(t.Name, dst); err != nil {
 			return err
 		}
 		return s.apply(dst, t.Name, base, inBase)
@@ -145,7 +147,10 @@ func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (st
 
 // copyDescription copies what a model's directory has besides its weights.
 func copyDescription(dir, from string) error {
-	if err := cmp.Or(copyFiles(dir, from), copyNamedTemplates(dir, from, job.Spec{})); err != nil {
+	if err := copyFiles(dir, from); err != nil {
+		return err
+	}
+	if err := copyNamedTemplates(dir, from, job.Spec{}); err != nil {
 		return err
 	}
 	for _, name := range []string{configFile, metadataFile} {
@@ -153,7 +158,10 @@ func copyDescription(dir, from string) error {
 		if name == metadataFile && errors.Is(err, os.ErrNotExist) {
 			continue
 		}
-		if err = cmp.Or(err, os.WriteFile(filepath.Join(dir, name), text, 0o644)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
 			return err
 		}
 	}

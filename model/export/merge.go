@@ -2,6 +2,7 @@ package export
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -81,12 +82,13 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = cmp.Or(err, base.Close()) }()
+	defer func() { err = errors.Join(err, base.Close()) }()
 	m, infos, err := newMerging(base, baseDir, spec, trained)
 	if err != nil {
 		return "", err
 	}
-	m.scaler, spec.SaveDtype = s, dtypeName(infos)
+	m.scaler = s
+	spec.SaveDtype = dtypeName(infos)
 	if s != nil {
 		s.adjust = m.quantize
 	}
@@ -96,7 +98,10 @@ func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tens
 	}
 	return publishModel(dir, baseDir, config, spec, func(tmp string) (string, error) {
 		sum, err := writeModel(tmp, infos, maxSize, m.value)
-		return sum, cmp.Or(err, m.checkUsed())
+		if err != nil {
+			return "", err
+		}
+		return sum, m.checkUsed()
 	})
 }
 
@@ -165,8 +170,9 @@ func (m *merger) list(baseDir string, dtype safetensors.DType, own bool) (infos 
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	if weight, d := names.Pooler+".weight", names.Width; names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses &&
-		m.tensors[weight] == "" {
+	needsPooler := names.Pooler != "" && m.task.HasHead() && m.task.Output() != job.TokenClasses
+	if weight := names.Pooler + ".weight"; needsPooler && m.tensors[weight] == "" {
+		d := names.Width
 		infos = append(infos, safetensors.Info{Name: weight, Shape: []int{d, d}, DType: infos[0].DType},
 			safetensors.Info{Name: names.Pooler + ".bias", Shape: []int{d}, DType: infos[0].DType})
 	}

@@ -185,8 +185,9 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	for _, t := range tensors {
 		by[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
 	}
-	x, w0, b0, w2, b2 := by["embedding.weight"], by["transform.0.weight"], by["transform.0.bias"], by["transform.2.weight"],
-		by["transform.2.bias"]
+	x := by["embedding.weight"]
+	w0, b0 := by["transform.0.weight"], by["transform.0.bias"]
+	w2, b2 := by["transform.2.weight"], by["transform.2.bias"]
 	if len(tensors) != 5 || len(x.Shape) != 2 || len(w0.Shape) != 2 || len(w2.Shape) != 2 || w0.Shape[1] != x.Shape[1] ||
 		w2.Shape[1] != w0.Shape[0] || len(b0.Data) != w0.Shape[0] || len(b2.Data) != w2.Shape[0] {
 		return nil, fmt.Errorf("tensors %v are not the five of a prefix's network", names(tensors))
@@ -222,8 +223,11 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	rows, want := soft.Shape[0], 0
 	if p := a.Spec.Prefix; p != nil {
 		want = p.NumVirtualTokens
-	} else if want = a.Spec.Prompt.NumVirtualTokens; rows == 2*want { // for a model with an encoder
-		return nil
+	} else {
+		want = a.Spec.Prompt.NumVirtualTokens
+		if rows == 2*want { // for a model with an encoder
+			return nil
+		}
 	}
 	if rows != want {
 		return fmt.Errorf("tensor %q has %d rows; the configuration says %d", soft.Name, rows, want)

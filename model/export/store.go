@@ -45,7 +45,8 @@ func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Stor
 	return objstore.Counted(store, func(n int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if read += n; read/1e6 != (read-n)/1e6 {
+		read += n
+		if read/1e6 != (read-n)/1e6 {
 			j.Progress("export: reading the checkpoint, MB", min(read/1e6, total), total)
 		}
 	})

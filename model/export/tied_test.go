@@ -47,7 +47,8 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			checkLogits(t, "with the adapter", base, info.Spec, tensors, want.Logits)
 
 			merged := filepath.Join(t.TempDir(), "merged")
-			if _, err := mergeFully(merged, base, dir); want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
+			_, err = mergeFully(merged, base, dir)
+			if want.Base == "t5" && info.Spec.LoRA.ModulesToSave != nil {
 				if err == nil ||
 					!strings.Contains(err.Error(), "encoder.embed_tokens.weight") &&
 						!strings.Contains(err.Error(), "decoder.embed_tokens.weight") {

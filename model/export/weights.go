@@ -2,9 +2,9 @@ package export
 
 import (
 	"bufio"
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -38,8 +38,11 @@ func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
 		return err
 	}
 	w := bufio.NewWriter(io.MultiWriter(f, h))
-	err = cmp.Or(write(w), w.Flush())
-	if err = cmp.Or(err, f.Close()); err != nil {
+	err = write(w)
+	if err == nil {
+		err = w.Flush()
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
 	return nil
@@ -73,7 +76,7 @@ func copyFileTo(w io.Writer, path string) error {
 		return err
 	}
 	_, err = io.Copy(w, f)
-	return cmp.Or(err, f.Close())
+	return errors.Join(err, f.Close())
 }
 
 // isNotFinite reports whether x is NaN or infinite.

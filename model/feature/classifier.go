@@ -76,7 +76,9 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	if r.Summary, err = c.fit(vectors, targets, s); err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
-	r.Trainable, r.Loss, r.Speed = len(c.weights)+len(c.bias), c.meanLoss(vectors, targets), t.speed
+	r.Trainable = len(c.weights) + len(c.bias)
+	r.Loss = c.meanLoss(vectors, targets)
+	r.Speed = t.speed
 	r.SHA256, err = c.save(t.Out)
 	return r, err
 }
@@ -252,12 +254,17 @@ func (c *Classifier) save(dir string) (string, error) {
 		{Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias},
 	}
 	info, err := json.MarshalIndent(c, "", "  ")
-	if err = cmp.Or(err, safetensors.Write(&weights, safetensors.F32, tensors)); err != nil {
+	if err != nil {
+		return "", err
+	}
+	if err := safetensors.Write(&weights, safetensors.F32, tensors); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
-		return cmp.Or(durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644),
-			durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644))
+		if err := durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644); err != nil {
+			return err
+		}
+		return durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644)
 	})
 }
 
@@ -268,7 +275,11 @@ func Load(dir string) (*Classifier, error) {
 		return nil, err
 	}
 	c := &Classifier{}
-	switch err := cmp.Or(json.Unmarshal(text, c), job.CheckBaseBits(c.BaseBits)); {
+	err = json.Unmarshal(text, c)
+	if err == nil {
+		err = job.CheckBaseBits(c.BaseBits)
+	}
+	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format:

@@ -80,7 +80,8 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 
 // flatten copies tensors into the session's flat order.
 func (a *Model) flatten(tensors []safetensors.Tensor) ([]float32, error) {
-	params, offsets := []checkpoint.Param(nil), map[string]int{}
+	var params []checkpoint.Param
+	offsets := map[string]int{}
 	for _, p := range a.session().Params() {
 		params = append(params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 		offsets[p.Name] = p.Offset

@@ -62,7 +62,9 @@ func (f *follower) next(logits []float32) int32 {
 		f.Fits, f.Wanted = false, f.with(best)
 		return best
 	}
-	f.chosen, f.Tokens, f.Gap = append(f.chosen, token), f.Tokens+1, max(f.Gap, float64(logits[best]-logits[token]))
+	f.chosen = append(f.chosen, token)
+	f.Tokens++
+	f.Gap = max(f.Gap, float64(logits[best]-logits[token]))
 	return token
 }
 

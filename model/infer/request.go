@@ -46,10 +46,9 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 		return err
 	}
 	if room := r.Model.answerLength(p, config); len(p.tokens)+room > r.Model.Context() {
-		return &PromptError{
-			Reason: fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
-				len(p.tokens), room, r.Model.Context()),
-		}
+		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context of %d",
+			len(p.tokens), room, r.Model.Context())
+		return &PromptError{Reason: reason}
 	}
 	return nil
 }
@@ -71,7 +70,8 @@ func groupRequests(requests []Request, config GenerationConfig) (prompts []promp
 		length := r.Model.answerLength(prompts[i], config)
 		at := slices.IndexFunc(groups, func(g group) bool { return g.model == r.Model && g.maxNewTokens == length })
 		if at < 0 {
-			at, groups = len(groups), append(groups, group{r.Model, length, nil})
+			at = len(groups)
+			groups = append(groups, group{r.Model, length, nil})
 		}
 		groups[at].numbers = append(groups[at].numbers, i)
 	}

@@ -103,9 +103,11 @@ func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, no
 	for i, lane := range slices.Backward(lanes) { // the last lanes are the likeliest to be on the device, and make room
 		k := slices.IndexFunc(totals, func(t *total) bool { return t.Rounder == lane.on })
 		if k < 0 {
-			k, totals = len(totals), append(totals, &total{Rounder: lane.on, quantizer: q, exps: exps, host: sum, mu: &mu})
+			k = len(totals)
+			totals = append(totals, &total{Rounder: lane.on, quantizer: q, exps: exps, host: sum, mu: &mu})
 		}
-		totals[k].lanes, totals[k].noise = append(totals[k].lanes, lane), append(totals[k].noise, noise[i])
+		totals[k].lanes = append(totals[k].lanes, lane)
+		totals[k].noise = append(totals[k].noise, noise[i])
 	}
 	errs := make([]error, len(totals))
 	var devices sync.WaitGroup

@@ -71,7 +71,8 @@ func (t *total) add(lane *Lane, noise job.RandomKey) (err error) {
 	}
 	outputs, err := t.run(lane.values, key)
 	if err == nil {
-		err, t.sum = backend.Free(t.sum), outputs[0]
+		err = backend.Free(t.sum)
+		t.sum = outputs[0]
 	}
 	return errors.Join(err, key.Finalize())
 }

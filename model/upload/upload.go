@@ -205,7 +205,10 @@ func (m manifest) fetch(ctx context.Context, store objstore.Store, dir string, p
 		return err
 	}
 	for _, f := range m.Files {
-		err := f.fetch(ctx, store, dir+".part", func(n int64) { done += n; progress(done, total) })
+		err := f.fetch(ctx, store, dir+".part", func(n int64) {
+			done += n
+			progress(done, total)
+		})
 		if err != nil {
 			return err
 		}

@@ -103,7 +103,8 @@ func (d *Device) load(b *buffer, upTo role) error {
 // admit notes that a buffer is on the device.
 func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	d.clock++
-	b.onDevice, b.lastUse, d.resident[b] = onDevice, d.clock, true
+	b.onDevice, b.lastUse = onDevice, d.clock
+	d.resident[b] = true
 	d.reserve(b.size())
 }
 
@@ -165,7 +166,8 @@ func (d *Device) release(b *buffer) error {
 	if onDevice == nil {
 		return nil
 	}
-	b.onDevice, d.used = nil, d.used-b.size()
+	b.onDevice = nil
+	d.used -= b.size()
 	delete(d.resident, b)
 	return onDevice.Finalize()
 }

@@ -58,7 +58,8 @@ func (p *program) Execute(inputs []compute.Buffer, _ []bool, _ compute.DeviceNum
 func (d *Device) pin(all []*buffer) (unpin func()) {
 	for _, b := range all {
 		d.clock++
-		b.pins, b.lastUse = b.pins+1, d.clock
+		b.pins++
+		b.lastUse = d.clock
 	}
 	return func() {
 		for _, b := range all {

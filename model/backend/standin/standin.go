@@ -109,7 +109,8 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	outputs, err := p.Executable.Execute(onHost, donate, number)
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
-		outputs[i], need = &buffer{b, d, size}, need-size
+		outputs[i] = &buffer{b, d, size}
+		need -= size
 	}
 	d.used.Add(-need) // the outputs stay
 	return outputs, err

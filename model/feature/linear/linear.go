@@ -60,8 +60,14 @@ func Problem(loss func(x, grad []float64) float64) optimize.Problem {
 		}
 	}
 	return optimize.Problem{
-		Func: func(x []float64) float64 { both(x); return value },
-		Grad: func(grad, x []float64) { both(x); copy(grad, last) },
+		Func: func(x []float64) float64 {
+			both(x)
+			return value
+		},
+		Grad: func(grad, x []float64) {
+			both(x)
+			copy(grad, last)
+		},
 	}
 }
 
