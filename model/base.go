@@ -61,7 +61,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 		}
 		slots := slices.Concat(r.cache...)
 		for i, shape := range backend.ShapesOf(slots) {
-			x, err := floats(slots[i]) // [1, H, T, hd]
+			x, err := backend.Download[float32](slots[i]) // [1, H, T, hd]
 			if err != nil {
 				return err
 			}

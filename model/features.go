@@ -45,9 +45,6 @@ func (m *Model) hidden(p nn.Params, in inputs) *Node {
 	return m.arch.Hidden(p, nn.Sequence{X: m.arch.Embed(p, in.tokens), Positions: in.positions, Mask: in.mask})
 }
 
-// Width returns the length of a vector.
-func (e *Encoder) Width() int { return e.session.model.config.Width }
-
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
 // Mask. Pooling cls needs padding on the right.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) {

@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
@@ -63,7 +64,7 @@ func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err
 			if err != nil || s.task.outputs == 0 {
 				return err
 			}
-			outputs, err = floats(buffers[1])
+			outputs, err = backend.Download[float32](buffers[1])
 			return err
 		})
 	})
@@ -138,7 +139,8 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
 	}
 	if err == nil && key.target > 0 {
-		err = r.upload(s.task.decoder(in), shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))
+		decoder := slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
+		err = r.upload(decoder, shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.close())

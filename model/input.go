@@ -181,11 +181,6 @@ func (t task) batch(in shard.Batch) []int32 {
 	return all
 }
 
-// decoder returns a program's second input: the decoder's tokens, then its targets.
-func (t task) decoder(in shard.Batch) []int32 {
-	return slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
-}
-
 // targetsOrNone returns the batch's targets, or n without a loss if it has none.
 func targetsOrNone(in shard.Batch, n int) []int32 {
 	if in.Targets == nil {

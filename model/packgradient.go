@@ -62,8 +62,7 @@ func (g packGradient) addTo(add adder, p pack, shared bool) error {
 // hostMemory returns the numbers in b; shared means that b's memory is the host's.
 func hostMemory[T float32 | int32](b compute.Buffer, shared bool) ([]T, error) {
 	if !shared {
-		in := make([]T, backend.ShapesOf([]compute.Buffer{b})[0].Size())
-		return in, b.ToFlatData(in)
+		return backend.Download[T](b)
 	}
 	memory, err := b.Data()
 	if err != nil {

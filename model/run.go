@@ -87,13 +87,7 @@ func (r *pass) numbers() ([]float32, error) {
 	if err != nil {
 		return nil, err
 	}
-	return floats(all[0])
-}
-
-// floats returns the numbers in a buffer.
-func floats(b compute.Buffer) ([]float32, error) {
-	all := make([]float32, backend.ShapesOf([]compute.Buffer{b})[0].Size())
-	return all, b.ToFlatData(all)
+	return backend.Download[float32](all[0])
 }
 
 // forward runs all units but the last, and returns its input.

@@ -129,7 +129,7 @@ func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	if len(outputs) > 1 {
 		b.mask = r.take(outputs[1:])
 	}
-	logits, err = floats(outputs[0])
+	logits, err = backend.Download[float32](outputs[0])
 	for _, buffer := range old {
 		if !slices.Contains(new, buffer) {
 			err = errors.Join(err, buffer.Finalize())

@@ -231,7 +231,7 @@ func (t *trainables) readPack(k int) ([]float32, error) {
 		}
 	}
 	if t.formatOf(t.packs[k]) == precision.Float32 {
-		return floats(t.weights[k])
+		return backend.Download[float32](t.weights[k])
 	}
 	all := slices.Clone(t.packs[k].of(t.flat, 0))
 	half := make([]bfloat16.BFloat16, len(all))

@@ -25,8 +25,7 @@ func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 		return len(us.stacks), nil
 	case kind == tokenEmbeddings:
 		return 0, nil
-	case !us.hasDecoder:
-	case kind == stepLogits:
+	case us.hasDecoder && kind == stepLogits:
 		return 1, us.stacks[1:]
 	}
 	return 0, us.stacks

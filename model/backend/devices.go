@@ -60,11 +60,16 @@ func (o Options) usable(count int) ([]int, error) {
 	if len(o.Devices) > 0 {
 		return o.Devices, nil
 	}
-	all := make([]int, count)
+	return sequence(count), nil
+}
+
+// sequence returns 0, 1, ..., n-1.
+func sequence(n int) []int {
+	all := make([]int, n)
 	for i := range all {
 		all[i] = i
 	}
-	return all, nil
+	return all
 }
 
 // DeviceList is a flag.Value for Options.Devices, as in 0,2,3.

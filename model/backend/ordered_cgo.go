@@ -115,15 +115,6 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 	return a, err
 }
 
-// sequence returns 0, 1, ..., n-1.
-func sequence(n int) []int {
-	all := make([]int, n)
-	for i := range all {
-		all[i] = i
-	}
-	return all
-}
-
 // typedFFI is the api_version of custom calls that use XLA's foreign function interface.
 const typedFFI = 4
 

@@ -74,6 +74,12 @@ func ShapesOf(all []compute.Buffer) (out []shapes.Shape) {
 	return out
 }
 
+// Download copies a buffer's elements to the host.
+func Download[T any](b compute.Buffer) ([]T, error) {
+	x := make([]T, ShapesOf([]compute.Buffer{b})[0].Size())
+	return x, b.ToFlatData(x)
+}
+
 // Free frees buffers; some may be nil.
 func Free(all ...compute.Buffer) (err error) {
 	for _, b := range all {

@@ -104,13 +104,13 @@ func (t trial) run(ctx context.Context) (TestResult, error) {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	t.kill(cmd, ended)
+	kill(cmd, ended)
 	return TestResult{}, err
 }
 
 // kill kills the process. One that hangs in the driver cannot be killed: it is left
 // behind, with the goroutine that waits for it.
-func (t trial) kill(cmd *exec.Cmd, ended <-chan error) {
+func kill(cmd *exec.Cmd, ended <-chan error) {
 	_ = cmd.Process.Kill()
 	select {
 	case <-ended:

@@ -122,10 +122,7 @@ func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
 	for i, x := range logits {
 		all[i] = float32(float64(x) - largest - math.Log(sum))
 	}
-	if p := s.config.RepetitionPenalty; p != 0 && p != 1 {
-		return penalise(all, slices.Concat(s.tokens, added), float32(p))
-	}
-	return all
+	return s.config.penalize(all, slices.Concat(s.tokens, added))
 }
 
 // canStop reports whether no unfinished text can beat the complete ones, by the rules of

@@ -76,14 +76,11 @@ type candidate struct {
 // temperature, top-k and top-p in transformers' order. text is prompt n with its new
 // tokens.
 func (p Strategy) next(logits []float32, text []int32, n int) int32 {
-	penalised := logits
-	if p.RepetitionPenalty != 0 && p.RepetitionPenalty != 1 {
-		penalised = penalise(logits, text, float32(p.RepetitionPenalty))
-	}
+	penalized := p.penalize(logits, text)
 	if p.Temperature == 0 {
-		return int32(Argmax(penalised))
+		return int32(Argmax(penalized))
 	}
-	candidates := p.candidates(penalised)
+	candidates := p.candidates(penalized)
 	u := float64(job.NewRandomKey(p.Seed, job.ForSampling, uint64(n)).Uniform(uint64(len(text))))
 	for _, c := range candidates[:len(candidates)-1] {
 		u -= c.logit
@@ -94,8 +91,12 @@ func (p Strategy) next(logits []float32, text []int32, n int) int32 {
 	return candidates[len(candidates)-1].token
 }
 
-// penalise applies a repetition penalty to the tokens of a text.
-func penalise(logits []float32, text []int32, penalty float32) []float32 {
+// penalize applies the repetition penalty to the tokens of a text.
+func (p Strategy) penalize(logits []float32, text []int32) []float32 {
+	if p.RepetitionPenalty == 0 || p.RepetitionPenalty == 1 {
+		return logits
+	}
+	penalty := float32(p.RepetitionPenalty)
 	out := slices.Clone(logits)
 	for _, token := range text {
 		if x := logits[token]; x > 0 {

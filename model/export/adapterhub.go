@@ -3,6 +3,7 @@ package export
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -130,9 +131,7 @@ func (f factors) MarshalJSON() ([]byte, error) {
 		return json.Marshal(f.all)
 	}
 	keys := map[string]float64{otherLayers: f.all}
-	for layer, factor := range f.each {
-		keys[layer] = factor
-	}
+	maps.Copy(keys, f.each)
 	return json.Marshal(keys)
 }
 
@@ -161,7 +160,7 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		return "", err
 	}
 	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
-		if sum, err = writeWeights(filepath.Join(tmp, hubWeightsFile), safetensors.F32, bottlenecks); err != nil {
+		if sum, err = writeWeights(filepath.Join(tmp, hubWeightsFile), bottlenecks); err != nil {
 			return err
 		}
 		if err := writeConfig(filepath.Join(tmp, adapterConfigFile), c); err != nil {
@@ -178,7 +177,7 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 
 // writeHead adds a classifier's head to dir, and returns the hash of both files.
 func (a AdapterInfo) writeHead(dir string, c hubConfig, head []safetensors.Tensor) (sum string, err error) {
-	if _, err := writeWeights(filepath.Join(dir, hubHeadFile), safetensors.F32, head); err != nil {
+	if _, err := writeWeights(filepath.Join(dir, hubHeadFile), head); err != nil {
 		return "", err
 	}
 	if err := writeConfig(filepath.Join(dir, hubHeadConfigFile), a.hubHead(c)); err != nil {

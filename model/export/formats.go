@@ -166,7 +166,7 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
 	}
 	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
-		if sum, err = writeWeights(filepath.Join(tmp, adapterWeightsFile), safetensors.F32, tensors); err != nil {
+		if sum, err = writeWeights(filepath.Join(tmp, adapterWeightsFile), tensors); err != nil {
 			return err
 		}
 		if err := os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644); err != nil {

@@ -49,9 +49,6 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 	if err != nil {
 		return "", err
 	}
-	if sameDir(dir, baseDir) {
-		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
-	}
 	data := map[string][]float32{}
 	var infos []safetensors.Info
 	for _, t := range tensors {
@@ -74,6 +71,9 @@ func writeFullModel(dir, baseDir string, spec job.Spec, tensors []safetensors.Te
 func publishModel(
 	dir, baseDir string, config []byte, spec job.Spec, write func(tmp string) (sum string, err error),
 ) (sum string, err error) {
+	if sameDir(dir, baseDir) {
+		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
+	}
 	err = publish(dir, checkEarlierModel, func(tmp string) error {
 		if sum, err = write(tmp); err != nil {
 			return err

@@ -38,15 +38,11 @@ func GGUF(dir, weights string) (path, note string, err error) {
 	if note, err = gguf.Write(dir, path, gguf.Options{Weights: weights, Chat: input.IsChat()}); err != nil {
 		return "", "", err
 	}
-	return path, note, writeModelfile(dir, filepath.Base(path), tok, input.System)
-}
-
-func writeModelfile(dir, file string, tok *tokenizer.Tokenizer, usualSystem string) error {
-	text, err := modelfileOf(file, tok, usualSystem)
+	text, err := modelfileOf(filepath.Base(path), tok, input.System)
 	if err != nil {
-		return err
+		return "", "", err
 	}
-	return durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
+	return path, note, durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
 }
 
 // modelfileOf returns Ollama's description of a model (https://docs.ollama.com/modelfile). Its template is the model's chat

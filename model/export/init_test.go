@@ -55,7 +55,7 @@ func TestAJobStartsFromAnAdapter(t *testing.T) {
 					t.Errorf("tensor %s is not that of the file", x.Name)
 				}
 			}
-			sum, err := writeWeights(t.TempDir()+"/w", safetensors.F32, tensors)
+			sum, err := writeWeights(t.TempDir()+"/w", tensors)
 			if err != nil || sum != b.SHA256 {
 				t.Errorf("SHA-256 %s, of an export %s, %v", b.SHA256, sum, err)
 			}

@@ -75,9 +75,6 @@ type merger struct {
 // formula, or in place of the base's own. If the spec has no SaveDtype, the weights are
 // stored as in the base. s may be nil.
 func mergeWeights(dir, baseDir string, spec job.Spec, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
-	if sameDir(dir, baseDir) {
-		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
-	}
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
 		return "", err

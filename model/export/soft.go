@@ -13,10 +13,7 @@ import (
 	"carillon/methods"
 )
 
-const (
-	promptKey  = "prompt_embeddings"
-	softPrefix = "base_model." // starts the keys of modules that are saved beside a prompt or a prefix
-)
+const promptKey = "prompt_embeddings"
 
 var (
 	_ = addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parseSoftPrompt, checkSoftPrompt})

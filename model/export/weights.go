@@ -20,14 +20,14 @@ var dtypes = map[string]safetensors.DType{
 	"": safetensors.F32, "float32": safetensors.F32, "float16": safetensors.F16, "bfloat16": safetensors.BF16,
 }
 
-// writeWeights writes a weights file and returns its SHA-256 in hex, which identifies the
+// writeWeights writes a float32 weights file and returns its SHA-256 in hex, which identifies the
 // export.
-func writeWeights(path string, dtype safetensors.DType, tensors []safetensors.Tensor) (sum string, err error) {
+func writeWeights(path string, tensors []safetensors.Tensor) (sum string, err error) {
 	if len(tensors) == 0 {
 		return "", fmt.Errorf("%s: there is no tensor to export", path)
 	}
 	h := sha256.New()
-	err = writeFile(path, h, func(w io.Writer) error { return safetensors.Write(w, dtype, tensors) })
+	err = writeFile(path, h, func(w io.Writer) error { return safetensors.Write(w, safetensors.F32, tensors) })
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 

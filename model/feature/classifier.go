@@ -85,7 +85,11 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 
 // encode computes the vectors of the examples [from, to).
 func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
-	examples, width, done := t.examples(from, to), t.Base.Width, from
+	examples := make([]shard.Example, to-from)
+	for i := range examples {
+		examples[i] = t.Data.Example(from + i)
+	}
+	width, done := t.Base.Width, from
 	byExample := make([][]float32, len(examples))
 	for batch, in := range shard.Batches(examples, t.Base.Context, math.MaxInt) {
 		t.Progress("encoding", done, t.Data.Len())

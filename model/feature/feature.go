@@ -93,12 +93,3 @@ func (t *training) vectors(kind string, n int, compute func(from, to int) ([]flo
 	t.speed = float64(n) / time.Since(began).Seconds()
 	return openVectors(path, n, t.Base.Width)
 }
-
-// examples returns the training examples [from, to).
-func (t *training) examples(from, to int) []shard.Example {
-	all := make([]shard.Example, to-from)
-	for i := range all {
-		all[i] = t.Data.Example(from + i)
-	}
-	return all
-}

@@ -42,7 +42,15 @@ func writeVectors(path string, examples int, compute func(from, to int) ([]float
 	defer f.Cleanup()
 	hash := sha256.New()
 	for from := 0; from < examples; from += examplesInBlock {
-		if err := writeBlock(io.MultiWriter(f, hash), from, min(from+examplesInBlock, examples), compute); err != nil {
+		to := min(from+examplesInBlock, examples)
+		vectors, err := compute(from, to)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(vectors, func(x float32) bool { return x-x != 0 }); i >= 0 {
+			return fmt.Errorf("a vector of the examples %d to %d has %v; expected finite numbers", from, to-1, vectors[i])
+		}
+		if err := binary.Write(io.MultiWriter(f, hash), binary.LittleEndian, vectors); err != nil {
 			return err
 		}
 	}
@@ -50,17 +58,6 @@ func writeVectors(path string, examples int, compute func(from, to int) ([]float
 		return err
 	}
 	return f.Replace()
-}
-
-func writeBlock(w io.Writer, from, to int, compute func(from, to int) ([]float32, error)) error {
-	vectors, err := compute(from, to)
-	if err != nil {
-		return err
-	}
-	if i := slices.IndexFunc(vectors, func(x float32) bool { return x-x != 0 }); i >= 0 {
-		return fmt.Errorf("a vector of the examples %d to %d has %v; expected finite numbers", from, to-1, vectors[i])
-	}
-	return binary.Write(w, binary.LittleEndian, vectors)
 }
 
 // openVectors maps a file of n vectors, and checks its hash.

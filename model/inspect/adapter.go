@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"context"
 	"encoding/json"
 	"path/filepath"
 
@@ -11,7 +10,7 @@ import (
 
 // describeAdapter describes an adapter. If it is of an unsupported kind, the report has
 // what can be read of it.
-func describeAdapter(_ context.Context, r *Report) error {
+func describeAdapter(r *Report) error {
 	r.Kind = Adapter
 	r.setProblem(r.readWeights())
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "adapter_config.json"), bounded.Config)
@@ -44,7 +43,7 @@ func describeAdapter(_ context.Context, r *Report) error {
 }
 
 // describeClassifier describes a classifier of method feature.
-func describeClassifier(_ context.Context, r *Report) error {
+func describeClassifier(r *Report) error {
 	r.Kind, r.Method = Classifier, "feature"
 	r.setProblem(r.readWeights())
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "feature.json"), bounded.Config)

@@ -122,11 +122,11 @@ func Open(ctx context.Context, dir string) (Report, error) {
 	case Words:
 		r.Kind, r.Method = Classifier, Words
 	case Classifier:
-		err = describeClassifier(ctx, &r)
+		err = describeClassifier(&r)
 	case Adapter:
-		err = describeAdapter(ctx, &r)
+		err = describeAdapter(&r)
 	case Model:
-		err = describeModel(ctx, &r)
+		err = describeModel(&r)
 	case Run:
 		err = describeRun(ctx, &r)
 	default:

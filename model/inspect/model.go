@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"os"
@@ -16,7 +15,7 @@ import (
 
 // describeModel describes a model. If its family is not supported, the report has what its
 // configuration and its files say.
-func describeModel(ctx context.Context, r *Report) error {
+func describeModel(r *Report) error {
 	r.Kind = Model
 	r.setProblem(r.readWeights())
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "config.json"), bounded.Config)
@@ -30,14 +29,14 @@ func describeModel(ctx context.Context, r *Report) error {
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
 	r.Family, r.Architectures, r.Vocab = keys.Type, keys.Architectures, keys.Vocab
-	r.readModel(ctx)
+	r.readModel()
 	r.readTokenizer()
 	return nil
 }
 
 // readModel adds what package model finds in the configuration and the tensors. A
 // directory without weights is taken for one to start from random weights.
-func (r *Report) readModel(ctx context.Context) {
+func (r *Report) readModel() {
 	spec := job.Spec{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}
 	f, err := model.Inspect(spec)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
@@ -87,12 +88,10 @@ func tokenizerOf(r Report) string {
 // tensorTypes lists the data types of tensors, in order of first use.
 func tensorTypes(tensors []Tensor) string {
 	var list []string
-	seen := map[string]bool{}
 	for _, t := range tensors {
-		if !seen[t.Type] {
+		if !slices.Contains(list, t.Type) {
 			list = append(list, t.Type)
 		}
-		seen[t.Type] = true
 	}
 	return strings.Join(list, " and ")
 }

@@ -65,7 +65,7 @@ func (r Rounder) exponents(values compute.Buffer) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	exps, err := download[byte](outputs[0])
+	exps, err := backend.Download[byte](outputs[0])
 	return exps, errors.Join(err, backend.Free(outputs...))
 }
 
@@ -82,9 +82,9 @@ func (g *Lane) Close() error { return g.values.Finalize() }
 // Values returns the gradient, and zeros up to the end of its last block.
 func (g *Lane) Values() ([]float32, error) {
 	if shape, _ := g.values.Shape(); shape.DType == dtypes.Float32 {
-		return download[float32](g.values)
+		return backend.Download[float32](g.values)
 	}
-	half, err := download[bfloat16.BFloat16](g.values)
+	half, err := backend.Download[bfloat16.BFloat16](g.values)
 	values := make([]float32, len(half))
 	parallel.Chunks(len(half), chunk, func(from, to int) {
 		for i := from; i < to; i++ {
@@ -133,8 +133,3 @@ func (e *DeviceError) Unwrap() error { return e.Err }
 
 // chunk is how many numbers are worth a goroutine.
 const chunk = 1 << 17
-
-func download[T any](b compute.Buffer) ([]T, error) {
-	x := make([]T, backend.ShapesOf([]compute.Buffer{b})[0].Size())
-	return x, b.ToFlatData(x)
-}

@@ -107,7 +107,7 @@ func (t *total) bringDown() error {
 }
 
 func addToHost[T int16 | int32](t *total) error {
-	x, err := download[T](t.sum)
+	x, err := backend.Download[T](t.sum)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	parallel.Chunks(len(t.host), chunk, func(from, to int) {

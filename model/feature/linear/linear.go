@@ -40,11 +40,7 @@ type Model struct {
 
 // modelOf splits weights [outputs, width+1] into a model of n classes.
 func modelOf(w []float64, width, n int) *Model {
-	m := &Model{Classes: n}
-	for v := range slices.Chunk(w, width+1) {
-		m.W = append(m.W, v)
-	}
-	return m
+	return &Model{Classes: n, W: slices.Collect(slices.Chunk(w, width+1))}
 }
 
 // Problem makes a problem for gonum from a function that returns the loss and fills grad.
