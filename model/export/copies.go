@@ -54,7 +54,7 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 			return fmt.Errorf("tensor %s belongs to no parameter of the base model", c.Name)
 		}
 		t := base.Tensors()[i]
-		if len(t.Shape) == 2 && t.Shape[1] == c.Shape[1] && t.Shape[0] != c.Shape[0] {
+		if len(t.Shape) == 2 && len(c.Shape) == 2 && t.Shape[1] == c.Shape[1] && t.Shape[0] != c.Shape[0] {
 			return fmt.Errorf("its %s has a row for each of %d tokens, and the base model has %d tokens: "+
 				"expected the base model to which tokens were added before the training, saved with its tokenizer", c.Name, c.Shape[0],
 				t.Shape[0])

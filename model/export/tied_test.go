@@ -112,6 +112,7 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 			func() { c.Shape = []int{c.Shape[0] + 2, c.Shape[1]} },
 			"has a row for each of 258 tokens, and the base model has 256 tokens: expected the base model to which tokens were added",
 		},
+		{func() { c.Shape = c.Shape[:1] }, "differs from the base model's"},
 		{func() { c.Name = "other.weight" }, "tensor other.weight belongs to no parameter"},
 	} {
 		tt.change()
