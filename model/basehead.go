@@ -12,8 +12,8 @@ import (
 	"carillon/nn"
 )
 
-// headUse says what a task does with the head of a base model that was already tuned for classes, numbers or
-// anything else but language modelling.
+// headUse says whether a task reuses the head of a base model that was already fine-tuned for classification, regression or anything
+// other than language modelling.
 type headUse uint8
 
 const (
@@ -23,14 +23,14 @@ const (
 	replacedHead                // the task has a new head, or that of a language model
 )
 
-// useOfHead decides what becomes of the base model's head.
+// useOfHead decides whether the base model's head is kept or replaced.
 func (t task) useOfHead(arch families.Architecture) headUse {
 	switch own := ownTask(arch); {
 	case arch.Describe().OtherHead != "":
 		return replacedHead
 	case own.outputs == 0:
 		return noHead
-	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && standFor(own.labels, t.labels) && !t.newHead:
+	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
 	case own.name.Output() == job.Number && t.name.Output() == job.OneClass && slices.Equal(t.labels, []string{"0", "1"}):
 		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
@@ -38,9 +38,9 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 	return replacedHead
 }
 
-// standFor reports whether two lists of one length can name the same classes: the names are equal but for upper and
-// lower case, or one list has only numbers.
-func standFor(a, b []string) bool {
+// sameClasses reports whether two lists of one length can name the same classes: the names are equal apart from
+// case, or one list has only numbers.
+func sameClasses(a, b []string) bool {
 	return slices.EqualFunc(a, b, strings.EqualFold) || numbered(a) || numbered(b)
 }
 
@@ -60,12 +60,12 @@ func (t task) checkOrder(own task) error {
 	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
 	if t.name.Output() == own.name.Output() && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
 		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; "+
-			"give the recipe's labels the base model's order", own, t)
+			"list the recipe's labels in the base model's order", own, t)
 	}
 	return nil
 }
 
-// headNote tells people what becomes of the base model's head. It is "" if there is none.
+// headNote tells the user what happens to the base model's head. It is "" if there is none.
 func (t task) headNote(arch families.Architecture, method job.Method) string {
 	head := "the base model's head for " + cmp.Or(arch.Describe().OtherHead, ownTask(arch).String())
 	switch {
@@ -83,8 +83,8 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
 }
 
-// lacksPooler reports whether a graph with these parameters has a pooler that the files lack, as those of a BERT for
-// questions do.
+// lacksPooler reports whether a graph with these parameters has a pooler that the files lack, as the files of a question-answering
+// BERT do.
 func (m *Model) lacksPooler(decls []nn.Decl) bool {
 	weight := m.arch.Describe().Pooler + ".weight"
 	return !m.options.ReinitWeights && !m.has(weight) && slices.ContainsFunc(decls, func(d nn.Decl) bool { return d.Name == weight })

@@ -19,18 +19,18 @@ func ConfigError(path string, err error) error {
 	case typeError.Field == "":
 		return fmt.Errorf("%s: a JSON %s, expected an object", path, typeError.Value)
 	}
-	return fmt.Errorf("%s: %s is a JSON %s, expected %s", path, typeError.Field, typeError.Value, inWords(typeError.Type))
+	return fmt.Errorf("%s: %s is a JSON %s, expected %s", path, typeError.Field, typeError.Value, jsonTypeName(typeError.Type))
 }
 
-// inWords describes a Go type as a JSON value.
-func inWords(t reflect.Type) string {
+// jsonTypeName describes a Go type as a JSON value.
+func jsonTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Bool:
 		return "true or false"
 	case reflect.String:
 		return "a string"
 	case reflect.Int, reflect.Int64, reflect.Uint64:
-		return "a whole number"
+		return "an integer"
 	case reflect.Float64, reflect.Float32:
 		return "a number"
 	case reflect.Slice:

@@ -22,8 +22,8 @@ func (m *Model) outline(method nn.Method, t task) (outline, error) {
 	return o, cmp.Or(m.checkHead(t, o.decls), m.checkDevice(t, o))
 }
 
-// checkTrainable refuses a method that trains far more than the model has. An adapter from a
-// stranger could otherwise fill the memory with a rank that its tensors do not have.
+// checkTrainable rejects a method that trains far more than the model has. An untrusted adapter
+// could otherwise fill the memory with a rank that its tensors do not have.
 func (m *Model) checkTrainable(decls []nn.Decl) error {
 	total := 0.0
 	for _, d := range decls {
@@ -37,13 +37,13 @@ func (m *Model) checkTrainable(decls []nn.Decl) error {
 	}
 	if total > 4*float64(m.config.Parameters)+1<<24 {
 		return fmt.Errorf(
-			"the method would train %.0f parameters, but the model has only %d; expected a smaller rank or size in the method's settings",
+			"the method would train %.0f parameters, but the model has only %d; reduce the rank or size in the method's settings",
 			total, m.config.Parameters)
 	}
 	return nil
 }
 
-// checkHead refuses a language model without its head: a random one would generate noise.
+// checkHead rejects a language model without its head: a random one would generate noise.
 // A classifier may have a new head.
 func (m *Model) checkHead(t task, decls []nn.Decl) error {
 	if t.outputs > 0 || m.options.ReinitWeights {

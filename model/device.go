@@ -34,7 +34,7 @@ func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
 	s.model.device.Prefetch(append(next, saved...))
 }
 
-// park says that buffers are not needed until the backward pass has come further.
+// park says that buffers are not needed until later in the backward pass.
 func (r *pass) park(all ...compute.Buffer) {
 	if d := r.session.model.device; d != nil {
 		d.Park(all)
@@ -44,7 +44,7 @@ func (r *pass) park(all ...compute.Buffer) {
 // roundingLimit is the size of a gradient above which a device rounds it itself. Tests change it.
 var roundingLimit = 1 << 25
 
-// RoundsOnDevice reports whether a training must use Keep and rounding.SumLanes, instead of Next and the host's quantizer. That
+// RoundsOnDevice reports whether training must use Keep and rounding.SumLanes, instead of Next and the host's quantizer. That
 // follows from the model, the method and the kind of backend, so it is the same for all nodes.
 func (s *Session) RoundsOnDevice() bool {
 	return backend.IsDevice(s.model.backendKind) && s.trainables.size > roundingLimit
@@ -103,15 +103,15 @@ func (m *Model) checkDevice(t task, o outline) error {
 		return fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle)
 	case m.backendKind == "": // not chosen yet
 	case t.bf16 && !backend.IsDevice(m.backendKind):
-		return fmt.Errorf("bf16 is true, and the backend is %s; expected %s or %s: bf16 is slower elsewhere",
+		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
 	case t.flash && m.backendKind == backend.TPU:
-		return fmt.Errorf("flash_attention is true, and the backend is %s; expected %s, or set it to false", m.backendKind, backend.CUDA)
+		return fmt.Errorf("flash_attention is true, and the backend is %s; use %s, or set it to false", m.backendKind, backend.CUDA)
 	}
 	return nil
 }
 
-// checkPadding refuses padding before a row's last token, which flash attention would attend to.
+// checkPadding rejects padding before a row's last token, which flash attention would attend to.
 func (t task) checkPadding(in shard.Batch) error {
 	for i := 1; t.flash && i < len(in.Mask); i++ {
 		if i%in.Len > 0 && in.Mask[i-1] == 0 && in.Mask[i] != 0 {

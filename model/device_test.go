@@ -49,9 +49,9 @@ func check(t *testing.T, err error) {
 
 // asIfLarge makes sessions compute gradients block by block, and round them on the device. The test cannot be parallel.
 func asIfLarge(t *testing.T) {
-	whole, part, rounding := wholeLimit, partSize, roundingLimit
-	t.Cleanup(func() { wholeLimit, partSize, roundingLimit = whole, part, rounding })
-	wholeLimit, partSize, roundingLimit = 0, 1, 0
+	whole, part, rounding := singlePartLimit, partSize, roundingLimit
+	t.Cleanup(func() { singlePartLimit, partSize, roundingLimit = whole, part, rounding })
+	singlePartLimit, partSize, roundingLimit = 0, 1, 0
 }
 
 // laneSums is a step's sum of three lanes, part by part. With onHost the host rounds the lanes.

@@ -31,7 +31,7 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
 	sums, errs := make([][sha256.Size]byte, len(all)), make([]error, len(all))
 	err := all[0].Reset()
-	disturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
+	perturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
 	var devices sync.WaitGroup
 	for i, s := range all {
 		devices.Go(func() { sums[i], errs[i] = testBatch{s, key, rows, target}.hashGradients(lengths, workers) })
@@ -86,8 +86,8 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 	return h.Sum(nil), errors.Join(err, b.Close())
 }
 
-// disturb adds small numbers, so that no product in the gradient has a factor 0.
-func disturb(flat []float32, key job.RandomKey) {
+// perturb adds small numbers, so that no product in the gradient has a factor 0.
+func perturb(flat []float32, key job.RandomKey) {
 	parallel.Chunks(len(flat), 1<<16, func(from, to int) {
 		for i := from; i < to; i++ {
 			flat[i] += float32(0.02 * (float64(key.Uniform(uint64(i))) - 0.4999))

@@ -194,6 +194,6 @@ func furthest(a, b []float32) float64 {
 // disturbed returns the initial trainable parameters with small numbers added, so that no gradient is zero.
 func disturbed(s *Session, key job.RandomKey) []float32 {
 	flat := s.Initial()
-	disturb(flat, key)
+	perturb(flat, key)
 	return flat
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // The loss terms keep a model near its base on general texts. On the task's own texts they would only hold the
-// task back, and guard little else. The base model writes these texts itself, so no data is needed, and they cover
+// task back, and protect little else. The base model generates these texts itself, so no data is needed, and they cover
 // what it knows (as in Liu et al., 2023, https://arxiv.org/abs/2305.17888, section 2.1).
 
 // openings are the lines that the base model continues, or answers if it has a decoder.
@@ -20,31 +20,31 @@ import (
 //go:embed openings.txt
 var openings string
 
-// generalShape returns the shape of a general text's batch, for a session with a context of so many tokens. The text is
-// short, because each lane of each step reads one. A decoder's row is what the model has written.
+// generalShape returns the shape of a general text's batch, for a context length in tokens. The text is
+// short, because each lane of each step reads one. A decoder's row is the generated text.
 func generalShape(context int) shard.Batch {
 	length := min(32, context)
 	return shard.Batch{Rows: 1, Len: length, TargetLen: length - length/4}
 }
 
-// writeTexts samples n general texts, and returns a batch of one row for each.
-func (t *terms) writeTexts(n int, seed uint64) ([]shard.Batch, error) {
+// generateTexts samples n general texts, and returns a batch of one row for each.
+func (t *terms) generateTexts(n int, seed uint64) ([]shard.Batch, error) {
 	key := job.NewRandomKey(seed, job.ForGeneralTexts, uint64(n))
 	prompts, err := t.openingTokens(n)
 	if err != nil {
 		return nil, fmt.Errorf("the base model cannot generate general texts: %w", err)
 	}
-	written, err := t.base.Generate(prompts, decoding.Config{
+	generated, err := t.base.Generate(prompts, decoding.Config{
 		MaxNewTokens: t.shape.TargetLen, StopToken: -1, Strategy: decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))},
 	})
-	texts := make([]shard.Batch, len(written))
-	for i := range written {
-		texts[i] = t.generalText(prompts[i], written[i])
+	texts := make([]shard.Batch, len(generated))
+	for i := range generated {
+		texts[i] = t.generalText(prompts[i], generated[i])
 	}
 	return texts, err
 }
 
-// openingTokens returns n openings, cut to what a general text has room for.
+// openingTokens returns n openings, truncated to fit a general text.
 func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 	tok, err := OpenTokenizer(t.base.model.dir)
 	if err != nil {
@@ -61,11 +61,11 @@ func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 	return all, tok.Err()
 }
 
-// generalText returns the batch of a prompt and what the model has written for it.
-func (t *terms) generalText(prompt, written []int32) shard.Batch {
-	x := shard.Example{Tokens: slices.Concat(prompt, written)}
+// generalText returns the batch of a prompt and its generated continuation.
+func (t *terms) generalText(prompt, generated []int32) shard.Batch {
+	x := shard.Example{Tokens: slices.Concat(prompt, generated)}
 	if t.base.task.hasDecoder {
-		x = shard.Example{Tokens: prompt, Labels: written}
+		x = shard.Example{Tokens: prompt, Labels: generated}
 	}
 	info := shard.Info{Task: t.base.task.name, DecoderStart: t.base.model.decoderStart()}
 	return info.Pad([]shard.Example{x}, 1, t.shape.Len, t.shape.TargetLen)

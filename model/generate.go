@@ -53,7 +53,7 @@ type PromptError struct {
 
 func (e *PromptError) Error() string { return fmt.Sprintf("prompt %d %s", e.Prompt, e.Reason) }
 
-// check refuses prompts that the session cannot continue, before it runs
+// check rejects prompts that the session cannot continue, before it runs
 // anything.
 func (g generation) check(prompts [][]int32) error {
 	s, c := g.session, g.config

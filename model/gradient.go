@@ -19,7 +19,7 @@ import (
 // sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
 func (s *Session) Gradient(in shard.Batch, dropout job.RandomKey, grad []float32) (loss float32, err error) {
 	if len(grad) != s.trainables.size {
-		return 0, fmt.Errorf("gradient into %d numbers, expected %d", len(grad), s.trainables.size)
+		return 0, fmt.Errorf("the gradient vector has %d elements, expected %d", len(grad), s.trainables.size)
 	}
 	b, err := s.Start(in, dropout)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 	return b.loss, errors.Join(err, b.Close())
 }
 
-// Evaluate returns the loss of a batch as Loss does, but for the last bits. It compiles
+// Evaluate returns the loss of a batch as Loss does, up to rounding. It compiles
 // programs that keep nothing for a gradient. For a classifier it also returns the head's outputs
 // [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
 // may be nil then, and the loss is 0.

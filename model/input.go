@@ -12,7 +12,7 @@ import (
 	"carillon/shard"
 )
 
-// checkShape refuses batch shapes that the model cannot process.
+// checkShape rejects batch shapes that the model cannot process.
 func (s *Session) checkShape(key programKey) error {
 	if err := s.model.checkShape(key.rows, key.len); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (m *Model) checkShape(rows, length int) error {
 	return nil
 }
 
-// checkInput refuses batches on which an engine would crash, or clamp ids silently.
+// checkInput rejects batches on which an engine would crash, or clamp ids silently.
 func (s *Session) checkInput(in shard.Batch) error {
 	if err := s.checkShape(s.task.key(programKey{kind: gradients}, in)); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (s *Session) checkInput(in shard.Batch) error {
 	return s.task.name.Check()
 }
 
-// checkIDs refuses tokens outside the vocabulary; length is the row length.
+// checkIDs rejects tokens outside the vocabulary; length is the row length.
 func checkIDs(tokens []int32, length, vocab int) error {
 	for i, token := range tokens {
 		if token < 0 || int(token) >= vocab {
@@ -108,7 +108,7 @@ func checkDecoder(in shard.Batch, vocab int) error {
 	return errors.Join(checkIDs(in.DecoderTokens, in.TargetLen, vocab), checkLabels(in.Targets, in.TargetLen, vocab))
 }
 
-// checkTargets refuses targets that have no loss.
+// checkTargets rejects targets that have no loss.
 func (t task) checkTargets(in shard.Batch) error {
 	if in.Targets != nil && len(in.Targets) != in.Rows {
 		return fmt.Errorf("a batch of %d rows has %d targets", in.Rows, len(in.Targets))
@@ -125,7 +125,7 @@ func (t task) checkTargets(in shard.Batch) error {
 	return nil
 }
 
-// checkLabelSets refuses targets of multi_label that are not 0 or 1 for each label.
+// checkLabelSets rejects targets of multi_label that are not 0 or 1 for each label.
 func (t task) checkLabelSets(in shard.Batch) error {
 	if in.Targets != nil && len(in.Targets) != in.Rows*t.outputs {
 		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
@@ -136,7 +136,7 @@ func (t task) checkLabelSets(in shard.Batch) error {
 	return nil
 }
 
-// checkTokenClasses refuses labels of token_cls that are no classes.
+// checkTokenClasses rejects labels of token_cls that are not valid classes.
 func (t task) checkTokenClasses(in shard.Batch) error {
 	if i := indexOutside(in.Labels, t.outputs); i >= 0 {
 		return fmt.Errorf("a label in row %d is class %d; there are %d classes", i/in.Len, in.Labels[i], t.outputs)
@@ -149,7 +149,7 @@ func indexOutside(labels []int32, n int) int {
 	return slices.IndexFunc(labels, func(label int32) bool { return label != nn.IgnoreIndex && (label < 0 || int(label) >= n) })
 }
 
-// checkSegments refuses packed rows whose segments are not numbered in order.
+// checkSegments rejects packed rows whose segments are not numbered in order.
 func (t task) checkSegments(in shard.Batch) error {
 	if !t.packed {
 		return nil

@@ -27,8 +27,8 @@ type Facts struct {
 	TotalBytes    int64             // their size without bf16, as in an evaluation
 	VirtualTokens int               // positions of the context that the method takes
 	Memory        Memory            // needed for a gradient
-	CouldFlash    bool              // nothing in the model or the recipe stands against flash attention
-	HeadNote      string            // for people: what becomes of the base model's head; "" if it has none, or a language model's
+	CouldFlash    bool              // the model and the recipe allow flash attention
+	HeadNote      string            // for the user: what happens to the base model's head; "" if it has none, or a language model's
 	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NeutralPooler
 }
 
@@ -81,7 +81,7 @@ func Shape(dir string) (context, width int) {
 	return 0, 0
 }
 
-// Classes returns the names of the classes of the model in dir, by number, or nil if it is no classifier.
+// Classes returns the names of the classes of the model in dir, by number, or nil if it is not a classifier.
 func Classes(dir string) []string {
 	if arch, _ := architectureIn(dir); arch != nil {
 		return ownTask(arch).labels
@@ -95,7 +95,7 @@ func IsRegression(dir string) bool {
 	return arch != nil && ownTask(arch).name.Output() == job.Number
 }
 
-// IsTuned reports whether the model in dir has another head than a language model's.
+// IsTuned reports whether the model in dir has a head other than a language model's.
 func IsTuned(dir string) bool {
 	arch, _ := architectureIn(dir)
 	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")

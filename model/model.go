@@ -20,8 +20,8 @@
 // # Same bits
 //
 // The same input gives the same bits in every process whose backend has the same
-// Fingerprint, as all x86-64 processors with AVX2 and FMA do. The shape of the batch is part of the input: a row gives other bits beside
-// other rows, or with other padding.
+// Fingerprint, as all x86-64 processors with AVX2 and FMA do. The shape of the batch is part of the input: a row gives different bits next
+// to different rows, or with different padding.
 //
 // # Failure
 //
@@ -87,7 +87,7 @@ type Model struct {
 	compute     compute.Backend
 	backendKind string            // "" if the model only builds graphs for any backend
 	device      *offload.Device   // compute, if it has memory of its own; else nil
-	programs    *backend.Programs // those that are no unit's
+	programs    *backend.Programs // the programs that do not belong to a unit
 	engine      *backend.Backend  // owns compute; nil in some tests
 	config      Config
 	arch        families.Architecture

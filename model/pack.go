@@ -15,7 +15,7 @@ import (
 
 // packLimit is the size, in elements, up to which trainable tensors share one buffer.
 // Each transfer costs some ten microseconds, much of a step for an adapter's many small
-// matrices. Cutting a large matrix out of a shared buffer costs more than that.
+// matrices. Slicing a large matrix out of a shared buffer costs more than that.
 const packLimit = 1 << 16
 
 // pack is a buffer of trainable parameters on the device, and a range of the flat vector: one large
@@ -94,9 +94,9 @@ type part struct {
 	unit     nn.Unit
 }
 
-// The trainable parameters are one part up to a size of wholeLimit. A larger gradient is computed
+// The trainable parameters are one part up to a size of singlePartLimit. A larger gradient is computed
 // in parts of at least partSize, so that memory holds only one part for each lane. Tests change them.
-var wholeLimit, partSize = 1 << 26, 1 << 22
+var singlePartLimit, partSize = 1 << 26, 1 << 22
 
 // partsOf divides the flat vector into parts of at least a size. They depend on the model and the
 // method only, so all nodes have the same.

@@ -97,9 +97,9 @@ func TestGradientInParts(t *testing.T) {
 			var gradients [2]map[string][]float32
 			for i := range gradients {
 				if i == 1 {
-					before, size := wholeLimit, partSize
-					defer func() { wholeLimit, partSize = before, size }()
-					wholeLimit, partSize = 0, 1
+					before, size := singlePartLimit, partSize
+					defer func() { singlePartLimit, partSize = before, size }()
+					singlePartLimit, partSize = 0, 1
 				}
 				s := startSession(t, openModel(t, backendtest.Go(t), name), methods.Full{})
 				if n := len(s.Parts()); n > 1 != (i == 1) {

@@ -179,7 +179,7 @@ func (t task) params(g *Graph, method nn.Method, source func(nn.Decl) *Node, dro
 	return p
 }
 
-// addTrained creates the inputs for the unit's packs, and cuts the trainable tensors out of them.
+// addTrained creates the inputs for the unit's packs, and slices the trainable tensors out of them.
 func (b *unitGraph) addTrained() {
 	t := b.session.trainables
 	b.trained = map[string]*Node{}
@@ -214,7 +214,7 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	wrt, ends := slices.Clone(v.in[:key.wanted]), []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		byRows := key.Unit != s.units.last(key.kind) && !s.RoundsOnDevice() // the last unit, and Keep, add up whole gradients
+		byRows := key.Unit != s.units.last(key.kind) && !s.RoundsOnDevice() // the last unit, and Keep, add up dense gradients
 		wanted, f := b.wantedOf(s.trainables.packs[i], byRows)
 		wrt, finish = append(wrt, wanted...), append(finish, f)
 		ends = append(ends, len(wrt))

@@ -44,7 +44,7 @@ type Session struct {
 // made for.
 func (m *Model) NewSession(spec job.Spec) (*Session, error) { return m.NewSessionBeside(nil, spec) }
 
-// NewSessionBeside is NewSession for the same model on a further device. It shares the Memory of the first device's
+// NewSessionBeside is NewSession for the same model on an additional device. It shares the Memory of the first device's
 // session, unless that is nil.
 func (m *Model) NewSessionBeside(first *Session, spec job.Spec) (*Session, error) {
 	method, err := methods.New(spec)

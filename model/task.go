@@ -12,7 +12,7 @@ import (
 	"carillon/objectives"
 )
 
-// task is what a session does with its model, and the settings that change the graph.
+// task holds a session's task type, and the settings that change the graph.
 type task struct {
 	name       job.Task
 	labels     []string  // a classifier's classes, by number
@@ -27,7 +27,7 @@ type task struct {
 	recompute  bool      // gradient checkpointing: each block is recomputed in the backward pass
 	hasDecoder bool      // the model has an encoder and a decoder
 	segmentIDs bool      // the mask holds segment numbers even without packing (token types)
-	baseHead   headUse   // what becomes of the base model's head
+	baseHead   headUse   // what happens to the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
@@ -68,7 +68,7 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	own := ownTask(arch)
 	t := own
 	if other := arch.Describe().OtherHead; other != "" && spec.TaskType == "" {
-		return t, fmt.Errorf("the model's head (%s) is not supported; the model can be the base of a training", other)
+		return t, fmt.Errorf("the model's head (%s) is not supported; it can still be fine-tuned", other)
 	}
 	if spec.TaskType != "" {
 		if err := spec.TaskType.Check(); err != nil {

@@ -129,7 +129,7 @@ func (m *tensorMatch) refuse(format string, args ...any) {
 	m.wrong = append(m.wrong, fmt.Sprintf(format, args...))
 }
 
-// useCopy looks for a missing parameter among its copies, the head left out: files may hold only one
+// useCopy looks for a missing parameter among its copies, except the head: files may hold only one
 // of them.
 func (m *tensorMatch) useCopy(d nn.Decl, tensors []safetensors.Info) bool {
 	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool { return m.traits.Copies[m.traits.ParamName(t.Name)] == d.Name })

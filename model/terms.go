@@ -37,7 +37,7 @@ type terms struct {
 	weights []float64                     // one for each of lossTerms
 	shape   shard.Batch                   // of a general text
 	base    *Session                      // the model without the method
-	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and writes them
+	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and generates them
 }
 
 // addTerms gives a session the terms that a spec asks for, if any. It moves nothing to the device.
@@ -61,7 +61,7 @@ func (s *Session) addTerms(spec job.Spec) error {
 		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
 			return nil, err
 		}
-		return all.writeTexts(spec.GeneralTexts(), spec.Seed)
+		return all.generateTexts(spec.GeneralTexts(), spec.Seed)
 	})
 	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
 	return nil
@@ -96,10 +96,10 @@ func (b *Backward) startTerms(batch shard.Batch, random job.RandomKey) error {
 	logits, err := s.terms.logitsFor(b.pass, text)
 	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
 	batch.Task = s.task.name
-	share := float64(batch.Predicted()) / float64(text.Predicted())
+	ratio := float64(batch.Predicted()) / float64(text.Predicted())
 	for _, key := range s.terms.keys() {
 		if err == nil {
-			err = b.startTerm(key, text, logits, float32(share*s.terms.weights[key.term-1]))
+			err = b.startTerm(key, text, logits, float32(ratio*s.terms.weights[key.term-1]))
 		}
 	}
 	return err

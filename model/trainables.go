@@ -55,7 +55,7 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 		}
 	}
 	size := partSize
-	if t.size <= wholeLimit {
+	if t.size <= singlePartLimit {
 		size = t.size
 	}
 	t.parts = partsOf(t.packs, size)
@@ -206,8 +206,8 @@ func (t *trainables) allocate() error {
 // no program meanwhile.
 func (s *Session) Memory() []float32 { return s.trainables.flat }
 
-// ReadBack returns a trainable tensor from the device. If the device has it in bfloat16, each number that is rightly
-// rounded is replaced by the host's.
+// ReadBack returns a trainable tensor from the device. If the device has it in bfloat16, each correctly rounded
+// value is replaced by the host's.
 func (s *Session) ReadBack(name string) ([]float32, error) {
 	i := slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == name })
 	if i < 0 {

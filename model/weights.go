@@ -114,7 +114,7 @@ var ErrNoWeights = errors.New("it has no weights")
 // minLayerTensors is less than the number of tensors in a layer of any family.
 const minLayerTensors = 4
 
-// checkDepth refuses a configuration with far more layers than the files can have, before their
+// checkDepth rejects a configuration with far more layers than the files can have, before their
 // graph is built, which takes long.
 func (m *Model) checkDepth() error {
 	if m.options.ReinitWeights {
@@ -129,7 +129,7 @@ func (m *Model) checkDepth() error {
 	}
 	if layers, tensors := m.arch.Describe().Depth, len(files.Tensors()); layers*minLayerTensors > tensors {
 		err = fmt.Errorf("its tensors do not fit config.json: the configuration has %d layers, and the files have only %d tensors; "+
-			"expected the config.json that belongs to these weights", layers, tensors)
+			"use the config.json that belongs to these weights", layers, tensors)
 	}
 	return errors.Join(err, files.Close())
 }

@@ -73,9 +73,9 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if merged.Whole != nil {
+	if merged.Unscaled != nil {
 		cmd.PrintErrf("not scaled, because the base model has nothing like them: %s; evaluate the model before you use it\n",
-			strings.Join(merged.Whole, ", "))
+			strings.Join(merged.Unscaled, ", "))
 	}
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, merged.SHA256); err != nil {
 		return err

@@ -17,7 +17,7 @@
 // code on all x86-64 processors. So all that have AVX2 and FMA give the same bits, with any number
 // of threads. For other machines the model's fingerprint tells whether two are alike.
 //
-// A device is tried first: a separate process (Options.Prober) opens the plugin, runs one
+// A device is tested first: a separate process (Options.Prober) opens the plugin, runs one
 // graph three times under the same flags and compares the results with the Go backend's.
 // A device that gives wrong results, crashes or takes too long is not opened. The memory of an open device is
 // a cache (package offload).
@@ -25,7 +25,7 @@
 // # Failure
 //
 // With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// a missing XLA is no error: Open takes the next kind, and Why says in one line what was
+// a missing XLA is not an error: Open takes the next kind, and Why says in one line what was
 // wrong with the better ones and how to get them. A damaged library in the cache is
 // downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
 // written to standard output.
@@ -82,17 +82,17 @@ type Options struct {
 	Memory   int64        // the most bytes of a device's memory that are used; 0 means the value of MemoryEnv, else all
 	CacheDir string       // where plugins are stored; "" means carillon's folder in the user's cache
 	Offline  bool         // use what is installed, never the network
-	Progress io.Writer    // messages for a person while a plugin is fetched or tried; nil: none
+	Progress io.Writer    // progress messages while a plugin is downloaded or tested; nil: none
 	Log      *slog.Logger // gets the environment variables that were overridden; nil: none
 
 	// Prober is the command line, without arguments, of a process that runs ProbeCommand
-	// to try a device. Without it only a device that is Tried can be opened.
+	// to test a device. Without it only a device that is Tried can be opened.
 	Prober []string
-	// Tried says that the process that started this one has tried the device.
+	// Tried says that the process that started this one has tested the device.
 	Tried bool
 	// ProberEnv is added to the environment of that process, to select one device of several.
 	ProberEnv []string
-	// FlashAttention makes the device test try cuDNN's flash attention, too.
+	// FlashAttention adds cuDNN's flash attention to the device test.
 	FlashAttention bool
 
 	plugin   string // the FILE of Name
@@ -168,7 +168,7 @@ func (b *Backend) Threads() int {
 func (b *Backend) Close() { b.compute.Finalize() }
 
 // Open opens the backend that o names. It returns ctx's error when ctx ends while
-// a plugin is being fetched or tried.
+// a plugin is being downloaded or tested.
 func Open(ctx context.Context, o Options) (*Backend, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -231,7 +231,7 @@ func (o Options) installer(b xlaplugin.Bundle) xlaplugin.Installer {
 // openHost opens a backend on the host's cores. reasons says why no device is used.
 func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error) {
 	if o.Name == Go {
-		return openGo(o, "go: GoMLX's pure Go backend, as asked")
+		return openGo(o, "go: GoMLX's pure Go backend, as requested")
 	}
 	be, err := openCPU(ctx, o)
 	switch {

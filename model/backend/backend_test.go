@@ -175,12 +175,12 @@ func TestNamesThatCannotBeOpenedAreRefused(t *testing.T) {
 	}{
 		{backend.Options{Name: "gpu"}, `backend "gpu" is unknown; use auto, cuda, tpu, cpu or go`},
 		{backend.Options{Name: "cpu:/plugin.so"}, `backend "cpu:/plugin.so": only cuda and tpu take a file`},
-		{backend.Options{Name: "cuda:"}, `backend "cuda:": the file's name is missing`},
+		{backend.Options{Name: "cuda:"}, `backend "cuda:": the file name is missing`},
 		{backend.Options{Name: "cuda:/no/such.so"}, `backend "cuda:/no/such.so": lstat /no: no such file or directory`},
 		{backend.Options{Name: "tpu:/"}, `backend "tpu:/": / is not a file; expected the plugin's library`},
 		{
 			backend.Options{Name: "tpu:" + comma},
-			"backend \"tpu:" + comma + "\": " + comma + " has a comma in its path, which go-xla does not take",
+			"backend \"tpu:" + comma + "\": " + comma + " has a comma in its path, which go-xla does not support",
 		},
 		{backend.Options{Name: "go", Threads: -1}, "threads -1 is out of range; use 1 to 256"},
 		{backend.Options{Threads: 1000}, "threads 1000 is out of range; use 1 to 256"},

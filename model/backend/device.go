@@ -61,7 +61,7 @@ func deviceOf(kind string) (device, bool) {
 	return device{}, false
 }
 
-// chooseDevice returns the device to open, found and tried. For Auto it may return none;
+// chooseDevice returns the device to open, after testing it. For Auto it may return none;
 // reasons says why the devices that the machine has are not used. If o names a device that
 // is not available, it returns an error.
 func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, err error) {
@@ -126,7 +126,7 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 		return o.plugin, nil
 	}
 	if !d.present(o.root) {
-		return "", fmt.Errorf("this machine has no such device: expected %s; to try a plugin anyway, use %s:FILE", d.evidence, d.kind)
+		return "", fmt.Errorf("no such device found: expected %s; to try a plugin anyway, use %s:FILE", d.evidence, d.kind)
 	}
 	in := o.installer(d.bundle)
 	if in.Check() == nil {
@@ -146,7 +146,7 @@ func (o Options) findPlugin(ctx context.Context, d device) (string, error) {
 // would take a relative path for a plugin's name.
 func pluginFile(file string) (string, error) {
 	if file == "" {
-		return "", errors.New("the file's name is missing")
+		return "", errors.New("the file name is missing")
 	}
 	path, err := filepath.Abs(file)
 	if err == nil {
@@ -156,7 +156,7 @@ func pluginFile(file string) (string, error) {
 		return "", err
 	}
 	if strings.Contains(path, ",") { // go-xla takes what follows a comma for options
-		return "", fmt.Errorf("%s has a comma in its path, which go-xla does not take", path)
+		return "", fmt.Errorf("%s has a comma in its path, which go-xla does not support", path)
 	}
 	info, err := os.Stat(path)
 	if err != nil {
@@ -265,7 +265,7 @@ func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options)
 // beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
 var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
 
-// MemoryFraction is the share of a GPU's memory that XLA may use. Its default is 0.75.
+// MemoryFraction is the fraction of a GPU's memory that XLA may use. Its default is 0.75.
 const MemoryFraction = 0.95
 
 // HasBF16 reports whether the device has hardware for bfloat16, or stands in for one that has.

@@ -95,7 +95,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 	if !strings.Contains(log.String(), `name=XLA_FLAGS was="--xla_gpu_autotune_level=4"`) {
 		t.Errorf("log is %q, want the user's flags in it", log.String())
 	}
-	if !strings.Contains(progress.String(), "in a process of its own") {
+	if !strings.Contains(progress.String(), "in a separate process") {
 		t.Errorf("progress is %q", progress.String())
 	}
 }
@@ -104,7 +104,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 	plugin := standIn(t)
 	for fault, want := range map[string]string{
-		"wrong":   "its numbers are wrong: the gradient of the layer is off by",
+		"wrong":   "its results are wrong: the gradient of the layer is off by",
 		"crash":   "its trial ended with signal: killed",
 		"panic":   "its trial ended with exit status 2: panic: out of luck",
 		"exit":    "its trial ended with exit status 1: no driver",
@@ -166,7 +166,7 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 	o.Prober = nil
 	c, err := backend.Choose(t.Context(), o)
 	if err != nil || c.Kind != backend.CPU ||
-		!strings.Contains(c.Why, "cuda is not used: this program has no probe process to try a device") {
+		!strings.Contains(c.Why, "cuda is not used: this program has no probe process to test a device") {
 		t.Errorf("auto chooses %+v, %v", c, err)
 	}
 	o.Prober = []string{filepath.Join(t.TempDir(), "gone")}
@@ -191,7 +191,7 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	}
 	o = backend.OnSystem(t.TempDir(), backend.Options{Name: backend.TPU})
 	_, err = backend.Choose(t.Context(), o)
-	if err == nil || !strings.Contains(err.Error(), "this machine has no such device: expected a TPU on the PCI bus") {
+	if err == nil || !strings.Contains(err.Error(), "no such device found: expected a TPU on the PCI bus") {
 		t.Errorf("no device: %v", err)
 	}
 }

@@ -50,11 +50,11 @@ func (b *Backend) Offload() *offload.Device {
 	return d
 }
 
-// usable returns o.Devices, or else all of so many.
+// usable returns o.Devices, or else all count devices.
 func (o Options) usable(count int) ([]int, error) {
 	for _, number := range o.Devices {
 		if number < 0 || number >= count {
-			return nil, fmt.Errorf("it has no device %d, but %s", number, english.Plural(count, "device", ""))
+			return nil, fmt.Errorf("device %d does not exist; found %s", number, english.Plural(count, "device", ""))
 		}
 	}
 	if len(o.Devices) > 0 {
@@ -94,7 +94,7 @@ func (l *DeviceList) Set(text string) error {
 // maxStandIns is the most devices that the stand-in has.
 const maxStandIns = 16
 
-// FailureEnv is the environment variable that rehearses a broken device: with 2@100, device 2 of the stand-in breaks
+// FailureEnv is the environment variable that simulates a device failure: with 2@100, device 2 of the stand-in breaks
 // after 100 programs.
 const FailureEnv = "CARILLON_STANDIN_FAILS"
 

@@ -14,7 +14,7 @@ import (
 	"carillon/internal/subprocess"
 )
 
-// ProbeCommand is the process that tries a device, which Options.Prober starts: it opens
+// ProbeCommand is the process that tests a device, which Options.Prober starts: it opens
 // the plugin, runs the trial graph, compares the results with the Go backend's and prints
 // a TestResult as one line of JSON. It ends when ctx ends, or soon after stdin closes.
 func ProbeCommand(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
@@ -28,9 +28,9 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	flags := flag.NewFlagSet("probe", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	o := Options{Tried: true, Log: slog.New(slog.NewTextHandler(stderr, nil))}
-	flags.StringVar(&o.Name, "backend", "", "the device to try: cuda:FILE or tpu:FILE, or another backend")
+	flags.StringVar(&o.Name, "backend", "", "the device to test: cuda:FILE or tpu:FILE, or another backend")
 	flags.IntVar(&o.Threads, "threads", 0, "size of XLA's thread pool on the host")
-	flags.Var((*DeviceList)(&o.Devices), "use-devices", "the numbers of the devices (default: all)")
+	flags.Var((*DeviceList)(&o.Devices), "use-devices", "device indices (default: all)")
 	flags.BoolVar(&o.FlashAttention, "flash-attention", false, "compare flash attention with plain attention instead")
 	if err := flags.Parse(args); err != nil {
 		return err

@@ -84,7 +84,7 @@ func isPrivate(path string) bool {
 }
 
 // write puts a compiled program into the cache, and removes those beyond its limits. That needs
-// no lock, because a program is read whole. The cache only saves time, so its errors are ignored.
+// no lock, because a program is read in one piece. The cache only saves time, so its errors are ignored.
 func (p cachedProgram) write(data []byte) {
 	sum := sha256.Sum256(data)
 	_ = durable.WriteFile(p.path, append(sum[:], data...), 0o600)

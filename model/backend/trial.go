@@ -29,14 +29,14 @@ type TestResult struct {
 	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to the largest value of its tensor
 }
 
-// Test tries the backend with a Choice.Name in a separate process, which may crash or hang. It
+// Test checks the backend with a Choice.Name in a separate process, which may crash or hang. It
 // returns an error if the backend must not be used. Open and Choose do it for GPUs and TPUs.
 func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	if len(o.Prober) == 0 {
-		return TestResult{}, errors.New("this program has no probe process to try a device")
+		return TestResult{}, errors.New("this program has no probe process to test a device")
 	}
 	if o.Progress != nil {
-		fmt.Fprintf(o.Progress, "trying %s in a process of its own\n", name)
+		fmt.Fprintf(o.Progress, "testing %s in a separate process\n", name)
 	}
 	t := trial{append(slices.Clone(o.Prober), "--backend", name, "--threads", strconv.Itoa(o.Threads)), o.ProberEnv, trialTimeout}
 	result, err := t.on(o.Devices).result(ctx)
@@ -72,7 +72,7 @@ func (t trial) result(ctx context.Context) (TestResult, error) {
 	return result, err
 }
 
-// A trial is a process that tries a device.
+// A trial is a process that tests a device.
 type trial struct {
 	command []string
 	env     []string // added to this process's
@@ -119,7 +119,7 @@ func kill(cmd *exec.Cmd, ended <-chan error) {
 }
 
 // parseTrialResult returns the result that an ended trial printed. If there is none, the
-// error has the line of stderr that says most.
+// error has the most informative line of stderr.
 func parseTrialResult(stdout, stderr []byte, err error) (TestResult, error) {
 	var result TestResult
 	lines := bytes.Split(bytes.TrimSpace(stdout), []byte("\n"))
@@ -137,7 +137,7 @@ func parseTrialResult(stdout, stderr []byte, err error) (TestResult, error) {
 // runtime.
 var crashLines = regexp.MustCompile(`(?m)^(F\d{4} .*|.*Unknown flags? in XLA_FLAGS.*|panic: .*|fatal error: .*|SIG[A-Z]+: .*)$`)
 
-// crashLine returns ": " and the line that says most about a crash, or "".
+// crashLine returns ": " and the most informative line about a crash, or "".
 func crashLine(stderr []byte) string {
 	line := strings.TrimSpace(string(stderr))
 	if match := crashLines.FindString(line); match != "" {

@@ -60,7 +60,7 @@ func TestTrialOutputsAreCompared(t *testing.T) {
 		},
 		"wrong": {
 			func(p []trialOutput) { p[1].values[2] = 8e-4 }, same,
-			"its numbers are wrong: rows is off by 2e-04 of its largest value, more than 1e-05",
+			"its results are wrong: rows is off by 2e-04 of its largest value, more than 1e-05",
 		},
 		"not a number":   {func(p []trialOutput) { p[0].values[0] = float32(math.NaN()) }, same, "loss is off by NaN"},
 		"infinite":       {func(p []trialOutput) { p[2].values[0] = float32(math.Inf(1)) }, same, "halves is off by +Inf"},

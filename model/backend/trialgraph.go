@@ -140,7 +140,7 @@ func compareOutputs(runs [][]trialOutput, want []trialOutput) (worst float64, er
 	for i, got := range runs[0] {
 		diff := relativeError(got.values, want[i].values)
 		if !(diff <= got.tolerance) { // also true for NaN
-			return diff, fmt.Errorf("its numbers are wrong: %s is off by %.0e of its largest value, more than %.0e",
+			return diff, fmt.Errorf("its results are wrong: %s is off by %.0e of its largest value, more than %.0e",
 				got.name, diff, got.tolerance)
 		}
 		if got.tolerance < 1e-3 {

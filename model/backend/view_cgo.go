@@ -82,7 +82,7 @@ func temporaryBytes(x compute.Executable) int64 {
 	return 0
 }
 
-// Compiled is an executable of Absent's programs, which somebody else has compiled.
+// Compiled is an executable of Absent's programs, compiled elsewhere.
 type Compiled interface {
 	ProgramID() uintptr
 	TemporaryBytes() int64

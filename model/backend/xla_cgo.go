@@ -44,7 +44,7 @@ var sameCodeFlags = map[string][]xlaFlag{"amd64": {
 
 // serialLoops is for a process that has a batch for each thread.
 var serialLoops = xlaFlag{
-	"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "to cut a loop into pieces for other threads would only disturb their batches",
+	"xla_disable_hlo_passes", "cpu-parallel-task-assigner", "splitting a loop across threads would only disturb their batches",
 }
 
 // Computing says that a thread is busy with a batch, until done is called. The threads that are not share the products.

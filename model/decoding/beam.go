@@ -27,7 +27,7 @@ type beam struct {
 	ended bool
 }
 
-// newBeamSearch starts with identical rows. Only the first has a chance, so that the
+// newBeamSearch starts with identical rows. Only the first has a usable score, so that the
 // first step does not choose the same text several times.
 func newBeamSearch(prompt sampler) *beamSearch {
 	s := &beamSearch{sampler: prompt, beams: make([]beam, prompt.config.NumBeams)}
@@ -90,7 +90,7 @@ func (s *beamSearch) topBeams(logits []float32, k int) []beam {
 				continue
 			}
 			at, _ := slices.BinarySearchFunc(best, next, func(a, b beam) int {
-				return cmp.Or(cmp.Compare(b.score, a.score), -1) // behind its equals
+				return cmp.Or(cmp.Compare(b.score, a.score), -1) // after equal scores
 			})
 			best = slices.Insert(best, at, next)[:min(k, len(best)+1)]
 		}

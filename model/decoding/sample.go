@@ -31,7 +31,7 @@ type Strategy struct {
 	// returned. 0 or 1: no beam search.
 	NumBeams int
 	// LengthPenalty is for beam search: the log-probability of a complete text is divided
-	// by length^LengthPenalty, so that longer texts have a chance. 0: no division;
+	// by length^LengthPenalty, so that longer texts can compete. 0: no division;
 	// transformers' default is 1.
 	LengthPenalty float64
 	// EarlyStopping says when beam search ends, as in transformers: "true" as soon as
@@ -50,7 +50,7 @@ func (p Strategy) Check() error {
 	case !slices.Contains([]string{"", "true", "false", "never"}, p.EarlyStopping):
 		return fmt.Errorf("early stopping %q: expected true, false or never", p.EarlyStopping)
 	case p.NumBeams > 1 && p.Temperature > 0:
-		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; expected temperature 0 or one beam",
+		return fmt.Errorf("temperature %v with %d beams: beam search does not sample; use temperature 0 or one beam",
 			p.Temperature, p.NumBeams)
 	case !(p.Temperature >= 0) || math.IsInf(p.Temperature, 0):
 		return fmt.Errorf("temperature %v: expected 0 (always the most probable token) or more", p.Temperature)
@@ -135,7 +135,7 @@ func (p Strategy) candidates(logits []float32) []candidate {
 	return all
 }
 
-// byLogit returns the tokens by falling logit, each in the lower half of a number: such
+// byLogit returns the tokens by descending logit, each in the lower half of a number: such
 // numbers sort faster than pairs.
 func byLogit(logits []float32) []uint64 {
 	keys := make([]uint64, len(logits))

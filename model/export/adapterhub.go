@@ -272,7 +272,7 @@ func (c bottleneckConfig) recipe() (*job.Bottleneck, error) {
 	}{
 		{"architecture", c.Architecture != nil}, {"adapter_residual_before_ln", c.ResidualInNorm}, {"dropout", c.Dropout != 0},
 		{"inv_adapter", c.Invertible != nil}, {"phm_layer", c.PHM}, {"stochastic_depth", c.StochasticDepth != 0}, {"use_gating", c.Gating},
-		{"mh_adapter beside is_parallel", c.AfterAttention && c.Parallel},
+		{"mh_adapter together with is_parallel", c.AfterAttention && c.Parallel},
 	} {
 		if option.set {
 			return nil, fmt.Errorf("%s is set, which is not supported", option.key)

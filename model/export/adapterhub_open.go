@@ -145,7 +145,7 @@ func parseHubHead(data []byte) (map[string]int, error) {
 		return nil, err
 	}
 	if !emptyValues[string(c.Config)] {
-		return nil, fmt.Errorf("heads of AdapterHub's own are not supported; expected the head of a ...ForSequenceClassification model")
+		return nil, errors.New("AdapterHub's own heads are not supported; expected the head of a ...ForSequenceClassification model")
 	}
 	return c.Labels, nil
 }

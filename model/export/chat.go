@@ -20,7 +20,7 @@ const (
 	endOfTextKey     = "eos_token_id" // in generation_config.json, or else in config.json
 )
 
-// writeChatTemplate writes the recipe's chat template, if it has one, so that others ask the model as it was trained.
+// writeChatTemplate writes the recipe's chat template, if it has one, so that other tools prompt the model as in training.
 func writeChatTemplate(dir string, spec job.Spec) error {
 	text, err := chat.TemplateText(spec.ChatTemplate)
 	if text == "" || err != nil {
@@ -60,7 +60,7 @@ func copyNamedTemplates(dir, baseDir string, spec job.Spec) error {
 func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
 
 // writeStopTokens adds the end of an answer to the tokens at which a language model in dir stops. Otherwise
-// transformers and vLLM go on after it, because a base model's end of text is another token.
+// transformers and vLLM keep generating after it, because a base model's end of text is another token.
 func writeStopTokens(dir string) error {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil || tok.ChatTemplate() == "" {

@@ -22,7 +22,7 @@ func checkHead(task job.Task, head []safetensors.Tensor) error {
 	case task.HasHead() && len(head) == 0:
 		return fmt.Errorf("the adapter of a classifier has no tensor of its head (%s%s.weight)", peftPrefix, methods.HeadModules[1])
 	case !task.HasHead() && len(head) > 0:
-		return fmt.Errorf("tensor %q is of a classifier's head, but the adapter is for another task", head[0].Name)
+		return fmt.Errorf("tensor %q belongs to a classifier's head, but the adapter is for another task", head[0].Name)
 	}
 	for _, t := range head {
 		if len(t.Shape) == 0 || t.Shape[0] < 1 {

@@ -9,7 +9,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// takeCopies removes the weights that PEFT writes beside an adapter, although it has not trained them: with a
+// takeCopies removes the frozen weights that PEFT saves with an adapter: with a
 // target among the token embeddings or the head, and after tokens were added to the base model.
 func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Tensor {
 	return slices.DeleteFunc(tensors, func(t safetensors.Tensor) bool {
@@ -27,7 +27,7 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 	})
 }
 
-// embeddingLayers are the modules that PEFT saves whole by itself (its EMBEDDING_LAYER_NAMES).
+// embeddingLayers are the modules that PEFT saves in full automatically (its EMBEDDING_LAYER_NAMES).
 var embeddingLayers = []string{"embed_tokens", "lm_head"}
 
 // checkCopies returns an error if the copies differ from the base model in dir.
@@ -56,7 +56,7 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 		t := base.Tensors()[i]
 		if len(t.Shape) == 2 && len(c.Shape) == 2 && t.Shape[1] == c.Shape[1] && t.Shape[0] != c.Shape[0] {
 			return fmt.Errorf("its %s has a row for each of %d tokens, and the base model has %d tokens: "+
-				"expected the base model to which tokens were added before the training, saved with its tokenizer", c.Name, c.Shape[0],
+				"use the base model to which the tokens were added before training, saved with its tokenizer", c.Name, c.Shape[0],
 				t.Shape[0])
 		}
 		values := make([]float32, t.Size())
@@ -64,7 +64,7 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 			return err
 		}
 		if !slices.Equal(t.Shape, c.Shape) || !slices.Equal(values, c.Data) {
-			return fmt.Errorf("its %s, which it has not trained, differs from the base model's: it is for another base model", c.Name)
+			return fmt.Errorf("its frozen tensor %s differs from the base model's: the adapter is for a different base model", c.Name)
 		}
 	}
 	return nil

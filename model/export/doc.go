@@ -1,6 +1,6 @@
 // Package export writes what a job has trained in formats that other libraries load: an
 // adapter directory in the format of PEFT (LoRA, IA3, prompts, prefixes) or AdapterHub
-// (bottlenecks), or a whole Hugging Face model, fully trained or a base with an adapter
+// (bottlenecks), or a full Hugging Face model, fully trained or a base with an adapter
 // merged into it. It also reads adapters, its own and theirs, for inference, merging and
 // training.
 //

@@ -237,7 +237,7 @@ func readWeights(dir, name, pickle, how string) ([]safetensors.Tensor, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		if _, there := os.Stat(filepath.Join(dir, pickle)); there == nil {
 			return nil, fmt.Errorf(
-				"there is no %s, and %s is a pickle, which can run any program and is not read; save the adapter again with %s",
+				"there is no %s, and %s is a pickle, which can execute arbitrary code and is not loaded; save the adapter again with %s",
 				name, pickle, how)
 		}
 	}

@@ -304,7 +304,7 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 // Names are used again, and HEAD can move. Only the wanted job's checkpoint is exported.
 func TestCheckpointOfAnotherJobIsNotExported(t *testing.T) {
 	store, out := saved(t, adapterOf("c_attn").Spec, fixture(t)), filepath.Join(t.TempDir(), "out")
-	for why, want := range map[string]Job{"another job": {ID: "j1", Identity: "ff"}, "restored an older one": {ID: "j1", Step: 8}} {
+	for why, want := range map[string]Job{"another job": {ID: "j1", Identity: "ff"}, "has been restored": {ID: "j1", Step: 8}} {
 		if _, err := FromStore(t.Context(), store, want, out, ""); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%+v: the error is %v, want %q", want, err, why)
 		}

@@ -65,7 +65,7 @@ func (a AdapterInfo) scaled(tensors []safetensors.Tensor) (outputs, inputs []str
 		path, ok := strings.CutSuffix(strings.TrimPrefix(t.Name, peftPrefix), ia3Suffix)
 		switch {
 		case !ok || !strings.HasPrefix(t.Name, peftPrefix):
-			return nil, nil, fmt.Errorf("tensor %q is not of an IA3 adapter; expected %s<module>%s", t.Name, peftPrefix, ia3Suffix)
+			return nil, nil, fmt.Errorf("tensor %q does not belong to an IA3 adapter; expected %s<module>%s", t.Name, peftPrefix, ia3Suffix)
 		case len(t.Shape) == 2 && t.Shape[1] == 1:
 			outputs = append(outputs, path)
 		case len(t.Shape) == 2 && t.Shape[0] == 1:

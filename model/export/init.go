@@ -20,8 +20,8 @@ import (
 type InitWeights struct {
 	File     string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
 	SHA256   string // File's hash, in hex: init_sha256
-	BaseBits int    // of the adapter's own training, see job.Spec.BaseBits
-	Note     string // for people: what starts with new values; "" if nothing does
+	BaseBits int    // of the run that trained the adapter, see job.Spec.BaseBits
+	Note     string // for the user: what is newly initialized; "" if nothing does
 }
 
 // InheritSection returns spec with the section that configures its method. If the recipe
@@ -44,7 +44,7 @@ func openInitFrom(spec job.Spec) (AdapterInfo, []safetensors.Tensor, error) {
 		return info, nil, fmt.Errorf("init_from: %w", err)
 	}
 	if info.Spec.Method != spec.Method {
-		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; expected method: %[2]s, not %s",
+		return info, nil, fmt.Errorf("init_from: %s is an adapter of method %s; set method: %[2]s, not %s",
 			spec.InitFrom, info.Spec.Method, spec.Method)
 	}
 	return info, tensors, nil
@@ -77,11 +77,11 @@ func newInitWeights(
 	spec job.Spec, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) (b InitWeights, err error) {
 	if spec.Prefix != nil && spec.Prefix.PrefixProjection {
-		return b, fmt.Errorf("it holds a prefix without the network that made it; leave prefix.prefix_projection out")
+		return b, fmt.Errorf("it holds a prefix without its projection network; remove prefix.prefix_projection")
 	}
 	tensors, trainables, b.Note = matchHead(spec, info.Spec, tensors, trainables)
 	if err := CheckFit(tensors, trainables); err != nil {
-		return b, fmt.Errorf("it does not fit base_model %s (it says that it was made for %q): %w", spec.BaseModel, info.Base, err)
+		return b, fmt.Errorf("it does not fit base_model %s (it names %q as its base): %w", spec.BaseModel, info.Base, err)
 	}
 	if err := checkSameSection(spec, info.Spec, tensors); err != nil {
 		return b, err
@@ -90,7 +90,7 @@ func newInitWeights(
 		return b, err
 	}
 	if spec.InitSHA256 != "" && spec.InitSHA256 != b.SHA256 {
-		return b, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; leave the key out to take what is there", b.SHA256, spec.InitSHA256)
+		return b, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; remove the key to use this adapter", b.SHA256, spec.InitSHA256)
 	}
 	return b, nil
 }
@@ -124,7 +124,7 @@ func matchHead(
 	case len(ours) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", spec.InitFrom)
 	case spec.NewHead && from.TaskType.Output() == job.Number:
-		note = fmt.Sprintf("the head of %s is not used: it predicts in another unit than that of these targets", spec.InitFrom)
+		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", spec.InitFrom)
 	}
 	return adapter, others, note
 }
@@ -193,8 +193,8 @@ func checkSameScale(spec, from job.Spec, tensors []safetensors.Tensor) error {
 	for _, t := range tensors {
 		path, _, ok := splitLoRAKey(t.Name)
 		if a, b := ours.(methods.LoRA).Scale(path), theirs.(methods.LoRA).Scale(path); ok && a != b {
-			return fmt.Errorf("it multiplies the correction of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
-				"alpha_pattern) by %v; leave the section out to take the adapter's", path, b, a)
+			return fmt.Errorf("it scales the update of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
+				"alpha_pattern) by %v; remove the section to use the adapter's", path, b, a)
 		}
 	}
 	return nil
@@ -212,7 +212,7 @@ func checkSameBottleneck(ours, theirs job.Bottleneck) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(a)) {
 		if x, y := string(a[key]), string(b[key]); x != y {
-			return fmt.Errorf("%s is %s in it, and %s by the recipe's section bottleneck; leave the section out to take the adapter's",
+			return fmt.Errorf("%s is %s in it, and %s by the recipe's section bottleneck; remove the section to use the adapter's",
 				key, y, x)
 		}
 	}

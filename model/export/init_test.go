@@ -73,7 +73,7 @@ func TestASectionIsInherited(t *testing.T) {
 		t.Errorf("without an adapter: %+v, %v", got.LoRA, err)
 	}
 	if _, err := InheritSection(job.Spec{Method: "prefix", InitFrom: "testdata/prompt-gpt2"}); err == nil ||
-		!strings.Contains(err.Error(), "is an adapter of method prompt; expected method: prompt, not prefix") {
+		!strings.Contains(err.Error(), "is an adapter of method prompt; set method: prompt, not prefix") {
 		t.Error(err)
 	}
 }
@@ -151,7 +151,7 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 			l.LoraAlpha *= 2
 			s.LoRA = &l
 			return p
-		}, "leave the section out to take the adapter's"},
+		}, "remove the section to use the adapter's"},
 		"another formula": {"seq_bn-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
 			s.Bottleneck.NonLinearity = "tanh"
 			return p
@@ -163,7 +163,7 @@ func TestAdaptersThatDoNotFitTheJob(t *testing.T) {
 		"a network": {"prefix-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
 			s.Prefix.PrefixProjection = true
 			return p
-		}, "leave prefix.prefix_projection out"},
+		}, "remove prefix.prefix_projection"},
 		"another hash": {"ia3-gpt2", func(s *job.Spec, p []checkpoint.Param) []checkpoint.Param {
 			s.InitSHA256 = strings.Repeat("0", 64)
 			return p

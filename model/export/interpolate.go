@@ -18,18 +18,18 @@ import (
 
 // Scaled describes a model whose weights are base + scale x (result - base): WiSE-FT (Wortsman et al. 2022, "Robust
 // fine-tuning of zero-shot models", equation 1). A head that the base lacks, or has for other classes or another unit, has nothing
-// to be moved towards, and stays the result's.
+// to be moved towards, and keeps the result's values.
 type Scaled struct {
-	SHA256 string   // of the weights, in hex
-	Whole  []string // the parameters that stay the result's
+	SHA256   string   // of the weights, in hex
+	Unscaled []string // the parameters that keep the result's values
 }
 
 // scaler moves a result's parameters towards the base model's. A nil scaler leaves them as they are.
 type scaler struct {
 	scale    float64
 	sameHead bool // the base's head predicts the same classes, or in the same unit
-	whole    []string
-	adjust   func(name string, x []float32) // makes the base's values those that the training started from; may be nil
+	unscaled []string
+	adjust   func(name string, x []float32) // makes the base's values those that training started from; may be nil
 }
 
 func newScaler(scale float64, baseDir string, labels []string, unit job.Scale) (*scaler, error) {
@@ -50,7 +50,7 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 		return nil
 	}
 	if inBase == "" || methods.InHead(name) && !s.sameHead {
-		s.whole = append(s.whole, name)
+		s.unscaled = append(s.unscaled, name)
 		return nil
 	}
 	from := make([]float32, len(dst))
@@ -87,7 +87,7 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 		}
 		return copyDescription(tmp, resultDir)
 	})
-	out.Whole = s.whole
+	out.Unscaled = s.unscaled
 	return out, err
 }
 
@@ -141,7 +141,7 @@ func counterpart(base *safetensors.Dir, names nn.Traits, t safetensors.Info) (st
 	case methods.InHead(name) || names.Pooler != "" && strings.HasPrefix(name, names.Pooler+"."):
 		return "", nil
 	}
-	return "", fmt.Errorf("the base model has no parameter %s of shape %v; expected the model that the result was trained from",
+	return "", fmt.Errorf("the base model has no parameter %s of shape %v; use the model that the result was trained from",
 		name, t.Shape)
 }
 

@@ -65,7 +65,7 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := ScaleModel(dir+"/scaled", base, dir+"/result", 0.25)
-	if err != nil || !slices.Equal(got.Whole, []string{"score.weight"}) {
+	if err != nil || !slices.Equal(got.Unscaled, []string{"score.weight"}) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	checkBetween(t, "full", tensorsOfDir(t, base), tensorsOfDir(t, dir+"/result"), tensorsOfDir(t, dir+"/scaled"))

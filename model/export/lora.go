@@ -147,7 +147,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 	return c
 }
 
-// modulesToSave returns the modules that are saved whole. For a classifier, PEFT adds its
+// modulesToSave returns the modules that are saved in full. For a classifier, PEFT adds its
 // heads, and modules whose names end as theirs do.
 func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tensor) []string {
 	if !a.Spec.TaskType.HasHead() {

@@ -51,7 +51,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, unquantized boo
 	if err != nil {
 		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
-	out.Whole = s.whole
+	out.Unscaled = s.unscaled
 	return out, nil
 }
 
@@ -67,7 +67,7 @@ type merger struct {
 	untiedScale float64         // what the base multiplies its input by
 	task        job.Task        // the job's task_type; "": unknown
 	scaler      *scaler
-	quantized   []string // the parameters that the training has seen in format
+	quantized   []string // the parameters that were quantized to format during training
 	format      precision.Format
 }
 
@@ -231,12 +231,12 @@ func dtypeName(infos []safetensors.Info) string {
 
 // value fills dst with a parameter's merged values.
 func (m *merger) value(t safetensors.Info, dst []float32) error {
-	if whole, ok := m.replacement(t.Name); ok {
-		if !slices.Equal(whole.Shape, t.Shape) {
-			return fmt.Errorf("tensor %s has shape %v, but the base model's %s has %v", whole.Name, whole.Shape, t.Name, t.Shape)
+	if trained, ok := m.replacement(t.Name); ok {
+		if !slices.Equal(trained.Shape, t.Shape) {
+			return fmt.Errorf("tensor %s has shape %v, but the base model's %s has %v", trained.Name, trained.Shape, t.Name, t.Shape)
 		}
-		m.used[whole.Name] = true
-		copy(dst, whole.Data)
+		m.used[trained.Name] = true
+		copy(dst, trained.Data)
 	} else if m.tensors[t.Name] == "" {
 		model.NeutralPooler(t.Shape, dst)
 	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
@@ -279,7 +279,7 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	return m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
 }
 
-// quantize gives a parameter of the base model the values that the training has seen.
+// quantize gives a parameter of the base model the values that it had during training.
 func (m *merger) quantize(name string, x []float32) {
 	if slices.Contains(m.quantized, name) {
 		m.format.Round(x)

@@ -26,7 +26,7 @@ type metadata struct {
 	Version    int      `json:"version"`
 	Base       string   `json:"base_sha256,omitempty"` // the base hash; a full model has none
 	BaseName   string   `json:"base_model,omitempty"`  // the model that a full model was trained from
-	BaseBits   int      `json:"base_bits,omitempty"`   // the training had the base model in so many bits
+	BaseBits   int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
 	// Task is set only if the head and MultiLabel suggest another task with the same output.
@@ -69,7 +69,7 @@ func ReadInputFormat(dir string) (job.InputFormat, error) {
 }
 
 // ReadBase returns the model that the full model in dir was trained from, or "" if that is unknown, and the bits to which
-// the training had quantized it.
+// it was quantized during training.
 func ReadBase(dir string) (name string, bits int, err error) {
 	m, err := metadataIn(dir)
 	return m.BaseName, m.BaseBits, err
@@ -169,7 +169,7 @@ func parseMetadata(data []byte) (metadata, error) {
 func (a AdapterInfo) CheckBase(dir string, hash [sha256.Size]byte) error {
 	if got := hex.EncodeToString(hash[:]); a.BaseSHA256 != "" && a.BaseSHA256 != got {
 		return fmt.Errorf("it was trained on the base model %s with hash %.12s…, and %s has %.12s…; "+
-			"name its own base, or remove its %s to use it with this one", a.Base, a.BaseSHA256, dir, got, metadataFile)
+			"use its own base, or remove its %s to use it with this one", a.Base, a.BaseSHA256, dir, got, metadataFile)
 	}
 	return a.checkCopies(dir)
 }

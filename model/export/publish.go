@@ -11,7 +11,7 @@ import (
 	"carillon/internal/gguf"
 )
 
-// publish makes the directory out, which fill fills, at once or not at all. If out exists, it is replaced only if
+// publish creates the directory out atomically, with the contents that fill writes. If out exists, it is replaced only if
 // ours returns nil for it.
 func publish(out string, ours func(dir string) error, fill func(dir string) error) error {
 	if err := checkReplaceable(out, ours); err != nil {
@@ -37,7 +37,7 @@ func checkReplaceable(out string, ours func(dir string) error) error {
 		return err
 	}
 	if err := ours(out); err != nil {
-		return fmt.Errorf("%s holds something else than an earlier export (%w); name another directory", out, err)
+		return fmt.Errorf("%s contains something other than an earlier export (%w); name another directory", out, err)
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 			continue
 		}
 		if !e.Type().IsRegular() || !known(e.Name()) {
-			return fmt.Errorf("%s does not belong to one", e.Name())
+			return fmt.Errorf("%s is not part of an export", e.Name())
 		}
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 )
 
 // foldScale makes the trained tensors of a regression predict in the unit of its targets, so that whoever loads them
-// needs to know no scale.
+// does not need to know the scale.
 func foldScale(spec job.Spec, tensors []safetensors.Tensor) {
 	for _, t := range tensors {
 		methods.FoldScale(t.Name, t.Data, spec.TargetScale)

@@ -141,7 +141,7 @@ func (a AdapterInfo) number(names ...string) (n int, err error) {
 			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("config.json: there is no %s", names[0])
+	return 0, fmt.Errorf("config.json: %s is missing", names[0])
 }
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
@@ -187,7 +187,7 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	w2, b2 := by["transform.2.weight"], by["transform.2.bias"]
 	if len(tensors) != 5 || len(x.Shape) != 2 || len(w0.Shape) != 2 || len(w2.Shape) != 2 || w0.Shape[1] != x.Shape[1] ||
 		w2.Shape[1] != w0.Shape[0] || len(b0.Data) != w0.Shape[0] || len(b2.Data) != w2.Shape[0] {
-		return nil, fmt.Errorf("tensors %v are not the five of a prefix's network", names(tensors))
+		return nil, fmt.Errorf("tensors %v are not the five tensors of a prefix's projection network", names(tensors))
 	}
 	h := affine(x.Data, w0, b0)
 	for i := range h {

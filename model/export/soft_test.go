@@ -190,7 +190,7 @@ func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 		{six, prompt, "6 virtual tokens"},
 		{bare, prompt, "num_hidden_layers"},
 		{softOf(t, "prompt-bert-cls"), prompt, "has no tensor of its head"},
-		{softOf(t, "prompt-gpt2"), tensorsIn(t, "testdata/prompt-bert-cls"), "of a classifier's head"},
+		{softOf(t, "prompt-gpt2"), tensorsIn(t, "testdata/prompt-bert-cls"), "belongs to a classifier's head"},
 		{softOf(t, "prefix-gpt2"), append(prefix[:1:1], prompt...), "prompt_embeddings alone"},
 		{
 			softOf(t, "prefix-gpt2"), []safetensors.Tensor{{Name: promptKey, Shape: []int{4, 30}, Data: make([]float32, 120)}},

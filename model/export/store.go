@@ -27,7 +27,7 @@ type Result struct {
 // ErrBaseMoved is in the chain of FromStore's error if it needs another baseDir.
 var ErrBaseMoved = errors.New("the job's base model has moved")
 
-// Job says whose checkpoint is wanted. Names are used again, and HEAD can move.
+// Job selects the checkpoint to export. Job names can be reused, and HEAD can move.
 type Job struct {
 	ID       job.ID
 	Identity string // hex; "": any
@@ -59,7 +59,7 @@ func (j Job) check(m checkpoint.Manifest) error {
 		return err
 	}
 	if m.Step < j.Step {
-		return fmt.Errorf("job %s has saved step %d, but its newest checkpoint is now %s: somebody has restored an older one",
+		return fmt.Errorf("job %s has saved step %d, but its newest checkpoint is now %s: an older one has been restored",
 			j.ID, j.Step, m.Name())
 	}
 	return nil
@@ -134,7 +134,7 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	}
 	tensors := tensorsOf(m, weights)
 	foldScale(spec, tensors)
-	spec.Mixed = m.Mixed // what has happened, not what was allowed
+	spec.Mixed = m.Mixed // what happened, not what was allowed
 	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
 		return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
 	}

@@ -107,10 +107,10 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 		want   string
 	}{
 		{func() {}, ""},
-		{func() { c.Data = slices.Clone(c.Data); c.Data[3]++ }, "which it has not trained, differs from the base model's"},
+		{func() { c.Data = slices.Clone(c.Data); c.Data[3]++ }, "differs from the base model's: the adapter is for"},
 		{
 			func() { c.Shape = []int{c.Shape[0] + 2, c.Shape[1]} },
-			"has a row for each of 258 tokens, and the base model has 256 tokens: expected the base model to which tokens were added",
+			"has a row for each of 258 tokens, and the base model has 256 tokens: use the base model to which the tokens were added",
 		},
 		{func() { c.Shape = c.Shape[:1] }, "differs from the base model's"},
 		{func() { c.Name = "other.weight" }, "tensor other.weight belongs to no parameter"},

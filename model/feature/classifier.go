@@ -37,7 +37,7 @@ type Classifier struct {
 	Pooling  string          `json:"pooling"`
 	Kind     job.LinearModel `json:"classifier"`
 	Labels   []string        `json:"labels"`
-	C        float64         `json:"c"` // the larger, the weaker the weight penalty
+	C        float64         `json:"c"` // inverse regularization strength
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one

@@ -10,7 +10,7 @@
 //
 // Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence,
 // and cross-validation
-// chooses the strength of the weight penalty. The validation examples are never read, so their score is not optimistic.
+// chooses the regularization strength. The validation examples are never read, so their score is not optimistic.
 //
 // The same shard, base, backend and seed give the same bits.
 //
@@ -52,7 +52,7 @@ type Result struct {
 	Trainable int     // number of parameters
 	Loss      float64 // on the training examples: nats per example or token, or the mean squared error
 	Speed     float64 // vectors computed in a second; 0 if they were in the cache
-	Summary   string  // for people
+	Summary   string  // for the user
 }
 
 // Train fits what the job's task needs, and writes it.
@@ -69,7 +69,7 @@ func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
 	return t.trainClassifier(ctx)
 }
 
-// training is a Job under way.
+// training is a Job in progress.
 type training struct {
 	Job
 	model   *model.Model

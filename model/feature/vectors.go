@@ -30,7 +30,7 @@ var _ linear.Rows = (*Vectors)(nil)
 // examplesInBlock is the number of examples that are sorted by length and encoded together.
 const examplesInBlock = 512
 
-// writeVectors writes the vectors of all examples to path, whole or not at all.
+// writeVectors writes the vectors of all examples to path, atomically.
 func writeVectors(path string, examples int, compute func(from, to int) ([]float32, error)) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

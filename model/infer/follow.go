@@ -14,7 +14,7 @@ func (r Request) Tokens() ([]int32, error) {
 	return p.tokens, err
 }
 
-// Fit says how far a text is a model's greedy answer.
+// Fit says how closely a text matches a model's greedy output.
 type Fit struct {
 	Fits   bool    `json:"fits"`
 	Tokens int     `json:"tokens"`             // that fit
@@ -24,7 +24,7 @@ type Fit struct {
 
 // Follow checks whether texts, one for each request to this model, could be its greedy answers in an engine that
 // rounds differently: each of their first n tokens must have a logit within margin of the best one. The model reads
-// the tokens of the text, not its own choices, so the check goes on after a near tie. A text may end only where the
+// the tokens of the text, not its own choices, so the check continues after a near tie. A text may end only where the
 // model does.
 func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
 	prompts, all := make([]prompt, len(requests)), make([]follower, len(requests))
@@ -105,7 +105,7 @@ func (f *follower) with(token int32) string {
 	return valid(f.model.tok.DecodeText(append(slices.Clip(f.chosen), token)))
 }
 
-// valid replaces each byte that is no part of a character by U+FFFD, as JSON does.
+// valid replaces each byte that is not part of a character by U+FFFD, as JSON does.
 func valid(text string) string { return string([]rune(text)) }
 
 var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")

@@ -32,8 +32,8 @@ type Answer struct {
 	Text         string
 	Tokens       int // generated for it
 	PromptTokens int
-	Cut          bool // it has reached the limit of its length
-	PromptCut    bool // the source was too long for a model with a decoder, and lost its end
+	Cut          bool // it reached the length limit
+	PromptCut    bool // the source was too long for a model with a decoder, and was truncated
 }
 
 // PromptError says what is wrong with one prompt of several.

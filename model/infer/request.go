@@ -137,7 +137,7 @@ func (r Request) prompt(number int, template string) (prompt, error) {
 // openChat opens a chat template, once.
 func (b *Base) openChat(template string) (t *chat.Template, err error) {
 	if template == "" && b.tok.ChatTemplate() == "" {
-		return nil, fmt.Errorf("%s has no chat template: name another, such as chatml or a file that ends in .jinja", b.dir)
+		return nil, fmt.Errorf("%s has no chat template: specify one, such as chatml or a file that ends in .jinja", b.dir)
 	}
 	if b.chats[template] == nil {
 		b.chats[template], err = chat.Open(template, b.tok)

@@ -61,7 +61,7 @@ func (s *textStreamer) emit(text string) {
 	}
 }
 
-// finish emits the rest, and returns the whole text.
+// finish emits the rest, and returns the full text.
 func (s *textStreamer) finish() string {
 	s.addText(s.stream.Flush())
 	if !s.stopped {

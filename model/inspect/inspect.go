@@ -48,7 +48,7 @@ var kinds = []struct{ file, kind string }{
 	{"store", Run},
 }
 
-// KindOf returns the kind of a directory, or "" if it is of none.
+// KindOf returns the kind of a directory, or "" if it is of no known kind.
 func KindOf(dir string) string {
 	for _, k := range kinds {
 		if _, err := os.Stat(filepath.Join(dir, k.file)); err == nil {
@@ -86,7 +86,7 @@ type Report struct {
 	Vocab         int      `json:"vocab_size,omitempty"`
 	Tokens        int      `json:"tokenizer_tokens,omitempty"`
 	ChatTemplate  bool     `json:"chat_template,omitempty"`
-	BaseBits      int      `json:"base_bits,omitempty"`   // the training had it in so many bits
+	BaseBits      int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	BaseSHA256    string   `json:"base_sha256,omitempty"` // identifies the base model in jobs
 
 	// Of all that have weights.

@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 )
 
-// Print writes the report for people, one line for each known fact.
+// Print writes the report as text, one line for each known fact.
 func (r Report) Print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, a ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
@@ -57,7 +57,7 @@ func (r Report) Print(out io.Writer) error {
 // maxItems is how many items of a list are printed.
 const maxItems = 8
 
-// compact returns JSON without spaces, with short lists, and "" if it is no object.
+// compact returns JSON without spaces, with short lists, and "" if it is not an object.
 func compact(text json.RawMessage) string {
 	var keys map[string]any
 	if json.Unmarshal(text, &keys) != nil {

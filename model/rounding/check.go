@@ -26,7 +26,7 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	for _, key := range noise {
-		g, err := r.keepValues(everySize(key), half)
+		g, err := r.keepValues(allMagnitudes(key), half)
 		if err != nil {
 			return err
 		}
@@ -45,7 +45,7 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	}
 	if !slices.Equal(exps, wantExps) || !slices.Equal(sum, want) {
 		return fmt.Errorf(
-			"the device rounds gradients to other integers than the host (compression %s); report it with the output of carillon doctor",
+			"the device and the host round gradients to different integers (compression %s); report it with the output of carillon doctor",
 			q.Codec())
 	}
 	return nil
@@ -63,9 +63,9 @@ func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
 	return g, errors.Join(err, b.Finalize())
 }
 
-// everySize returns random numbers whose largest exponent field is another one in each block: zeros, denormal
+// allMagnitudes returns random numbers whose largest exponent field is another one in each block: zeros, denormal
 // numbers, infinities and NaN among them. Every second one has a short mantissa, so that some lie between two integers.
-func everySize(key job.RandomKey) []float32 {
+func allMagnitudes(key job.RandomKey) []float32 {
 	x := make([]float32, checkSize)
 	for i := range x {
 		random := key.Uint32(uint64(i))

@@ -10,7 +10,7 @@ import (
 )
 
 // These graphs work on the bits of floats, and add only normal numbers. So they give the same integers on a device
-// that takes denormal numbers for zero, and a compiler finds no product to fuse with a sum.
+// that flushes denormal numbers to zero, and a compiler finds no product to fuse with a sum.
 
 // inBlocks returns a vector as [blocks, allreduce.Block], with zeros at the end.
 func inBlocks(x *Node) *Node {
@@ -47,7 +47,7 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 	case allreduce.Q16:
 		return floor(AddScalar(scaled, 0.5))
 	}
-	// The host adds 1/2 in float64, which TPUs lack. The fraction decides alike.
+	// The host adds 1/2 in float64, which TPUs lack. Comparing the fractional part gives the same result.
 	roundsUp := GreaterOrEqual(Sub(scaled, Floor(scaled)), Const(x.Graph(), float32(0.5)))
 	return Add(floor(scaled), ConvertDType(roundsUp, dtypes.Int32))
 }

@@ -1,4 +1,4 @@
-// Package rounding lets a device round and add up the gradients of its lanes, so that what comes down from it does not
+// Package rounding lets a device round and add up the gradients of its lanes, so that device-to-host traffic does not
 // grow with their number. The integers are exactly those of allreduce.Quantizer.
 //
 // A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs its memory

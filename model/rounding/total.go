@@ -41,7 +41,7 @@ func (t *total) addAll() (err error) {
 		err = errors.Join(err, lane.Close())
 	}
 	if err == nil {
-		err = t.bringDown()
+		err = t.downloadSum()
 	}
 	return errors.Join(err, backend.Free(t.sum, t.agreed))
 }
@@ -95,8 +95,8 @@ func (t *total) run(values, key compute.Buffer) ([]compute.Buffer, error) {
 	})
 }
 
-// bringDown adds the device's sum to the host's.
-func (t *total) bringDown() error {
+// downloadSum adds the device's sum to the host's.
+func (t *total) downloadSum() error {
 	switch {
 	case t.sum == nil:
 		return nil

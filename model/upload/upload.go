@@ -5,7 +5,7 @@
 //
 // Files are split into pieces of 64 MiB. Each is an object named by its hash, so a piece
 // that is there already, from this job or another, is not sent again. The manifest, which
-// lists files and pieces, is an object too; its hash names the full model.
+// lists files and pieces, is an object too; its hash names the entire model.
 //
 // # Failure
 //
@@ -97,7 +97,7 @@ func eachPiece(path string, fn func([]byte) error) error {
 }
 
 // Get returns the directory in cache with the model of that hash, which it fetches if it
-// is missing or cut short.
+// is missing or truncated.
 func Get(ctx context.Context, store objstore.Store, hash, cache string, progress Progress) (dir string, err error) {
 	return withCopy(ctx, store, hash, cache, func(m manifest, dir string) error {
 		if m.hasSizes(dir) {
@@ -163,13 +163,13 @@ func (m manifest) verify(dir string) error {
 		left := f.Pieces
 		err := eachPiece(filepath.Join(dir, f.Name), func(data []byte) error {
 			if len(left) == 0 || objstore.SHA256(data) != left[0].SHA256 {
-				return fmt.Errorf("%s has other bytes", f.Name)
+				return fmt.Errorf("%s has different contents", f.Name)
 			}
 			left = left[1:]
 			return nil
 		})
 		if err == nil && len(left) > 0 {
-			err = fmt.Errorf("%s is cut short", f.Name)
+			err = fmt.Errorf("%s is truncated", f.Name)
 		}
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ func CPU(t testing.TB) *backend.Backend {
 	return be
 }
 
-// StandIn returns a new stand-in for a device with so many bytes of memory, or with 0 any. It skips the test if there is
+// StandIn returns a new stand-in for a device with a memory limit in bytes; 0 means no limit. It skips the test if there is
 // no XLA.
 func StandIn(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()

@@ -60,7 +60,7 @@ func Available() (names []string) {
 // Register makes the calls known to a plugin; api is its PJRT_Api. Call it once in a process.
 func Register(api unsafe.Pointer) error {
 	if C.carillon_register(api) == 0 {
-		return errors.New("the plugin refuses custom calls")
+		return errors.New("the plugin rejects custom calls")
 	}
 	return nil
 }

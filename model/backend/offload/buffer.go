@@ -9,7 +9,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// role says what a buffer holds. Lower roles give way first.
+// role says what a buffer holds. Lower roles are evicted first.
 type role uint8
 
 const (
@@ -81,7 +81,7 @@ func (d *Device) reserve(bytes int64) {
 	d.stats.Peak = max(d.stats.Peak, d.used)
 }
 
-// load copies a buffer to the device, unless it is there. Buffers up to a role give way.
+// load copies a buffer to the device, unless it is there. Buffers up to a role may be evicted.
 func (d *Device) load(b *buffer, upTo role) error {
 	if b.onDevice != nil {
 		return nil
@@ -108,7 +108,7 @@ func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	d.reserve(b.size())
 }
 
-// makeRoom evicts buffers up to a role, until so many more bytes fit or no such buffer is left.
+// makeRoom evicts buffers up to a role, until that many more bytes fit or no such buffer is left.
 func (d *Device) makeRoom(bytes int64, upTo role) error {
 	for !d.fits(bytes) {
 		b := d.victim(upTo)
@@ -122,18 +122,18 @@ func (d *Device) makeRoom(bytes int64, upTo role) error {
 	return nil
 }
 
-// victim returns the buffer up to a role that should give way first, or nil.
+// victim returns the buffer up to a role that should be evicted first, or nil.
 func (d *Device) victim(upTo role) (first *buffer) {
 	for b := range d.resident {
-		if b.pins == 0 && b.role <= upTo && (first == nil || givesWayBefore(b, first)) {
+		if b.pins == 0 && b.role <= upTo && (first == nil || evictsBefore(b, first)) {
 			first = b
 		}
 	}
 	return first
 }
 
-// givesWayBefore is the order of the package's comment.
-func givesWayBefore(a, b *buffer) bool {
+// evictsBefore implements the eviction order in the package comment.
+func evictsBefore(a, b *buffer) bool {
 	switch {
 	case a.role != b.role || a.role != weights:
 		return cmp.Or(cmp.Compare(a.role, b.role), cmp.Compare(a.lastUse, b.lastUse)) < 0
@@ -143,7 +143,7 @@ func givesWayBefore(a, b *buffer) bool {
 	return a.lastUse > b.lastUse
 }
 
-// evict takes a buffer off the device. The host keeps its copy for good, so that it comes down only once.
+// evict takes a buffer off the device. The host keeps its copy, so that it is downloaded only once.
 func (d *Device) evict(b *buffer) error {
 	if b.host == nil {
 		flat := reflect.MakeSlice(reflect.SliceOf(b.shape.DType.GoType()), b.shape.Size(), b.shape.Size()).Interface()

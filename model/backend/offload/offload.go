@@ -1,22 +1,22 @@
 // Package offload lets a device compute with more buffers than its memory holds. The device's memory is a cache: what
-// does not fit waits on the host, and goes up again when a program needs it. That changes no bit.
+// does not fit is kept on the host, and is uploaded again when a program needs it. The results are bit-identical.
 //
 // # How
 //
 // A Device wraps a compute backend. Before a program runs, it makes room for the program's inputs, outputs and
-// temporary memory. Buffers give way in this order:
+// temporary memory. Buffers are evicted in this order:
 //
 //  1. Parked results, the oldest first. The backward pass needs those last.
 //  2. Weights: those that the host has anyway, and the most recently used first. A model's blocks run in a cycle, so
 //     this keeps the same blocks on the device, and streams the others.
 //  3. Other results, the oldest first.
 //
-// While a program runs, the inputs of the next one go up (Prefetch).
+// While a program runs, the inputs of the next one are uploaded (Prefetch).
 //
 // # Failure
 //
 // If the device is out of memory although the buffers should fit, because of fragmentation or another process, the
-// Device uses less from then on, and tries again. It returns the error only when nothing is left to give way.
+// Device uses less from then on, and tries again. It returns the error only when nothing is left to evict.
 //
 // # Who decides
 //
@@ -58,7 +58,7 @@ type Device struct {
 type Stats struct {
 	Up, Down int64 // copied to the device, and from it
 	Used     int64 // on the device now
-	Peak     int64 // the most that was, with the temporary memory of programs
+	Peak     int64 // the maximum of Used, including the temporary memory of programs
 }
 
 // headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
@@ -98,24 +98,24 @@ func (d *Device) BufferFromFlatData(_ compute.DeviceNum, flat any, shape shapes.
 	return b, d.retry(b.size(), func() error { return d.load(b, working) })
 }
 
-// Weights returns a buffer for weights that the host keeps. They go up whenever a program needs them and the device
+// Weights returns a buffer for weights that the host keeps. They are uploaded whenever a program needs them and the device
 // lacks them. values returns them, a slice of shape's type, and must return the same until the buffer is finalized.
 func (d *Device) Weights(shape shapes.Shape, values func() any) compute.Buffer {
 	return &buffer{device: d, shape: shape, role: weights, host: values}
 }
 
-// Move returns a buffer for weights that the host need not keep. It takes flat, and lets go of it if the device has room.
+// Move returns a buffer for weights that the host need not keep. It takes flat, and releases it if the device has room.
 func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	b := &buffer{device: d, shape: shape, role: weights, host: func() any { return flat }}
-	if d.fits(b.size()) && d.load(b, none) == nil { // after an error they go up with their first program, or fail there
+	if d.fits(b.size()) && d.load(b, none) == nil { // after an error they are uploaded for their first program, or fail there
 		b.host = nil
 	}
 	return b
 }
 
-// Park says that results are not needed for a while, so that they give way first.
+// Park says that results are not needed for a while, so that they are evicted first.
 func (d *Device) Park(results []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -124,7 +124,7 @@ func (d *Device) Park(results []compute.Buffer) {
 	}
 }
 
-// Prefetch names buffers that should go up while the next program runs, as far as there is room.
+// Prefetch names buffers to upload while the next program runs, as far as there is room.
 func (d *Device) Prefetch(all []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -145,7 +145,7 @@ func (d *Device) Holds(b compute.Buffer) bool {
 	return d.resident[b.(*buffer)]
 }
 
-// retry calls attempt, which needs so many bytes at once, until the device has enough memory for it. d.mu is held.
+// retry calls attempt, which requires need bytes at once, until the device has enough memory for it. d.mu is held.
 func (d *Device) retry(need int64, attempt func() error) error {
 	for {
 		err := attempt()
@@ -154,10 +154,10 @@ func (d *Device) retry(need int64, attempt func() error) error {
 		}
 		if d.victim(working) == nil {
 			return fmt.Errorf("the device has too little memory for one program, which needs %s; "+
-				"expected fewer or shorter texts in a batch, or more memory: %w", humanize.Bytes(uint64(need)), err)
+				"use fewer or shorter texts in a batch, or a device with more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
 		d.budget = max(1, d.used-d.used/8)
-		d.log.Warn("the device is out of memory earlier than expected; more buffers wait on the host from now on", "usable",
+		d.log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
 			humanize.Bytes(uint64(d.budget)))
 	}
 }

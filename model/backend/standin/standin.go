@@ -22,19 +22,19 @@ type device struct {
 	runs, lifetime atomic.Int64 // see FailAfter
 }
 
-// New returns host as a device with so many bytes of memory; 0 means no limit. temporary returns the bytes that a
+// New returns host as a device with limit bytes of memory; 0 means no limit. temporary returns the bytes that a
 // program of host needs besides its inputs and outputs.
 func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64) compute.Backend {
 	return &device{Backend: host, limit: limit, temporary: temporary}
 }
 
-// FailAfter makes a device of New break for good when it has run so many programs.
+// FailAfter makes a device of New fail permanently after it has run that many programs.
 func FailAfter(be compute.Backend, programs int64) { be.(*device).lifetime.Store(programs) }
 
 func (d *device) allocate(bytes int64) error {
 	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
 		d.used.Add(-bytes)
-		return fmt.Errorf("out of memory: the stand-in has %d bytes, %d are in use, and %d more were asked for", d.limit, used-bytes, bytes)
+		return fmt.Errorf("out of memory: the stand-in has %d bytes, %d are in use, and %d more were requested", d.limit, used-bytes, bytes)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (p *program) Unwrap() compute.Executable { return p.Executable }
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute.DeviceNum) ([]compute.Buffer, error) {
 	d, need := p.device, p.device.temporary(p.Executable)
 	if lifetime := d.lifetime.Load(); d.runs.Add(1) > lifetime && lifetime > 0 {
-		return nil, fmt.Errorf("the stand-in has broken after %d programs, as it was asked to", lifetime)
+		return nil, fmt.Errorf("the stand-in failed after %d programs, as requested", lifetime)
 	}
 	for _, shape := range p.Outputs() {
 		need += int64(shape.ByteSize())

@@ -23,11 +23,11 @@ func newFit(x design, y targets, width int) *fit {
 	return &fit{x: x, y: y, width: width, w: make([]float64, n*(width+1)), work: make([]float64, n*y.len())}
 }
 
-// tolerance says when a fit ends: if the loss changes by less than a share of itself for a
+// tolerance says when a fit ends: if the loss changes by less than a fraction of itself for a
 // number of steps.
 type tolerance struct {
-	share float64
-	steps int
+	fraction float64
+	steps    int
 }
 
 var (
@@ -49,7 +49,7 @@ func (f *fit) solve(c float64, white whitening, end tolerance) error {
 	}
 	settings := &optimize.Settings{
 		GradientThreshold: 1e-6, MajorIterations: 1000,
-		Converger: &optimize.FunctionConverge{Relative: end.share, Iterations: end.steps},
+		Converger: &optimize.FunctionConverge{Relative: end.fraction, Iterations: end.steps},
 	}
 	result, err := optimize.Minimize(Problem(loss), f.w, settings, &optimize.LBFGS{})
 	if result == nil {

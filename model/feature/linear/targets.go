@@ -90,7 +90,7 @@ func binaryLoss(label int, s []float64) float64 {
 	return max(-margin, 0) + math.Log1p(e)
 }
 
-// errorOf is the weight of the row's class if another class is likelier, the first of equals.
+// errorOf is the weight of the row's class if another class is likelier, the first in a tie.
 func (y classes) errorOf(i int, s []float64) float64 {
 	predicted := slices.Index(s, slices.Max(s))
 	if len(s) == 1 {

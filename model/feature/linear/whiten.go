@@ -6,19 +6,19 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// whitening is a change of variables z = Lᵀ·w that makes the loss nearly round, so that
+// whitening is a change of variables z = Lᵀ·w that makes the loss well conditioned, so that
 // few steps suffice. L·Lᵀ is the penalty's second derivative plus an upper bound of the
 // loss's, a multiple of Σ x·xᵀ (Böhning, 1992). Without L it changes nothing.
 type whitening struct{ l *mat.TriDense }
 
 // whiten returns the whitening for rows with that gram, or for some of them; nil: none.
-func whiten(gram *mat.SymDense, share float64) (w whitening) {
+func whiten(gram *mat.SymDense, factor float64) (w whitening) {
 	if gram == nil {
 		return w
 	}
 	n := gram.SymmetricDim()
 	most := mat.NewSymDense(n, nil)
-	most.ScaleSym(share, gram)
+	most.ScaleSym(factor, gram)
 	for i := range n - 1 {
 		most.SetSym(i, i, most.At(i, i)+1)
 	}

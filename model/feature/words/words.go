@@ -3,7 +3,7 @@
 // # How
 //
 // A text is a sparse row of its words and pairs of neighbouring words, weighted by TF-IDF as in scikit-learn.
-// Package model/feature/linear fits the regression, whose strength of regularization follows from cross-validation.
+// Package model/feature/linear fits the regression, whose regularization strength is chosen by cross-validation.
 //
 // # Failure
 //
@@ -42,7 +42,7 @@ type Classifier struct {
 // format is the version of the file.
 const format = 1
 
-// Fit trains a classifier on the examples that are not held out.
+// Fit trains a classifier on the examples outside the validation set.
 func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, error) {
 	var texts []string
 	var classes []int
@@ -117,7 +117,7 @@ func parse(text []byte) (*Classifier, error) {
 		return nil, fmt.Errorf("%d labels, %d rows of weights, %d words and %d frequencies do not fit together",
 			len(c.Labels), len(c.Weights), n, len(c.IDF))
 	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != n+1 }):
-		return nil, fmt.Errorf("a row of weights has not one for each of %d words, and an intercept", n)
+		return nil, fmt.Errorf("a row of weights has the wrong length; expected %d words and an intercept", n)
 	}
 	c.number()
 	return c, nil

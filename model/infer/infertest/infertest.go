@@ -1,4 +1,4 @@
-// Package infertest makes tiny models for tests: whole Hugging Face and PEFT directories
+// Package infertest makes tiny models for tests: complete Hugging Face and PEFT directories
 // with random weights, in a few milliseconds.
 package infertest
 
