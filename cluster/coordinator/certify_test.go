@@ -103,7 +103,7 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 func TestStatusNamesACertificateThatEndsSoon(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1") // for a day
-	if errs := c.status().Errors; len(errs) != 1 || !strings.Contains(errs[0], "certificate of coordinator c1 ends") {
+	if errs := c.status().Errors; len(errs) != 1 || !strings.Contains(errs[0], "certificate of coordinator c1 expires") {
 		t.Errorf("errors: %q", errs)
 	}
 }

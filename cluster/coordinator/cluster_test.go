@@ -265,7 +265,7 @@ func TestMachinesAreListedAndDrained(t *testing.T) {
 	m := c.control("m1-1")
 	idle := wire.Heartbeat{ID: "m1-1", Name: "m1", Host: "h", Devices: []string{"cpu:0"}, State: "idle"}
 	c.sendHeartbeat(m, idle)
-	if err := c.request(VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "only m1") {
+	if err := c.request(VerbDrain, "m2", nil); err == nil || !strings.Contains(err.Error(), "available: m1") {
 		t.Errorf("drain a machine that does not exist: %v", err)
 	}
 	if a := c.sendHeartbeat(m, idle); a.Drain {

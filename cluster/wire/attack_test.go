@@ -242,7 +242,7 @@ func TestTextsInHeartbeatsHaveBounds(t *testing.T) {
 		t.Errorf("the coordinator got %d bytes: %.20q", len(text), text)
 	}
 	answer, err := c.SendHeartbeat(within(t, 5*time.Second), Heartbeat{ID: "n0", Host: strings.Repeat("x", maxTextSize)})
-	if !strings.Contains(answer.Refused, "texts") {
+	if !strings.Contains(answer.Refused, "strings have") {
 		t.Errorf("a long host name: %+v, %v", answer, err)
 	}
 }
