@@ -115,7 +115,7 @@ func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	}, []string{"chat_template=chatml"}}
 	recipe := k.recipe(t, k.file(t, 100, 4, ""))
 	p, said := planAndNotes(t, recipe)
-	if !strings.Contains(said, "its end of text, <|endoftext|>, is used instead") ||
+	if !strings.Contains(said, "its EOS token, <|endoftext|>, is used instead") ||
 		!strings.Contains(p.Spec.ChatTemplate, "<|endoftext|>") {
 		t.Errorf("the template is %q, and the plan says:\n%s", p.Spec.ChatTemplate, said)
 	}

@@ -44,5 +44,5 @@ func emptyAnswerWarnings(r Report) []string {
 	if r.EmptyCompletions == 0 {
 		return nil
 	}
-	return []string{plural(r.EmptyCompletions, "completion") + " without text: the model learns to answer nothing"}
+	return []string{plural(r.EmptyCompletions, "completion") + " without text: the model learns to give empty answers"}
 }

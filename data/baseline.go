@@ -29,9 +29,9 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	}
 	switch first := c.examples[0]; {
 	case len(scored) == 0:
-		return fmt.Errorf("baseline: %s; nothing is held out: set val_set_size or test_datasets, or leave it out", column)
+		return fmt.Errorf("baseline: %s; there is no validation set: set val_set_size or test_datasets, or leave it out", column)
 	case !schema.HasField(scored, column) && earlierForm.MatchString(column):
-		return fmt.Errorf("baseline: %s; the data does not reach so far back", column)
+		return fmt.Errorf("baseline: %s; the data does not go back that far", column)
 	case !schema.HasField(scored, column):
 		return fmt.Errorf("baseline: no column %q; the columns are %s", column, records.ListNames(records.FieldNames(scored), column))
 	case first.Type == schema.TypeText:

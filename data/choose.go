@@ -27,7 +27,7 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 		room := base.ContextLength - spec.VirtualTokens()
 		if spec.VirtualTokens() > 0 && room < minSequenceLen(base.Tokenizer) {
 			return spec, fmt.Errorf(
-				"num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; expected fewer",
+				"num_virtual_tokens %d leaves no room for a text in the base model's context of %d tokens; use fewer",
 				spec.VirtualTokens(), base.ContextLength)
 		}
 		spec.SequenceLen = min(spec.SequenceLen, room)
@@ -42,7 +42,7 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 	return spec, spec.CheckChosen()
 }
 
-// measure returns the length of each example and of the longest target, after the spec's limits have dropped or cut
+// measure returns the length of each example and of the longest target, after the spec's limits have dropped or truncated
 // what is too long. It returns nothing if no length is to be chosen.
 func (c *Corpus) measure(ctx context.Context, spec job.Spec, tok *tokenizer.Tokenizer, env Env) (lengths []int, target int, err error) {
 	needsTarget := spec.TaskType.Accepts("max_target_length") && spec.MaxTargetLength == 0

@@ -13,7 +13,7 @@ import (
 	"carillon/job"
 )
 
-// Env is what reading and tokenizing need from the program around them. A nil Env is the usual hub, without progress.
+// Env is what reading and tokenizing need from the program around them. A nil Env is the default Hub, without progress.
 type Env interface {
 	Hub() hub.Client
 	// Progress is told how far a long task is; total is 0 if it is unknown. One goroutine calls it at a time.
@@ -86,7 +86,7 @@ type recipeDataset struct {
 func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 	for i, d := range spec.Datasets {
 		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i)})
-		if d.Share() > 0 {
+		if d.Fraction() > 0 {
 			sets[i].set = i + 1
 		}
 	}

@@ -238,7 +238,7 @@ func TestSplitRefuses(t *testing.T) {
 		{groups(2, 2), -1, "val_set_size -1"},
 		{groups(2, 2), 4, "with some left to train on"},
 		{groups(2, 2), 0.9999, "with some left to train on"},
-		{held, 0.1, "test_datasets already hold out 1 example;"},
+		{held, 0.1, "test_datasets already provide 1 example;"},
 	} {
 		if err := Split(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.size, err, tt.want)

@@ -2,8 +2,8 @@
 //
 // # How
 //
-// Package data/records reads the files, and data/schema makes an example of each record. Load does that for the data
-// sets of a recipe, counts duplicates and splits off the validation examples, group by group. Resolve finds the task,
+// Package data/records reads the files, and data/schema turns each record into an example. Load does that for the
+// datasets of a recipe, counts duplicates and splits off the validation examples, group by group. Resolve finds the task,
 // the classes and their weights, and Choose the automatic settings. Tokenize makes rows of token ids, with data/chat for
 // conversations. They are written as a shard, or shown as the model will see them.
 //

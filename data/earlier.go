@@ -17,8 +17,8 @@ import (
 // earlierForm is the form of a baseline that is made from the outputs: the naive forecast.
 var earlierForm = regexp.MustCompile(`^([1-9]\d{0,3}) (day|week|month|year)s? earlier$`)
 
-// WithBaseline returns the examples. If baseline is no column and has the form "6 months earlier", their records get a
-// column of this name: the output of the newest date that is at least so long before theirs. It is missing if there is no
+// WithBaseline returns the examples. If baseline is not a column and has the form "6 months earlier", their records get a
+// column of this name: the output of the newest date that is at least that long before theirs. It is missing if there is no
 // such date. This needs a split by dates, classes or numbers as outputs, and one output for each date.
 func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 	form := earlierForm.FindStringSubmatch(baseline)
@@ -58,7 +58,8 @@ func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
 			byDate[x.Group] = x
 		case outputOf(first) != outputOf(x):
 			return nil, fmt.Errorf(
-				"%s and %s have one date, but the outputs %v and %v; for several series expected a column with the earlier output of each",
+				"%s and %s have the same date, but the outputs %v and %v; "+
+					"for several time series, add a column with each one's earlier output",
 				first.From, x.From, outputOf(first), outputOf(x))
 		}
 	}

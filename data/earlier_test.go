@@ -32,7 +32,7 @@ func TestBaselineFromEarlierOutputs(t *testing.T) {
 		{"classes", days, "classification", "day", "3.5||||1.5"},
 		{"with a time", strings.ReplaceAll(days, "0,", "0 09:30,"), "regression", "day", "3.5||||1.5"},
 		{"a column of this name", "day,text,y,2 months earlier\n2024-01-10,a,1,7\n2024-05-10,b,2,8\n", "regression", "day", "7|8"},
-		{"two series", days + "2024-03-10,f,9\n", "regression", "day", "x.csv:7 have one date, but the outputs 3.5 and 9"},
+		{"two series", days + "2024-03-10,f,9\n", "regression", "day", "x.csv:7 have the same date, but the outputs 3.5 and 9"},
 		{"no dates", days, "regression", "", "split_by has dates"},
 		{"texts", days, "prompt_completion", "day", "expected classes or numbers"},
 	} {

@@ -23,7 +23,7 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, spec job.Spec) error
 		divide, parts = foldsInTime, parts+1
 	}
 	if len(groups.members) < parts {
-		return fmt.Errorf("num_folds: %d; the examples are in %s, and it needs %d: expected fewer folds",
+		return fmt.Errorf("num_folds: %d; the examples are in %s, but %d are needed: use fewer folds",
 			spec.NumFolds, plural(len(groups.members), "group"), parts)
 	}
 	foldOf := divide(groups, spec)
@@ -77,7 +77,7 @@ func (g grouping) sizes() (byClass map[string]int, all int) {
 }
 
 // stratifiedFolds returns the fold of each group, from 1. Each group, the largest first, joins the fold that has the
-// smallest share of its classes so far, as in scikit-learn's StratifiedGroupKFold.
+// smallest fraction of its classes so far, as in scikit-learn's StratifiedGroupKFold.
 func stratifiedFolds(g grouping, spec job.Spec) map[string]int {
 	order := shuffledGroups(g.members, spec.SeedOfSplit())
 	foldOf := map[string]int{}
@@ -111,7 +111,7 @@ func (f *foldSize) add(classes map[string]int) {
 	}
 }
 
-// crowding returns what a group would add to the sum of the fold's squared shares of the classes, apart from what is
+// crowding returns what a group would add to the sum of the fold's squared fractions of the classes, apart from what is
 // equal for all folds.
 func (f *foldSize) crowding(group, sizes map[string]int) (sum float64) {
 	for _, class := range slices.Sorted(maps.Keys(group)) {
@@ -139,9 +139,9 @@ func foldsInTime(g grouping, spec job.Spec) map[string]int {
 	return foldOf
 }
 
-// keepShare removes the training examples beyond train_share. It takes groups in a random order, for as long as one of
-// their classes lacks its share, so a smaller share is a part of each larger one, and no class is lost.
-func (s *exampleSet) keepShare(spec job.Spec) (removed int) {
+// keepFraction removes the training examples beyond train_share. It takes groups in a random order, for as long as one of
+// their classes lacks its fraction, so a smaller subset is part of each larger one, and no class is lost.
+func (s *exampleSet) keepFraction(spec job.Spec) (removed int) {
 	if spec.TrainShare == 0 || spec.TrainShare == 1 {
 		return 0
 	}

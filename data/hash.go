@@ -12,7 +12,7 @@ import (
 	"carillon/internal/jinja"
 )
 
-// Hash returns the hash of all examples in their order, including which are held out. The
+// Hash returns the hash of all examples in their order, including the validation split. The
 // files and lines that they came from do not count.
 func (c *Corpus) Hash() [sha256.Size]byte {
 	h := c.examples.hash()

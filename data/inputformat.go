@@ -28,7 +28,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 	if !spec.Auto.Lengths {
 		f.MaxLength = spec.SequenceLen
 	}
-	if !spec.Auto.Target { // a chosen length only pads: it must not cut new targets
+	if !spec.Auto.Target { // a chosen length only pads: it must not truncate new targets
 		f.MaxTargetLength = spec.MaxTargetLength
 	}
 	if f.IsChat() && c.examples.all(func(x schema.Example) bool { return systemMessage(x) == systemMessage(c.examples[0]) }) {

@@ -11,7 +11,7 @@ import (
 )
 
 // resolveLabelLists fills in the labels if each example has a list of them.
-// Those that only validation examples have count too, because a split cannot keep every rare label for the training.
+// Those that only validation examples have count too, because a split cannot keep every rare label in the training set.
 func resolveLabelLists(c *Corpus, spec job.Spec) (job.Spec, error) {
 	c.NameLabelLists(spec.Labels)
 	c.replayed.nameLabelLists(spec.Labels)

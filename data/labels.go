@@ -55,8 +55,8 @@ func (c *Corpus) NameClasses(labels []string) bool {
 // nameClasses replaces numbers by labels, as NameClasses describes.
 func (s exampleSet) nameClasses(labels []string) bool {
 	found := s.classes()
-	isNoNewName := func(name string) bool { return found[name] || isNumber(name) }
-	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, isNoNewName) {
+	isTakenOrNumber := func(name string) bool { return found[name] || isNumber(name) }
+	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, isTakenOrNumber) {
 		return false
 	}
 	for i, x := range s {

@@ -13,7 +13,7 @@ var layouts = []struct{ name, text, instead string }{
 	{"line breaks", "\n", " "}, {"indentation", "\n  ", "\n "}, {"tabs", "\t", " "},
 }
 
-// layoutWarnings warns of white space in the targets that the model cannot learn to write.
+// layoutWarnings warns of white space in the targets that the model cannot learn to generate.
 func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 	if !t.spec.TaskType.Generates() {
 		return nil
@@ -35,8 +35,8 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 		return nil
 	}
 	return []string{
-		fmt.Sprintf("%d of %d targets have %s, which the tokenizer loses, so the model cannot learn to write them; "+
-			"replace them by a mark, or take another base model",
+		fmt.Sprintf("%d of %d targets have %s, which the tokenizer loses, so the model cannot learn to generate them; "+
+			"replace them with a marker, or use another base model",
 			len(affected), len(examples), strings.Join(lost, " or ")),
 	}
 }

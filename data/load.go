@@ -25,7 +25,7 @@ func (c *Corpus) Examples() []schema.Example { return c.examples }
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// Load is LoadFor a decoder. The base model plays no part if the datasets have their types, as those of a resolved
+// Load is LoadFor a decoder. The base model does not matter if the datasets have their types, as those of a resolved
 // spec do.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 	return LoadFor(ctx, spec, guess.Decoder, env)
@@ -46,12 +46,12 @@ func LoadFor(ctx context.Context, spec job.Spec, base guess.Base, env Env) (*Cor
 	c.report.Duplicates = c.examples.dropDuplicates(spec.DatasetExactDeduplication)
 	c.report.DuplicatesDropped = spec.DatasetExactDeduplication
 	c.tidyReplayed(spec)
-	env.Progress("holding examples out", 0, 0)
+	env.Progress("splitting off the validation set", 0, 0)
 	c.report.Split.byDate = hasDates(c.report.Sources, spec.SplitBy)
 	if err := c.report.Split.holdOut(&c.examples, spec); err != nil {
 		return nil, err
 	}
-	c.report.NotInShare = c.examples.keepShare(spec)
+	c.report.NotInSubset = c.examples.keepFraction(spec)
 	env.Progress("looking for overlap with the validation examples", 0, 0)
 	c.report.Overlap = c.examples.dropOverlap(spec.RemoveOverlap)
 	c.report.OverlapDropped = spec.RemoveOverlap

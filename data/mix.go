@@ -18,12 +18,12 @@ import (
 type Part struct {
 	Name     string  `json:"name"` // the paths
 	Replayed bool    `json:"replayed"`
-	Rows     int     `json:"rows"`              // that it has for the training
+	Rows     int     `json:"rows"`              // its training rows
 	Draws    int     `json:"rows_per_epoch"`    // that an epoch takes from it
 	Trained  float64 `json:"trained_tokens"`    // with loss, in an epoch
 	Cut      int     `json:"truncated"`         // this and the following count replayed examples; the Report has the others
-	Dropped  int     `json:"dropped"`           // unusable, or too long even to be cut
-	Overlap  int     `json:"validation_inputs"` // left out, because the task holds out the same input, group or date
+	Dropped  int     `json:"dropped"`           // unusable, or too long even to be truncated
+	Overlap  int     `json:"validation_inputs"` // left out, because the validation set has the same input, group or date
 }
 
 // cell names a pool of the shard. Its class and group are set only if they decide how often a row is drawn.
@@ -51,16 +51,16 @@ func setSizes(spec job.Spec, examples []schema.Example) []int {
 // drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the datasets without a
 // weight. If there are none, the datasets that are not replayed give as many rows as they have together.
 func drawsOfSets(spec job.Spec, sizes []int) []float64 {
-	draws := spec.Shares()
-	rows, share := sizes[0], draws[0]
+	draws := spec.Fractions()
+	rows, fraction := sizes[0], draws[0]
 	for i, d := range spec.Datasets {
 		if draws[0] == 0 && !d.Replay {
 			rows += sizes[i+1]
-			share += draws[i+1]
+			fraction += draws[i+1]
 		}
 	}
 	for i := range draws {
-		draws[i] = float64(rows) * (draws[i] / share)
+		draws[i] = float64(rows) * (draws[i] / fraction)
 	}
 	return draws
 }
@@ -101,7 +101,7 @@ func newParts(spec job.Spec) []Part {
 	var open []string
 	for _, d := range spec.Datasets {
 		parts = append(parts, Part{Name: d.Path, Replayed: d.Replay})
-		if d.Share() == 0 {
+		if d.Fraction() == 0 {
 			open = append(open, d.Path)
 		}
 	}
@@ -124,9 +124,10 @@ func (t *Tokenized) makePools(parts []Part) error {
 	for c, rows := range members {
 		sizes[c.set] += len(rows)
 	}
-	for set, share := range t.spec.Shares() {
-		if share > 0 && sizes[set] == 0 {
-			return fmt.Errorf("%s: %w to fill its share of %.4g: all are held out or left out", parts[set].Name, ErrEmpty, share)
+	for set, fraction := range t.spec.Fractions() {
+		if fraction > 0 && sizes[set] == 0 {
+			return fmt.Errorf("%s: %w to fill its fraction of %.4g: all are dropped or in the validation set",
+				parts[set].Name, ErrEmpty, fraction)
 		}
 	}
 	weights, err := t.weigh(members)
@@ -178,7 +179,7 @@ func (r Report) EpochRows() (n int) {
 	return cmp.Or(n, r.Train)
 }
 
-// mixLines returns the lines of the report about the Parts. The loss is a mean over tokens, so it names their share too.
+// mixLines returns the lines of the report about the Parts. The loss is a mean over tokens, so it names their fraction too.
 func (r Report) mixLines() (lines [][2]string) {
 	if len(r.Parts) < 2 {
 		return nil
@@ -195,14 +196,14 @@ func (r Report) mixLines() (lines [][2]string) {
 		}
 		facts := []string{
 			text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
-			countedIfAny(p.Overlap, "example", "with an input, group or date that is held out, dropped"),
+			countedIfAny(p.Overlap, "example", "with an input, group or date of the validation set, dropped"),
 		}
 		lines = append(lines, [2]string{"each epoch", strings.Join(slices.DeleteFunc(facts, func(s string) bool { return s == "" }), "; ")})
 	}
 	return lines
 }
 
-// maxRepeats is how often an epoch may draw a row before the model is likely to learn it by heart.
+// maxRepeats is how often an epoch may draw a row before the model is likely to memorize it.
 const maxRepeats = 10
 
 // mixWarnings warns of datasets that are too small for their weights.
@@ -210,7 +211,7 @@ func (r Report) mixWarnings() (out []string) {
 	for _, p := range r.Parts {
 		if p.Draws > maxRepeats*p.Rows {
 			out = append(out,
-				fmt.Sprintf("each epoch repeats the %s of %s %d times, so the model may learn them by heart: "+
+				fmt.Sprintf("each epoch repeats the %s of %s %d times, so the model may memorize them: "+
 					"lower the weight, or add examples", plural(p.Rows, "row"), p.Name, p.Draws/p.Rows))
 		}
 	}

@@ -41,7 +41,7 @@ type tally struct {
 	files                      []records.Record // the first record of each file
 	firstIncomplete, firstForm string
 	unit                       string // of the first number in another form
-	otherForms                 int    // numbers with a decimal comma or separators of thousands
+	otherForms                 int    // numbers with a decimal comma or thousands separators
 }
 
 func (t *tally) seeFile(r records.Record) {
@@ -82,7 +82,7 @@ func (c *collector) finish() error {
 	if len(c.examples) == 0 && len(s.Incomplete) > 0 {
 		return fmt.Errorf("no examples: %s with a missing value; the first: %s", plural(len(s.Incomplete), "record"), c.firstIncomplete)
 	}
-	form := "with a decimal comma or separators of thousands"
+	form := "with a decimal comma or thousands separators"
 	if c.unit != "" {
 		form = "read without the unit " + c.unit
 	}

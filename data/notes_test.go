@@ -42,7 +42,7 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 		{"x.csv", "text;label\na;1.234,5\nb;NA\n;2\nNA;3\n", nil, "1234.5|3", []string{
 			"x.csv: the columns are separated by semicolons",
 			`2 records with a missing value left out; the first: x.csv:3: field "label" is NA, expected a number`,
-			`1 number with a decimal comma or separators of thousands; the first: x.csv:2: "1.234,5" is 1234.5`,
+			`1 number with a decimal comma or thousands separators; the first: x.csv:2: "1.234,5" is 1234.5`,
 		}},
 		{"x.jsonl", `{"text":"a","label":null}` + "\n" + `{"text":"b","label":"None"}`, nil, "None", []string{
 			`1 record with a missing value left out; the first: x.jsonl:1: ` +

@@ -12,7 +12,7 @@ import (
 	"carillon/shard"
 )
 
-// FileHashes returns the SHA-256 in hex of the examples that each file gives, by its path. Which are held out does not
+// FileHashes returns the SHA-256 in hex of the examples that each file gives, by its path. The validation split does not
 // count.
 func (c *Corpus) FileHashes() map[string]string {
 	hashes, sums := map[string]hash.Hash{}, map[string]string{}

@@ -229,15 +229,15 @@ func TestToolCalls(t *testing.T) {
 		},
 		{
 			"a tool whose name is in the text anyway", "zephyr", row(`"tools":[{"name":"Time"}]`, `"content":"x"`),
-			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`,
+			`error: x.jsonl:1: chat template zephyr: it does not render tools or tool calls, such as "Time"`,
 		},
 		{
 			"such a call", "zephyr", row(`"tools":[]`, `"content":"x","tool_calls":[{"name":"Time"}]`),
-			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "Time"`,
+			`error: x.jsonl:1: chat template zephyr: it does not render tools or tool calls, such as "Time"`,
 		},
 		{
 			"a template without tools", "zephyr", row(`"tools":[`+tool+`]`, `"content":"x"`),
-			`error: x.jsonl:1: chat template zephyr: it does not write tools or their calls, such as "now"`,
+			`error: x.jsonl:1: chat template zephyr: it does not render tools or tool calls, such as "now"`,
 		},
 	} {
 		spec := job.Spec{

@@ -8,7 +8,7 @@ import (
 	"carillon/shard"
 )
 
-// PreviewRow is a row of the shard, decoded for people.
+// PreviewRow is a row of the shard, decoded for display.
 type PreviewRow struct {
 	shard.Example
 	From     []string  // file and line of its examples
@@ -30,8 +30,8 @@ type Span struct {
 	Special bool   `json:"special"` // special tokens
 }
 
-// Preview returns the first n rows as the model will see them. If anything is held out,
-// the last row is. Before it comes the first row of each dataset with a weight, as far as n allows.
+// Preview returns the first n rows as the model will see them. If there is a validation set,
+// the last row is from it. Before it comes the first row of each dataset with a weight, as far as n allows.
 // A row with masked tokens shows the masks of its first use.
 func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	trainRows := n

@@ -113,7 +113,7 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 	return nil
 }
 
-// addExample makes an example of a record.
+// addExample turns a record into an example.
 func (c *collector) addExample(r records.Record) error {
 	x, err := c.schema.Example(r)
 	if c.leavesOut(r, err) {

@@ -127,7 +127,7 @@ func TestReadProgress(t *testing.T) {
 		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
 	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
-		"holding examples out 0/0", "looking for overlap with the validation examples 0/0"}
+		"splitting off the validation set 0/0", "looking for overlap with the validation examples 0/0"}
 	if err != nil || !slices.Equal(reported, want) {
 		t.Errorf("progress %q, err = %v; want %q", reported, err, want)
 	}

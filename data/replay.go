@@ -74,11 +74,11 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	return n
 }
 
-// setReplayedAside moves the replayed examples to a set of their own, so that they play no part in the split, the input
+// setReplayedAside moves the replayed examples to a set of their own, so that they do not affect the split, the input
 // format and the automatic settings.
 func (c *Corpus) setReplayedAside(spec job.Spec) {
 	isReplayed := func(x schema.Example) bool { return x.Set > 0 && spec.Datasets[x.Set-1].Replay }
-	if spec.ReplayShare() == 0 {
+	if spec.ReplayFraction() == 0 {
 		return
 	}
 	c.replayed = c.examples.where(isReplayed)
@@ -128,8 +128,8 @@ func (c *Corpus) replayedClasses(spec job.Spec) map[string]int {
 	return counts
 }
 
-// replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is held out in the task,
-// because that would flatter the score. Nothing is dropped for its length if it can be cut.
+// replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is in the task's
+// validation set, because that would inflate the score. Nothing is dropped for its length if it can be truncated.
 func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *tokenizer.Tokenizer, env Env) ([]shardRow, Report, error) {
 	spec.ExcessLengthStrategy = "truncate"
 	if spec.TaskType.SplitsLongTexts() {
@@ -149,7 +149,7 @@ func (c *Corpus) replayRows(ctx context.Context, spec job.Spec, set int, tok *to
 // be divided get room. open is the spec before the choice.
 func (c *Corpus) fitReplayed(ctx context.Context, spec, open job.Spec, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
 	if spec.Auto.EvalSteps {
-		spec.EvalSteps = int(math.Ceil(float64(spec.EvalSteps) / (1 - spec.ReplayShare())))
+		spec.EvalSteps = int(math.Ceil(float64(spec.EvalSteps) / (1 - spec.ReplayFraction())))
 	}
 	for i, d := range spec.Datasets {
 		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }

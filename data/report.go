@@ -40,7 +40,7 @@ type Report struct {
 	LongestTarget      int    // length of the longest target
 	LongestAnswer      int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
 	Dropped            int    // examples longer than sequence_len or max_target_length, and removed
-	Truncated          int    // the same, but cut to that length
+	Truncated          int    // the same, but truncated to that length
 	LongTargets        int    // of the dropped and truncated, those of which only the target is too long
 	LongestLeftOut     int    // length of the longest example that was dropped or truncated
 	Unusable           int    // examples without a token to train on, or refused by the chat template
@@ -57,14 +57,14 @@ type Report struct {
 	Parts     []Part // of an epoch, if weights decide them. The counts above are without replayed examples
 	Reweighed string // what balance_by has done
 
-	Padding shard.Padding // of the training batches; zero for a method that takes no steps
+	Padding shard.Padding // of the training batches; zero for a method that runs no steps
 
-	Split      ValidationSplit
-	NotInShare int // training examples beyond train_share
+	Split       ValidationSplit
+	NotInSubset int // training examples beyond train_share
 
 	Duplicates        int // examples that repeat an earlier one of the same split
 	DuplicatesDropped bool
-	Overlap           int // training examples whose input is held out too
+	Overlap           int // training examples whose input is also in the validation set
 	OverlapDropped    bool
 	Labels            []LabelCount // in the order of class ids
 	Values            ValueRange   // of the training examples, for job.Number
@@ -83,7 +83,7 @@ type LabelCount struct {
 	Train, Validation int
 }
 
-// Overlapping returns the number of training and replayed examples whose input is held out, dropped or not.
+// Overlapping returns the number of training and replayed examples whose input is in the validation set, dropped or not.
 func (r Report) Overlapping() int {
 	n := r.Overlap
 	for _, p := range r.Parts {
@@ -113,8 +113,8 @@ type Source struct {
 	Notes        []string         // what was decided about its files and cells
 }
 
-// Fill returns the share of the computed tokens that are not padding, and whether it is known.
-func (r Report) Fill() (share float64, known bool) {
+// Fill returns the fraction of the computed tokens that are not padding, and whether it is known.
+func (r Report) Fill() (fraction float64, known bool) {
 	return float64(r.Padding.Text) / float64(max(1, r.Padding.Computed)), r.Padding.Computed > 0
 }
 
@@ -142,9 +142,9 @@ func (r Report) lines() [][2]string {
 	task := r.describeTask()
 	sizes := [][2]string{
 		{"training", r.trainingLine(task.trained)},
-		{"held out", strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
+		{"validation", strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
 		{"later", countedIfAny(r.Split.Later, "example", "newer than the validation fold, and not used")},
-		{"share", countedIfAny(r.NotInShare, "training example", "beyond train_share, and not used")},
+		{"subset", countedIfAny(r.NotInSubset, "training example", "beyond train_share, and not used")},
 	}
 	changes := [][2]string{
 		{"balance_by", r.Reweighed},
@@ -155,7 +155,8 @@ func (r Report) lines() [][2]string {
 		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
-		{"overlap", countedIfAny(r.Overlap, "training example", "with an input that is held out too, "+keptOrDropped(r.OverlapDropped))},
+		{"overlap", countedIfAny(r.Overlap, "training example",
+			"whose input is also in the validation set, "+keptOrDropped(r.OverlapDropped))},
 		{"swap", r.Swapped.line()},
 		{"rows", r.rowsLine()},
 	}
@@ -183,16 +184,16 @@ func (r Report) validationLine() string {
 
 // whyEmpty explains why no training example is left, and what to do.
 func (r Report) whyEmpty() string {
-	reasons := []string{plural(r.ValidationExamples, "example") + " held out"}
+	reasons := []string{plural(r.ValidationExamples, "example") + " in the validation set"}
 	add := func(n int, format string, args ...any) {
 		if n > 0 {
 			reasons = append(reasons, fmt.Sprintf("%d ", n)+fmt.Sprintf(format, args...))
 		}
 	}
 	if r.OverlapDropped {
-		add(r.Overlap, "removed by remove_overlap, because their input is held out too")
+		add(r.Overlap, "removed by remove_overlap, because their input is also in the validation set")
 	}
-	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it%s", r.limits(), r.LongestLeftOut, r.whyNotCut())
+	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it%s", r.limits(), r.LongestLeftOut, r.whyNotTruncated())
 	add(r.Unusable, "unusable, the first: %s", r.FirstUnusable)
 	return strings.Join(reasons, ", ")
 }
@@ -238,13 +239,13 @@ func (s Source) String() string {
 		text += ", only replayed"
 	}
 	if s.Validation > 0 {
-		text += fmt.Sprintf(", %d held out", s.Validation)
+		text += fmt.Sprintf(", %d for validation", s.Validation)
 	}
 	if s.BadRows > 0 {
 		text += fmt.Sprintf(", %d bad, skipped", s.BadRows)
 	}
 	if s.NotSelected > 0 {
-		text += fmt.Sprintf("; split or limit leave out %s", plural(s.NotSelected, "record"))
+		text += fmt.Sprintf("; split or limit leaves out %s", plural(s.NotSelected, "record"))
 	}
 	if columns := s.Reading.Columns; s.Reading.Guessed && s.Reading.Dataset.Output != "" ||
 		slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed }) {
@@ -295,7 +296,7 @@ func percent(n, of int) string {
 	return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(cmp.Or(of, 1)))
 }
 
-// Removed returns the number of records and examples that are neither trained on nor held out, for whatever reason.
+// Removed returns the number of records and examples that are used for neither training nor validation, for whatever reason.
 func (r Report) Removed() int {
 	n := r.Dropped + r.Unusable + r.Unlabelled
 	for _, s := range r.Sources {

@@ -30,17 +30,17 @@ func TestReport(t *testing.T) {
 	}
 	want := `train.csv: 61 examples of type classification (guessed), 2 bad, skipped
   skipped train.csv:9: no field "label"
-test.jsonl: 1 example of type prompt_completion, 1 held out
+test.jsonl: 1 example of type prompt_completion, 1 for validation
 training    50 examples, 400 tokens; lengths: median 7, 95 % up to 20, longest 32
-held out    10 examples, 90 tokens
+validation  10 examples, 90 tokens
 labels      bad 46 (92.0 %), good 4 (8.0 %)
 too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens
 duplicates  4 examples equal to an earlier one, kept
-overlap     1 training example with an input that is held out too, kept
+overlap     1 training example whose input is also in the validation set, kept
 rows        25.0 % of the computed tokens are text, the rest is padding
 warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
-warning: 20.0 % of the examples are longer than sequence_len 32, and are cut: raise it, or set excess_length_strategy
+warning: 20.0 % of the examples are longer than sequence_len 32, and are truncated: raise it, or set excess_length_strategy
 warning: more than half of the computed tokens are padding: consider length_buckets`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -62,7 +62,7 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 	}{
 		{1, 0, 0, ""}, {0, 4, 0, ""},
 		{4, 0, 1024, "4.0 % of the examples are longer than sequence_len 512, and are dropped: raise it"},
-		{1, 9, 512, "dropped or cut: the base model takes no more"},
+		{1, 9, 512, "dropped or truncated: that is the base model's limit"},
 	} {
 		r := Report{
 			Examples: 90 - tt.dropped, Validation: 10, ValidationExamples: 10, SequenceLen: 512, ContextLength: tt.context,
@@ -79,21 +79,21 @@ func TestReportOfTexts(t *testing.T) {
 		Task: job.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
 		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why",
 	}
-	want := `training  5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
-held out  none
-unusable  2 examples dropped; the first: x:1: why
-rows      2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
+	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
+validation  none
+unusable    2 examples dropped; the first: x:1: why
+rows        2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
 warning: only 5 examples; method full should have 1000 or more: watch the validation loss
-warning: 1 completion without text: the model learns to answer nothing
-warning: nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets
-warning: 28.6 % of the records are left out for other reasons than their length: the report on the data says which`
+warning: 1 completion without text: the model learns to give empty answers
+warning: there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
+warning: 28.6 % of the records are left out for reasons other than their length: see the data report`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	r.Task, r.TrainedTokens, r.LongestTarget, r.MaxTargetLength, r.Truncated, r.LongTargets = job.Seq2SeqLM, 7, 3, 3, 5, 2
 	if got := withWarnings(r); !strings.Contains(got, "15 tokens, targets of 7 tokens, the longest 3;") ||
 		!strings.Contains(got, "5 truncated to sequence_len 8 or max_target_length 3") ||
-		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are cut: raise it") {
+		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are truncated: raise it") {
 		t.Errorf("got\n%s", got)
 	}
 	r.Task, r.Values = job.Regression, ValueRange{-1, 4, 10}

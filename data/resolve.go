@@ -96,7 +96,7 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 			spec.ChatTemplate)
 	case spec.PackingStrategy == job.Wrapped &&
 		slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
-		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be joined and cut anywhere", job.Wrapped)
+		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)
 	case spec.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
 	case spec.SourcePrefix != "" && !hasSources:
@@ -116,7 +116,7 @@ func checkUnusedSplitKeys(spec job.Spec) error {
 	case spec.SplitBy != "":
 		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", spec.SplitBy)
 	case spec.RemoveOverlap && len(spec.TestDatasets) == 0:
-		return errors.New("remove_overlap: true; nothing is held out: set val_set_size or test_datasets, or leave it out")
+		return errors.New("remove_overlap: true; there is no validation set: set val_set_size or test_datasets, or leave it out")
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func TestResolveRefuses(t *testing.T) {
 			"sample_packing: true is not supported with task_type masked_lm",
 		},
 		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
-		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; nothing is held out"},
+		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; there is no validation set"},
 		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
 		{
 			labelled("a", "b", "|", "c"), job.Spec{}, false,

@@ -48,16 +48,16 @@ func stratumOf(r records.Record, column string) string {
 	return GroupOf(r, column)
 }
 
-// weigh returns each cell's share of the draws from its set, and tells the report what balance_by has done.
+// weigh returns each cell's fraction of the draws from its set, and tells the report what balance_by has done.
 func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
-	shares, done := map[cell]float64{}, reweighed{groups: map[string]bool{}}
+	fractions, done := map[cell]float64{}, reweighed{groups: map[string]bool{}}
 	for set := range len(t.spec.Datasets) + 1 {
 		table := newCrossTable(members, set)
-		maps.Copy(shares, table.shares(t.spec, &done))
+		maps.Copy(fractions, table.fractions(t.spec, &done))
 		done.noteEmpty(table, t.spec.Labels)
 	}
 	if t.spec.BalanceBy == "" {
-		return shares, nil
+		return fractions, nil
 	}
 	if n := len(done.groups); n < 2 || 2*n > done.grouped {
 		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
@@ -65,7 +65,7 @@ func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error
 	}
 	t.Report.Reweighed = done.line(t.spec.BalanceBy)
 	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)
-	return shares, nil
+	return fractions, nil
 }
 
 // crossTable counts the rows of one set by group and class.
@@ -80,7 +80,7 @@ type crossTable struct {
 func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 	t := crossTable{set: set, cells: map[cell]float64{}, groups: map[string]float64{}, classes: map[int32]float64{}}
 	for c, rows := range members {
-		n := float64(len(rows)) // whole numbers, so the order of the sums plays no part
+		n := float64(len(rows)) // whole numbers, so the order of the sums does not matter
 		if c.set != set {
 			continue
 		}
@@ -94,11 +94,11 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 	return t
 }
 
-// shares returns each cell's share of the set. A cell gets the rows that it would have if group and class were independent,
+// fractions returns each cell's fraction of the set. A cell gets the rows that it would have if group and class were independent,
 // rows of the group x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing techniques for
-// classification without discrimination", algorithm 3). Then balance: sampling gives each class the same share.
-func (t crossTable) shares(spec job.Spec, done *reweighed) map[cell]float64 {
-	shares, ofClass, all := map[cell]float64{}, map[int32]float64{}, 0.0
+// classification without discrimination", algorithm 3). Then balance: sampling gives each class the same fraction.
+func (t crossTable) fractions(spec job.Spec, done *reweighed) map[cell]float64 {
+	fractions, ofClass, all := map[cell]float64{}, map[int32]float64{}, 0.0
 	for _, c := range slices.SortedFunc(maps.Keys(t.cells), cell.compare) {
 		n := t.cells[c]
 		if c.group != "" {
@@ -106,17 +106,17 @@ func (t crossTable) shares(spec job.Spec, done *reweighed) map[cell]float64 {
 		} else if c.set == 0 || !spec.Datasets[c.set-1].Replay {
 			done.missing += int(n)
 		}
-		shares[c] = n
+		fractions[c] = n
 		ofClass[c.class] += n
 		all += n
 	}
-	for c := range shares {
+	for c := range fractions {
 		if spec.Balance == "sampling" {
 			all = ofClass[c.class] * float64(len(ofClass))
 		}
-		shares[c] /= all
+		fractions[c] /= all
 	}
-	return shares
+	return fractions
 }
 
 // reweighed is what balance_by has done.
@@ -163,12 +163,12 @@ func (r reweighed) warnings() (out []string) {
 	if r.empty != nil {
 		out = append(out,
 			fmt.Sprintf("balance_by: there is no training example of %s (group/class), "+
-				"so the group still tells something about the class: add such examples", quoteNames(r.empty)))
+				"so the group still predicts the class: add such examples", quoteNames(r.empty)))
 	}
 	if r.tiny != nil {
 		out = append(out,
 			fmt.Sprintf("balance_by: the examples of %s (group/class) are too few, and get the largest weight, %d, "+
-				"so the group still tells something about the class: add such examples", quoteNames(r.tiny), maxRepeats))
+				"so the group still predicts the class: add such examples", quoteNames(r.tiny), maxRepeats))
 	}
 	return out
 }

@@ -15,7 +15,7 @@ func spellingKey(label string) string { return strings.ToLower(tidy(label)) }
 
 func tidy(label string) string { return strings.Join(strings.Fields(label), " ") }
 
-// mergeSpellings gives each class one spelling: that in labels, or else the commonest. What labels has stays as it is,
+// mergeSpellings gives each class one spelling: that in labels, or else the most common. What labels has stays as it is,
 // so they can keep two classes apart.
 func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 	counts := map[string]int{}
@@ -61,8 +61,8 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 	for _, label := range labels {
 		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], label)
 	}
-	commonestFirst := func(a, b string) int { return cmp.Or(counts[b]-counts[a], strings.Compare(a, b)) }
-	for _, label := range slices.SortedFunc(maps.Keys(counts), commonestFirst) {
+	mostCommonFirst := func(a, b string) int { return cmp.Or(counts[b]-counts[a], strings.Compare(a, b)) }
+	for _, label := range slices.SortedFunc(maps.Keys(counts), mostCommonFirst) {
 		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], tidy(label))
 	}
 	return chosen

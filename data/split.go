@@ -11,11 +11,11 @@ import (
 	"carillon/job"
 )
 
-// Split marks val_set_size of the examples as held out: a share if size is below 1, else
+// Split marks val_set_size of the examples for validation: a fraction if size is below 1, else
 // a number of examples.
 //
 // It holds out whole groups until there are enough. Their order is drawn by a hash of
-// seed and group name, so adding a record moves few others. Each class gives its share, as far as the groups allow.
+// seed and group name, so adding a record moves few others. Each class contributes proportionally, as far as the groups allow.
 // A group is skipped if it has the last training examples of a class. It is an error if examples are held out
 // already, by test_datasets.
 func Split(examples []schema.Example, size float64, seed uint64) error {
@@ -35,7 +35,7 @@ func Split(examples []schema.Example, size float64, seed uint64) error {
 		}
 	}
 	if s.held == 0 {
-		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; expected more examples",
+		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; add more examples",
 			size, len(groups))
 	}
 	return nil
@@ -69,7 +69,7 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		return nil, nil
 	}
 	if n := countValidation(examples); n > 0 {
-		return nil, fmt.Errorf("val_set_size %v: test_datasets already hold out %s; expected only one of these keys",
+		return nil, fmt.Errorf("val_set_size %v: test_datasets already provide %s; expected only one of these keys",
 			size, plural(n, "example"))
 	}
 	s := &splitter{examples: examples, members: map[string][]int{}, remaining: map[string]int{}, target: int(size)}
@@ -77,7 +77,7 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		s.target = int(math.Ceil(size * float64(len(examples))))
 	}
 	if size < 0 || math.IsNaN(size) || s.target >= len(examples) {
-		return nil, fmt.Errorf("val_set_size %v of %s: expected a share below 1 or a number of examples, with some left to train on",
+		return nil, fmt.Errorf("val_set_size %v of %s: expected a fraction below 1 or a number of examples, with some left to train on",
 			size, plural(len(examples), "example"))
 	}
 	for i, x := range examples {

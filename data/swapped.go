@@ -13,7 +13,7 @@ type Swapped struct {
 	Copies     int // added to the training examples
 	Originals  int // training examples with a listed word
 	Without    int // the other training examples
-	Validation int // copies that were dropped, because their input is held out
+	Validation int // copies that were dropped, because their input is in the validation set
 	Duplicates int // copies that dataset_exact_deduplication has dropped
 }
 
@@ -93,7 +93,7 @@ func (s Swapped) line() string {
 	text := fmt.Sprintf("%s of %s added; %d without a listed word",
 		plural(s.Copies, "swapped example"), plural(s.Originals, "training example"), s.Without)
 	if s.Validation > 0 {
-		text += fmt.Sprintf("; %d dropped, because their input is held out", s.Validation)
+		text += fmt.Sprintf("; %d dropped, because their input is in the validation set", s.Validation)
 	}
 	if s.Duplicates > 0 {
 		text += fmt.Sprintf("; %d dropped as duplicates", s.Duplicates)

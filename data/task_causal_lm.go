@@ -103,7 +103,7 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 		return t.skipOrFail(x, err)
 	}
 	if len(rows) == 0 {
-		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s writes no answer of the assistant", t.chat.Name()))
+		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s renders no assistant message", t.chat.Name()))
 	}
 	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
@@ -140,8 +140,8 @@ func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
 	return labels
 }
 
-// truncate cuts or drops an example that is too long, as the recipe says. It also drops
-// an example that has no token with a loss after the cut.
+// truncate truncates or drops an example that is too long, as the recipe says. It also drops
+// an example that has no token with a loss after truncation.
 func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (tokenizedExample, error) {
 	maxLen := t.spec.SequenceLen
 	out := tokenizedExample{fullLen: len(tokens)}

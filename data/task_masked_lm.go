@@ -116,7 +116,7 @@ func (t *Tokenized) maskKey(i int) job.RandomKey {
 }
 
 func describeMasked(r Report) description {
-	d := description{trained: fmt.Sprintf("%.4g %% of %d masked, others each time", 100*r.MLMProbability, r.TrainedTokens)}
+	d := description{trained: fmt.Sprintf("%.4g %% of %d masked, resampled each time", 100*r.MLMProbability, r.TrainedTokens)}
 	if r.MLMProbability*float64(r.TrainedTokens) < float64(r.Examples) {
 		d.warn("texts are very short: at least one token of each is masked, which is more than mlm_probability %v", r.MLMProbability)
 	}

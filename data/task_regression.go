@@ -46,8 +46,8 @@ func describeNumbers(r Report) (d description) {
 	}
 	d.lines = [][2]string{{"values", text}}
 	if r.needsBias() {
-		d.warn("the values differ little beside their size, and the head of a decoder has no bias that could add their mean: " +
-			"take an encoder such as BERT, or method feature, or subtract the mean yourself")
+		d.warn("the values vary little relative to their magnitude, and the head of a decoder has no bias that could add their mean: " +
+			"use an encoder such as BERT, or method feature, or subtract the mean yourself")
 	}
 	return d
 }

@@ -59,7 +59,7 @@ func TestConversations(t *testing.T) {
 		{"too long", job.Spec{SequenceLen: whole(long) - 1}, long, "", Report{Dropped: 1}},
 		{
 			"nobody answers", job.Spec{SequenceLen: 200, OnBadRow: "skip"}, talk("a"), "",
-			Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml writes no answer of the assistant"},
+			Report{Unusable: 1, FirstUnusable: "x.jsonl:7: no token to train on: chat template chatml renders no assistant message"},
 		},
 		{"refused", job.Spec{SequenceLen: 200, OnBadRow: "skip", ChatTemplate: strict},
 			schema.Example{

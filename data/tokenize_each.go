@@ -23,7 +23,7 @@ type Tokens struct {
 const textRowLength = 512
 
 // TokenizeEach tokenizes each example on its own, for the evaluation of a language model. spec has the task, the chat
-// template and the input format. Examples are cut at the format's length, or else at limit tokens. Plain texts are
+// template and the input format. Examples are truncated at the format's length, or else at limit tokens. Plain texts are
 // divided into rows instead.
 func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]Tokens, error) {
 	f := spec.Input

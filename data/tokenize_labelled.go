@@ -41,7 +41,7 @@ func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 }
 
 // paddingEOS returns the end of text if it is also the padding, else -1. Classifiers in transformers read the
-// last token that is no padding, so such a token at the end of a text must not count here either.
+// last token that is not padding, so such a token at the end of a text must not count here either.
 func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 	eos, ok := tok.EOS()
 	if pad, hasPad := tok.PAD(); !ok || hasPad && pad != eos {
@@ -52,7 +52,7 @@ func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 
 func (e encodedTexts) len() int { return e.specialTokens.len() + len(e.a) + len(e.b) }
 
-// wrap returns all tokens, and where the second text starts. Longer texts are cut to limit tokens.
+// wrap returns all tokens, and where the second text starts. Longer texts are truncated to limit tokens.
 func (e encodedTexts) wrap(limit int) (tokens, starts []int32) {
 	if e.len() > limit {
 		na, nb := longestFirst(len(e.a), len(e.b), limit-e.specialTokens.len())
@@ -80,7 +80,7 @@ func (t *exampleTokenizer) classIDs(from string, labels ...string) (ids []int32,
 	return ids, nil
 }
 
-// longestFirst cuts two lengths until their sum fits: first the longer one down to the
+// longestFirst truncates two lengths until their sum fits: first the longer one down to the
 // other, then both equally, as Hugging Face's tokenizers do.
 func longestFirst(a, b, sum int) (int, int) {
 	shorter := min(a, b)
@@ -94,7 +94,7 @@ func longestFirst(a, b, sum int) (int, int) {
 	return shorter, longer
 }
 
-// TokenizeInputs tokenizes texts as a classifier's examples are tokenized in training. It cuts them to limit tokens.
+// TokenizeInputs tokenizes texts as a classifier's examples are tokenized in training. It truncates them to limit tokens.
 func TokenizeInputs(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
 	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))

@@ -73,7 +73,7 @@ func TestMaskedLM(t *testing.T) {
 
 func TestReportOfMaskedLM(t *testing.T) {
 	_, report, err := maskedRows(t, job.Spec{SequenceLen: 8, MLMProbability: 0.2}, text("the of a"), text("the"))
-	if want := "training  2 examples, 8 tokens, 20 % of 4 masked, others each time;"; err != nil ||
+	if want := "training    2 examples, 8 tokens, 20 % of 4 masked, resampled each time;"; err != nil ||
 		!strings.HasPrefix(report.String(), want) {
 		t.Errorf("got %s, want %s, %v", report, want, err)
 	}

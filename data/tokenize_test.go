@@ -205,9 +205,13 @@ func TestTokenizeRefuses(t *testing.T) {
 		{byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "wrap"}, 0, `excess_length_strategy "wrap"`},
 		{
 			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0,
-			"no training example is left: 0 examples held out, 1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
+			"no training example is left: 0 examples in the validation set, " +
+				"1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
 		},
-		{byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0, "no training example is left: 1 example held out"},
+		{
+			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0,
+			"no training example is left: 1 example in the validation set",
+		},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4}, 0, "x.jsonl:7: no token to train on"},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{SequenceLen: 4, OnBadRow: "skip"}, 0, "1 unusable"},
 	} {
@@ -222,7 +226,7 @@ func TestTokenizeRefuses(t *testing.T) {
 	}
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
 	if _, _, err := rowsOf(t, r, job.Spec{TaskType: job.CausalLM, SequenceLen: 16}, byteTokenizer(t, end), 0); err == nil ||
-		!strings.Contains(err.Error(), "1 example held out, 3 removed by remove_overlap") {
+		!strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
 	if _, err := new(Corpus).Resolve(job.Spec{}, false); !errors.Is(err, ErrEmpty) {

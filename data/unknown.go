@@ -10,7 +10,7 @@ import (
 	"carillon/job"
 )
 
-// unknownTokens counts the tokens that stand for text which the tokenizer cannot write.
+// unknownTokens counts the tokens that stand for text which the tokenizer cannot encode.
 type unknownTokens struct {
 	tok    *tokenizer.Tokenizer
 	id     int32
@@ -20,14 +20,14 @@ type unknownTokens struct {
 	examples, tokens int // all; tokens of the inputs
 	inInputs         int // unknown tokens
 	unreadable       int // examples whose input is half unknown, or more
-	targets          int // examples with an unknown token in what the model learns to write
+	targets          int // examples with an unknown token in what the model learns to generate
 	characters       []rune
 	tried            map[rune]bool
 }
 
 const (
-	// unknownShare is the share of unknown tokens, or of unreadable examples, above which the inputs get a warning.
-	unknownShare = 0.02
+	// unknownFraction is the fraction of unknown tokens, or of unreadable examples, above which the inputs get a warning.
+	unknownFraction = 0.02
 	// shownCharacters is how many unknown characters a warning has.
 	shownCharacters = 8
 )
@@ -35,7 +35,7 @@ const (
 // newUnknownTokens returns a counter, which counts nothing if the tokenizer has no such token.
 func (t *exampleTokenizer) newUnknownTokens() *unknownTokens {
 	id, ok := t.tok.UNK()
-	counts := ok && id != t.eos // GPT-2 names its end of text, and can write any text
+	counts := ok && id != t.eos // GPT-2 names its end of text, and can encode any text
 	return &unknownTokens{tok: t.tok, id: id, task: t.spec.TaskType, counts: counts, tried: map[rune]bool{}}
 }
 
@@ -101,17 +101,17 @@ func (u *unknownTokens) warnings() (all []string) {
 	if !u.counts {
 		return nil
 	}
-	advice := "take a base model whose tokenizer has this text"
+	advice := "use a base model whose tokenizer covers this text"
 	if len(u.characters) > 0 {
-		advice = fmt.Sprintf("the tokenizer lacks characters such as %q: replace them, or take another base model", string(u.characters))
+		advice = fmt.Sprintf("the tokenizer lacks characters such as %q: replace them, or use another base model", string(u.characters))
 	}
 	name := u.tok.Token(u.id)
 	if u.targets > 0 {
 		all = append(all,
-			fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to write; %s",
+			fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to generate; %s",
 				u.targets, u.examples, name, advice))
 	}
-	if float64(u.inInputs) > unknownShare*float64(u.tokens) || float64(u.unreadable) > unknownShare*float64(u.examples) {
+	if float64(u.inInputs) > unknownFraction*float64(u.tokens) || float64(u.unreadable) > unknownFraction*float64(u.examples) {
 		all = append(all,
 			fmt.Sprintf("%s of the input is the unknown token %s, and in %s half or more; %s",
 				percent(u.inInputs, u.tokens), name, plural(u.unreadable, "example"), advice))

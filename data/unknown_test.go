@@ -23,7 +23,7 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 	}{
 		{
 			"t5", job.Seq2SeqLM, completion(long, "a"), completion(long, "a ☃a☂"),
-			`1 of 20 targets have the unknown token <unk>, which the model would learn to write; ` +
+			`1 of 20 targets have the unknown token <unk>, which the model would learn to generate; ` +
 				`the tokenizer lacks characters such as "☃☂"`,
 		},
 		{"t5", job.Seq2SeqLM, completion(long, "a"), completion(long+" ☃", "a"), ""},

@@ -51,7 +51,7 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 
 // chooseSize holds out a fraction that suits the number of examples. It holds out nothing if the data cannot be
 // split. Unless the recipe asks for groups, it also holds out nothing if equal examples are so many that more than a
-// third would be missing from the training.
+// third would be missing from the training set.
 func (v *ValidationSplit) chooseSize(examples *exampleSet, spec job.Spec) {
 	size := job.ChooseValidation(len(*examples))
 	all := slices.Clone(*examples)

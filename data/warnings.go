@@ -25,19 +25,19 @@ func (r Report) Warnings() []string {
 	}
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
-		"the records have dates, but are held out at random; if the model is for later records, set split_by: %s", date)
+		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records,
 		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
 		percent(incomplete, records))
-	warn(r.Validation == 0, "nothing is held out, so you will not notice overfitting: set val_set_size or test_datasets")
+	warn(r.Validation == 0, "there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s",
-		percent(tooLong, all), r.limits(), r.droppedOrCut(), r.lessTooLong())
+		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong())
 	others := r.Removed() - r.Dropped
-	warn(20*others > all+others, "%s of the records are left out for other reasons than their length: the report on the data says which",
+	warn(20*others > all+others, "%s of the records are left out for reasons other than their length: see the data report",
 		percent(others, all+others))
 	fill, known := r.Fill()
 	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
@@ -64,32 +64,32 @@ func (r Report) extremes() (few, many LabelCount) {
 	return slices.MinFunc(present, bySize), slices.MaxFunc(present, bySize)
 }
 
-func (r Report) droppedOrCut() string {
+func (r Report) droppedOrTruncated() string {
 	switch {
 	case r.Truncated == 0:
 		return "dropped"
 	case r.Dropped == 0:
-		return "cut"
+		return "truncated"
 	}
-	return "dropped or cut"
+	return "dropped or truncated"
 }
 
 func (r Report) lessTooLong() string {
 	if r.SequenceLen == r.ContextLength {
-		return "the base model takes no more, so shorten or divide them, or take another"
+		return "that is the base model's limit, so shorten or split them, or use another model"
 	}
 	if r.Truncates {
-		return "raise it, or shorten them" + r.whyNotCut()
+		return "raise it, or shorten them" + r.whyNotTruncated()
 	}
 	return "raise it, or set excess_length_strategy"
 }
 
-// whyNotCut explains why examples are dropped although the recipe truncates, or returns "".
-func (r Report) whyNotCut() string {
+// whyNotTruncated explains why examples are dropped although the recipe truncates, or returns "".
+func (r Report) whyNotTruncated() string {
 	if !r.Truncates || r.Dropped == 0 {
 		return ""
 	}
-	return " (truncate cuts the end, so an example whose prompt leaves no room for the answer is dropped)"
+	return " (truncation removes the end, so an example whose prompt leaves no room for the answer is dropped)"
 }
 
 func (r Report) lessPadding() string {

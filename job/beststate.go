@@ -2,14 +2,14 @@ package job
 
 import "cmp"
 
-// This file says which states of a training matter besides the last one.
+// This file says which states of a training run matter besides the last one.
 
 // checkBest checks the keys that choose the best state.
 func (s Spec) checkBest() *keyError {
 	switch {
 	case s.EarlyStoppingPatience > 0 && !s.LoadBestModelAtEnd:
 		return &keyError{
-			"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last state is exported, not the best",
+			"early_stopping_patience", "needs load_best_model_at_end: true; otherwise the last checkpoint is exported, not the best",
 		}
 	case s.LoadBestModelAtEnd && !s.hasValidation() && !s.Auto.Validation:
 		return &keyError{"load_best_model_at_end", "needs validation data; set val_set_size or test_datasets"}
@@ -44,8 +44,8 @@ func (s Spec) CountsForBest(step, steps uint64) bool {
 	return s.LoadBestModelAtEnd && (step%uint64(s.EvalSteps) == 0 || step == steps)
 }
 
-// ChoosesByScore reports whether the best state is chosen by another score than the loss. The nodes measure only the
-// loss, so all evaluated states are kept, and scored after the training.
+// ChoosesByScore reports whether the best state is chosen by a metric other than the loss. The nodes measure only the
+// loss, so all evaluated states are kept, and scored after training.
 func (s Spec) ChoosesByScore() bool {
 	return s.LoadBestModelAtEnd && cmp.Or(s.MetricForBestModel, "loss") != "loss"
 }
@@ -56,5 +56,5 @@ func (s Spec) KeepsState(step, steps uint64) bool {
 	return step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps) || s.WatchesState(step, steps)
 }
 
-// LastStep returns the step after which a job of so many steps ends for now.
+// LastStep returns the step after which a job with this many steps ends for now.
 func (s Spec) LastStep(steps uint64) uint64 { return min(steps, cmp.Or(s.PauseAfter, steps)) }

@@ -15,7 +15,7 @@ type Auto struct {
 	Target bool
 }
 
-// close takes a key as given, and what must fit to it.
+// close marks a key as set by the recipe, along with the keys that depend on it.
 func (o *Auto) close(key string) {
 	switch key {
 	case "learning_rate":
@@ -55,7 +55,7 @@ type Facts struct {
 const MinSteps = 100
 
 const (
-	// warmup is the share of the steps in which the learning rate rises, if it was chosen too.
+	// warmup is the fraction of the steps in which the learning rate rises, if it was chosen too.
 	warmup = 0.1
 	// usualEpochs is the default of transformers.Trainer, too. With little data these are too few steps to
 	// learn anything: then it is as many epochs as give MinSteps, but at most maxEpochs.
@@ -72,7 +72,7 @@ func (s Spec) Choose(f Facts) Spec {
 	if rate := s.DefaultLearningRate(f.Width); s.Auto.Rate && rate > 0 {
 		s.LearningRate = rate
 	}
-	s.Auto.Warmup = s.Auto.Warmup && s.LRScheduler != "constant" // as in transformers, that has no warm-up
+	s.Auto.Warmup = s.Auto.Warmup && s.LRScheduler != "constant" // as in transformers, that has no warmup
 	if s.Auto.Warmup {
 		s.WarmupRatio = warmup
 	}
@@ -115,8 +115,8 @@ func (s Spec) rateForSteps(steps uint64) float64 {
 	return twoDigits(min(MethodNamed(s.Method).MaxRate, s.LearningRate*min(2, MinSteps/float64(steps))))
 }
 
-// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or so many validation
-// examples that evaluations would take much of the time.
+// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or if the validation set
+// is so large that evaluations would take much of the time.
 func (s Spec) chooseEvalSteps(f Facts) int {
 	between := max(f.Examples, 3*f.Validation, int(s.NumEpochs*float64(f.Examples))/maxEvaluations)
 	batch := s.Lanes * s.MicroBatchSize
@@ -137,10 +137,10 @@ func ChooseValidation(examples int) float64 {
 	return 1000 // enough to know an accuracy to three points
 }
 
-// IsRare reports whether a class of n examples is rare beside the most common class.
+// IsRare reports whether a class of n examples is rare compared with the most common class.
 func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }
 
-// Chosen lists what Choose has decided and why, for people.
+// Chosen lists what Choose has decided and why, for display.
 func (s Spec) Chosen() string {
 	var all []string
 	add := func(open bool, format string, values ...any) {

@@ -71,7 +71,7 @@ func (d Dataset) check() *keyError {
 	case d.Limit < 0:
 		return &keyError{".limit", fmt.Sprintf("%d; expected a number of records", d.Limit)}
 	case !(d.Weight >= 0 && d.Weight <= 1):
-		return &keyError{".weight", fmt.Sprintf("%v; expected a share of the training examples, up to 1, such as 0.1", d.Weight)}
+		return &keyError{".weight", fmt.Sprintf("%v; expected a fraction of the training examples, up to 1, such as 0.1", d.Weight)}
 	case d.Output != "" && slices.Contains(slices.Concat(d.Input, d.Template.Columns()), d.Output):
 		return &keyError{".output", fmt.Sprintf("%q is an input, too; expected another column", d.Output)}
 	}

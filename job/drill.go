@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Drill is a rehearsed event: a process is killed, or a node joins late, at a given step.
+// Drill is a scripted event: a process is killed, or a node joins late, at a given step.
 type Drill struct {
 	Kind   string `json:"kind"`   // Kill or Join
 	Target string `json:"target"` // a node's name, n1 and up, or Coordinator

@@ -56,18 +56,18 @@ var foreignKeys = []Foreign{
 	{NoEffect, "every node has the full model; the key nodes, or a cluster, adds machines", "deepspeed fsdp fsdp_config"},
 	{NoEffect, "machines may leave and join, and need no numbers", "ddp_timeout local_rank"},
 	{
-		NoEffect, "the base model's files say it",
+		NoEffect, "it is read from the base model's files",
 		"model_type tokenizer_type tokenizer_config base_model_config is_llama_derived_model is_mistral_derived_model",
 	},
-	{NoEffect, "no code of a model is ever run", "trust_remote_code"},
+	{NoEffect, "a model's own code is never run", "trust_remote_code"},
 	{NoEffect, "unknown keys are always errors", "strict"},
 	{NoEffect, "every job is deterministic", "full_determinism"},
 	{
 		NoEffect, "every run writes metrics.jsonl, a report, and files for TensorBoard, which W&B can import",
 		"report_to plot_loss eval_table_size wandb_project wandb_entity wandb_watch wandb_name wandb_log_model",
 	},
-	{NoEffect, "publishing is a step of its own, after the training", "hub hub_model_id hub_strategy push_to_hub"},
-	{NoEffect, "training, predicting and previewing are commands of their own", "do_train do_predict debug"},
+	{NoEffect, "publishing is a separate step, after training", "hub hub_model_id hub_strategy push_to_hub"},
+	{NoEffect, "training, predicting and previewing are separate commands", "do_train do_predict debug"},
 	{
 		NoEffect, "a job is resumed on request, from the newest checkpoint in its store",
 		"resume_from_checkpoint auto_resume_from_checkpoints ignore_data_skip",

@@ -9,7 +9,7 @@ import (
 
 // This file has the rules of the keys that measure forgetting, and guard against it.
 
-// The values of watch that are no files.
+// The values of watch that are not files.
 const (
 	WatchNone    = "none"
 	WatchGeneral = "general" // the sample that the program has
@@ -70,7 +70,7 @@ func (s Spec) checkWatch() *keyError {
 func (s Spec) checkKL() *keyError {
 	switch {
 	case s.KLWeight == 0 && s.KLTexts > 0:
-		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; expected kl_weight too", s.KLTexts)}
+		return &keyError{"kl_texts", fmt.Sprintf("%d without the KL term; set kl_weight too", s.KLTexts)}
 	case s.KLWeight == 0:
 		return nil
 	case s.ReinitWeights:

@@ -42,8 +42,8 @@ func (s Spec) Identity(base, data [32]byte) [32]byte {
 	return sha256.Sum256(canonical(m))
 }
 
-// CanContinue reports whether a run that has ended can go on with a larger max_steps, because the
-// steps that it has made would be the same: their learning rates do not follow from max_steps, as
+// CanContinue reports whether a run that has ended can continue with a larger max_steps, because the
+// steps that it has run would be the same: their learning rates do not follow from max_steps, as
 // with a constant lr_scheduler, and no state is chosen at the end.
 func (s Spec) CanContinue() bool {
 	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && !s.IsFitted()

@@ -30,7 +30,7 @@ type InputFormat struct {
 	MLMProbability  float64 `json:"mlm_probability,omitempty"`
 }
 
-// Limit returns the length at which texts are cut, for a model that takes context tokens.
+// Limit returns the length at which texts are truncated, for a model that takes context tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
 // InFileOf returns d with the keys of another dataset that say where the records are, how their file is read, and how

@@ -10,21 +10,21 @@ import (
 // ReplayWeight is the weight of a replayed dataset that has none.
 const ReplayWeight = 0.1
 
-// Share returns the dataset's weight with its default; 0: it has none.
-func (d Dataset) Share() float64 {
+// Fraction returns the dataset's weight with its default; 0: it has none.
+func (d Dataset) Fraction() float64 {
 	if d.Replay {
 		return cmp.Or(d.Weight, ReplayWeight)
 	}
 	return d.Weight
 }
 
-// HasWeights reports whether any dataset has a share of its own.
+// HasWeights reports whether any dataset has a weight.
 func (s Spec) HasWeights() bool {
-	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Share() > 0 })
+	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Fraction() > 0 })
 }
 
-// ReplayShare returns the share of all replayed datasets.
-func (s Spec) ReplayShare() float64 {
+// ReplayFraction returns the fraction of all replayed datasets.
+func (s Spec) ReplayFraction() float64 {
 	replayed, _, _ := s.sumWeights()
 	return replayed
 }
@@ -32,61 +32,61 @@ func (s Spec) ReplayShare() float64 {
 // sumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
 func (s Spec) sumWeights() (replayed, others float64, open bool) {
 	for _, d := range s.Datasets {
-		open = open || d.Share() == 0
+		open = open || d.Fraction() == 0
 		if d.Replay {
-			replayed += d.Share()
+			replayed += d.Fraction()
 		} else {
-			others += d.Share()
+			others += d.Fraction()
 		}
 	}
 	return replayed, others, open
 }
 
-// Shares returns the shares of the training examples, which add up to 1: first that of all datasets without a
+// Fractions returns the fractions of the training examples, which add up to 1: first that of all datasets without a
 // weight, then one for each of Datasets, which is 0 without a weight.
-func (s Spec) Shares() []float64 {
+func (s Spec) Fractions() []float64 {
 	replayed, others, open := s.sumWeights()
-	shares, scale := []float64{1 - replayed - others}, 1.0
+	fractions, scale := []float64{1 - replayed - others}, 1.0
 	if !open {
-		shares[0], scale = 0, (1-replayed)/others
+		fractions[0], scale = 0, (1-replayed)/others
 	}
 	for _, d := range s.Datasets {
 		if d.Replay {
-			shares = append(shares, d.Share())
+			fractions = append(fractions, d.Fraction())
 		} else {
-			shares = append(shares, d.Share()*scale)
+			fractions = append(fractions, d.Fraction()*scale)
 		}
 	}
-	return shares
+	return fractions
 }
 
-// maxWeights is the most that weights may take from other datasets. Beyond it an epoch would have no end in sight.
+// maxWeights is the most that weights may take from other datasets. Beyond it an epoch would be impractically long.
 const maxWeights = 0.999
 
 // checkMix checks weight, replay and balance_by.
 func (s Spec) checkMix() *keyError {
 	replayed, others, open := s.sumWeights()
-	switch tested := slices.IndexFunc(s.TestDatasets, func(d Dataset) bool { return d.Share() > 0 }); {
+	switch tested := slices.IndexFunc(s.TestDatasets, func(d Dataset) bool { return d.Fraction() > 0 }); {
 	case tested >= 0:
 		return &keyError{fmt.Sprintf("test_datasets[%d]", tested), "weight and replay are for training data; leave them out"}
 	case len(s.Datasets) > 0 && s.Datasets[0].Replay:
 		return &keyError{"datasets[0].replay", "true; expected the data of the task first, and what is replayed after it"}
 	case replayed > maxWeights:
 		return &keyError{
-			"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a share is left for the task",
+			"datasets", fmt.Sprintf("the replayed weights add up to %.4g; expected less than 1, so that a fraction is left for the task",
 				replayed),
 		}
 	case open && replayed+others > maxWeights:
 		return &keyError{
 			"datasets", fmt.Sprintf(
-				"the weights add up to %.4g; expected less than 1, so that a share is left for the datasets without a weight",
+				"the weights add up to %.4g; expected less than 1, so that a fraction is left for the datasets without a weight",
 				replayed+others),
 		}
 	case s.IsFitted() && (s.BalanceBy != "" || s.HasWeights()):
 		return &keyError{
 			"method", s.Method +
 				" uses every example once in each step, so weight, replay and balance_by cannot draw some more often; " +
-				"expected another method, such as lora",
+				"use another method, such as lora",
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	return followAlias(doc.Content[0]), nil
 }
 
-// parser fills a Spec from YAML nodes and remembers the line of each key. It goes on after an
+// parser fills a Spec from YAML nodes and remembers the line of each key. It continues after an
 // error, so that a user sees all of them at once.
 type parser struct {
 	spec    reflect.Value

@@ -34,22 +34,22 @@ func (s Spec) checkPrecision() *keyError {
 	case s.BaseBits() > 0 && s.Method == "full":
 		return &keyError{
 			fmt.Sprintf("load_in_%dbit", s.BaseBits()),
-			"true with method full; only frozen weights can be quantized: expected another method, such as lora",
+			"true with method full; only frozen weights can be quantized: use another method, such as lora",
 		}
 	case s.FlashAttention && !s.BF16:
-		return &keyError{"flash_attention", "true without bf16; expected bf16: true too, and an NVIDIA GPU, or else flash_attention: false"}
+		return &keyError{"flash_attention", "true without bf16; set bf16: true and use an NVIDIA GPU, or set flash_attention: false"}
 	}
 	return nil
 }
 
-// BaseNote says for people which base model a result is used with, if it was trained on one in so many bits. It is ""
+// BaseNote tells the user which base model a result is used with, if it was trained on one quantized to this many bits. It is ""
 // for 0 bits.
 func BaseNote(bits int, unquantized bool) string {
 	switch {
 	case bits == 0:
 		return ""
 	case unquantized:
-		return fmt.Sprintf("the base model is used unquantized, although the training had it in %d bits", bits)
+		return fmt.Sprintf("the base model is used unquantized, although training used it in %d bits", bits)
 	}
-	return fmt.Sprintf("the base model is used in %d bits, as in the training", bits)
+	return fmt.Sprintf("the base model is used in %d bits, as in training", bits)
 }

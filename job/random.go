@@ -40,7 +40,7 @@ const (
 	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
-// SeedOfSplit returns the seed that decides which examples are held out.
+// SeedOfSplit returns the seed that decides the validation split.
 func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }
 
 // NewRandomKey returns the key for a seed, a purpose and the place of use, such as step and

@@ -145,8 +145,8 @@ func (r *Recipe) markWritten(key string) {
 	}
 }
 
-// WithWarmup returns the recipe with the usual warm-up, which a recipe loses when it sets learning_rate. A recipe that
-// sets its own warm-up stays as it is.
+// WithWarmup returns the recipe with the usual warmup, which a recipe loses when it sets learning_rate. A recipe that
+// sets its own warmup stays as it is.
 func (r Recipe) WithWarmup() Recipe {
 	if !r.written["learning_rate"] || r.written["warmup_ratio"] || r.written["warmup_steps"] || r.spec.LRScheduler == "constant" {
 		return r

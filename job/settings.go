@@ -249,7 +249,7 @@ func (p *Prefix) check(Spec) *keyError {
 	case p.PrefixInit != "" && p.PrefixInit != "text" && p.PrefixInitText != "":
 		return &keyError{"prefix.prefix_init_text", fmt.Sprintf("set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)}
 	case !p.PrefixProjection && p.EncoderHiddenSize > 0:
-		return &keyError{"prefix.encoder_hidden_size", "set without prefix_projection: true; only then there is a network"}
+		return &keyError{"prefix.encoder_hidden_size", "set without prefix_projection: true; only then is there a network"}
 	}
 	return cmp.Or(oneOf("prefix.prefix_init", cmp.Or(p.PrefixInit, "zero"), "text", "sample_vocab", "zero", "random"),
 		inBounds(bound{"prefix.num_virtual_tokens", float64(p.NumVirtualTokens), 1, 1 << 16, false, false},
@@ -282,7 +282,7 @@ func (f *Feature) check(s Spec) *keyError {
 	case s.TaskType.Check() == nil && !s.TaskType.Generates() && s.TaskType.LinearModel() == "":
 		return &keyError{"method", fmt.Sprintf("feature does not support task_type %s; use method lora or prefix", s.TaskType)}
 	case s.Balance == "sampling":
-		return &keyError{"balance", "sampling; method feature uses all examples in each step: expected balance: weights"}
+		return &keyError{"balance", "sampling; method feature uses all examples in each step: use balance: weights"}
 	case f.Pooling == "": // the base model decides
 		return nil
 	}

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// Template makes a model's input of a record. As in Python's str.format, {name} stands for a column, and {{ and }} for
+// Template formats a record as the model's input. As in Python's str.format, {name} stands for a column, and {{ and }} for
 // braces.
 type Template string
 
-// placeholder matches the parts of a template that are not plain text. Its group is a column's name.
+// placeholder matches the parts of a template that are not plain text. Its capture group is a column's name.
 var placeholder = regexp.MustCompile(`\{\{|\}\}|\{([^{}]+)\}|[{}]`)
 
 // TemplateFor returns the template that has a line for each column, with its name.

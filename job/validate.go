@@ -82,7 +82,7 @@ func checkDatasets(key string, list []Dataset) *keyError {
 	return nil
 }
 
-// FileTypes are the values of ds_type. Package datasets them from its table of formats; a
+// FileTypes are the values of ds_type. Package data sets them from its table of formats; a
 // program without that package does not check ds_type.
 var FileTypes []string
 
@@ -129,19 +129,19 @@ var choices = []choice{
 
 // check returns an error unless value is supported.
 func (c choice) check(value string) *keyError {
-	want := "expected " + joinOr(c.supported)
+	expected := "expected " + joinOr(c.supported)
 	here, isOther := c.suggestions[value]
 	switch {
 	case slices.Contains(c.supported, value):
 		return nil
 	case value == "":
-		return &keyError{c.key, "missing; " + want}
+		return &keyError{c.key, "missing; " + expected}
 	case slices.Contains(c.unsupported, value):
-		return &keyError{c.key, value + " is not supported yet; " + want}
+		return &keyError{c.key, value + " is not supported yet; " + expected}
 	case isOther && slices.Contains(c.supported, strings.Fields(here)[0]):
 		return &keyError{c.key, fmt.Sprintf("%s is spelled %s here", value, here)}
 	}
-	return &keyError{c.key, fmt.Sprintf("%q is unknown; %s", value, want)}
+	return &keyError{c.key, fmt.Sprintf("%q is unknown; %s", value, expected)}
 }
 
 // joinOr returns "a, b or c".
@@ -217,10 +217,10 @@ func (s Spec) checkTogether() *keyError {
 	case s.MaxSteps > 0 && s.WarmupSteps >= s.MaxSteps:
 		return &keyError{
 			"warmup_steps",
-			fmt.Sprintf("%d with max_steps %d; expected the warm-up to end before the last step", s.WarmupSteps, s.MaxSteps),
+			fmt.Sprintf("%d with max_steps %d; the warmup must end before the last step", s.WarmupSteps, s.MaxSteps),
 		}
 	case s.ValSetSize >= 1 && s.ValSetSize != math.Trunc(s.ValSetSize):
-		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a share below 1 or a whole number of examples", s.ValSetSize)}
+		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a fraction below 1 or a whole number of examples", s.ValSetSize)}
 	case s.NumFolds == 1 || s.Fold > s.NumFolds || s.NumFolds > 0 && s.Fold == 0:
 		return &keyError{
 			"fold", fmt.Sprintf("%d with num_folds %d; expected two folds or more, and the number of one of them, from 1",
@@ -229,10 +229,10 @@ func (s Spec) checkTogether() *keyError {
 	case s.NumFolds > 0 && (s.ValSetSize > 0 || len(s.TestDatasets) > 0):
 		return &keyError{
 			"num_folds",
-			fmt.Sprintf("%d together with val_set_size or test_datasets; expected only one way to hold out examples", s.NumFolds),
+			fmt.Sprintf("%d together with val_set_size or test_datasets; choose one way to make the validation set", s.NumFolds),
 		}
 	case s.PackingStrategy == Wrapped && !s.SamplePacking:
-		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; expected sample_packing: true"}
+		return &keyError{"packing_strategy", s.PackingStrategy + " without packing; set sample_packing: true"}
 	case len(s.ClassWeights) > 0 && len(s.Labels) > 0 && len(s.ClassWeights) != len(s.Labels):
 		return &keyError{
 			"class_weights", fmt.Sprintf("%d weights for %d labels; expected one for each", len(s.ClassWeights), len(s.Labels)),

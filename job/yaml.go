@@ -8,7 +8,7 @@ import (
 )
 
 // YAML returns the spec as a recipe that Parse reads again as the same job. Keys without a value are left out.
-// Automatic lengths become a comment: written as keys, they would also cut the texts that the result gets later.
+// Automatic lengths become a comment: written as keys, they would also truncate the texts that the result gets later.
 func (s Spec) YAML() ([]byte, error) {
 	var n yaml.Node
 	if err := n.Encode(s); err != nil {

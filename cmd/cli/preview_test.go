@@ -78,7 +78,7 @@ func TestPreviewOfEachShape(t *testing.T) {
 	for _, s := range shapes {
 		t.Run(s.file, func(t *testing.T) {
 			got := previewOf(t, recipeOf(t, base, s, ""), "-n", "8")
-			for _, w := range append(want[s.guess], fmt.Sprintf("of type %s (guessed)", s.guess), "1. ", "training  ", "held out  ") {
+			for _, w := range append(want[s.guess], fmt.Sprintf("of type %s (guessed)", s.guess), "1. ", "training  ", "validation  ") {
 				if !strings.Contains(got, w) &&
 					!strings.Contains(got, strings.NewReplacer("cow", "dog", "oo", "oof", "Moo", "Woof", "moo", "woof").Replace(w)) {
 					t.Errorf("lacks %q:\n%s", w, got)

@@ -20,9 +20,9 @@ type Row struct {
 // compares them with the tokens of two shorter texts: the conversation before the turn, with the
 // generation prompt, and the conversation up to the end of the turn.
 //
-// Some templates write a turn differently once others follow: Qwen3's drops the reasoning of
+// Some templates render a turn differently once others follow: Qwen3's drops the reasoning of
 // earlier answers, and Mistral's puts the system message into the last question. Such a turn is
-// learned in a row of its own that ends with it, as the model will write it.
+// learned in a row of its own that ends with it, as the model will generate it.
 func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 	x.Messages = c.mergeSystem(x.Messages)
 	e := &chatEncoder{c, x}
@@ -117,7 +117,7 @@ func (e *chatEncoder) text(n int) (*chatText, error) {
 	return t, nil
 }
 
-// followPrompt puts the last answer behind the text with which a model is asked for it, if the
+// followPrompt puts the last answer after the text with which a model is asked for it, if the
 // template writes the messages before the answer differently once it is there.
 func (t *chatText) followPrompt(answer string) {
 	before, err := t.renderStart(t.n-1, false)
@@ -183,7 +183,7 @@ func (t *chatText) checkWritten(i int, end string) error {
 		text = strings.TrimSpace(text)
 		if !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
 			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: "+
-				"expected a chat_template that writes all that is to be learned, or data without it", t.name, name, i+1)
+				"use a chat_template that renders this field, or remove it from the data", t.name, name, i+1)
 		}
 	}
 	return nil
@@ -249,7 +249,7 @@ func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) 
 	return e.render(e.Messages[:n], e.Tools, generationPrompt)
 }
 
-// promptOf returns the text after which message i is generated. A generation prompt may go on
+// promptOf returns the text after which message i is generated. A generation prompt may continue
 // differently from the message (one that opens a <think> block); then only their common
 // beginning counts. Other roles have no generation prompt: their text starts where their
 // content does.
@@ -285,13 +285,13 @@ func (t *chatText) headerOf(i int, before, withTurn string) (string, error) {
 	}
 	header, _, ok := strings.Cut(text, other)
 	if !ok || !strings.HasPrefix(header, before) || !strings.HasPrefix(withTurn, header) {
-		return "", fmt.Errorf("chat template %s: the text of message %d cannot be found in what it writes", t.name, i+1)
+		return "", fmt.Errorf("chat template %s: the text of message %d cannot be found in its output", t.name, i+1)
 	}
 	return header, nil
 }
 
 // firstPrompt is promptOf for a conversation that starts with the assistant. Many templates
-// write nothing for no messages, so the generation prompt is taken from behind the turn,
+// write nothing for no messages, so the generation prompt is taken from after the turn,
 // and searched for before it.
 func (t *chatText) firstPrompt(withTurn string) (string, error) {
 	after, err := t.renderStart(1, true)

@@ -10,7 +10,7 @@ import (
 // Other closing tags, such as </answer>, are text.
 var mark = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
 
-// endAnswers goes before a template, and appends the end of text to each answer. Calls of tools follow the content,
+// endAnswers goes before a template, and appends the end of text to each answer. Tool calls follow the content,
 // so their messages stay as they are.
 const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- for m in messages -%}
@@ -34,12 +34,12 @@ func (c *Template) WithEnd() (text, warning string) {
 		return "", fmt.Sprintf(
 			"chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
 	case isLacking && strings.Contains(c.text, end):
-		warning = fmt.Sprintf("chat template %s ends a turn with %s, which is no special token of the base model: "+
-			"its end of text, %s, is used instead, also in the result's template", c.name, end, eos)
+		warning = fmt.Sprintf("chat template %s ends a turn with %s, which is not a special token of the base model: "+
+			"its EOS token, %s, is used instead, also in the saved template", c.name, end, eos)
 		return strings.ReplaceAll(c.text, end, eos), warning
 	}
 	return endAnswers + c.text, fmt.Sprintf(
-		"chat template %s ends an answer with no special token: the base model's end of text, %s, is added, also in the result's template",
+		"chat template %s ends an answer with no special token: the base model's EOS token, %s, is appended, also in the saved template",
 		c.name, eos)
 }
 

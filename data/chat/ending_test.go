@@ -20,8 +20,8 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 		{"chatml", "ends a turn with <|im_end|>", "assistant\n【2</s>】\n<|im_start|>user\n3</s>\n"},
 		{"gemma", "ends a turn with <end_of_turn>", "model\n【4</s>】"},
 		{each + "<|end|>" + prompt + "{{ eos_token if not add_generation_prompt }}", "ends a turn with <|end|>", "a:【4</s></s>】"},
-		{each + "\n" + prompt, "</s>, is added", "u:1\na:【2</s>】\nu:3\na:【4</s>】\n"},
-		{each + "{{ '<|e' + 'nd|>' }}" + prompt, "</s>, is added", "a:【4</s><|end|>】"},
+		{each + "\n" + prompt, "</s>, is appended", "u:1\na:【2</s>】\nu:3\na:【4</s>】\n"},
+		{each + "{{ '<|e' + 'nd|>' }}" + prompt, "</s>, is appended", "a:【4</s><|end|>】"},
 	} {
 		c, err := Open(tt.template, tok)
 		if err != nil {

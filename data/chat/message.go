@@ -22,7 +22,7 @@ const (
 	LossInput // none, unless train_on_inputs
 )
 
-// HasLoss reports whether the model learns to write a message.
+// HasLoss reports whether the model learns to generate a message.
 func (m Message) HasLoss() bool {
 	return m.Loss == LossOn || m.Loss == LossByRole && m.Role == "assistant"
 }
@@ -67,10 +67,10 @@ func WithSystem(system string, conversation []Message) []Message {
 	return append([]Message{{Role: "system", Content: system}}, conversation...)
 }
 
-// CallsField is the field of a message with its calls of tools, as OpenAI and transformers name it.
+// CallsField is the field of a message with its tool calls, as OpenAI and transformers name it.
 const CallsField = "tool_calls"
 
-// Conversation is what a template writes.
+// Conversation is what a template renders.
 type Conversation struct {
 	Messages []Message
 	Tools    []any // what the assistant can call

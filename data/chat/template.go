@@ -1,4 +1,4 @@
-// Package chat writes conversations with a model's chat template, as transformers' apply_chat_template does, and
+// Package chat renders conversations with a model's chat template, as transformers' apply_chat_template does, and
 // finds the tokens that have a loss.
 package chat
 
@@ -69,7 +69,7 @@ func (c *Template) mergeSystem(messages []Message) []Message {
 	return merged
 }
 
-// checkTools returns an error if the template passes over the tools or the calls of a conversation: then its text is the same without them.
+// checkTools returns an error if the template ignores the tools or the calls of a conversation: then its text is the same without them.
 func (c *Template) checkTools(x Conversation) error {
 	var calls []string
 	withoutCalls := slices.Clone(x.Messages)
@@ -95,8 +95,8 @@ func (c *Template) checkWrites(x, without Conversation, names []string) error {
 	other, _ := c.render(without.Messages, without.Tools, false) // a template that fails has missed them
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
-			return fmt.Errorf("chat template %s: it does not write tools or their calls, such as %q; "+
-				"expected the template of a model that was trained with tools", c.name, name)
+			return fmt.Errorf("chat template %s: it does not render tools or tool calls, such as %q; "+
+				"use the template of a model that was trained with tools", c.name, name)
 		}
 	}
 	return nil
@@ -109,7 +109,7 @@ func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 		source := tok.ChatTemplate()
 		if source == "" {
 			return "", fmt.Errorf(
-				"the base model has no chat template: write chat_template: with one of %s, or a file that ends in .jinja",
+				"the base model has no chat template: set chat_template to one of %s, or to a file that ends in .jinja",
 				records.ListNames(templateNames(), ""))
 		}
 		return source, nil
@@ -154,7 +154,7 @@ func templateNames() map[string]bool {
 	return names
 }
 
-// render writes the messages. With a generation prompt, the text ends where the
+// render renders the messages. With a generation prompt, the text ends where the
 // assistant's next answer starts.
 func (c *Template) render(messages []Message, tools []any, generationPrompt bool) (string, error) {
 	var turns []any

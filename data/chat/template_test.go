@@ -343,7 +343,7 @@ func TestTemplateWithoutSystem(t *testing.T) {
 func TestNewChatTemplateRefuses(t *testing.T) {
 	tok := chatTokenizer(t, "")
 	for _, tt := range []struct{ template, want string }{
-		{"", `the base model has no chat template: write chat_template: with one of "alpaca"`},
+		{"", `the base model has no chat template: set chat_template to one of "alpaca"`},
 		{"none.jinja", "chat_template: open none.jinja: no such file"},
 		{"lama3", `chat_template "lama3" is unknown: expected one of "llama3",`},
 		{"../chat", `chat_template "../chat" is unknown`},

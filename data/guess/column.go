@@ -152,7 +152,7 @@ func countWords(text string) int {
 	return max(words, dense/2)
 }
 
-// repeats reports whether each value occurs so many times on average.
+// repeats reports whether each value occurs at least this many times on average.
 func (c *Column) repeats(times float64) bool {
 	return float64(c.filled) >= times*float64(len(c.counts))
 }
@@ -193,13 +193,13 @@ func (c *Column) suits(typ string) bool {
 
 // isFlag reports whether the column has only 0 and 1, or false and true.
 func (c *Column) isFlag() bool {
-	return c.unlabelled || c.Kind == Class && c.share(func(cell string) bool {
+	return c.unlabelled || c.Kind == Class && c.fraction(func(cell string) bool {
 		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
 	}) == 1
 }
 
-// share returns the share of the values that match.
-func (c *Column) share(matches func(cell string) bool) float64 {
+// fraction returns the fraction of the values that match.
+func (c *Column) fraction(matches func(cell string) bool) float64 {
 	n := 0
 	for cell, count := range c.counts {
 		if matches(cell) {
@@ -217,8 +217,8 @@ func (c *Column) describe() string {
 	return string(c.Kind)
 }
 
-// isUnfilledLabel reports whether the column is called the label, but has at most one value. That is a mistake to tell,
-// and no reason to train for another task.
+// isUnfilledLabel reports whether the column is called the label, but has at most one value. That is a mistake to report,
+// not a reason to train for another task.
 func (c *Column) isUnfilledLabel() bool {
 	return (c.Kind == Empty || c.Kind == Constant) && c.says(label) && c.hasPlainName()
 }

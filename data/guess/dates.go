@@ -35,7 +35,7 @@ func (c *Column) findDates() bool {
 	return float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
 }
 
-// countOtherThanDates counts the values that are no dates, but stops when they are too many for a column of dates.
+// countOtherThanDates counts the values that are not dates, but stops when they are too many for a column of dates.
 func (c *Column) countOtherThanDates() (others int) {
 	tooMany := int((1-mostly)*float64(c.filled)) + 1
 	for cell, n := range c.counts {

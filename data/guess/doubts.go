@@ -22,7 +22,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	typeIsGuessed := given.Type == "" && t.Task == ""
 	if typeIsGuessed && read.Type == schema.TypeClassification && c.says(amount) && c.numbers > 0 && len(c.values) > 2 {
 		warnings = append(warnings,
-			fmt.Sprintf("the numbers in %q are taken for classes, which have no order; to predict them as numbers, set type: %s",
+			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
 	}
 	if named, _ := given.Named(); named == nil && read.Input != nil {
@@ -33,9 +33,9 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		}
 	}
 	n := t.countConflicts(inputs, outputs)
-	if !writes(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
+	if !generates(read.Type) && 5*n > len(t.records) || 2*n > len(t.records) && len(t.columns.where(hasRole(NotUsed))) > 0 {
 		warnings = append(warnings,
-			fmt.Sprintf("%d of %d records have the input of another one, but a different output; the input %q may lack a column",
+			fmt.Sprintf("%d of %d records have the same input as another, but a different output; the input %q may lack a column",
 				n, len(t.records), inputs.names()))
 	}
 	return warnings

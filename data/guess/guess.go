@@ -4,7 +4,7 @@
 //
 // The contents of all records decide the Kind of each column. Formats such as Alpaca's or a chat's are known by their
 // fields. In any other table the output is a column of classes, labels or numbers, or a text if the base model can
-// write one, and the texts are the input. Names only break ties. The order of the records plays no part.
+// generate one, and the texts are the input. Names only break ties. The order of the records does not matter.
 //
 // # Failure
 //
@@ -32,10 +32,10 @@ type Base int
 
 // The kinds of base models.
 const (
-	Decoder        Base = iota // writes text, or gets a head
+	Decoder        Base = iota // generates text, or gets a head
 	ChatModel                  // a decoder with a chat template
 	Encoder                    // only gets a head
-	EncoderDecoder             // only writes text
+	EncoderDecoder             // only generates text
 )
 
 // Options are what the recipe says beside the dataset.
@@ -95,7 +95,7 @@ func (t *table) column(name string) *Column {
 	return nil
 }
 
-// checkNames returns an error for a name that is no column's.
+// checkNames returns an error for a name that is not a column.
 func (t *table) checkNames(d job.Dataset) error {
 	present := map[string]bool{}
 	for _, c := range t.columns {
@@ -194,13 +194,13 @@ var typeByKind = map[Kind]string{
 	Number: schema.TypeRegression, Labels: schema.TypeMultiLabel, Tags: schema.TypeTokenCls,
 }
 
-// writingType is the type with which a base model learns to write an output.
-var writingType = map[Base]string{
+// generativeType is the type with which a base model learns to generate an output.
+var generativeType = map[Base]string{
 	Decoder: schema.TypePromptCompletion, ChatModel: schema.TypeInstruction, EncoderDecoder: schema.TypeSeq2Seq,
 }
 
 var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, and the base model is an encoder, "+
-	"which cannot write text: name the output, use a generative model, or set task_type: %s", job.MaskedTokens.DefaultTask())
+	"which cannot generate text: name the output, use a generative model, or set task_type: %s", job.MaskedTokens.DefaultTask())
 
 // typeFor returns the type for an output, which may be "". A type that is given stays.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {
@@ -222,14 +222,14 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	case d.FieldLabel != "":
 		return schema.TypeClassification, nil
 	case t.Base != Encoder:
-		return writingType[t.Base], nil
+		return generativeType[t.Base], nil
 	case c.Kind == ID && c.numbers > 0:
 		return schema.TypeRegression, nil
 	case c.Kind == ShortText && c.repeats(1.5):
 		return schema.TypeClassification, nil
 	}
-	return "", fmt.Errorf("output: %q is %s with %d different values, and the base model is an encoder, which cannot write text: "+
-		"take a base model that writes, such as T5 or a chat model, or set type: %s",
+	return "", fmt.Errorf("output: %q is %s with %d different values, and the base model is an encoder, which cannot generate text: "+
+		"use a generative model, such as T5 or a chat model, or set type: %s",
 		output, c.Kind, len(c.counts), schema.TypeClassification)
 }
 
@@ -238,8 +238,8 @@ func isForTables(typ string) bool {
 	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT}, typ)
 }
 
-// writes reports whether a model learns to write the output of a type.
-func writes(typ string) bool {
+// generates reports whether a model learns to generate the output of a type.
+func generates(typ string) bool {
 	return slices.Contains([]string{schema.TypePromptCompletion, schema.TypeInstruction, schema.TypeAlpaca, schema.TypeSeq2Seq}, typ)
 }
 
@@ -248,7 +248,7 @@ func (t *table) needsTemplate(d job.Dataset) bool {
 	if d.Template != "" || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false
 	}
-	isPair := len(d.Input) == 2 && !writes(d.Type) && d.Type != schema.TypeText
+	isPair := len(d.Input) == 2 && !generates(d.Type) && d.Type != schema.TypeText
 	for _, name := range d.Input {
 		if c := t.column(name); c == nil || c.strings < c.filled || isPair && (c.filled < len(t.records) || !c.isText()) {
 			return true

@@ -88,7 +88,7 @@ func TestTheRecipeDecides(t *testing.T) {
 			job.Dataset{Output: "answer"}, Options{Base: Encoder},
 			`output: "answer" is long text with 60 different values, and the base model is an encoder`, "",
 		},
-		{job.Dataset{Template: "{question} {answer}"}, Options{}, "template: it makes only the input; remove {answer}", ""},
+		{job.Dataset{Template: "{question} {answer}"}, Options{}, "template: it formats only the input; remove {answer}", ""},
 		{job.Dataset{Output: "answr"}, Options{}, `output: no column "answr"; the columns are "answer"`, ""},
 		{job.Dataset{}, Options{SplitBy: "date"}, `split_by: no column "date"`, ""},
 	} {
@@ -131,7 +131,7 @@ func TestDoubts(t *testing.T) {
 		"question:long best_answer:long topic:class3":         `the texts in ["best_answer"] are not used`,
 		"name:short author:name description:long price:price": `the texts in ["name"] are not used`,
 		"text:long reason:long label:int2":                    `the texts in ["reason"] are not used`,
-		"anchor:class14 text:prompts score:float":             "have the input of another one, but a different output",
+		"anchor:class14 text:prompts score:float":             "have the same input as another, but a different output",
 	} {
 		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
 		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {

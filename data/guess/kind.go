@@ -31,9 +31,9 @@ const (
 )
 
 const (
-	mostly      = 0.95 // share of the values that must be of a kind; the others are bad records
-	fewClasses  = 20   // so many different whole numbers are classes, whatever they are
-	manyClasses = 2000 // more different values are no classes
+	mostly      = 0.95 // fraction of the values that must be of a kind; the others are bad records
+	fewClasses  = 20   // up to this many distinct integers are always classes
+	manyClasses = 2000 // with more distinct values, a column is not a class
 	classWords  = 3    // mean length of the names of classes, at most, unless the column is called a label
 	longWords   = 8    // mean length of long texts, at least
 )
@@ -202,7 +202,7 @@ func (c *Column) kindOfStrings() Kind {
 		return Class
 	case isShort && (c.repeats(5) || c.repeats(2) && len(c.counts) <= fewClasses) && len(c.counts) <= manyClasses:
 		return Class
-	case !c.says(answer) && c.share(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) }) >= mostly:
+	case !c.says(answer) && c.fraction(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) }) >= mostly:
 		return ID
 	}
 	if c.meanWords() >= longWords {

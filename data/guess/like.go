@@ -30,7 +30,7 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 		return same, true, nil
 	}
 	if inputs != nil {
-		err = fmt.Errorf("the model reads the columns %q, and these records have %q: name as many as input", trained, inputs)
+		err = fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
 	}
 	return own, true, err
 }

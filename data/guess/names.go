@@ -15,7 +15,7 @@ const (
 	vague                     // with label: the word has other meanings, too
 	target                    // a thing that people often predict
 	amount                    // the same, and a number even if it is whole
-	answer                    // a text to write
+	answer                    // a text to generate
 	digest                    // with answer: it is the short form of another text
 	text                      // a text to read
 	question                  // the same, and never an answer
@@ -60,7 +60,7 @@ func wordsOf(name string) []string {
 }
 
 // hintsOf returns what a name says. Its last known word decides, as in English: a review_score is a score, and a
-// sentiment_confidence is no sentiment. But label_text is a label, and so is is_duplicate.
+// sentiment_confidence is not a sentiment. But label_text is a label, and so is is_duplicate.
 func hintsOf(name string) (last hint) {
 	words := wordsOf(name)
 	if len(words) == 0 {

@@ -66,7 +66,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", err
 	}
 	switch flags := targets.where((*Column).isFlag); {
-	case len(flags) >= minFlags && t.Task.Output() != job.NextTokens && t.Base != EncoderDecoder && !writes(typ):
+	case len(flags) >= minFlags && t.Task.Output() != job.NextTokens && t.Base != EncoderDecoder && !generates(typ):
 		return t.chooseTarget(targets)
 	case len(answers.where(said(answer))) > 0:
 		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
@@ -75,8 +75,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
 	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels &&
 		slices.ContainsFunc(free.texts(), said(answer)):
-		return "", t.undecided("the records seem to have a text to write, which an encoder cannot do; "+
-			"take a base model that writes, or predict another column", outputs(targets)...)
+		return "", t.undecided("the records seem to have a text to generate, which an encoder cannot do; "+
+			"use a generative model, or predict another column", outputs(targets)...)
 	default:
 		return t.chooseTarget(targets)
 	}
@@ -92,7 +92,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == EncoderDecoder:
-		return "", errors.New("the base model is an encoder-decoder: expected records with a text to read and another one to write")
+		return "", errors.New("the base model is an encoder-decoder: expected records with a source text and a target text")
 	}
 	return "", nil
 }
@@ -104,12 +104,12 @@ func (t *table) checkTemplate(d job.Dataset) error {
 		return nil
 	}
 	if last := names[len(names)-1]; hintsOf(last)&(label|answer) != 0 {
-		return fmt.Errorf("template: it makes only the input; remove {%s} from it, and name that column as the output", last)
+		return fmt.Errorf("template: it formats only the input; remove {%s} from it, and name that column as the output", last)
 	}
 	return nil
 }
 
-// isClear reports whether a model that could also write is to predict a target. Many corpora have numbers beside
+// isClear reports whether a model that could also generate is to predict a target. Many corpora have numbers beside
 // their texts.
 func (t *table) isClear(c *Column, answers columns) bool {
 	if c.Kind == Number {
@@ -132,7 +132,8 @@ func (t *table) askWhatToLearn(candidates, free columns) error {
 // a usual thing to predict, else any that does not only describe its record.
 func (t *table) targets(free columns, typ string) columns {
 	all := free.where(func(c *Column) bool {
-		return (c.suits(typ) || writes(typ) && c.isTarget() || c.isUnfilledLabel()) && (c.says(label|target) || 2*c.filled > len(t.records))
+		return (c.suits(typ) || generates(typ) && c.isTarget() || c.isUnfilledLabel()) &&
+			(c.says(label|target) || 2*c.filled > len(t.records))
 	})
 	if words := all.where(func(c *Column) bool { return c.Kind == Tags }); len(words) > 0 {
 		return words.prefer(said(entities)).prefer(said(label))
@@ -164,11 +165,11 @@ func (t *table) chooseTarget(targets columns) (string, error) {
 	}
 }
 
-// answers returns the texts that the model could learn to write, given another text.
+// answers returns the texts that the model could learn to generate, given another text.
 func (t *table) answers(free columns, typ string, inputs []string) columns {
 	texts := free.where(func(c *Column) bool { return c.isText() && !c.says(aside) || c.Kind == List && c.says(answer) })
 	switch {
-	case t.Base == Encoder || typ != "" && !writes(typ) || len(texts)+len(inputs) < 2:
+	case t.Base == Encoder || typ != "" && !generates(typ) || len(texts)+len(inputs) < 2:
 		return nil
 	case slices.ContainsFunc(texts, said(answer)):
 		return texts.where(said(answer))

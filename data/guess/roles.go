@@ -86,7 +86,7 @@ func (t *table) determines(c, output *Column) bool {
 	}) && len(seen) > 1
 }
 
-// spellsOut reports whether the texts in c have the name of their class and of no other, or are the text to write.
+// spellsOut reports whether the texts in c have the name of their class and of no other, or are the text to generate.
 func (t *table) spellsOut(c, output *Column) bool {
 	if !c.isText() || output.numbers > 0 || c.filled < minEvidence {
 		return false

@@ -16,7 +16,7 @@ const (
 	minWords = 3   // mean length of texts with a label for each word, at least
 )
 
-// findTagsOfTexts marks the columns that have as many labels as another has words, if either is a text and no list.
+// findTagsOfTexts marks the columns that have as many labels as another has words, if either is a text and not a list.
 func (all columns) findTagsOfTexts(rows []records.Record) {
 	for _, c := range all {
 		tags := c.vocabulary(schema.SplitTags, manyTags)
@@ -72,7 +72,7 @@ func (c *Column) length(r records.Record, split func(string) []string) int {
 	return len(split(c.cell(r)))
 }
 
-const wantTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ` +
+const expectedTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ` +
 	`["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
 
 // checkEntities returns an error for named entities in a form that would be taken for another task.
@@ -89,10 +89,10 @@ func (t *table) checkEntities(d job.Dataset) error {
 		case output != c.Name && (output != "" || hasOther):
 		case c.hasEntityTags():
 			return fmt.Errorf("column %q has the labels of named entities, but each record has only one: %s (type: "+
-				"%s classifies each word without its sentence)", c.Name, wantTaggedWords, schema.TypeClassification)
+				"%s classifies each word without its sentence)", c.Name, expectedTaggedWords, schema.TypeClassification)
 		case c.spans && (c.says(label|entities) || c.Name == "spans" || c.Name == output):
 			return fmt.Errorf("column %q has the starts and ends of named entities, as doccano and spaCy write them: "+
-				"%s (set type to learn something else)", c.Name, wantTaggedWords)
+				"%s (set type to learn something else)", c.Name, expectedTaggedWords)
 		}
 	}
 	return nil
@@ -100,7 +100,7 @@ func (t *table) checkEntities(d job.Dataset) error {
 
 // hasEntityTags reports whether the values are O, B-PER and the like.
 func (c *Column) hasEntityTags() bool {
-	return c.counts["O"] > 0 && len(c.counts) > 1 && c.share(records.IsEntityTag) >= mostly
+	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(records.IsEntityTag) >= mostly
 }
 
 // isSpan reports whether an item is a labelled part of a text: [0, 6, "PER"], or an object with these.

@@ -22,7 +22,7 @@ func Missing(value any) bool {
 	return value == nil || isText && slices.Contains(gapMarks, strings.TrimSpace(text))
 }
 
-// Number returns a field as a finite number. A text may have a decimal comma and separators of thousands: 3,5 and
+// Number returns a field as a finite number. A text may have a decimal comma and thousands separators: 3,5 and
 // 1.234,5 and 1,234.5 are numbers. Whether 1,234 and 1.234 are above 1000 follows from the other cells of the column.
 // The column's Unit is ignored: 12% is 12.
 func (r Record) Number(field string) (x float64, ok bool) {

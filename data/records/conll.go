@@ -12,7 +12,7 @@ import (
 
 var entityTag = regexp.MustCompile(`^(O|[BIESLU]-\S+)$`)
 
-// IsEntityTag reports whether a label is one that words get in the IOB scheme or its kin: O, B-PER, I-PER.
+// IsEntityTag reports whether a label is one that words get in the IOB scheme or a variant of it: O, B-PER, I-PER.
 func IsEntityTag(label string) bool { return entityTag.MatchString(label) }
 
 // conllReader reads the format of the CoNLL-2003 task: a line for each word, with the word first and its tag last, and an

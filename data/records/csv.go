@@ -154,6 +154,6 @@ func explainCSV(name, delimiter string, err error) error {
 			name, p.Line, p.StartLine, p.Column)
 	}
 	return fmt.Errorf(
-		"%s:%d: a stray quote at column %d: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv",
+		"%s:%d: a stray quote at column %d: quote the whole cell and double the quotes inside it, or set ds_type: tsv",
 		name, p.Line, p.Column)
 }

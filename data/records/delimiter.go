@@ -8,7 +8,7 @@ import (
 )
 
 // delimiters are what is looked for between the cells of a table. Of those that fit equally well the first is taken,
-// because the later ones are commoner inside cells.
+// because the later ones are more common inside cells.
 var delimiters = []string{"\t", "||", ";", ",", "|"}
 
 func delimiterName(delimiter string) string {
@@ -19,7 +19,7 @@ func delimiterName(delimiter string) string {
 type sample struct {
 	text, delimiter string
 	rows            []row
-	fit             float64 // share of the rows with as many cells as the first; 0 if that has one
+	fit             float64 // fraction of the rows with as many cells as the first; 0 if that has one
 }
 
 // newSample splits the whole lines among the first bufferSize bytes of a text.

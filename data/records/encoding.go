@@ -48,7 +48,7 @@ func startsWith(r *bufio.Reader, text string) bool {
 	return string(start) == text
 }
 
-// encodingOfStart returns the kind of UTF-16 that a file starts with, or "". It is an error if the file is empty or no text.
+// encodingOfStart returns the kind of UTF-16 that a file starts with, or "". It is an error if the file is empty or not text.
 func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	start, err := r.Peek(4)
 	isZero := func(i int) bool { return i < len(start) && start[i] == 0 }

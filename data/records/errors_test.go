@@ -96,11 +96,11 @@ func TestFileErrors(t *testing.T) {
 
 		{
 			"x.csv", "a,b\n1,2\n\"3\"x,4\n", false,
-			`x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`,
+			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it, or set ds_type: tsv`,
 		},
 		{
 			"x.csv", "a,b\n1 \"x\",2\n\"3\"x,4\n", false,
-			`x.csv:3: a stray quote at column 3: expected the whole cell in quotes, and quotes inside it doubled; or ds_type: tsv`,
+			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it, or set ds_type: tsv`,
 		},
 		{
 			"x.csv", "a,b\n1,\"2\n3,4\n5,6\n", false,

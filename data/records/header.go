@@ -96,8 +96,8 @@ func valuesOf(rows []row, i int) (values []string) {
 	return values
 }
 
-// areClasses reports whether a further value would very likely be one of these. The chance of a new one is about the
-// share of the values that occur once (Good, 1953).
+// areClasses reports whether a further value would very likely be one of these. The probability of a new one is about the
+// fraction of the values that occur once (Good, 1953).
 func areClasses(values []string) bool {
 	counts, once := map[string]int{}, 0
 	for _, v := range values {

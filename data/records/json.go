@@ -16,12 +16,12 @@ import (
 // jsonLinesReader reads one object per line. It skips empty lines.
 type jsonLinesReader struct {
 	lineReader
-	want  string
-	order keyOrder
+	expected string
+	order    keyOrder
 }
 
 func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
-	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, want: "expected one JSON object per line"}, nil
+	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, expected: "expected one JSON object per line"}, nil
 }
 
 func (j *jsonLinesReader) next() (Record, error) {
@@ -35,7 +35,7 @@ func (j *jsonLinesReader) next() (Record, error) {
 		}
 		fields, err := ParseObject(line)
 		if err != nil {
-			return Record{}, Errorf(j.from(), "%w: %s", err, j.want)
+			return Record{}, Errorf(j.from(), "%w: %s", err, j.expected)
 		}
 		isFirst := j.order == nil
 		r := Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}
@@ -68,7 +68,7 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			return &jsonArrayReader{name: name, r: r, line: line}, nil
 		default:
 			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{lineReader: l, want: "expected an array of objects, or one object per line; " + pandasHint},
+			return &jsonLinesReader{lineReader: l, expected: "expected an array of objects, or one object per line; " + pandasHint},
 				r.UnreadByte()
 		}
 	}

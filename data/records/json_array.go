@@ -12,7 +12,7 @@ import (
 // have a line.
 type jsonArrayReader struct {
 	name  string
-	r     *bufio.Reader // behind the opening bracket
+	r     *bufio.Reader // after the opening bracket
 	n     int           // elements so far
 	line  int           // line number of the last byte, from 1
 	began int           // first line of the element

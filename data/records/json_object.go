@@ -81,7 +81,7 @@ func hasObject(value any) bool {
 	return false
 }
 
-// ParseOrdered parses a value that parseJSON has accepted, with a jinja.Dict for each object.
+// ParseOrdered parses a value that ParseJSON has accepted, with a jinja.Dict for each object.
 func ParseOrdered(data []byte) any {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()

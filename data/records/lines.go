@@ -20,7 +20,7 @@ type lineReader struct {
 func (l *lineReader) from() string { return fmt.Sprintf("%s:%d", l.name, l.n) }
 
 // next returns the next line without its line break. It is valid until the next call. A
-// line that is too long or not UTF-8 is a *rowError, and the next call continues after
+// line that is too long or not UTF-8 is a *Error, and the next call continues after
 // it.
 func (l *lineReader) next() ([]byte, error) {
 	line, err := l.read()

@@ -42,9 +42,9 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 	isLocal := err == nil || strings.ContainsAny(d.Path, "*?[")
 	switch {
 	case isLocal && d.SplitName() != "train":
-		return nil, fmt.Errorf("split: %s; only a dataset of the hub has other splits than train: name their files in path", d.Split)
+		return nil, fmt.Errorf("split: %s; only Hub datasets have splits other than train: name the split's files in path", d.Split)
 	case isLocal && d.Name != "":
-		return nil, fmt.Errorf("name: %s; only a dataset of the hub has configurations: leave it out", d.Name)
+		return nil, fmt.Errorf("name: %s; only Hub datasets have configurations: leave it out", d.Name)
 	case err == nil && info.IsDir():
 		return folderFiles(d)
 	case err == nil:

@@ -17,7 +17,7 @@ import (
 	"carillon/job"
 )
 
-// converted is the branch of a dataset in which the hub keeps its own Parquet files of it, as
+// converted is the branch of a dataset in which the Hub keeps its own Parquet files of it, as
 // CONFIGURATION/SPLIT/0000.parquet. It is used for datasets with a loading script.
 const converted = "refs/convert/parquet"
 
@@ -25,7 +25,7 @@ const converted = "refs/convert/parquet"
 func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
 	repo, ok := hub.ParseName(hub.Dataset, d.Path)
 	if !ok {
-		return nil, fmt.Errorf("no such file, and no name of a dataset such as USER/NAME")
+		return nil, fmt.Errorf("no such file, and not a dataset name such as USER/NAME")
 	}
 	names, dir, err := selectFiles(ctx, client, repo, d)
 	if err == nil && len(names) == 0 {
@@ -92,7 +92,7 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 		}
 	}
 	if repo.Revision == converted && strings.Contains(names[0], "/partial-") {
-		fmt.Fprintf(client.Progress, "%s: the hub has converted only the first part of this dataset, which is used\n", repo.ID)
+		fmt.Fprintf(client.Progress, "%s: the Hub has converted only the first part of this dataset, which is used\n", repo.ID)
 	}
 	dir, err = client.Snapshot(ctx, repo, func(name string) bool { return slices.Contains(names, name) })
 	return names, dir, err

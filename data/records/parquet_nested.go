@@ -10,7 +10,7 @@ import (
 	"carillon/internal/jinja"
 )
 
-// rowAssembler makes a record of a row's values. Each value has two levels: the
+// rowAssembler builds a record from a row's values. Each value has two levels: the
 // definition level says how deep in the schema the value exists, the repetition level
 // says which list it continues. (Melnik et al., 2010, "Dremel", section 4; for lists and
 // maps see https://github.com/apache/parquet-format/blob/master/LogicalTypes.md)
@@ -22,7 +22,7 @@ type rowAssembler struct {
 	err    error             // the first unusable value's error
 }
 
-// assembleRow returns the fields of a row. The error is a *rowError if only a value is
+// assembleRow returns the fields of a row. The error is a *Error if only a value is
 // unusable. from names the row.
 func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields map[string]any, err error) {
 	defer recoverParquet(from, &err)

@@ -4,7 +4,7 @@
 // Tables are read whole. What the recipe does not say of them and of texts follows from their contents: the encoding, the
 // delimiter, what quotes mean, whether there is a header. Each such decision is a note of the File.
 //
-// A bad record is an *Error with its file and line, and the reading can go on. Any other error ends it.
+// A bad record is an *Error with its file and line, and reading can continue. Any other error ends it.
 package records
 
 import (
@@ -44,7 +44,7 @@ type Error struct {
 	Err  error
 }
 
-// Errorf returns a rowError.
+// Errorf returns an *Error.
 func Errorf(from, format string, args ...any) error {
 	return &Error{from, fmt.Errorf(format, args...)}
 }
@@ -52,14 +52,14 @@ func Errorf(from, format string, args ...any) error {
 func (e *Error) Error() string { return e.From + ": " + e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
-// rowReader reads one file. next returns io.EOF after the last record, and a *rowError
+// rowReader reads one file. next returns io.EOF after the last record, and a *Error
 // for a single bad record. After any other error, nothing more can be read.
 type rowReader interface {
 	next() (Record, error)
 }
 
 // Read yields the records of all files of a dataset, in order. It continues after a
-// *rowError, and stops after any other error.
+// *Error, and stops after any other error.
 func Read(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		files, err := findFiles(ctx, client, d)

@@ -170,7 +170,7 @@ func (t *table) next() (Record, error) {
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
-// check returns an error if the cells of a row are no record. Only the cells of columns that are left out may lack.
+// check returns an error if the cells of a row are not a record. Only the cells of omitted columns may be missing.
 func (t *table) check(cells []string) error {
 	switch n := len(cells); {
 	case n > t.width, len(t.places) > 0 && n <= t.places[len(t.places)-1]:

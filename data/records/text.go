@@ -13,7 +13,7 @@ import (
 )
 
 // minTextChunk is the minimum size of a chunk. Longer texts are cut at the next empty
-// line, so that part of a text can be held out.
+// line, so that part of a text can be used for validation.
 const minTextChunk = 16 << 10
 
 // textReader reads a plain text as a series of chunks. Each continues the previous one,

@@ -31,7 +31,7 @@ func cutUnit(text string) (number, unit string) {
 	return text, ""
 }
 
-// commonUnit returns the commonest unit of the numbers in a column, which may be "", and the cells without their units.
+// commonUnit returns the most common unit of the numbers in a column, which may be "", and the cells without their units.
 func commonUnit(cells []string) (common string, numbers []string) {
 	counts := map[string]int{}
 	for _, cell := range cells {
@@ -57,7 +57,7 @@ func (r Record) Unit(field string) string {
 	return r.File.units[field]
 }
 
-// parseAmount is parseNumber for a column with a unit. A number with another unit is none. Nor is a bare one among
+// parseAmount is parseNumber for a column with a unit. A number with another unit is rejected, and so is a bare one among
 // percentages, where 0.5 may mean 50%.
 func parseAmount(text, unit string, mark byte) (float64, bool) {
 	number, own := cutUnit(text)

@@ -90,7 +90,7 @@ func bareItems(text string) (items []any) {
 	return items
 }
 
-// labelsIn returns the items of a list as labels. ok is false if one is no text, number or boolean.
+// labelsIn returns the items of a list as labels. ok is false if one is not a text, number or boolean.
 func labelsIn(items []any) (labels []string, ok bool) {
 	for _, item := range items {
 		if text, isText := item.(string); isText {

@@ -38,7 +38,7 @@ func (p *rowParser) marksLoss(name string) bool {
 }
 
 // markLoss sets which part of a message has a loss, from roles_to_train and its own fields. A
-// field that may be about the loss, but is not known, is an error: passing it over would teach
+// field that may be about the loss, but is not known, is an error: ignoring it would teach
 // what somebody has marked as wrong.
 func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 	if len(p.rolesToTrain) > 0 {
@@ -99,10 +99,10 @@ func isOn(value any) (bool, error) {
 // untrainedParts returns the parts of a text that Axolotl's train_detail leaves out of the loss: all
 // that no entry with train: true has. Offsets count characters, and end_offset is the last one.
 func untrainedParts(text string, value any) ([]chat.TextRange, error) {
-	const want = "expected a list of objects with begin_offset, end_offset and train"
+	const expected = "expected a list of objects with begin_offset, end_offset and train"
 	list, ok := records.ListOf(value)
 	if !ok {
-		return nil, errors.New(want)
+		return nil, errors.New(expected)
 	}
 	trained := make([]bool, utf8.RuneCountInString(text))
 	for i, item := range list {
@@ -112,7 +112,7 @@ func untrainedParts(text string, value any) ([]chat.TextRange, error) {
 		to, okTo := wholeNumber(detail["end_offset"])
 		on, err := isOn(detail["train"])
 		if !okFrom || !okTo || err != nil || from < 0 || to < from {
-			return nil, fmt.Errorf("entry %d: %s", i+1, want)
+			return nil, fmt.Errorf("entry %d: %s", i+1, expected)
 		}
 		for at := from; on && at <= min(to, len(trained)-1); at++ {
 			trained[at] = true

@@ -53,7 +53,7 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
 	if p.err == nil && !slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }) {
-		p.fail("field %q: no answer of the assistant to train on",
+		p.fail("field %q: no assistant message to train on",
 			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}
 }
@@ -150,7 +150,7 @@ func isEmpty(value any) bool {
 	return false
 }
 
-// content returns a message's text: a string, null, or a list of text parts. A call of a tool may have none.
+// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text.
 func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) {
 	name := p.messageField(keyContent)
 	value, ok := records.LookUp(fields, name)

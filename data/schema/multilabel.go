@@ -49,7 +49,7 @@ func findFlags(field string, first []records.Record) labelFlags {
 	for _, r := range first {
 		cell, _ := records.LookUp(r.Fields, field)
 		items, _ := ListIn(cell)
-		if len(items) < 2 || f.names != nil && len(items) != len(f.names) || slices.ContainsFunc(items, isNoFlag) {
+		if len(items) < 2 || f.names != nil && len(items) != len(f.names) || slices.ContainsFunc(items, isNotFlag) {
 			return labelFlags{}
 		}
 		for i := len(f.names); i < len(items); i++ {
@@ -80,7 +80,7 @@ func areUnlabelled(flags []any) bool {
 	return len(flags) > 0 && !slices.ContainsFunc(flags, func(value any) bool { name, _ := className(value); return name != "-1" })
 }
 
-func isNoFlag(value any) bool { _, err := isOn(value); return err != nil }
+func isNotFlag(value any) bool { _, err := isOn(value); return err != nil }
 
 // OutputColumns returns the columns that an output names: several if it has commas and is not itself a column.
 func OutputColumns(field string, first []records.Record) (columns []string) {

@@ -91,7 +91,7 @@ func (p *rowParser) text(key string) string {
 func (p *rowParser) textOrEmpty(key string) string {
 	value := p.value(key)
 	text, ok := value.(string)
-	if !ok && slices.Contains(outputKeys, key) { // a model can learn to write a number, or the only item of a list
+	if !ok && slices.Contains(outputKeys, key) { // a model can learn to generate a number, or the only item of a list
 		items, isList := value.([]any)
 		text, ok = templateText(value)
 		ok = ok && (!isList || len(items) <= 1)

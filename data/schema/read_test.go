@@ -252,8 +252,8 @@ func TestBadRows(t *testing.T) {
 		{"", `{"instruction":"a","output":"b"}`, `{"instruction":"a","output":"b","history":[["q","a"]]}`, `"history" has earlier turns`},
 		{"", chat(`{"role":"user","content":"x"}`), `{"messages":"hi"}`, `field "messages" is a string, expected a list of messages`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(``), `field "messages" is empty`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":"x"}`), `no answer of the assistant`},
-		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":""}`), `no answer of the assistant`},
+		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":"x"}`), `no assistant message`},
+		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":""}`), `no assistant message`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`3`), `message 1: the number 3, expected an object`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"content":"x"}`), `message 1: no field "role"; the fields are "content"`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":1,"content":"x"}`), `message 1: field "role" is the number 1`},
@@ -273,7 +273,7 @@ func TestBadRows(t *testing.T) {
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"text"}]}`), `part 1 has no text`},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0}`),
-			"no answer of the assistant to train on",
+			"no assistant message to train on",
 		},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0.5}`),

@@ -33,7 +33,7 @@ func (t datasetType) withRoles(d job.Dataset) (job.Dataset, error) {
 	}
 	keys := []string{t.fields[0].key, t.keyAmong(secondInputKeys)}
 	if len(inputs) > len(keys) || len(inputs) == 2 && keys[1] == "" {
-		return d, fmt.Errorf("input: %q; type %s needs a template to read so many columns", inputs, t.name)
+		return d, fmt.Errorf("input: %q; type %s needs a template to read this many columns", inputs, t.name)
 	}
 	keys = append(keys[:len(inputs)], t.keyAmong(outputKeys))
 	columns := append(slices.Clip(inputs), d.Output)
@@ -62,7 +62,7 @@ func (t datasetType) namedInputOnly(inputs []string) datasetType {
 	return t
 }
 
-// Output returns the field that the model learns to predict or to write, or "" if there is no separate one.
+// Output returns the field that the model learns to predict or to generate, or "" if there is no separate one.
 func (s Schema) Output() string {
 	t, _ := findType(s.typ) // a schema's type exists
 	return s.fields[t.keyAmong(outputKeys)]
@@ -96,7 +96,7 @@ func (p *rowParser) filledTemplate() string {
 		if !ok {
 			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
 		} else if !isText {
-			p.fail("field %q is %s; the template wants a text, a number or a list of these", column, records.Describe(value))
+			p.fail("field %q is %s; the template expects a text, a number or a list of these", column, records.Describe(value))
 		}
 		return text
 	})

@@ -152,7 +152,7 @@ func (s Schema) chatRoles(names []string) (all []string, err error) {
 	return all, nil
 }
 
-// Example makes an example from a row. All its errors are *rowError.
+// Example makes an example from a row. All its errors are *records.Error.
 func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}

@@ -11,7 +11,7 @@ import (
 // Separator stands between the labels in the texts of a column. With "" a text is one label.
 type Separator string
 
-// signs are the usual separators. The later ones are commoner inside labels.
+// signs are the usual separators. The later ones are more common inside labels.
 var signs = []Separator{"|", ";", ","}
 
 // angles is the Separator of Stack Overflow's tags: <a><b>.

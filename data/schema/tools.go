@@ -74,7 +74,7 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	return nil
 }
 
-// parseArguments returns a function call whose arguments are no JSON text.
+// parseArguments returns a function call whose arguments are parsed, if they were JSON text.
 func parseArguments(function any) any {
 	return replaceValue(function, "arguments", objectOf)
 }

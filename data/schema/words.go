@@ -18,7 +18,7 @@ func (p *rowParser) taggedWords(x *Example) {
 	}
 }
 
-// list returns the items of a part that is a list. Words without quotes are none, even between brackets.
+// list returns the items of a part that is a list. Words without quotes are not a list, even between brackets.
 func (p *rowParser) list(key string) ([]any, bool) {
 	value := p.cell(p.fields[key])
 	if text, _ := value.(string); key == keyText && strings.HasPrefix(text, "[") && !beginsList(text) {

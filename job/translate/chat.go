@@ -91,7 +91,7 @@ func chatML(usualSystem string) string {
 func shareGPT(k key) Note {
 	if others, _ := k.chatChoices(); k.from["conversation"] != "chatml" || len(others) > 0 {
 		return refused("it is known only with conversation: chatml, for all conversations; " +
-			"or take type: chat_template, with field_messages: conversations and message_property_mappings: {role: from, content: value}")
+			"or use type: chat_template, with field_messages: conversations and message_property_mappings: {role: from, content: value}")
 	}
 	if n := k.top.keep("chat_template", chatML("You are a helpful assistant."), ""); n.Fate == Refused {
 		return n
@@ -141,7 +141,7 @@ func axolotlTemplate(k key) Note {
 	case c.name == "" || c.name == "jinja" && c.jinja == "":
 		return refused("expected the name of a chat template, or its text in chat_template_jinja")
 	case isTop && !inherited, !isTop && !hasChats(k.from):
-		return harmless("no conversation is written with it")
+		return harmless("no conversation is rendered with it")
 	case len(all) > 1:
 		return refused("the datasets have %d chat templates; expected one for all", len(all))
 	case c.name == "jinja":

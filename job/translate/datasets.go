@@ -71,9 +71,10 @@ func dataFiles(k key) Note {
 		return refused("expected a file or a list of files")
 	case (err != nil || !info.IsDir()) && !slices.Contains([]string{"json", "csv", "parquet", "text"}, path):
 		return refused(
-			"path %s is no folder here, and single files of the hub are not fetched; download them, and name their folder in path", path)
+			"path %s is not a local folder, and single files are not fetched from the Hub; download them, and name their folder in path",
+			path)
 	case len(files) > 1 && isSlice(textOf(k.from["split"])):
-		return refused("each file becomes a dataset, so no slice can span them; expected one pattern, such as data/*.jsonl")
+		return refused("each file becomes a dataset, so no slice can span them; use one pattern, such as data/*.jsonl")
 	}
 	return partOf("path")(k)
 }
@@ -118,7 +119,7 @@ func role(want string) rule {
 	return func(k key) Note {
 		for _, name := range namesOf(k.value) {
 			if here := job.Roles[name]; here != want {
-				return refused("%s is %s here; expected it renamed to %s in the data", name, cmp.Or(here, "no role"), want)
+				return refused("%s is %s here; rename it to %s in the data", name, cmp.Or(here, "no role"), want)
 			}
 		}
 		return harmless("the names are known")

@@ -56,7 +56,7 @@ func (r *recipe) assumeDefaults() {
 
 func (r *recipe) whyAssumed(a assumption) string {
 	if a.here == "excess_length_strategy" && !r.pretrains() {
-		return "DIFFERS: LLaMA-Factory shortens prompt and answer; here the end is cut, " +
+		return "DIFFERS: LLaMA-Factory shortens prompt and answer; here the end is truncated, " +
 			"and an example is dropped if its prompt leaves no room"
 	}
 	return "the default of " + r.program.String()

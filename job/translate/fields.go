@@ -13,7 +13,7 @@ import (
 
 // Files looks into the files that a recipe names.
 type Files interface {
-	// Survey adds all records of a dataset on this machine to s. It adds none of a dataset of the hub.
+	// Survey adds all records of a dataset on this machine to s. It adds none of a Hub dataset.
 	Survey(d job.Dataset, s *Survey)
 	// SpecialToken returns the text of a base model's token for a role such as eos_token, or "" if it has none.
 	SpecialToken(base, role string) (string, error)
@@ -69,7 +69,7 @@ func (k key) keepPath(path any, unread map[string]string) Note {
 		}
 	}
 	if k.data.records == 0 && len(names) > 0 {
-		return k.keep("path", path, "not looked at; only here these fields would be used: "+strings.Join(names, ", "))
+		return k.keep("path", path, "not inspected; only Carillon would use these fields: "+strings.Join(names, ", "))
 	}
 	return k.keep("path", path, "")
 }

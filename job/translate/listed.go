@@ -24,7 +24,7 @@ func stage(k key) Note {
 func notInPretraining(do rule) rule {
 	return func(k key) Note {
 		if k.pretrains() {
-			return harmless("plain texts are no conversations")
+			return harmless("plain texts are not conversations")
 		}
 		return do(k)
 	}
@@ -71,7 +71,7 @@ func listed(here string) rule {
 		path := filepath.Join(k.dataDir(), infoFile)
 		entries, err := readInfo(path)
 		if err != nil {
-			return refused("%v; expected dataset_dir to be the folder of %s", err, infoFile)
+			return refused("%v; set dataset_dir to the folder of %s", err, infoFile)
 		}
 		var all []values
 		for i, name := range namesOf(k.value) {
@@ -175,7 +175,8 @@ func fileName(k key) Note { return k.keepPath(k.filePath(), k.unnamedColumns()) 
 func toolsColumn(k key) Note {
 	name := textOf(k.top.from["template"])
 	if hasTools := k.data.records == 0 || k.data.filled[k.text()] > 0; hasTools && name != "" && !k.isOwnTemplate(name) {
-		return refused("template %s cannot write tools here; remove the key template to use the base model's own, which must know tools",
+		return refused(
+			"template %s cannot render tools here; remove the key template to use the base model's own, which must support tools",
 			name)
 	}
 	return fixedColumn(k)

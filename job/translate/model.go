@@ -12,7 +12,7 @@ func partOf(here string) rule {
 	return func(k key) Note { return Note{Fate: Kept, Here: join(k.here, here)} }
 }
 
-// withRevision returns a name on the hub, with its revision if it has one.
+// withRevision returns a name on the Hub, with its revision if it has one.
 func withRevision(name, revision any) any {
 	if revision == nil {
 		return name
@@ -32,7 +32,7 @@ func resumed(k key) Note {
 	if k.value == true || isOff(k.value) {
 		return harmless("a job is resumed on request")
 	}
-	return refused("checkpoints of %s are not read; remove the key to start anew, or name the checkpoint as the adapter or the base model",
+	return refused("checkpoints of %s are not read; remove the key to start over, or name the checkpoint as the adapter or the base model",
 		k.program)
 }
 
@@ -74,7 +74,7 @@ func ofLoRA(do rule) rule {
 	}
 }
 
-// loraPlus is no setting of an adapter there, but it is here.
+// loraPlus is not an adapter setting there, but it is here.
 func loraPlus(k key) Note {
 	if k.isLoRA() && k.continues() {
 		return miss("an earlier adapter is trained with its own settings")(k)
@@ -125,7 +125,7 @@ func listedTargets(k key) Note {
 		return harmless("lora_target_linear has them all")
 	case slices.ContainsFunc(others, func(name string) bool { return name != "embed_tokens" && name != "lm_head" }):
 		return refused(
-			"only embed_tokens and lm_head can be added to lora_target_linear; expected all modules in this list, and that key removed")
+			"only embed_tokens and lm_head can be added to lora_target_linear; list all modules here, and remove that key")
 	}
 	return partOf(targetModules)(k)
 }
@@ -139,7 +139,7 @@ func quantized(bits int) rule {
 		case bits == 4:
 			return k.keep("load_in_4bit", true, "")
 		case bits == 8:
-			return k.keep("load_in_8bit", true, "the weights have a scale for each 64, and the activations are not quantized")
+			return k.keep("load_in_8bit", true, "the weights have a scale for each block of 64, and the activations are not quantized")
 		}
 		return refused("only 4 and 8 bits are supported; expected one of them")
 	}

@@ -89,7 +89,7 @@ func fill(text string, with map[string]string) (_ string, err error) {
 func promptFormat(k key) Note {
 	f := k.format(k.value.(values))
 	if !f.fitsAll(k.data) {
-		return refused("only some records have a system message in the field %s, and all get one template; expected two datasets",
+		return refused("only some records have a system message in the field %s, and all get one template; make two datasets",
 			f["field_system"])
 	}
 	template, err := f.template()

@@ -36,7 +36,7 @@ type key struct {
 // rule translates a key. It returns the key's fate, or opened.
 type rule func(k key) Note
 
-// opened is no fate: the keys inside have their own.
+// opened is not a fate: the keys inside have their own.
 var opened = Note{Fate: -1}
 
 // translate gives each key with a value exactly one note.
@@ -141,7 +141,7 @@ func ifOn(do rule) rule {
 func only(value any, otherwise string) rule {
 	return func(k key) Note {
 		if k.value == value {
-			return harmless("it is always so")
+			return harmless("this is always the case")
 		}
 		return refused("%s; expected %v", otherwise, value)
 	}

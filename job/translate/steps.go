@@ -15,7 +15,7 @@ func batchSize(k key) Note {
 	return k.keep("lanes", int(number(k.value)/cmp.Or(number(k.from["micro_batch_size"]), 1)), perDevice)
 }
 
-// hasMaxSteps reports whether max_steps ends the training. In both programs it wins over epochs, and -1 turns it off.
+// hasMaxSteps reports whether max_steps ends training. In both programs it wins over epochs, and -1 turns it off.
 func (r *recipe) hasMaxSteps() bool {
 	steps := r.top.from["max_steps"]
 	return !isOff(steps) && steps != -1
@@ -35,7 +35,7 @@ func epochs(k key) Note {
 	return k.keep("num_epochs", k.value, "")
 }
 
-// warmsUp reports whether the schedule has a warm-up: transformers' constant has none, unlike Carillon's.
+// warmsUp reports whether the schedule has a warmup: transformers' constant has none, unlike Carillon's.
 func (r *recipe) warmsUp() bool {
 	return r.top.from["lr_scheduler"] != "constant" && r.top.from["lr_scheduler_type"] != "constant"
 }
@@ -43,7 +43,7 @@ func (r *recipe) warmsUp() bool {
 func ofWarmup(do rule) rule {
 	return func(k key) Note {
 		if !k.warmsUp() {
-			return harmless("the schedule constant has no warm-up there")
+			return harmless("the constant schedule has no warmup there")
 		}
 		return do(k)
 	}
@@ -59,7 +59,7 @@ func warmupSteps(k key) Note {
 	switch {
 	case !k.hasWarmupSteps():
 		return harmless("it is off")
-	case isShare(k.value):
+	case isFraction(k.value):
 		return k.keep("warmup_ratio", k.value, "")
 	}
 	return k.keep(k.name, k.value, "")
@@ -72,16 +72,16 @@ func warmupRatio(k key) Note {
 	return k.keep(k.name, k.value, "")
 }
 
-// isShare reports whether a number of steps is given as a share of all.
-func isShare(steps any) bool { return number(steps) > 0 && number(steps) < 1 }
+// isFraction reports whether a number of steps is given as a fraction of the total.
+func isFraction(steps any) bool { return number(steps) > 0 && number(steps) < 1 }
 
 // interval translates the steps between evaluations, checkpoints or lines of progress.
 func interval(k key) Note {
 	switch {
-	case !isShare(k.value):
+	case !isFraction(k.value):
 		return k.keep(k.name, k.value, "")
 	case k.hasMaxSteps():
-		return k.keep(k.name, int(math.Ceil(number(k.value)*number(k.from["max_steps"]))), "a share of max_steps")
+		return k.keep(k.name, int(math.Ceil(number(k.value)*number(k.from["max_steps"]))), "a fraction of max_steps")
 	}
 	return harmless("the number of steps is not known yet, so the default is used")
 }

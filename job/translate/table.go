@@ -22,7 +22,7 @@ func (r row) has(p program, key string) bool {
 
 const (
 	supervised = "only supervised fine-tuning and pretraining are supported, not preferences or rewards"
-	textOnly   = "only text is supported, not pictures, sound or video"
+	textOnly   = "only text is supported, not images, audio or video"
 )
 
 // table has the keys that do not simply mean the same here. The first row with a key counts. Keys that recipes refuse
@@ -44,7 +44,7 @@ func init() {
 		{axolotl, "processor_type", refuse(textOnly)},
 		{
 			llamaFactory, "image_*_pixels video_* audio_sampling_rate media_dir freeze_vision_tower freeze_multi_modal_projector",
-			noEffect("it is only for pictures, sound and video"),
+			noEffect("it is only for images, audio and video"),
 		},
 
 		// The model
@@ -55,7 +55,7 @@ func init() {
 		{axolotl, "special_tokens", open},
 		{
 			axolotl, "special_tokens.pad_token special_tokens.unk_token",
-			noEffect("padding is masked by its place, and the tokenizer knows its unknown token"),
+			noEffect("padding is masked by its position, and the tokenizer knows its unknown token"),
 		},
 		{axolotl, "special_tokens.*_token", ifOn(specialToken)},
 		{
@@ -97,7 +97,7 @@ func init() {
 		{axolotl, "lora_target_modules", ofLoRA(ifOn(listedTargets))},
 		{llamaFactory, "lora_target", ofLoRA(loraTarget)},
 		{llamaFactory, "pissa_init", miss("LoRA starts from random values")},
-		{axolotl, "qat", miss("training does not imitate quantization")},
+		{axolotl, "qat", miss("quantization-aware training is not supported")},
 		{axolotl, "lisa_n_layers relora", miss("the same weights are trained in all steps")},
 
 		// Steps and the optimizer
@@ -143,24 +143,24 @@ func init() {
 		},
 		{
 			axolotl, "train_on_eos train_on_eot datasets.train_on_eos datasets.train_on_eot",
-			only("turn", "the end of a turn has a loss if the turn has"),
+			only("turn", "the end of a turn has a loss if the turn does"),
 		},
 		{axolotl, "eot_tokens", noEffect("the chat template shows where a turn ends")},
 		{axolotl, "chat_template chat_template_jinja datasets.chat_template datasets.chat_template_jinja", axolotlTemplate},
 		{llamaFactory, "template", notInPretraining(func(k key) Note { return k.keepTemplate(k.text()) })},
 		{
 			both, "default_system default_system_message",
-			refuse("expected the system message in the data, or in a chat template of your own"),
+			refuse("put the system message in the data, or in your own chat template"),
 		},
 
 		// Axolotl's datasets
 		{axolotl, "datasets test_datasets", ifOn(datasets)},
-		{axolotl, "pretraining_dataset", refuse("data is not streamed; expected it under datasets, with type: completion")},
+		{axolotl, "pretraining_dataset", refuse("data is not streamed; list it under datasets, with type: completion")},
 		{axolotl, "datasets.path", datasetPath},
 		{axolotl, "datasets.revision", partOf("path")},
 		{axolotl, "datasets.data_files", ifOn(dataFiles)},
 		{axolotl, "datasets.split datasets.train_on_split", split},
-		{axolotl, "datasets.shards datasets.shards_idx", refuse(`expected a slice instead, such as split: "train[:10%]"`)},
+		{axolotl, "datasets.shards datasets.shards_idx", refuse(`use a slice instead, such as split: "train[:10%]"`)},
 		{axolotl, "datasets.type", datasetType},
 		{axolotl, "datasets.conversation", conversation},
 		{axolotl, "datasets.type.field_output", as("output")},
@@ -194,7 +194,7 @@ func init() {
 		{llamaFactory, "dataset.split", split},
 		{
 			llamaFactory, "dataset.num_samples",
-			refuse("records are not drawn at random or repeated; expected max_samples in the recipe, which takes the first ones"),
+			refuse("records are not drawn at random or repeated; set max_samples in the recipe, which takes the first ones"),
 		},
 		{llamaFactory, "dataset.formatting", formatting},
 		{llamaFactory, "dataset.ranking dataset.columns.chosen dataset.columns.rejected dataset.columns.kto_tag", refuse(supervised)},

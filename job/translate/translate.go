@@ -50,7 +50,7 @@ func (p program) String() string {
 	return map[program]string{axolotl: "Axolotl", llamaFactory: "LLaMA-Factory"}[p]
 }
 
-// recipe is a translation in the making.
+// recipe is a translation in progress.
 type recipe struct {
 	program program
 	path    string

@@ -271,7 +271,7 @@ func TestErrors(t *testing.T) {
 		"": "no key base_model", "a: [": "not YAML", "- a": "not YAML",
 		"model_name_or_path: b":                                "expected a recipe for training",
 		"{model: b, train_dataset: a}":                         "format v1",
-		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; expected a slice",
+		"base_model: b\ndatasets:\n  - path: a\n    shards: 2": "r.yaml:4: datasets[0].shards: 2; use a slice",
 	} {
 		if _, _, err := Recipe("r.yaml", []byte(text), inMemory{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v; want %q", text, err, want)
