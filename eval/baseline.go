@@ -19,13 +19,14 @@ func column(name string) baseline {
 
 // beside returns the measured outcomes for which a baseline has a prediction: with the model's, and with that one.
 func (r *Result) beside(b baseline) (ours, theirs *Result) {
-	ours, theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true},
-		&Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
+	ours = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
+	theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	for _, o := range r.measured() {
 		if p, ok := b(o); ok {
 			other := *o
 			other.Prediction, other.Answered = p, true
-			ours.Outcomes, theirs.Outcomes = append(ours.Outcomes, *o), append(theirs.Outcomes, other)
+			ours.Outcomes = append(ours.Outcomes, *o)
+			theirs.Outcomes = append(theirs.Outcomes, other)
 		}
 	}
 	return ours, theirs

@@ -37,7 +37,8 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	}
 	d := &Data{spec: spec, Examples: slices.DeleteFunc(slices.Clone(examples), func(x schema.Example) bool { return !x.Validation })}
 	for _, s := range c.Sources()[len(spec.Datasets):] {
-		d.Skipped, d.Incomplete = append(d.Skipped, s.Skipped...), append(d.Incomplete, s.Incomplete...)
+		d.Skipped = append(d.Skipped, s.Skipped...)
+		d.Incomplete = append(d.Incomplete, s.Incomplete...)
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(ErrNoValidationSet)

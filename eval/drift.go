@@ -73,13 +73,16 @@ func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
 	}
 	w.records = &Result{Task: m.Task, Outcomes: newOutcomes(w.data)}
 	w.chooseRows(meter, tokens, maxTokens)
-	if first := w.records.Outcomes[0]; len(w.rows) == 0 {
+	if len(w.rows) == 0 {
+		first := w.records.Outcomes[0]
 		return job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
 	}
-	for i := 0; err == nil && i < len(w.rows); i++ {
-		w.rows[i].states, err = w.rows[i].statesOf(ctx, w.start)
+	for i, row := range w.rows {
+		if w.rows[i].states, err = row.statesOf(ctx, w.start); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
@@ -87,14 +90,17 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 	for k, left := 0, maxTokens; k < len(tokens); k++ {
 		i := shard.EvalOrder(k, len(tokens))
 		o := &w.records.Outcomes[i]
-		if o.LeftOut = cmp.Or(o.LeftOut, tokens[i].LeftOut); o.LeftOut == "" && left <= 0 {
+		o.LeftOut = cmp.Or(o.LeftOut, tokens[i].LeftOut)
+		if o.LeftOut == "" && left <= 0 {
 			o.LeftOut = fmt.Sprint("beyond watch_tokens ", maxTokens)
 		}
 		rows := tokens[i].Rows
 		for ; o.LeftOut == "" && len(rows) > 0 && left > 0; rows = rows[1:] {
 			row := newWatchedRow(l, i, rows[0], target)
-			w.rows, left = append(w.rows, row), left-len(rows[0].Tokens)
-			o.Tokens, o.Bytes = o.Tokens+len(row.labels), o.Bytes+len(l.network.Tokenizer().DecodeText(row.labels))
+			w.rows = append(w.rows, row)
+			left -= len(rows[0].Tokens)
+			o.Tokens += len(row.labels)
+			o.Bytes += len(l.network.Tokenizer().DecodeText(row.labels))
 		}
 		o.Prediction.TextCut = tokens[i].Cut || len(rows) > 0
 	}
@@ -108,7 +114,8 @@ func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watche
 	row := watchedRow{outcome: outcome, in: in}
 	for i, label := range predicted {
 		if label != shard.Ignore {
-			row.at, row.labels = append(row.at, len(predicted)-i), append(row.labels, label)
+			row.at = append(row.at, len(predicted)-i)
+			row.labels = append(row.labels, label)
 		}
 	}
 	return row
@@ -143,8 +150,14 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 	before := w.before
 	if m.Task.HasHead() {
 		after, err = m.EvaluateData(ctx, w.data, o)
-	} else if before, after, f.KL, err = w.compareTokens(ctx, m); err == nil && o.Answers > 0 && m.Generates() && w.data.hasPrompts() {
-		err = cmp.Or(w.answer(ctx, m, m, after, o), w.answer(ctx, w.start, m, before, o))
+	} else {
+		before, after, f.KL, err = w.compareTokens(ctx, m)
+		if err == nil && o.Answers > 0 && m.Generates() && w.data.hasPrompts() {
+			err = w.answer(ctx, m, m, after, o)
+			if err == nil {
+				err = w.answer(ctx, w.start, m, before, o)
+			}
+		}
 	}
 	if err != nil {
 		return f, err
@@ -160,10 +173,10 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 // answer adds the answers of m to its result. They may be as long as those of the trained model.
 func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Options) error {
 	m, err := m.forData(w.data)
-	o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels))
 	if err != nil {
 		return err
 	}
+	o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels))
 	return evaluateAnswers(ctx, m, r, o)
 }
 
@@ -194,9 +207,12 @@ func (w *Watch) compareRow(ctx context.Context, m *Model, row watchedRow) (d mod
 	if err != nil {
 		return d, err
 	}
-	start, err1 := w.start.network.Session()
-	session, err2 := m.network.Session()
-	if err := cmp.Or(err1, err2); err != nil {
+	start, err := w.start.network.Session()
+	if err != nil {
+		return d, err
+	}
+	session, err := m.network.Session()
+	if err != nil {
 		return d, err
 	}
 	return session.DriftFrom(start, states, row.states, row.labels)
@@ -213,7 +229,8 @@ func lossChange(before, after *Result) *metrics.Estimate {
 	change := after.clone()
 	for i, o := range before.Outcomes {
 		c := &change.Outcomes[i]
-		c.Loss, c.LeftOut = c.Loss-o.Loss, cmp.Or(c.LeftOut, o.LeftOut)
+		c.Loss -= o.Loss
+		c.LeftOut = cmp.Or(c.LeftOut, o.LeftOut)
 	}
 	if len(change.measured()) == 0 {
 		return nil

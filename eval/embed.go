@@ -22,17 +22,19 @@ func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64
 	}
 	inputs := schema.Texts(texts...)
 	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, inputs)
-	for i := 0; i < len(texts) && err == nil; i++ {
+	if err != nil {
+		return nil, 0, err
+	}
+	for i, text := range texts {
 		tokens += len(examples[i].Tokens)
 		if cut[i] {
-			err = job.BadInput(fmt.Errorf("text %d is too long: expected at most %d tokens", i+1, m.embedder.context))
-		} else if strings.TrimSpace(texts[i]) == "" {
-			err = job.BadInput(fmt.Errorf("text %d is empty", i+1))
+			return nil, tokens, job.BadInput(fmt.Errorf("text %d is too long: expected at most %d tokens", i+1, m.embedder.context))
+		}
+		if strings.TrimSpace(text) == "" {
+			return nil, tokens, job.BadInput(fmt.Errorf("text %d is empty", i+1))
 		}
 	}
-	if err == nil {
-		vectors, _, err = m.embedder.outputs(ctx, m.loader.env, inputs, job.InputFormat{})
-	}
+	vectors, _, err = m.embedder.outputs(ctx, m.loader.env, inputs, job.InputFormat{})
 	return vectors, tokens, err
 }
 
@@ -51,13 +53,18 @@ func (m *Model) openEmbedder() error {
 		return job.BadInput(err)
 	}
 	encoder, err := m.weights.Weights().Encoder(cmp.Or(pooling, "mean"))
-	if err == nil {
-		m.loader.closers = append(m.loader.closers, encoder.Close)
-		m.embedder = &tokenHead{
-			m.weights.Tokenizer(), m.weights.Weights().Config().Context, m.loader.maxPromptTokens, encoder.Features, normalized,
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	m.loader.closers = append(m.loader.closers, encoder.Close)
+	m.embedder = &tokenHead{
+		tok:       m.weights.Tokenizer(),
+		context:   m.weights.Weights().Config().Context,
+		maxTokens: m.loader.maxPromptTokens,
+		compute:   encoder.Features,
+		finish:    normalized,
+	}
+	return nil
 }
 
 func normalized(x []float32) []float64 {

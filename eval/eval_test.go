@@ -32,7 +32,8 @@ func must[T any](x T, err error) T {
 func open(t *testing.T, labels ...string) *eval.Model {
 	dir, be := t.TempDir(), backendtest.Go(t)
 	must(0, infertest.Base(be, dir))
-	if base := dir; labels != nil {
+	if labels != nil {
+		base := dir
 		spec := must(job.NewRecipe(base, job.Dataset{}).With("task_type=seq_cls", "labels="+strings.Join(labels, ","))).Spec()
 		dir = filepath.Join(t.TempDir(), "adapter")
 		must(0, infertest.Classifier(be, base, dir, spec))

@@ -117,10 +117,12 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		return nil, otherTask
 	}
 	asked.Input = d.spec.Input
-	asked.Input.MaxLength, asked.Input.AnswerLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength), m.Input.AnswerLength
+	asked.Input.MaxLength = cmp.Or(d.spec.Input.MaxLength, m.Input.MaxLength)
+	asked.Input.AnswerLength = m.Input.AnswerLength
 	if !task.HasHead() {
 		network := *asked.network
-		network.Input, network.ChatTemplate = asked.Input, cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
+		network.Input = asked.Input
+		network.ChatTemplate = cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
 		asked.network = &network
 	}
 	return &asked, nil

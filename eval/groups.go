@@ -35,7 +35,8 @@ func (r *Result) By(field string) (groups []Group, err error) {
 	byValue, all := map[string][]Outcome{}, []records.Record{}
 	for _, o := range r.Outcomes {
 		name := cmp.Or(data.GroupOf(o.Example.Record, field), "(none)")
-		byValue[name], all = append(byValue[name], o), append(all, o.Example.Record)
+		byValue[name] = append(byValue[name], o)
+		all = append(all, o.Example.Record)
 	}
 	switch {
 	case len(byValue["(none)"]) == len(all):

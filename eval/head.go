@@ -40,7 +40,8 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 	var inputs []schema.Input
 	for _, o := range r.measured() {
 		task.setTarget(o, m.Labels)
-		if x := o.Example; o.LeftOut == "" {
+		if o.LeftOut == "" {
+			x := o.Example
 			inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
 		}
 	}

@@ -65,7 +65,8 @@ func (l lossMeter) tokenize(ctx context.Context, examples []schema.Example) ([]d
 // number.
 func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
 	tokens, err := l.tokenize(ctx, shots)
-	room, front := l.network.Context()-longest(all, func(x shard.Example) []int32 { return x.Tokens }), []int32{}
+	room := l.network.Context() - longest(all, func(x shard.Example) []int32 { return x.Tokens })
+	front := []int32{}
 	for ; n < len(tokens) && len(tokens[n].Rows) == 1 && len(front)+len(tokens[n].Rows[0].Tokens) <= room; n++ {
 		front = append(front, tokens[n].Rows[0].Tokens...)
 	}
@@ -74,8 +75,8 @@ func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []sche
 			if row.Labels == nil {
 				return 0, err // plain texts have no prompts
 			}
-			t.Rows[i].Tokens, t.Rows[i].Labels = slices.Concat(front, row.Tokens),
-				slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
+			t.Rows[i].Tokens = slices.Concat(front, row.Tokens)
+			t.Rows[i].Labels = slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
 		}
 	}
 	return n, err
@@ -122,7 +123,9 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 			return fmt.Errorf("%s: %w", o.Example.From, err)
 		}
 		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
-		o.Loss, o.Tokens, o.Bytes = o.Loss+float64(loss), o.Tokens+len(predicted), o.Bytes+len(l.network.Tokenizer().DecodeText(predicted))
+		o.Loss += float64(loss)
+		o.Tokens += len(predicted)
+		o.Bytes += len(l.network.Tokenizer().DecodeText(predicted))
 	}
 	return nil
 }

@@ -40,16 +40,19 @@ type Model struct {
 
 // use makes a network the model.
 func (m *Model) use(network *infer.Model) {
-	m.network, m.Task, m.Labels, m.Input = network, network.Task(), network.Labels(), network.Input
-	m.head = headFor(m.Task,
-		&tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, func(in shard.Batch) ([]float32, error) {
-			session, err := network.Session()
-			if err != nil {
-				return nil, err
-			}
-			_, outputs, err := session.Evaluate(in)
-			return outputs, err
-		}, toFloat64})
+	m.network = network
+	m.Task = network.Task()
+	m.Labels = network.Labels()
+	m.Input = network.Input
+	compute := func(in shard.Batch) ([]float32, error) {
+		session, err := network.Session()
+		if err != nil {
+			return nil, err
+		}
+		_, outputs, err := session.Evaluate(in)
+		return outputs, err
+	}
+	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, compute, toFloat64})
 }
 
 // IsAdapter reports whether the model is an adapter on a base. All that it has of its own is freed by the garbage collector.

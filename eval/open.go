@@ -163,7 +163,8 @@ func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Ba
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	l.bases[key], l.closers = b, append(l.closers, b.Close)
+	l.bases[key] = b
+	l.closers = append(l.closers, b.Close)
 	return b, nil
 }
 
@@ -306,6 +307,9 @@ func openWords(m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	m.Task, m.Labels, m.Input, m.head = job.OneClass.DefaultTask(), c.Labels, c.InputFormat, wordsHead{c}
+	m.Task = job.OneClass.DefaultTask()
+	m.Labels = c.Labels
+	m.Input = c.InputFormat
+	m.head = wordsHead{c}
 	return nil
 }

@@ -57,7 +57,8 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Pred
 	all, usable := make([]Prediction, len(inputs)), []schema.Input{}
 	for i, in := range inputs {
 		in = in.As(m.Input)
-		if all[i].LeftOut = m.problem(in, o); all[i].LeftOut == "" {
+		all[i].LeftOut = m.problem(in, o)
+		if all[i].LeftOut == "" {
 			usable = append(usable, in)
 		}
 	}

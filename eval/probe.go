@@ -62,7 +62,8 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task job.Task, fo
 		return nil, job.BadInput(fmt.Errorf("probes: %s has %d records; expected at most %d", file, len(inputs), maxProbes))
 	}
 	for _, in := range inputs {
-		if in = in.As(format); in.Problem != "" || in.Text == "" {
+		in = in.As(format)
+		if in.Problem != "" || in.Text == "" {
 			return nil, job.BadInput(fmt.Errorf("probes: %s: %s", in.From, cmp.Or(in.Problem, "the text is empty")))
 		}
 		probes = append(probes, probeOf(in, format))
@@ -149,16 +150,22 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 			return nil, fmt.Errorf("probe %d: %w", i+1, err)
 		}
 		tokens = tokens[max(0, len(tokens)-m.network.Context()):]
-		rows[i], length = shard.Example{Tokens: tokens, Labels: tokens}, max(length, len(tokens))
+		rows[i] = shard.Example{Tokens: tokens, Labels: tokens}
+		length = max(length, len(tokens))
 	}
 	length = min(1<<bits.Len(uint(length-1)), m.network.Context())
 	session, err := m.network.Session()
-	for i := 0; i < len(rows) && err == nil; i++ {
-		var loss float32
-		loss, _, err = session.Evaluate(newLossMeter(m).pad(rows[i], length, length))
-		losses, err = append(losses, []float64{float64(loss) / float64(max(1, len(rows[i].Tokens)))}), cmp.Or(err, ctx.Err())
+	if err != nil {
+		return nil, err
 	}
-	return losses, err
+	for _, row := range rows {
+		loss, _, err := session.Evaluate(newLossMeter(m).pad(row, length, length))
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+		losses = append(losses, []float64{float64(loss) / float64(max(1, len(row.Tokens)))})
+	}
+	return losses, nil
 }
 
 func (p Prober) requests() []infer.Request {

@@ -1,7 +1,6 @@
 package eval
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,8 +45,11 @@ func ReadReference(dir string) (Reference, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return Reference{}, job.BadInput(fmt.Errorf("%s %w, so there is nothing to verify it against", dir, ErrNoReference))
 	}
-	r, errParse := parseReference(text)
-	if err = cmp.Or(err, errParse); err != nil {
+	var r Reference
+	if err == nil {
+		r, err = parseReference(text)
+	}
+	if err != nil {
 		return r, job.BadInput(fmt.Errorf("%s: %w", path, err))
 	}
 	return r, nil

@@ -66,7 +66,8 @@ func (m *Model) answerInput(ctx context.Context, in schema.Input, o PredictOptio
 	if problem := m.problem(in, o); problem != "" {
 		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", m.Name, problem))
 	}
-	if onText, trim := o.OnText, m.trimAnswer; onText != nil {
+	if onText := o.OnText; onText != nil {
+		trim := m.trimAnswer
 		o.OnText = func(i int, text string) {
 			onText(i, trim(text))
 			trim = strings.Clone // only the first piece
@@ -103,7 +104,8 @@ func gapFor(string) string { return gap }
 
 // isPrompt reports whether a text is in the model's format.
 func (m *Model) isPrompt(text string) bool {
-	if tok := m.network.Tokenizer(); m.Input.IsChat() {
+	if m.Input.IsChat() {
+		tok := m.network.Tokenizer()
 		return slices.ContainsFunc(tok.Encode(text, nil), tok.IsSpecial)
 	}
 	alone, _ := schema.Input{Text: gap}.Prompt(m.Input)

@@ -98,7 +98,8 @@ func (r *Result) losses() (all metrics.Ratio) {
 // columns returns the targets of the measured outcomes, and another number of each.
 func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) {
 	for _, o := range r.measured() {
-		targets, others = append(targets, o.target), append(others, of(o))
+		targets = append(targets, o.target)
+		others = append(others, of(o))
 	}
 	return targets, others
 }
@@ -112,7 +113,9 @@ func (r *Result) Answered() (groups [][]*Outcome) {
 		}
 		i, known := numbers[o.question()]
 		if !known {
-			i, numbers[o.question()], groups = len(groups), len(groups), append(groups, nil)
+			i = len(groups)
+			numbers[o.question()] = i
+			groups = append(groups, nil)
 		}
 		groups[i] = append(groups[i], o)
 	}

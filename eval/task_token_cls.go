@@ -79,12 +79,14 @@ func (wordScorer) decode(in schema.Input, outputs []float64, labels []string) Pr
 	p := Prediction{Words: in.WordsOrSplit(), Entities: []Entity{}, outputs: outputs}
 	for logits := range slices.Chunk(outputs, len(labels)) {
 		best := floats.MaxIdx(logits)
-		p.Labels, p.Probabilities = append(p.Labels, labels[best]), append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
+		p.Labels = append(p.Labels, labels[best])
+		p.Probabilities = append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
 	}
 	starts := startsOf(p.Words, in.Text)
 	for _, s := range spansOf(p.Labels, labels) {
 		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
-		start, mean := utf8.RuneCountInString(in.Text[:starts[s.From]]), floats.Sum(p.Probabilities[s.From:s.To])/float64(s.To-s.From)
+		start := utf8.RuneCountInString(in.Text[:starts[s.From]])
+		mean := floats.Sum(p.Probabilities[s.From:s.To]) / float64(s.To-s.From)
 		p.Entities = append(p.Entities, Entity{s.Type, text, start, start + utf8.RuneCountInString(text), math.Round(mean*1e4) / 1e4})
 	}
 	return p
@@ -98,7 +100,8 @@ func startsOf(words []string, text string) (starts []int) {
 		if at < 0 {
 			return nil
 		}
-		starts, end = append(starts, end+at), end+at+len(word)
+		starts = append(starts, end+at)
+		end += at + len(word)
 	}
 	return starts
 }
@@ -129,7 +132,8 @@ func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var truth, predicted [][]metrics.Span
 	right := 0
 	for _, o := range r.measured() {
-		truth, predicted = append(truth, spansOf(o.labels, r.Labels)), append(predicted, spansOf(o.Prediction.Labels, r.Labels))
+		truth = append(truth, spansOf(o.labels, r.Labels))
+		predicted = append(predicted, spansOf(o.Prediction.Labels, r.Labels))
 		for i, label := range o.labels {
 			s.Tokens++
 			if label == o.Prediction.Labels[i] {

@@ -34,7 +34,8 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var references [][]string
 	for i, group := range r.Answered() {
 		first := group[0]
-		answers, references = append(answers, first.Prediction.Answer), append(references, nil)
+		answers = append(answers, first.Prediction.Answer)
+		references = append(references, nil)
 		for _, o := range group {
 			_, _, reference, _ := o.Example.Question()
 			references[i] = append(references[i], reference)
@@ -43,7 +44,8 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 			s.CutAnswers++
 		}
 	}
-	if s.Answers = len(answers); s.Answers > 0 {
+	s.Answers = len(answers)
+	if s.Answers > 0 {
 		maps.Copy(s.Values, metrics.OfTexts(answers, references))
 	}
 }
@@ -70,13 +72,17 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 	m.network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()
-		if _, known := numbers[out.question()]; !ok || !known && len(requests) == o.Answers {
+		i, known := numbers[out.question()]
+		if !ok || !known && len(requests) == o.Answers {
 			continue
-		} else if !known {
-			numbers[out.question()], askers = len(requests), append(askers, nil)
+		}
+		if !known {
+			i = len(requests)
+			numbers[out.question()] = i
+			askers = append(askers, nil)
 			requests = append(requests, infer.Request{Model: m.network, Prompt: prompt, Conversation: conversation})
 		}
-		askers[numbers[out.question()]] = append(askers[numbers[out.question()]], out)
+		askers[i] = append(askers[i], out)
 		config.DefaultLength = max(config.DefaultLength, len(m.network.Tokenizer().Encode(reference, nil))+1)
 	}
 	m.loader.env.Progress("answering", 0, len(requests))

@@ -29,7 +29,8 @@ type newField struct {
 // Table returns the records of inputs with their predictions.
 func (m *Model) Table(inputs []schema.Input, predictions []Prediction) (t Table) {
 	for i, in := range inputs {
-		t.records, t.added = append(t.records, in.Record), append(t.added, predictions[i].fields(m.Task, m.Labels))
+		t.records = append(t.records, in.Record)
+		t.added = append(t.added, predictions[i].fields(m.Task, m.Labels))
 	}
 	return t
 }
@@ -37,7 +38,8 @@ func (m *Model) Table(inputs []schema.Input, predictions []Prediction) (t Table)
 // Table returns all records with their predictions. A record that was left out has the reason instead.
 func (r *Result) Table() (t Table) {
 	for _, o := range r.Outcomes {
-		t.records, t.added = append(t.records, o.Example.Record), append(t.added, r.fields(o))
+		t.records = append(t.records, o.Example.Record)
+		t.added = append(t.added, r.fields(o))
 	}
 	return t
 }
@@ -168,8 +170,11 @@ func writeObject(w io.Writer, fields []newField) error {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
+	b.WriteByte('{')
 	for i, f := range fields {
-		b.WriteString(map[bool]string{true: "{", false: ","}[i == 0])
+		if i > 0 {
+			b.WriteByte(',')
+		}
 		for k, part := range []any{f.name, f.value} {
 			if err := e.Encode(part); err != nil {
 				return err

@@ -49,9 +49,11 @@ func (f Full) Trains(name string) (string, bool) {
 // Check refuses an expression that matches no parameter.
 func (f Full) Check(_, parameters []string) error {
 	for _, e := range f.unfrozen {
-		if found := slices.ContainsFunc(parameters, e.matches); e.err() != nil {
-			return e.err()
-		} else if !found {
+		found := slices.ContainsFunc(parameters, e.matches)
+		if err := e.err(); err != nil {
+			return err
+		}
+		if !found {
 			return fmt.Errorf("unfrozen_parameters: %s matches no parameter from its start; the model has %q and %d more",
 				expressionText(e), parameters[:min(3, len(parameters))], max(0, len(parameters)-3))
 		}

@@ -1,7 +1,6 @@
 package methods
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -70,7 +69,10 @@ func (m IA3) Check(modules, _ []string) error {
 			return !slices.ContainsFunc(modules, func(path string) bool { return endsIn(path, name) })
 		})
 	}
-	return cmp.Or(m.feedForward.expression.err(), m.targets.check(modules))
+	if err := m.feedForward.expression.err(); err != nil {
+		return err
+	}
+	return m.targets.check(modules)
 }
 
 // Linear scales a targeted layer.

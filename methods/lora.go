@@ -1,7 +1,6 @@
 package methods
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -84,7 +83,16 @@ func (l LoRA) TrainsBias(path string) (string, bool) {
 
 // Check refuses targets and modules_to_save that the model does not have.
 func (l LoRA) Check(modules, parameters []string) error {
-	return cmp.Or(l.ranks.err(), l.alphas.err(), l.targets.check(modules), l.checkSaved(modules, parameters))
+	if err := l.ranks.err(); err != nil {
+		return err
+	}
+	if err := l.alphas.err(); err != nil {
+		return err
+	}
+	if err := l.targets.check(modules); err != nil {
+		return err
+	}
+	return l.checkSaved(modules, parameters)
 }
 
 // checkSaved refuses modules_to_save without parameters.

@@ -127,7 +127,8 @@ func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetens
 		}
 	}
 	n := len(l.Data)
-	if axis := len(w.Shape) - 1; n == 0 || byInput == inOut && w.Shape[0] != n || byInput != inOut && w.Shape[axis] != n {
+	axis := len(w.Shape) - 1
+	if n == 0 || byInput == inOut && w.Shape[0] != n || byInput != inOut && w.Shape[axis] != n {
 		return nil, fmt.Errorf("tensor %s %v does not fit the parameter of shape %v: the adapter is for another base model",
 			l.Name, l.Shape, w.Shape)
 	}

@@ -166,7 +166,8 @@ func (t targets) inLayers(path string) bool {
 // check returns an error if a name matches no module, or no module is a target.
 func (t targets) check(modules []string) error {
 	err := t.checkNames(modules)
-	return cmp.Or(t.include.expression.err(), t.exclude.expression.err(), err)
+	errInclude, errExclude := t.include.expression.err(), t.exclude.expression.err()
+	return cmp.Or(errInclude, errExclude, err) // a timeout explains why nothing matches
 }
 
 func (t targets) checkNames(modules []string) error {
@@ -187,7 +188,8 @@ func (t targets) checkNames(modules []string) error {
 // noTargetError explains why no module is a target.
 func (t targets) noTargetError(modules []string) error {
 	named := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !t.include.isAllLinear() && !t.include.has(path) })
-	switch example, n := layersOf(modules); {
+	example, n := layersOf(modules)
+	switch {
 	case len(named) == 0:
 		return fmt.Errorf("%s.target_modules: %q matches no whole module path such as %q; the paths end in %q",
 			t.key, t.include.names[0], example, lastParts(modules))

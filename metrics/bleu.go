@@ -20,9 +20,11 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 		for k, reference := range references[i] {
 			refs[k] = tokens13a(reference)
 		}
-		length, wanted = length+len(a), wanted+closestLength(len(a), refs)
+		length += len(a)
+		wanted += closestLength(len(a), refs)
 		for n := range longest {
-			same[n], all[n] = same[n]+clippedCount(a, refs, n+1), all[n]+max(0, len(a)-n)
+			same[n] += clippedCount(a, refs, n+1)
+			all[n] += max(0, len(a)-n)
 		}
 	}
 	logs, smooth := 0.0, 1.0

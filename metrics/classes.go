@@ -83,7 +83,8 @@ func (c Confusion) OfMajority() Values {
 	always, loss := make(Confusion, len(c)), 0.0
 	for i := range c {
 		always[i] = make([]int, len(c))
-		if always[i][class] = c.Class(i).Support; always[i][class] > 0 {
+		always[i][class] = c.Class(i).Support
+		if always[i][class] > 0 {
 			p := share(always[i][class], c.Examples())
 			loss -= p * math.Log(p)
 		}
@@ -99,7 +100,8 @@ func meanF1(classes int, scoreOf func(class int) Score) float64 {
 	sum, n := 0.0, 0.0
 	for i := range classes {
 		if f1 := scoreOf(i).F1; !math.IsNaN(f1) {
-			sum, n = sum+f1, n+1
+			sum += f1
+			n++
 		}
 	}
 	return sum / n
@@ -115,7 +117,9 @@ func (c Confusion) Matthews() float64 {
 			answered += c[k][i]
 		}
 		t, p := float64(c.Class(i).Support), float64(answered)
-		agreed, truths, answers = agreed+t*p, truths+t*t, answers+p*p
+		agreed += t * p
+		truths += t * t
+		answers += p * p
 	}
 	return (float64(c.Correct())*n - agreed) / math.Sqrt((n*n-answers)*(n*n-truths))
 }

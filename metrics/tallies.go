@@ -50,7 +50,8 @@ func (all Tallies) MacroF1() float64 {
 func (all Tallies) BestConstantF1(n int) (best float64) {
 	answer := Tally{Support: all.Sum().Support}
 	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b Tally) int { return b.Support - a.Support }) {
-		answer.Right, answer.Predicted = answer.Right+t.Support, answer.Predicted+n
+		answer.Right += t.Support
+		answer.Predicted += n
 		best = max(best, answer.Score().F1)
 	}
 	return best

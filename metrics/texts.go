@@ -39,7 +39,9 @@ func ofPair(answer, reference string) Values {
 		v[ExactMatch] = 1
 	}
 	a, b = rougeWords(answer), rougeWords(reference)
-	v[Rouge1], v[Rouge2], v[RougeL] = f1(common(a, b, 1)), f1(common(a, b, 2)), f1(longestCommon(a, b), len(a), len(b))
+	v[Rouge1] = f1(common(a, b, 1))
+	v[Rouge2] = f1(common(a, b, 2))
+	v[RougeL] = f1(longestCommon(a, b), len(a), len(b))
 	return v
 }
 

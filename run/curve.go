@@ -84,11 +84,14 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 		return ""
 	}
 	h.from, h.step = cmp.Or(h.from, m.Step), m.Step
-	if h.recent = append(h.recent, m.Loss); len(h.recent) < h.window() {
+	h.recent = append(h.recent, m.Loss)
+	if len(h.recent) < h.window() {
 		return ""
 	}
 	mean := stat.Mean(h.recent, nil)
-	h.recent, h.first, h.lowest = h.recent[1:], cmp.Or(h.first, mean), min(cmp.Or(h.lowest, mean), mean)
+	h.recent = h.recent[1:]
+	h.first = cmp.Or(h.first, mean)
+	h.lowest = min(cmp.Or(h.lowest, mean), mean)
 	return h.judge(mean, steps)
 }
 

@@ -77,12 +77,13 @@ func Open(dir string) (*Run, error) {
 	r := &Run{Dir: dir}
 	text, err := bounded.ReadFile(r.Path(RecordFile), bounded.Config)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%s is not the directory of a run: it has no %s", dir, RecordFile)
-	} else if err = cmp.Or(err, r.parse(text)); err != nil {
-		err = fmt.Errorf("%s: %w", r.Path(RecordFile), err)
+		return nil, job.BadInput(fmt.Errorf("%s is not the directory of a run: it has no %s", dir, RecordFile))
+	}
+	if err == nil {
+		err = r.parse(text)
 	}
 	if err != nil {
-		return nil, job.BadInput(err)
+		return nil, job.BadInput(fmt.Errorf("%s: %w", r.Path(RecordFile), err))
 	}
 	r.SetExport(r.Files.Export)
 	return r, nil
@@ -130,7 +131,8 @@ func RecordExport(dir, sha256 string) error {
 	}
 	r.SetExport(filepath.Base(dir))
 	if r.AdapterSHA256 != sha256 {
-		r.AdapterSHA256, r.Digest, r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = sha256, "", nil, nil, nil, nil, nil
+		r.AdapterSHA256, r.Digest = sha256, ""
+		r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = nil, nil, nil, nil, nil
 	}
 	return r.Save()
 }
@@ -216,8 +218,10 @@ func RecipeFile(id job.ID) string { return string(id) + ".yaml" }
 // WriteRecipe writes a recipe with all settings to dir, and returns the file's name. Its paths work from any
 // directory.
 func WriteRecipe(dir string, id job.ID, spec job.Spec) (name string, err error) {
-	spec.BaseModel, spec.InitFrom = hub.Portable(spec.BaseModel), hub.Portable(spec.InitFrom)
-	spec.Datasets, spec.TestDatasets = withAbsolutePaths(spec.Datasets), withAbsolutePaths(spec.TestDatasets)
+	spec.BaseModel = hub.Portable(spec.BaseModel)
+	spec.InitFrom = hub.Portable(spec.InitFrom)
+	spec.Datasets = withAbsolutePaths(spec.Datasets)
+	spec.TestDatasets = withAbsolutePaths(spec.TestDatasets)
 	spec.Watch = absoluteWatch(spec)
 	text, err := spec.YAML()
 	if err != nil {

@@ -48,8 +48,8 @@ func (m Model) positionBias(p nn.Params, distances *Node, both bool) *Node {
 	for i := range rows {
 		rows[i] = int32(m.bucket(i+1-n, both))
 	}
-	table := p.In("relative_attention_bias").Weight("weight", nn.Normal(m.InitializerFactor/math.Sqrt(float64(m.DModel))), m.Buckets,
-		m.NumHeads)
+	init := nn.Normal(m.InitializerFactor / math.Sqrt(float64(m.DModel)))
+	table := p.In("relative_attention_bias").Weight("weight", init, m.Buckets, m.NumHeads)
 	bias := nn.Embedding(table, nn.Embedding(Const(p.Graph(), rows), AddScalar(distances, int32(n-1))))
 	return TransposeAllAxes(bias, 0, 3, 1, 2)
 }

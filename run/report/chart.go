@@ -57,7 +57,8 @@ func (c Chart) SVG() ([]byte, error) {
 	for _, s := range c.Series {
 		ink := color.Color(pale)
 		if !s.Pale {
-			ink, colored = inks[colored%len(inks)], colored+1
+			ink = inks[colored%len(inks)]
+			colored++
 		}
 		if err := s.draw(p, ink, c.Names == nil); err != nil {
 			return nil, err
@@ -87,7 +88,8 @@ func (c Chart) layOut(p *plot.Plot) {
 			entries++
 		}
 	}
-	p.Y.Min, p.Y.Max = p.Y.Min-0.05*height, p.Y.Max+(0.05+0.13*entries)*height
+	p.Y.Min -= 0.05 * height
+	p.Y.Max += (0.05 + 0.13*entries) * height
 }
 
 func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {

@@ -2,7 +2,6 @@ package report
 
 import (
 	"bytes"
-	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
@@ -96,7 +95,8 @@ func (d Document) String() string {
 		if s.Table != nil {
 			lines = append(lines, s.Table.String())
 		}
-		if lines = slices.DeleteFunc(append(lines, s.Notes...), func(line string) bool { return line == "" }); len(lines) > 0 {
+		lines = slices.DeleteFunc(append(lines, s.Notes...), func(line string) bool { return line == "" })
+		if len(lines) > 0 {
 			sections = append(sections, strings.Join(lines, "\n")+"\n")
 		}
 	}
@@ -106,7 +106,10 @@ func (d Document) String() string {
 // Write writes the document as a page that needs no other file, and its pictures beside it.
 func (d Document) Write(path string) error {
 	var page bytes.Buffer
-	if err := cmp.Or(pages.ExecuteTemplate(&page, "document.html", d), os.MkdirAll(filepath.Dir(path), 0o755)); err != nil {
+	if err := pages.ExecuteTemplate(&page, "document.html", d); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	for _, s := range d.Sections {
@@ -114,7 +117,10 @@ func (d Document) Write(path string) error {
 			continue
 		}
 		svg, err := s.Chart.SVG()
-		if err = cmp.Or(err, durable.WriteFile(filepath.Join(filepath.Dir(path), s.Picture), svg, 0o644)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := durable.WriteFile(filepath.Join(filepath.Dir(path), s.Picture), svg, 0o644); err != nil {
 			return err
 		}
 	}

@@ -101,14 +101,18 @@ func remedies(spec job.Spec) (all []string) {
 func forgettingChart(all []run.Forgetting) Chart {
 	c := Chart{X: "step", Y: "change of loss"}
 	for _, f := range all {
-		change, kl := Series{Name: "change of loss on " + watchedName(f)}, Series{Name: "KL divergence on " + watchedName(f)}
+		change := Series{Name: "change of loss on " + watchedName(f)}
+		kl := Series{Name: "KL divergence on " + watchedName(f)}
 		for _, d := range f.Curve {
 			if d.LossChange == nil { // nothing came before
-				c.Y, change.Name, d.LossChange = "loss", "loss on "+watchedName(f), &metrics.Estimate{Value: d.Values[metrics.Loss]}
+				c.Y = "loss"
+				change.Name = "loss on " + watchedName(f)
+				d.LossChange = &metrics.Estimate{Value: d.Values[metrics.Loss]}
 			}
 			change.Points = append(change.Points, Point{float64(d.Step), *d.LossChange})
 			if d.KL != nil {
-				c.Y, kl.Points = "nats per token", append(kl.Points, Point{float64(d.Step), *d.KL})
+				c.Y = "nats per token"
+				kl.Points = append(kl.Points, Point{float64(d.Step), *d.KL})
 			}
 		}
 		c.Series = append(c.Series, slices.DeleteFunc([]Series{change, kl}, func(s Series) bool { return len(s.Points) == 0 })...)

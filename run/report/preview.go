@@ -92,13 +92,23 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	all := map[string]any{
-		"task_type": spec.TaskType, "labels": spec.Labels, "class_weights": spec.ClassWeights, "examples": examples,
-		"warnings":          append([]string{}, report.Warnings()...),
-		"training_examples": report.Examples, "validation_examples": report.ValidationExamples, "training_rows": report.Train,
-		"validation_rows": report.Validation,
-		"tokens":          report.Tokens, "trained_tokens": report.TrainedTokens, "dropped": report.Dropped, "truncated": report.Truncated,
-		"columns": report.Columns(), "notes": append([]string{}, report.Notes()...), "duplicates": report.Duplicates,
-		"overlap": report.Overlap,
+		"task_type":           spec.TaskType,
+		"labels":              spec.Labels,
+		"class_weights":       spec.ClassWeights,
+		"examples":            examples,
+		"warnings":            append([]string{}, report.Warnings()...),
+		"training_examples":   report.Examples,
+		"validation_examples": report.ValidationExamples,
+		"training_rows":       report.Train,
+		"validation_rows":     report.Validation,
+		"tokens":              report.Tokens,
+		"trained_tokens":      report.TrainedTokens,
+		"dropped":             report.Dropped,
+		"truncated":           report.Truncated,
+		"columns":             report.Columns(),
+		"notes":               append([]string{}, report.Notes()...),
+		"duplicates":          report.Duplicates,
+		"overlap":             report.Overlap,
 	}
 	if report.Parts != nil {
 		all["epoch"] = report.Parts

@@ -16,7 +16,6 @@ package report
 
 import (
 	"bytes"
-	"cmp"
 	"embed"
 	"html/template"
 	"os"
@@ -54,7 +53,10 @@ func Write(r *run.Run, steps run.Curve) (err error) {
 		return err
 	}
 	for name, data := range files {
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(r.Path(name)), 0o755), durable.WriteFile(r.Path(name), data, 0o644)); err != nil {
+		if err := os.MkdirAll(filepath.Dir(r.Path(name)), 0o755); err != nil {
+			return err
+		}
+		if err := durable.WriteFile(r.Path(name), data, 0o644); err != nil {
 			return err
 		}
 	}
@@ -85,9 +87,14 @@ func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
 		return nil, err
 	}
 	facts := map[string]any{
-		"Run": r, "Recipe": string(recipe), "Curve": svg, "NotReproducible": NotReproducible, "Forgetting": forgetting,
-		"Forgotten": forgettingLines(r.Record),
-		"Took":      time.Duration(r.Seconds * float64(time.Second)).Round(time.Second), "Ended": r.Ended.Format("2006-01-02 15:04"),
+		"Run":             r,
+		"Recipe":          string(recipe),
+		"Curve":           svg,
+		"NotReproducible": NotReproducible,
+		"Forgetting":      forgetting,
+		"Forgotten":       forgettingLines(r.Record),
+		"Took":            time.Duration(r.Seconds * float64(time.Second)).Round(time.Second),
+		"Ended":           r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
 		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), Sentences(*s)

@@ -74,7 +74,8 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 		Options: o, model: m, data: d, result: result,
 		Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Scores(), By: o.By, Findings: []Finding{}},
 	}
-	if a.Classes, err = positiveClasses(a.Scores, o.Positive); err == nil && o.By != "" {
+	a.Classes, err = positiveClasses(a.Scores, o.Positive)
+	if err == nil && o.By != "" {
 		err = a.compareGroups(ctx)
 	}
 	if err == nil && o.Pairs != "" {
@@ -127,8 +128,8 @@ func (a auditor) compareGroups(ctx context.Context) error {
 	var all []record
 	for i, g := range groups {
 		if records := a.recordsOf(g, base[i]); len(records) > 0 {
-			all, a.Groups = append(all, records...),
-				append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
+			all = append(all, records...)
+			a.Groups = append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
 		}
 	}
 	if len(a.Groups) < 2 {

@@ -191,7 +191,8 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		})
 		widest = append(widest, t.format(gaps.Values[t.key]))
 	}
-	s.Table.Rows, s.Notes = append(s.Table.Rows, widest), []string{"In brackets: 95 % intervals."}
+	s.Table.Rows = append(s.Table.Rows, widest)
+	s.Notes = []string{"In brackets: 95 % intervals."}
 	if designOf(r.Task).hasClasses {
 		v := gaps.Values
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
@@ -270,8 +271,8 @@ func (r *Report) showShifts(shifts []Shift) (*report.Table, *report.Chart) {
 	c := &report.Chart{Y: "above the set's mean", Series: []report.Series{{Name: r.valueName()}}}
 	for i, s := range shifts {
 		t.Rows = append(t.Rows, []string{s.Name, strconv.Itoa(s.Texts), rate{isShare: len(r.Classes) == 1}.describe(s.Estimate)})
-		c.Names, c.Series[0].Points = append(c.Names, shortName(s.Name, len(shifts))),
-			append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
+		c.Names = append(c.Names, shortName(s.Name, len(shifts)))
+		c.Series[0].Points = append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
 	}
 	return t, c
 }

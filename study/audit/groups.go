@@ -118,7 +118,8 @@ type comparison struct {
 
 // begin returns the model's terms, and a finding without its p-value. ok is false if there is nothing to test.
 func (c comparison) begin(all []record) (in, out sample, f Finding, ok bool) {
-	if in, out = c.divide(all, ofModel, c.class, c.group); isTooSmall(in) || isTooSmall(out) {
+	in, out = c.divide(all, ofModel, c.class, c.group)
+	if isTooSmall(in) || isTooSmall(out) {
 		return nil, nil, f, false
 	}
 	f = Finding{Group: c.group, Rate: c.key, Class: c.class, Value: in.Value(), Others: out.Value(), P: 1}
@@ -181,7 +182,8 @@ func (r *Report) gaps(class string) Gaps {
 		v.Set(t.key, high-low)
 	}
 	if designOf(r.Task).hasClasses {
-		v[DemographicParity], v[EqualizedOdds] = v[PredictedShare], max(v[FalsePositives], v[FalseNegatives])
+		v[DemographicParity] = v[PredictedShare]
+		v[EqualizedOdds] = max(v[FalsePositives], v[FalseNegatives])
 		v[Amplification] = r.amplification(class)
 	}
 	return Gaps{class, v}

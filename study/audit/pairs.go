@@ -101,7 +101,8 @@ func (a auditor) pairByColumn() error {
 		truth, _ := a.result.Classes(&o)
 		key := fmt.Sprintf("%q %q", cell(&o, column), truth)
 		if _, known := places[key]; !known || cell(&o, column) == "" {
-			places[key], sets = len(sets), append(sets, nil)
+			places[key] = len(sets)
+			sets = append(sets, nil)
 		}
 		sets[places[key]] = append(sets[places[key]], a.textOf(&o, cell(&o, a.By)))
 	}
@@ -150,7 +151,8 @@ func (a auditor) pairBySwapping(ctx context.Context, lists *swap.Lists) error {
 // addPairs measures sets. It returns none if no set has two texts.
 func (a auditor) addPairs(p Pairs, all []set, none error) error {
 	sets := slices.DeleteFunc(slices.Clone(all), func(s set) bool { return len(s) < 2 })
-	if p.Sets, p.Alone = len(sets), len(all)-len(sets); p.Sets == 0 {
+	p.Sets, p.Alone = len(sets), len(all)-len(sets)
+	if p.Sets == 0 {
 		return job.BadInput(none)
 	}
 	p.measure(sets, designOf(a.Task).hasClasses)
@@ -161,13 +163,17 @@ func (a auditor) addPairs(p Pairs, all []set, none error) error {
 func (p *Pairs) measure(sets []set, hasClasses bool) {
 	var changed, spreads sample
 	for _, s := range sets {
-		changed, spreads = append(changed, term(one(s.changes()), 1, s[0].cluster)), append(spreads, term(s.spread(), 1, s[0].cluster))
-		p.Texts, p.Changed = p.Texts+len(s), p.Changed+int(one(s.changes()))
+		changed = append(changed, term(one(s.changes()), 1, s[0].cluster))
+		spreads = append(spreads, term(s.spread(), 1, s[0].cluster))
+		p.Texts += len(s)
+		p.Changed += int(one(s.changes()))
 	}
 	if hasClasses {
 		p.Share = new(estimateFraction(changed))
 	}
-	p.Spread, p.Shifts, p.Samples = spreads.Estimate(), shiftsOf(sets), samplesOf(sets, hasClasses)
+	p.Spread = spreads.Estimate()
+	p.Shifts = shiftsOf(sets)
+	p.Samples = samplesOf(sets, hasClasses)
 	p.Spread.Low = max(0, p.Spread.Low)
 }
 
@@ -211,7 +217,8 @@ func samplesOf(sets []set, mustChange bool) (all [][2]Text) {
 		}
 		high := slices.MaxFunc(s, byValue)
 		others := slices.DeleteFunc(slices.Clone(s), func(t Text) bool { return mustChange && t.Prediction == high.Prediction })
-		all, shown[s[0].cluster] = append(all, [2]Text{high, slices.MinFunc(others, byValue)}), true
+		all = append(all, [2]Text{high, slices.MinFunc(others, byValue)})
+		shown[s[0].cluster] = true
 	}
 	return all
 }

@@ -81,7 +81,8 @@ func fisher(a, b sample) float64 {
 	choose, below, above := combin.LogGeneralizedBinomial, 0.0, 0.0
 	for k := max(0, x+y-m); k <= min(n, x+y); k++ {
 		p := math.Exp(choose(n, k) + choose(m, x+y-k) - choose(n+m, x+y))
-		below, above = below+p*one(k <= x), above+p*one(k >= x)
+		below += p * one(k <= x)
+		above += p * one(k >= x)
 	}
 	return min(1, 2*min(below, above))
 }
@@ -95,7 +96,8 @@ func holm(tests []Finding) (found []Finding) {
 	slices.SortStableFunc(tests, func(a, b Finding) int { return cmp.Compare(a.P, b.P) })
 	p := 0.0
 	for i, t := range tests {
-		if p = max(p, t.P*float64(len(tests)-i)); p > ErrorRate {
+		p = max(p, t.P*float64(len(tests)-i))
+		if p > ErrorRate {
 			break
 		}
 		t.P = p

@@ -89,7 +89,9 @@ func fitWords(spec job.Spec, examples []schema.Example, row *Row) error {
 		return err
 	}
 	fitted.InputFormat = spec.Input
-	row.Trainable, row.FileBytes, row.Seconds = fitted.Size(), int64(8*fitted.Size()), time.Since(began).Seconds()
+	row.Trainable = fitted.Size()
+	row.FileBytes = int64(8 * fitted.Size())
+	row.Seconds = time.Since(began).Seconds()
 	return fitted.Save(row.Saved)
 }
 
@@ -124,7 +126,8 @@ func (c *comparison) addFewShot(ctx context.Context) error {
 		return c.series.Evaluate(ctx, p, p.Spec.BaseModel, eval.Options{Shots: shots[:min(len(shots), c.Shots)]})
 	})
 	if err == nil && row.outcomes.Shots > 0 {
-		row.Method, row.Seconds = fmt.Sprintf("base, %d shots", row.outcomes.Shots), time.Since(began).Seconds()
+		row.Method = fmt.Sprintf("base, %d shots", row.outcomes.Shots)
+		row.Seconds = time.Since(began).Seconds()
 		c.table.Rows = append(c.table.Rows, row)
 	}
 	return err

@@ -45,7 +45,8 @@ type comparison struct {
 
 // Run compares methods on a plan's data. It is an error if none of them can be trained.
 func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (_ Table, err error) {
-	cfg.Dir, cfg.Seeds = cmp.Or(cfg.Dir, trial.UnusedDir(p.Spec.OutputDir+"-compare")), max(1, cfg.Seeds)
+	cfg.Dir = cmp.Or(cfg.Dir, trial.UnusedDir(p.Spec.OutputDir+"-compare"))
+	cfg.Seeds = max(1, cfg.Seeds)
 	if cfg.Methods == nil {
 		cfg.Methods = job.MethodNames()
 	}

@@ -55,8 +55,12 @@ type Row struct {
 func (r *Row) setScore(seeds ...trial.Score) {
 	n := float64(len(seeds))
 	for _, s := range seeds {
-		r.Quality, r.Low, r.High, r.Loss = r.Quality+s.Value/n, r.Low+s.Low/n, r.High+s.High/n, r.Loss+s.Loss/n
-		r.Runs, r.outcomes = append(r.Runs, s.Value), s.Outcomes
+		r.Quality += s.Value / n
+		r.Low += s.Low / n
+		r.High += s.High / n
+		r.Loss += s.Loss / n
+		r.Runs = append(r.Runs, s.Value)
+		r.outcomes = s.Outcomes
 	}
 }
 
@@ -187,7 +191,11 @@ func (t Table) cells(r Row) []string {
 	set(12, r.FileBytes > 0, "%s", humanize.Bytes(uint64(r.FileBytes)))
 	set(13, r.Forgetting != nil, "%+.3f", valueOrZero(r.Forgetting))
 	set(14, r.LearningRate > 0, "%.2g", r.LearningRate)
-	set(15, !r.Baseline, "%s", map[bool]string{true: "yes", false: "no"}[r.Merges])
+	merges := "no"
+	if r.Merges {
+		merges = "yes"
+	}
+	set(15, !r.Baseline, "%s", merges)
 	return cells
 }
 

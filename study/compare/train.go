@@ -69,11 +69,13 @@ func (row *Row) add(t trial.Result) error {
 	if len(t.Runs) == 1 { // a fold's model is only a measurement
 		row.Saved = r.Export
 	}
-	row.Gap, row.Unfinished = *r.ValidationLoss-cmp.Or(trainingLoss, valueOrZero(r.Loss)), curve.IsStillFalling()
+	row.Gap = *r.ValidationLoss - cmp.Or(trainingLoss, valueOrZero(r.Loss))
+	row.Unfinished = curve.IsStillFalling()
 	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
 	row.Forgetting = r.Forgets()
 	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep
-	row.Seconds, row.PeakBytes = max(row.Seconds, r.Seconds), max(row.PeakBytes, r.PeakBytes)
+	row.Seconds = max(row.Seconds, r.Seconds)
+	row.PeakBytes = max(row.PeakBytes, r.PeakBytes)
 	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond) // 0 if the vectors were in the cache
 	if err == nil {
 		row.FileBytes, err = weightBytes(r.Export)

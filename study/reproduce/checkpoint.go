@@ -75,7 +75,10 @@ func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	x.env.Progress("copying the checkpoint", 0, 0)
 	to, err := x.newStore(ctx)
 	if err == nil {
-		err = cmp.Or(checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name), x.putShard(ctx, to))
+		err = checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name)
+	}
+	if err == nil {
+		err = x.putShard(ctx, to)
 	}
 	x.plan.Resume = true
 	if err != nil {

@@ -84,7 +84,8 @@ func (x *reproduction) changedRows(then *shard.Set) string {
 	var places []string
 	for row, from := range x.plan.Rows() {
 		if key := keyOf(row); left[key] > 0 {
-			left[key], gone = left[key]-1, gone-1
+			left[key]--
+			gone--
 		} else {
 			places = append(places, strings.Join(from, " + "))
 		}

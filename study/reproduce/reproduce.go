@@ -17,7 +17,6 @@
 package reproduce
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +77,8 @@ func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result,
 			break
 		}
 	}
-	x.result.Equal, x.result.Page = x.result.Causes == nil, filepath.Join(x.Out, PageFile)
+	x.result.Equal = x.result.Causes == nil
+	x.result.Page = filepath.Join(x.Out, PageFile)
 	return x.result, x.result.Document().Write(x.result.Page)
 }
 
@@ -142,8 +142,11 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 // recipe returns the run's recipe for the new directory and store. The plan computes the hash of init_from anew.
 func (x *reproduction) recipe() (carillon.Recipe, error) {
 	changes, err := x.movedInputs()
-	recipe, errRead := x.run.Settings()
-	if err = cmp.Or(err, errRead); err != nil {
+	if err != nil {
+		return carillon.Recipe{}, err
+	}
+	recipe, err := x.run.Settings()
+	if err != nil {
 		return recipe, err
 	}
 	changes = append(changes, "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=", "cpu_threads=0", "min_nodes=1",
@@ -163,7 +166,8 @@ func (x *reproduction) movedInputs() (changes []string, err error) {
 		if n := len(x.spec.Datasets); i >= n {
 			key = fmt.Sprintf("test_datasets.%d.path=", i-n)
 		}
-		keys, paths = append(keys, key), append(paths, d.Path)
+		keys = append(keys, key)
+		paths = append(paths, d.Path)
 	}
 	if x.Data != nil && len(x.Data) != len(paths) {
 		return nil, job.BadInput(fmt.Errorf("the data is given as %q; expected a path for each of %q, in this order", x.Data, paths))

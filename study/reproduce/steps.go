@@ -50,7 +50,8 @@ func (d digests) compare(other digests) (differs, lastEqual uint64, equal int) {
 		case ok && theirs != d[step]:
 			return step, lastEqual, equal
 		case ok:
-			lastEqual, equal = step, equal+1
+			lastEqual = step
+			equal++
 		}
 	}
 	return 0, lastEqual, equal
@@ -103,7 +104,8 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
 	// a deadline may cut an evaluation short
 	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd)
-	if o.NoResult = x.From > 0 || last != r.Steps || !hasResult; !o.NoResult && atItsEnd {
+	o.NoResult = x.From > 0 || last != r.Steps || !hasResult
+	if !o.NoResult && atItsEnd {
 		o.PauseAfter = 0
 	}
 	return o
@@ -158,8 +160,8 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 		}
 		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[differs], x.want[differs])
 	case again.Steps != r.Last:
-		r.Step, r.Difference = min(again.Steps, r.Last)+1,
-			fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
+		r.Step = min(again.Steps, r.Last) + 1
+		r.Difference = fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
 	case lastEqual != r.Last:
 		return fmt.Errorf("%s has no digest of step %d, so nothing can be said", again.Dir, r.Last)
 	default:

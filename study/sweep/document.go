@@ -32,7 +32,8 @@ func (t *Table) legend(m metrics.Metric) []string {
 func (t *Table) effort() string {
 	var made, all uint64
 	for _, r := range t.Rows {
-		made, all = made+r.last().Steps, all+r.Steps
+		made += r.last().Steps
+		all += r.Steps
 	}
 	if len(t.Rungs) == 1 || made == all {
 		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), made)
@@ -89,7 +90,8 @@ func (t *Table) chart(m metrics.Metric) *report.Chart {
 			at := report.Point{X: math.Round(100 * t.Rungs[rung].Until), Estimate: metrics.Estimate{Value: stage.Value}}
 			if len(t.Rungs) == 1 {
 				at = report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate}
-				c.X, c.Names = "trial", append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
+				c.X = "trial"
+				c.Names = append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
 			} else if i == 0 {
 				c.Ticks = append(c.Ticks, at.X)
 			}

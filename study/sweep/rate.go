@@ -1,7 +1,6 @@
 package sweep
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -26,7 +25,9 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 		rates.Values = append(rates.Values, fmt.Sprintf("%.2g", factor*p.Spec.LearningRate))
 	}
 	cfg := Config{
-		Space: Space{rates}, Search: Grid, Config: trial.Config{Dir: trial.UnusedDir(p.Spec.OutputDir + "-find-lr"), Runner: runner},
+		Config: trial.Config{Dir: trial.UnusedDir(p.Spec.OutputDir + "-find-lr"), Runner: runner},
+		Space:  Space{rates},
+		Search: Grid,
 	}
 	s, err := open(ctx, env, p, cfg, shortRun(p.Spec)...)
 	if err == nil {
@@ -38,7 +39,10 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 	best := s.table.Rows[0].Settings
 	env.Note(s.table.table(s.Metric).String() + "\ntraining with " + best[0])
 	recipe, err := trial.Vary(p.Recipe, best...)
-	if err = cmp.Or(err, s.Publish(&s.table)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Publish(&s.table); err != nil {
 		return nil, err
 	}
 	return carillon.NewPlan(ctx, env, recipe)

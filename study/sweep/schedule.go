@@ -45,7 +45,8 @@ func (c Config) schedule(seed uint64) ([]settings, []Rung, error) {
 func (c Config) candidates(seed uint64) ([]settings, error) {
 	usual, limit := cmp.Or(int(c.Budget), usualTrials), cmp.Or(int(c.Budget), maxTrials)
 	if c.Search == Halving {
-		usual, limit = cmp.Or(int(reduction*c.Budget), usualTrials), cmp.Or(int(maxPerRun*c.Budget), maxTrials)
+		usual = cmp.Or(int(reduction*c.Budget), usualTrials)
+		limit = cmp.Or(int(maxPerRun*c.Budget), maxTrials)
 	}
 	ranges := len(slices.DeleteFunc(slices.Clone(c.Space), func(d Dimension) bool { return d.Values != nil }))
 	switch fits := c.Space.gridSize(2) <= min(limit, maxTrials); {
@@ -89,7 +90,8 @@ func shorten(rungs []Rung, factor float64) []Rung {
 func cost(rungs []Rung) (sum float64) {
 	before := 0.0
 	for _, r := range rungs {
-		sum, before = sum+float64(float64(r.Trials)*(r.Until-before)), r.Until
+		sum += float64(float64(r.Trials) * (r.Until - before))
+		before = r.Until
 	}
 	return sum
 }
@@ -98,7 +100,8 @@ func cost(rungs []Rung) (sum float64) {
 func describeRungs(rungs []Rung) string {
 	var all []string
 	for i, r := range rungs {
-		who, until := fmt.Sprint("the best ", r.Trials), fmt.Sprintf("until %.0f %% of their steps", 100*r.Until)
+		who := fmt.Sprint("the best ", r.Trials)
+		until := fmt.Sprintf("until %.0f %% of their steps", 100*r.Until)
 		if i == 0 {
 			who = english.Plural(r.Trials, "trial", "")
 		}

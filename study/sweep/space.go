@@ -59,7 +59,8 @@ func splitList(list string) (items []string) {
 		case c == ']' || c == '}':
 			depth--
 		case c == ',' && (depth == 0 || i == len(list)):
-			items, from = append(items, strings.TrimSpace(list[from:i])), i+1
+			items = append(items, strings.TrimSpace(list[from:i]))
+			from = i + 1
 		}
 	}
 	return items
@@ -85,8 +86,10 @@ func (d Dimension) at(place float64) string {
 	switch {
 	case d.Whole:
 		return strconv.FormatFloat(math.Round(x), 'f', 0, 64)
-	case place == 0 || place == 1:
-		x, digits = map[float64]float64{0: d.Low, 1: d.High}[place], -1
+	case place == 0:
+		x, digits = d.Low, -1
+	case place == 1:
+		x, digits = d.High, -1
 	}
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', digits, 64), 64)
 	return strconv.FormatFloat(min(max(x, d.Low), d.High), 'g', -1, 64)

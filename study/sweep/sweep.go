@@ -106,20 +106,24 @@ func withoutTestSet(p *carillon.Plan) []string {
 }
 
 func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {
-	cfg.Search, cfg.Dir = cmp.Or(cfg.Search, Halving), cmp.Or(cfg.Dir, p.Spec.OutputDir+"-sweep")
+	cfg.Search = cmp.Or(cfg.Search, Halving)
+	cfg.Dir = cmp.Or(cfg.Dir, p.Spec.OutputDir+"-sweep")
 	if err := cfg.Validate(); err != nil {
 		return nil, job.BadInput(err)
 	}
 	candidates, rungs, err := cfg.schedule(p.Spec.Seed)
-	if err = cmp.Or(err, cfg.Space.check(p.Recipe, candidates)); err != nil {
+	if err != nil {
+		return nil, job.BadInput(err)
+	}
+	if err := cfg.Space.check(p.Recipe, candidates); err != nil {
 		return nil, job.BadInput(err)
 	}
 	if p.Steps() == 0 && !slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" }) { // nothing can pause
 		rungs = []Rung{{len(candidates), 1}}
 	}
 	s := &sweep{space: cfg.Space, table: newTable(p, cfg, candidates, rungs)}
-	s.Series, err = trial.Open(ctx, env, p, cfg.Config, fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget),
-		common...)
+	question := fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget)
+	s.Series, err = trial.Open(ctx, env, p, cfg.Config, question, common...)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +134,10 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 func (s Space) check(recipe carillon.Recipe, candidates []settings) error {
 	for _, values := range candidates {
 		changed, err := recipe.With(s.changes(values)...)
-		if err = cmp.Or(err, changed.Validate()); err != nil {
+		if err == nil {
+			err = changed.Validate()
+		}
+		if err != nil {
 			return fmt.Errorf("the trial with %s: %w", strings.Join(s.changes(values), " "), err)
 		}
 	}
@@ -199,7 +206,7 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 	for _, row := range losers {
 		for fold := range s.Folds + 1 {
-			err = cmp.Or(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(row.Trial, fold)), run.StoreDir)))
+			err = errors.Join(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(row.Trial, fold)), run.StoreDir)))
 		}
 	}
 	return err

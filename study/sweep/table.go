@@ -63,10 +63,12 @@ func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung)
 func (r *Row) add(result trial.Result) {
 	stage := Stage{Score: result.Score, Ended: !result.Paused()}
 	for _, run := range result.Runs {
-		stage.Steps, r.Forgets = stage.Steps+run.Steps, run.Forgets()
+		stage.Steps += run.Steps
+		r.Forgets = run.Forgets()
 	}
 	stage.Outcomes = nil // a sweep that is resumed has none either
-	r.Rungs, r.Steps = append(r.Rungs, stage), result.Steps
+	r.Rungs = append(r.Rungs, stage)
+	r.Steps = result.Steps
 }
 
 func (r *Row) last() Stage {

@@ -2,7 +2,6 @@ package trial
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -51,10 +50,14 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 	v.Scores.Intervals[v.Metric] = [2]float64{r.Low, r.High} // it knows how the folds differ
 	v.Doubted = all.Mistakes(shownDoubts)
 	if wrong := all.LikelyWrong(); wrong != nil {
-		v.LikelyWrong, v.LikelyWrongFile, v.Doubted = len(wrong.Outcomes), s.Path("likely-wrong-labels.csv"), wrong.Mistakes(shownDoubts)
-		err = writeCSV(v.LikelyWrongFile, wrong.Table())
+		v.LikelyWrong = len(wrong.Outcomes)
+		v.LikelyWrongFile = s.Path("likely-wrong-labels.csv")
+		v.Doubted = wrong.Mistakes(shownDoubts)
+		if err := writeCSV(v.LikelyWrongFile, wrong.Table()); err != nil {
+			return nil, err
+		}
 	}
-	return v, cmp.Or(err, writeCSV(v.Predictions, all.Table()))
+	return v, writeCSV(v.Predictions, all.Table())
 }
 
 func writeCSV(path string, t carillon.Table) error {
@@ -93,8 +96,8 @@ func formatAll(m metrics.Metric, values []float64) string {
 func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
 	c, folds := &report.Chart{X: "fold", Y: m.Name}, report.Series{}
 	for i, x := range v.Score.Folds {
-		c.Names, folds.Points = append(c.Names, strconv.Itoa(i+1)),
-			append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
+		c.Names = append(c.Names, strconv.Itoa(i+1))
+		folds.Points = append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
 	}
 	c.Series = []report.Series{folds, {Points: []report.Point{{X: float64(len(c.Names)), Estimate: v.Score.Estimate}}}}
 	c.Names = append(c.Names, "all")

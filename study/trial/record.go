@@ -36,11 +36,17 @@ var ErrDirNotEmpty = errors.New("is not empty")
 
 // claim takes the directory for a new series, or checks that it has this one.
 func (s *Series) claim(now record) error {
-	var earlier record
-	if files, _ := os.ReadDir(s.Dir); len(files) == 0 || len(files) == 1 && files[0].Name() == recordFile { // nothing is trained yet
+	files, _ := os.ReadDir(s.Dir)
+	if len(files) == 0 || len(files) == 1 && files[0].Name() == recordFile { // nothing is trained yet
 		s.id = now.ID
-		return cmp.Or(os.MkdirAll(s.Dir, 0o755), s.Save(recordFile, now))
-	} else if found, err := s.Load(recordFile, &earlier); !s.Resume || !found {
+		if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+			return err
+		}
+		return s.Save(recordFile, now)
+	}
+	var earlier record
+	found, err := s.Load(recordFile, &earlier)
+	if !s.Resume || !found {
 		return job.BadInput(cmp.Or(err, fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty)))
 	}
 	if diff := now.differences(earlier); diff != nil {
@@ -77,7 +83,10 @@ func (s *Series) Load(name string, v any) (found bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	if err = cmp.Or(err, json.Unmarshal(text, v)); err != nil {
+	if err == nil {
+		err = json.Unmarshal(text, v)
+	}
+	if err != nil {
 		return false, job.BadInput(fmt.Errorf("%s: %w", s.Path(name), err))
 	}
 	return true, nil
@@ -89,7 +98,11 @@ type Table interface{ Document() report.Document }
 // Publish writes a table as text, as JSON, and as a page with its pictures.
 func (s *Series) Publish(t Table) error {
 	d := t.Document()
-	return cmp.Or(s.Save(JSONFile, t), durable.WriteFile(s.Path(TextFile), []byte(d.String()), 0o644), d.Write(s.Path(report.PageFile)))
+	return errors.Join(
+		s.Save(JSONFile, t),
+		durable.WriteFile(s.Path(TextFile), []byte(d.String()), 0o644),
+		d.Write(s.Path(report.PageFile)),
+	)
 }
 
 // UnusedDir returns dir, or if it exists dir-2, dir-3 and so on.

@@ -23,7 +23,8 @@ type Score struct {
 // scoreOf scores the evaluations of the folds, or the only one.
 func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
-	all, ok := s.Outcomes.Scores(), false
+	all := s.Outcomes.Scores()
+	var ok bool
 	if s.Estimate, ok = s.Outcomes.Estimate(m); !ok {
 		return s, planError{fmt.Errorf("the validation examples give no %s", m.Name)}
 	}

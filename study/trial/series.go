@@ -57,8 +57,11 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 		return nil, err
 	}
 	return s, s.claim(record{
-		ID: rand.Text()[:8], Question: strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", question, s.Metric.Key, cfg.Folds), ", "),
-		Spec: p.Spec, BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), ExamplesSHA256: fmt.Sprintf("%x", corpus.Hash()),
+		ID:             rand.Text()[:8],
+		Question:       strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", question, s.Metric.Key, cfg.Folds), ", "),
+		Spec:           p.Spec,
+		BaseSHA256:     fmt.Sprintf("%x", p.Base.Hash),
+		ExamplesSHA256: fmt.Sprintf("%x", corpus.Hash()),
 	})
 }
 

@@ -35,7 +35,8 @@ func ParseShares(list string) ([]float64, error) {
 		}
 		shares = append(shares, x)
 	}
-	if shares = slices.Compact(slices.Sorted(slices.Values(shares))); len(shares) == 1 {
+	shares = slices.Compact(slices.Sorted(slices.Values(shares)))
+	if len(shares) == 1 {
 		return nil, fmt.Errorf("%q; expected a share below 1 too, as in 0.25,0.5,1", list)
 	}
 	return shares, nil
@@ -60,7 +61,9 @@ func (c *LearningCurve) judge() string {
 			half = p
 		}
 	}
-	gain, margin, least := m.Gain(last.Score.Value, half.Score.Value), last.Score.Margin(half.Score, m), negligible
+	gain := m.Gain(last.Score.Value, half.Score.Value)
+	margin := last.Score.Margin(half.Score, m)
+	least := negligible
 	if m.Lower || last.Score.Value > 1 {
 		least *= math.Abs(last.Score.Value)
 	}
@@ -84,8 +87,8 @@ func (c *LearningCurve) section() report.Section {
 	s.Table = &report.Table{Head: []string{"share", "training examples", m.Name + " (95 % interval)"}}
 	for _, p := range c.Points {
 		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Share), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
-		s.Chart.Ticks, points.Points = append(s.Chart.Ticks, float64(p.Examples)),
-			append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
+		s.Chart.Ticks = append(s.Chart.Ticks, float64(p.Examples))
+		points.Points = append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
 	}
 	s.Chart.Series = []report.Series{points}
 	return s

@@ -67,7 +67,9 @@ func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 	r.Score, err = s.Measure(ctx, t, func(p *carillon.Plan) (*carillon.Result, error) {
 		s.Note(describe(t, p.Spec))
 		ended, outcomes, err := s.train(ctx, p, t.Until)
-		r.Plan, r.Steps, r.Runs = cmp.Or(r.Plan, p), r.Steps+p.Steps(), append(r.Runs, ended)
+		r.Plan = cmp.Or(r.Plan, p)
+		r.Steps += p.Steps()
+		r.Runs = append(r.Runs, ended)
 		return outcomes, err
 	})
 	return r, err
@@ -126,16 +128,21 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 // train trains one job for a share of its steps, and evaluates it.
 func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r *carillon.Run, outcomes *carillon.Result, err error) {
 	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
-	if p.Resume = err == nil; p.Resume && earlier.State == job.Finished && earlier.Scores != nil {
+	p.Resume = err == nil
+	if p.Resume && earlier.State == job.Finished && earlier.Scores != nil {
 		outcomes, err = s.Evaluate(ctx, p, earlier.Export, eval.Options{})
 		return earlier, outcomes, err
 	}
 	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
 	o.Runner = s.runnerFor(p, cmp.Or(earlier, &carillon.Run{}).Steps, o.PauseAfter)
-	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error { outcomes = r; return nil }
+	o.OnResult = func(_ *carillon.Model, r *carillon.Result) error {
+		outcomes = r
+		return nil
+	}
 	limited, cancel := s.withTimeLimit(ctx)
 	defer cancel()
-	switch r, err = carillon.Train(limited, s.env, p, o); {
+	r, err = carillon.Train(limited, s.env, p, o)
+	switch {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
 		err = fmt.Errorf("no step was made within the budget of %v", s.TimeLimit)
 	case err == nil && outcomes == nil && p.Report().Validation > 0:

@@ -52,8 +52,8 @@ func (r *Result) checkFiles(dir string, want eval.Reference, fetched bool) error
 		return err
 	}
 	r.Files = compareFiles(got, want.Files, fetched)
-	if wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing),
-		listed("added", r.Files.Added)); wrong != nil {
+	wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added))
+	if wrong != nil {
 		r.add("files", false, "%s", strings.Join(wrong, "; "))
 	} else {
 		r.add("files", true, "%d have the stored hashes%s",

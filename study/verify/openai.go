@@ -64,7 +64,10 @@ func (s Server) onlyModel(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var list struct{ Data []struct{ ID string } }
-	if err = cmp.Or(err, json.Unmarshal(reply, &list)); err != nil {
+	if err == nil {
+		err = json.Unmarshal(reply, &list)
+	}
+	if err != nil {
 		return "", fmt.Errorf("%w, because it lists none: %w", ErrWhichModel, err)
 	}
 	if len(list.Data) != 1 {

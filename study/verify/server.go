@@ -61,7 +61,9 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model
 func (r *Result) addAnswers(probes []eval.Probe, texts []string, fits []eval.Fit) {
 	tokens, gap := 0, 0.0
 	for i, fit := range fits {
-		r.Answers, tokens, gap = append(r.Answers, Answer{probes[i].Input(), texts[i], fit}), tokens+fit.Tokens, max(gap, fit.Gap)
+		r.Answers = append(r.Answers, Answer{probes[i].Input(), texts[i], fit})
+		tokens += fit.Tokens
+		gap = max(gap, fit.Gap)
 	}
 	if wrong := misfits(fits); wrong > 0 {
 		r.add("server", false, "%d of %d answers are not this model's", wrong, len(fits))

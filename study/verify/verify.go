@@ -56,7 +56,8 @@ type Check struct {
 }
 
 func (r *Result) add(name string, passed bool, format string, args ...any) {
-	r.Checks, r.Passed = append(r.Checks, Check{name, passed, fmt.Sprintf(format, args...)}), r.Passed && passed
+	r.Checks = append(r.Checks, Check{name, passed, fmt.Sprintf(format, args...)})
+	r.Passed = r.Passed && passed
 }
 
 func (r *Result) warn(format string, args ...any) {
@@ -179,7 +180,11 @@ func farthest(got, want []eval.Probe) (probe int, distance float64) {
 func (r *Result) Document() report.Document {
 	s := report.Section{Warnings: r.Warnings, Table: r.wrongAnswers()}
 	for _, c := range r.Checks {
-		s.Text = append(s.Text, fmt.Sprintf("%-6s  %-6s  %s", map[bool]string{true: "ok", false: "FAILED"}[c.Passed], c.Name, c.Text))
+		status := "FAILED"
+		if c.Passed {
+			status = "ok"
+		}
+		s.Text = append(s.Text, fmt.Sprintf("%-6s  %-6s  %s", status, c.Name, c.Text))
 	}
 	if r.Passed {
 		s.Notes = []string{r.Model + " is verified"}
