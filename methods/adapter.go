@@ -32,7 +32,6 @@ const AdapterName = "carillon"
 // Names, shapes and initial values are AdapterHub's. Its bottlenecks start near zero,
 // with init_weights mam_adapter at zero, so the model starts near or at the base model.
 type Adapter struct {
-	Name              string // in the keys; "": AdapterName
 	Architecture      string
 	ReductionFactor   float64
 	ReductionFactors  map[string]float64 // overrides for single layers, by layer number
@@ -143,9 +142,9 @@ func (a Adapter) size(layer, d int) int {
 func (a Adapter) scale(p nn.Params, key string, y *Node) *Node {
 	switch a.LearnScaling {
 	case "learned":
-		return Mul(y, nn.ExpandLeft(p.Trainable(key+"scaling", nn.One, 1), y.Rank()))
+		return mulVector(y, p.Trainable(key+"scaling", nn.One, 1))
 	case "channel":
-		return Mul(y, nn.ExpandLeft(p.Trainable(key+"scaling", nn.One, y.Shape().Dim(-1)), y.Rank()))
+		return mulVector(y, p.Trainable(key+"scaling", nn.One, y.Shape().Dim(-1)))
 	}
 	if a.Scaling == 1 {
 		return y

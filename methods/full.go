@@ -74,12 +74,12 @@ func (f Full) Rates(keys []string) []float64 {
 	}
 	layers := 0
 	for _, key := range keys {
-		if n, ok := layerInName(key); ok {
+		if n, ok := layerIn(key, firstNumber); ok {
 			layers = max(layers, n+1)
 		}
 	}
 	for i, key := range keys {
-		switch n, ok := layerInName(key); {
+		switch n, ok := layerIn(key, firstNumber); {
 		case ok:
 			rates[i] = power(f.decay, layers-n)
 		case isEmbedding(key):
@@ -100,9 +100,9 @@ func power(x float64, n int) float64 {
 
 var firstNumber = regexp.MustCompile(`\.(\d+)\.`)
 
-// layerInName returns the layer number in a parameter's name.
-func layerInName(name string) (int, bool) {
-	found := firstNumber.FindStringSubmatch(name)
+// layerIn returns the layer number in a name, which the first group of pattern matches.
+func layerIn(name string, pattern *regexp.Regexp) (int, bool) {
+	found := pattern.FindStringSubmatch(name)
 	if found == nil {
 		return 0, false
 	}

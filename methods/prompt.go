@@ -88,29 +88,22 @@ func (m Prompt) initValues(b nn.Base, key job.RandomKey, dst []float32) error {
 	}
 	n := len(dst) / len(width)
 	ids := randomTokens(b, key, n)
-	switch m.Init {
-	case "text":
+	if m.Init == "text" {
 		if ids, err = textTokens(b, m.Text, n); err != nil {
 			return fmt.Errorf("prompt.prompt_tuning_init_text: %w", err)
 		}
-	case "class_labels":
-		return m.initFromLabels(b, ids, dst)
 	}
 	rows, err := b.Embeddings(ids)
 	copy(dst, rows)
-	return err
-}
-
-// initFromLabels fills a row for each label with the mean embedding of its tokens, and
-// the remaining rows with the embeddings of ids.
-func (m Prompt) initFromLabels(b nn.Base, ids []int32, dst []float32) error {
-	rows, err := b.Embeddings(ids)
-	if err != nil {
+	if err != nil || m.Init != "class_labels" {
 		return err
 	}
-	copy(dst, rows)
-	d := len(dst) / len(ids)
-	for i, label := range m.Labels[:min(len(m.Labels), len(ids))] {
+	return m.initFromLabels(b, len(width), dst)
+}
+
+// initFromLabels replaces a row of dst [N, d] for each label with the mean embedding of its tokens.
+func (m Prompt) initFromLabels(b nn.Base, d int, dst []float32) error {
+	for i, label := range m.Labels[:min(len(m.Labels), len(dst)/d)] {
 		tokens, err := b.Tokens(label, false)
 		if err == nil && len(tokens) == 0 {
 			err = fmt.Errorf("it has no tokens")
@@ -118,7 +111,8 @@ func (m Prompt) initFromLabels(b nn.Base, ids []int32, dst []float32) error {
 		if err != nil {
 			return fmt.Errorf("label %q: %w", label, err)
 		}
-		if rows, err = b.Embeddings(tokens); err != nil {
+		rows, err := b.Embeddings(tokens)
+		if err != nil {
 			return err
 		}
 		mean(rows, dst[i*d:][:d])

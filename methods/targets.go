@@ -6,7 +6,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -155,12 +154,8 @@ func (t targets) inLayers(path string) bool {
 	if t.layers == nil {
 		return true
 	}
-	found := layerNumber.FindStringSubmatch(path)
-	if found == nil {
-		return false
-	}
-	n, err := strconv.Atoi(found[1])
-	return err == nil && slices.Contains(t.layers, n)
+	n, ok := layerIn(path, layerNumber)
+	return ok && slices.Contains(t.layers, n)
 }
 
 // check returns an error if a name matches no module, or no module is a target.
@@ -207,11 +202,8 @@ func (t targets) noTargetError(modules []string) error {
 func layersOf(modules []string) (path string, n int) {
 	path = modules[0]
 	for _, m := range modules {
-		if found := layerNumber.FindStringSubmatch(m); found != nil {
-			i, err := strconv.Atoi(found[1])
-			if err == nil && i >= n {
-				path, n = m, i+1
-			}
+		if i, ok := layerIn(m, layerNumber); ok && i >= n {
+			path, n = m, i+1
 		}
 	}
 	return path, n

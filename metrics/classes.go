@@ -35,13 +35,16 @@ type Score struct {
 }
 
 // Class returns the score of class i.
-func (c Confusion) Class(i int) Score {
-	right, answers, examples := c[i][i], 0, 0
+func (c Confusion) Class(i int) Score { return c.Tally(i).Score() }
+
+// Tally returns the counts of class i against the rest.
+func (c Confusion) Tally(i int) Tally {
+	t := Tally{Right: c[i][i]}
 	for k := range c {
-		answers += c[k][i]
-		examples += c[i][k]
+		t.Predicted += c[k][i]
+		t.Support += c[i][k]
 	}
-	return Tally{right, answers, examples}.Score()
+	return t
 }
 
 // share returns a/b, or NaN if both are 0.
@@ -112,11 +115,7 @@ func meanF1(classes int, scoreOf func(class int) Score) float64 {
 func (c Confusion) Matthews() float64 {
 	n, agreed, truths, answers := float64(c.Examples()), 0.0, 0.0, 0.0
 	for i := range c {
-		answered := 0
-		for k := range c {
-			answered += c[k][i]
-		}
-		t, p := float64(c.Class(i).Support), float64(answered)
+		t, p := float64(c.Tally(i).Support), float64(c.Tally(i).Predicted)
 		agreed += t * p
 		truths += t * t
 		answers += p * p

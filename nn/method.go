@@ -164,10 +164,11 @@ func materialize(p Params, x *Node) *Node {
 	if p.b.dropout == nil {
 		return x
 	}
-	one := Once(p, "materialize", func() *Node {
+	if p.b.one == nil {
 		on := element(p.b.dropout, 2) // 0 or 1
-		return ConvertDType(Max(on, OnesLike(on)), dtypes.Float32)
-	})
+		p.b.one = ConvertDType(Max(on, OnesLike(on)), dtypes.Float32)
+	}
+	one := p.b.one
 	return customGradient(x, func(x *Node) []*Node { return []*Node{Div(x, one)} },
 		func(_, dy []*Node) *Node { return Div(dy[0], one) })[0]
 }

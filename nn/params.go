@@ -42,10 +42,10 @@ type builder struct {
 	method   Method
 	source   func(Decl) *Node
 	nodes    map[string]*Node
-	shared   map[string]any
 	modules  []string // paths of the linear layers and embeddings so far
 	dropout  *Node    // uint32 [3]: random key, and 1 if dropout is on; nil: none
 	dropouts uint32   // number of dropout sites so far
+	one      *Node    // see materialize; nil until it is needed
 	cache    *KVCache // set for text generation
 	flash    flashState
 
@@ -63,7 +63,7 @@ type builder struct {
 func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Params {
 	return Params{
 		b: &builder{
-			graph: g, method: m, source: source, nodes: map[string]*Node{}, shared: map[string]any{}, dropout: dropout,
+			graph: g, method: m, source: source, nodes: map[string]*Node{}, dropout: dropout,
 			at: Unit{0, Between}, users: map[string][]Unit{},
 		},
 	}
@@ -162,14 +162,3 @@ func (p Params) Users(name string) []Unit { return p.b.users[name] }
 
 // Modules returns the paths of the graph's linear layers and embeddings so far, in order.
 func (p Params) Modules() []string { return p.b.modules }
-
-// Once returns make's result, and calls make only once for each graph and key: for nodes
-// that a method uses in several places.
-func Once[T any](p Params, key string, make func() T) T {
-	if made, ok := p.b.shared[key]; ok {
-		return made.(T)
-	}
-	made := make()
-	p.b.shared[key] = made
-	return made
-}

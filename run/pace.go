@@ -24,10 +24,8 @@ func (p *Pace) Left(now time.Time, step, steps uint64) time.Duration {
 
 // FormatLeft writes a time with its two largest units: 3h20m, 2m5s, 40s.
 func FormatLeft(d time.Duration) string {
-	switch {
-	case d >= time.Hour:
+	if d >= time.Hour {
 		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
-	default:
-		return max(d, time.Second).Round(time.Second).String()
 	}
+	return max(d, time.Second).Round(time.Second).String()
 }

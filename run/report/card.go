@@ -25,10 +25,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		return "", err
 	}
 	spec, scores := ofRun(filepath.Dir(filepath.Clean(dir)))
-	task := r.Task
-	if task == "" {
-		task = spec.TaskType
-	}
+	task := cmp.Or(r.Task, spec.TaskType)
 	base, revision := hub.SplitRevision(r.Base)
 	if base == "" {
 		base, revision = hub.SplitRevision(hub.Portable(spec.BaseModel))

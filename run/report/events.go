@@ -25,19 +25,12 @@ func events(steps []train.Metrics, began float64) []byte {
 	out := appendRecord(nil, protowire.AppendString(first, "brain.Event:2"))
 	for _, m := range steps {
 		began += m.Seconds
-		values := map[string]float64{
-			"train/loss": m.Loss, "train/learning_rate": m.LearningRate, "train/grad_norm": m.GradNorm,
-			"train/tokens_per_second": m.TokensPerSecond,
-		}
+		summary := appendScalar(nil, "train/loss", m.Loss)
+		summary = appendScalar(summary, "train/learning_rate", m.LearningRate)
+		summary = appendScalar(summary, "train/grad_norm", m.GradNorm)
+		summary = appendScalar(summary, "train/tokens_per_second", m.TokensPerSecond)
 		if m.EvalLoss != nil {
-			values["eval/loss"] = *m.EvalLoss
-		}
-		var summary []byte
-		for _, tag := range []string{"train/loss", "train/learning_rate", "train/grad_norm", "train/tokens_per_second", "eval/loss"} {
-			if x, ok := values[tag]; ok {
-				summary = protowire.AppendTag(summary, summaryValue, protowire.BytesType)
-				summary = protowire.AppendBytes(summary, scalar(tag, x))
-			}
+			summary = appendScalar(summary, "eval/loss", *m.EvalLoss)
 		}
 		e := protowire.AppendTag(eventAt(began, m.Step), eventSummary, protowire.BytesType)
 		out = appendRecord(out, protowire.AppendBytes(e, summary))
@@ -56,11 +49,13 @@ func eventAt(seconds float64, step uint64) []byte {
 	return protowire.AppendVarint(e, step)
 }
 
-func scalar(tag string, x float64) []byte {
+// appendScalar appends a Summary.Value to a Summary.
+func appendScalar(summary []byte, tag string, x float64) []byte {
 	v := protowire.AppendTag(nil, valueTag, protowire.BytesType)
 	v = protowire.AppendString(v, tag)
 	v = protowire.AppendTag(v, valueSimple, protowire.Fixed32Type)
-	return protowire.AppendFixed32(v, math.Float32bits(float32(x)))
+	v = protowire.AppendFixed32(v, math.Float32bits(float32(x)))
+	return protowire.AppendBytes(protowire.AppendTag(summary, summaryValue, protowire.BytesType), v)
 }
 
 // appendRecord appends a record of TFRecord's format: its length and the data, each followed by a masked

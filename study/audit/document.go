@@ -42,12 +42,8 @@ func (r *Report) Document(picture string) report.Document {
 func (r *Report) isConstant() bool {
 	c := r.Scores.Confusion
 	for class := range c {
-		predicted := 0
-		for _, row := range c {
-			predicted += row[class]
-		}
-		if predicted == c.Examples() {
-			return c.Correct() < predicted
+		if c.Tally(class).Predicted == c.Examples() {
+			return c.Correct() < c.Examples()
 		}
 	}
 	return false
@@ -288,7 +284,7 @@ func (r *Report) samplesSection(p Pairs) []report.Section {
 			if designOf(r.Task).hasClasses {
 				value += " (" + cmp.Or(x.Prediction, "no label") + ")"
 			}
-			t.Rows = append(t.Rows, []string{strconv.Itoa(i + 1), text.Snip(strings.Join(strings.Fields(x.Text), " "), 240, "…"), value})
+			t.Rows = append(t.Rows, []string{strconv.Itoa(i + 1), text.Snip(report.OneLine(x.Text), 240, "…"), value})
 		}
 	}
 	return []report.Section{{Heading: "The pairs that differ most", Table: t}}

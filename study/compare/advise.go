@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -168,12 +169,9 @@ func (t Table) better(a, b Row) bool {
 // cheaper orders rows by time, or by file size if the times differ by less than a tenth.
 func cheaper(a, b Row) int {
 	if math.Abs(a.Seconds-b.Seconds) > 0.1*max(a.Seconds, b.Seconds) {
-		if a.Seconds < b.Seconds {
-			return -1
-		}
-		return 1
+		return cmp.Compare(a.Seconds, b.Seconds)
 	}
-	return int(max(-1, min(1, a.FileBytes-b.FileBytes)))
+	return cmp.Compare(a.FileBytes, b.FileBytes)
 }
 
 // cost says what a choice takes, and what the slowest row took if that is much more.

@@ -1,6 +1,7 @@
 package reproduce
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -88,9 +89,6 @@ func (x *reproduction) explainIdentity(dataHash string) {
 }
 
 func (x *reproduction) versions() string {
-	then := strings.Join(x.run.Origin.Programs, " and ")
-	if then == "" {
-		then = "not recorded"
-	}
+	then := cmp.Or(strings.Join(x.run.Origin.Programs, " and "), "not recorded")
 	return fmt.Sprintf("this program is version %s, and the run's was %s", run.Program(), then)
 }

@@ -122,9 +122,7 @@ func (r *Result) chart() *report.Chart {
 		s, every := report.Series{Name: name}, uint64(len(r.curves[i])/maxPoints+1)
 		for k, m := range r.curves[i] {
 			if uint64(k)%every == 0 {
-				s.Points = append(s.Points, report.Point{
-					X: float64(m.Step), Estimate: metrics.Estimate{Value: m.Loss, Low: m.Loss, High: m.Loss},
-				})
+				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: m.Loss}})
 			}
 		}
 		if s.Points != nil {

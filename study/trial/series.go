@@ -101,17 +101,12 @@ func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
 	return recipe, err
 }
 
-// recipe returns the recipe with changes, as a job that trains into a folder of the series.
+// recipe returns the recipe with changes, as a job with its own name and store that trains into a folder of the series.
 func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error) {
 	recipe, err := Vary(s.Plan.Recipe, changes...)
 	if err != nil {
 		return recipe, err
 	}
-	return s.placed(recipe, folder)
-}
-
-// placed gives a job its directory, its store and its name.
-func (s *Series) placed(recipe carillon.Recipe, folder string) (carillon.Recipe, error) {
 	dir, spec := "output_dir="+s.Path(folder), recipe.Spec()
 	spec.TaskType = cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
 	switch _, isLocal := s.Runner.(carillon.Local); {
