@@ -12,7 +12,7 @@ import (
 )
 
 // Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They are nil
-// unless the task classifies whole texts.
+// unless the task classifies entire texts.
 func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
 	if !r.Task.PerText() {
 		return nil, nil
@@ -20,21 +20,21 @@ func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
 	return headScorerOf(r.Task).classes(o, r.Labels)
 }
 
-// Shown returns an outcome's example for people: its input, and a language model's expected answer.
+// Shown returns an outcome's example for display: its input, and a language model's expected answer.
 func (o *Outcome) Shown() string {
 	_, _, answer, _ := o.Example.Question()
 	return shorten(strings.TrimSpace(strings.Join([]string{o.Example.Text, o.Example.Text2, o.Example.Given(), answer}, "\n")))
 }
 
-// Like returns other examples as data that reaches a model in the same form. All of them are measured.
+// Like returns other examples with the same input format as d. All of them are measured.
 func (d *Data) Like(examples []schema.Example) *Data {
 	other := &Data{Examples: examples, spec: d.spec}
 	other.spec.EvalExamples = 0
 	return other
 }
 
-// Untuned returns the model that m's training has started from: a run's init_from, or else the base. It is closed with
-// m. The error says why there is none that can do m's task.
+// Untuned returns the model that m's training started from: a run's init_from, or else the base. It is closed with
+// m. It is an error if that model cannot do m's task.
 func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	name := cmp.Or(m.initFrom, m.BaseName)
 	if name == "" {

@@ -27,7 +27,7 @@ type Data struct {
 }
 
 // ErrNoValidationSet is returned if a recipe has no examples to evaluate on.
-var ErrNoValidationSet = errors.New("nothing is held out: set val_set_size or test_datasets")
+var ErrNoValidationSet = errors.New("there is no validation set: set val_set_size or test_datasets")
 
 // Validation returns the validation examples of a corpus. spec must be resolved.
 func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
@@ -84,7 +84,7 @@ var ErrDataChanged = errors.New("the data has changed since the run")
 // CheckUnchanged returns an error unless a corpus has a run's examples_sha256, or that is "".
 func CheckUnchanged(c *data.Corpus, hash string) error {
 	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
-		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are held out now",
+		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are now in the validation set",
 			ErrDataChanged, now, hash)
 	}
 	return nil

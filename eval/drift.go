@@ -15,11 +15,11 @@ import (
 	"carillon/shard"
 )
 
-// Watch compares the states of a training with the model that it began with, on some records. That model reads each
-// record once. Of a language model Watch keeps the hidden states then, not the logits, which are far larger.
+// Watch compares the checkpoints of a training run with the model that it started from, on some records. That model reads each
+// record once. For a language model, Watch caches the hidden states, not the logits, which are far larger.
 type Watch struct {
 	data    *Data
-	start   *Model  // nil: none is for the task
+	start   *Model  // nil if the initial model has no head for the task
 	before  *Result // nil without start
 	records *Result // of a language model: which records are measured
 	rows    []watchedRow
@@ -47,7 +47,7 @@ func (m *Model) Forgetting(ctx context.Context, d *Data) (f run.Forgetting, err 
 	return w.Forgetting(ctx, m, Options{})
 }
 
-// NewWatch prepares the comparison of m, and of other states of its training, with start. Of a language model it takes
+// NewWatch prepares the comparison of m, and of other checkpoints of its run, with start. For a language model it takes
 // records from all over the data, until they have maxTokens. For labels or numbers start may be nil.
 func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
@@ -60,7 +60,7 @@ func NewWatch(ctx context.Context, m, start *Model, d *Data, maxTokens int) (w *
 	return w, err
 }
 
-// takeRows tokenizes the records for m, and lets the start read them.
+// takeRows tokenizes the records for m, and runs the initial model on them.
 func (w *Watch) takeRows(ctx context.Context, m *Model, maxTokens int) error {
 	m, err := m.forData(w.data)
 	if err != nil {
@@ -138,13 +138,13 @@ func (row watchedRow) statesOf(ctx context.Context, m *Model) (states []float32,
 	return states, nil
 }
 
-// Drift measures a state.
+// Drift measures a checkpoint.
 func (w *Watch) Drift(ctx context.Context, m *Model) (run.Drift, error) {
 	f, err := w.Forgetting(ctx, m, Options{})
 	return f.Drift, err
 }
 
-// Forgetting measures a state, and says on what. With o.Answers a language model and the start answer prompts, too.
+// Forgetting is Drift with counts of the records. With o.Answers, m and the initial model also answer prompts.
 func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forgetting, err error) {
 	var after *Result
 	before := w.before
@@ -182,7 +182,7 @@ func (w *Watch) answer(ctx context.Context, m, trained *Model, r *Result, o Opti
 
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
 
-// compareTokens returns the losses of the start and of a language model, and the KL divergence.
+// compareTokens returns the losses of the initial model and of a language model, and the KL divergence.
 func (w *Watch) compareTokens(ctx context.Context, m *Model) (before, after *Result, kl *metrics.Estimate, err error) {
 	before, after, divergence := w.records.clone(), w.records.clone(), w.records.clone()
 	for _, row := range w.rows {

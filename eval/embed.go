@@ -15,7 +15,7 @@ import (
 )
 
 // Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. The hidden states are pooled as
-// the files of sentence-transformers say, or else by their mean. It is an error if the model is not a whole one, or a text is too long.
+// the files of sentence-transformers say, or else by their mean. It is an error if it is not a full model, or a text is too long.
 func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
 	if err := m.openEmbedder(); err != nil {
 		return nil, 0, err
@@ -46,7 +46,7 @@ func (m *Model) openEmbedder() error {
 		return nil
 	case m.weights == nil:
 		return job.BadInput(fmt.Errorf(
-			"%s is an adapter or a classifier, and gives no embeddings: expected a full model, such as its base", m.Name))
+			"%s is an adapter or a classifier, and gives no embeddings: use a full model, such as its base", m.Name))
 	}
 	pooling, err := model.PoolingOf(m.Dir)
 	if err != nil {

@@ -21,7 +21,7 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	return m.Around(value, metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r))), n), true
 }
 
-// Margin returns the difference of two results' scores that chance alone exceeds in one of twenty cases. Records that
+// Margin returns the smallest difference between two results' scores that is significant at p = 0.05. Records that
 // both have measured are compared with each other.
 func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 	b := blocksOf(r, other)
@@ -58,15 +58,15 @@ func (o *Outcome) cluster() string {
 	return cmp.Or(o.Example.Group, o.Example.From)
 }
 
-// withoutEachBlock returns a score for the result without each of the blocks. Where that has none, it is the whole
+// withoutEachBlock returns a score for the result without each of the blocks. Where it is undefined, it is the full
 // result's.
 func (r *Result) withoutEachBlock(m metrics.Metric, b blocks) []float64 {
-	measured, whole := r.measured(), r.Scores().Values[m.Key]
+	measured, overall := r.measured(), r.Scores().Values[m.Key]
 	blockOf := make([]int, len(measured))
 	for i, o := range measured {
 		blockOf[i] = b[o.cluster()]
 	}
-	all := slices.Repeat([]float64{whole}, min(len(b), maxBlocks))
+	all := slices.Repeat([]float64{overall}, min(len(b), maxBlocks))
 	for block := range all {
 		rest := Result{Task: r.Task, Labels: r.Labels, predictionsOnly: r.predictionsOnly}
 		for i, o := range measured {

@@ -90,7 +90,7 @@ func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 		eval.Options{})
 	_, noBase := m.Base(t.Context())
 	for want, err := range map[string]error{
-		"nothing is held out": nothing, "has changed": changed, "is for task_type causal_lm": otherTask,
+		"there is no validation set": nothing, "has changed": changed, "is for task_type causal_lm": otherTask,
 		"which model it was trained from": noBase,
 	} {
 		if _, ok := errors.AsType[*job.InputError](err); !ok || !strings.Contains(err.Error(), want) {

@@ -24,7 +24,7 @@ type Options struct {
 	Shots []schema.Example
 }
 
-// For returns the options with answers if a metric needs them: to so many prompts, or with 0 or less to all.
+// For returns the options with answers if a metric needs them: to the given number of prompts, or to all if that is 0 or less.
 func (o Options) For(m metrics.Metric, answers int) Options {
 	if m.OfAnswers {
 		o.Answers = cmp.Or(max(0, answers), AllAnswers)
@@ -58,7 +58,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 		Metric: d.spec.MetricForBestModel,
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
-	d.dropCut(r)
+	d.dropTruncated(r)
 	if err == nil && o.Answers > 0 && m.Generates() {
 		err = evaluateAnswers(ctx, m, r, o)
 	}
@@ -88,9 +88,9 @@ func newOutcomes(d *Data) []Outcome {
 	return all
 }
 
-// dropCut leaves out the validation examples that were cut, if their recipe drops long examples: the nodes have not
+// dropTruncated leaves out the validation examples that were truncated, if their recipe drops long examples: the nodes have not
 // measured them either.
-func (d *Data) dropCut(r *Result) {
+func (d *Data) dropTruncated(r *Result) {
 	for _, o := range r.measured() {
 		if o.Prediction.TextCut && d.spec.ExcessLengthStrategy == "drop" && d.spec.TaskType != "" {
 			*o = Outcome{Example: o.Example, LeftOut: "too long, and excess_length_strategy is drop"}
@@ -98,7 +98,7 @@ func (d *Data) dropCut(r *Result) {
 	}
 }
 
-// forData returns the model as the data wants to ask it. It is an error if they are for different tasks.
+// forData returns a copy of the model with the data's input format. It is an error if they are for different tasks.
 func (m *Model) forData(d *Data) (*Model, error) {
 	if err := m.checkOpen(); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ func Pool(folds []*Result) *Result {
 }
 
 // InOrderOf returns the pooled folds of a recipe's first datasets in the order of the data, and with the records that
-// no fold has held out.
+// are in no fold's validation set.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	byPlace, ordered := map[string][]Outcome{}, *r
 	for _, o := range r.Outcomes {

@@ -79,7 +79,7 @@ func (r *Result) Mistakes(n int) (all []run.Sample) {
 	return all
 }
 
-// Samples returns the first n answers. An answer that was cut ends with CutMark.
+// Samples returns the first n answers. A truncated answer ends with CutMark.
 func (r *Result) Samples(n int) (all []run.Sample) {
 	groups := r.Answered()
 	for _, group := range groups[:min(n, len(groups))] {
@@ -92,10 +92,10 @@ func (r *Result) Samples(n int) (all []run.Sample) {
 	return all
 }
 
-// CutMark follows an answer that has reached the limit of its length, where people read it.
+// CutMark follows an answer that has reached the length limit, in human-readable output.
 const CutMark = " [cut]"
 
-// MarkedAnswer returns the answer for people.
+// MarkedAnswer returns the answer for display.
 func (p Prediction) MarkedAnswer() string {
 	if p.AnswerCut {
 		return p.Answer + CutMark

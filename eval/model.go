@@ -55,7 +55,7 @@ func (m *Model) use(network *infer.Model) {
 	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, compute, toFloat64})
 }
 
-// IsAdapter reports whether the model is an adapter on a base. All that it has of its own is freed by the garbage collector.
+// IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
 func (m *Model) IsAdapter() bool { return m.network != nil && !m.Whole }
 
 // Close frees the model, and all that were opened with it.
@@ -85,7 +85,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 		return nil, err
 	case m.Task.HasHead():
 		return nil, job.BadInput(fmt.Errorf(
-			"%s is for task_type %s, and its base model has no head for that; the scores have the simplest answer to compare with",
+			"%s is for task_type %s, and its base model has no head for that; the scores include a trivial baseline to compare with",
 			m.Name, m.Task))
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
@@ -103,7 +103,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	return base, nil
 }
 
-// Generates reports whether the model writes text.
+// Generates reports whether the model generates text.
 func (m *Model) Generates() bool { return m.Task.Generates() }
 
 // Request is a prompt for a model to continue, or a conversation to answer.
@@ -129,7 +129,7 @@ func Generate(ctx context.Context, requests []Request, config infer.GenerationCo
 // ErrNoText is in the chain of CheckGenerates' error.
 var ErrNoText = errors.New("does not generate text")
 
-// CheckGenerates returns an error unless the model writes text.
+// CheckGenerates returns an error unless the model generates text.
 func (m *Model) CheckGenerates() error {
 	if err := m.checkOpen(); err != nil || m.Generates() {
 		return err
@@ -137,7 +137,8 @@ func (m *Model) CheckGenerates() error {
 	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
 }
 
-// head computes a logit for each class, or one number, for each input, or for each of its words in turn. It reports which texts it has cut.
+// head computes a logit for each class, or one number, for each input, or for each of its words in turn.
+// It reports which texts it has truncated.
 type head interface {
 	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
 }
@@ -146,7 +147,7 @@ type head interface {
 type tokenHead struct {
 	tok       *tokenizer.Tokenizer
 	context   int
-	maxTokens int                                  // a longer text is refused; 0: none is
+	maxTokens int                                  // a longer text is refused; 0: no limit
 	compute   func(shard.Batch) ([]float32, error) // the same number of values for each row
 	finish    func(row []float32) []float64
 }

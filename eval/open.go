@@ -8,7 +8,7 @@
 // record. Scores, groups and comparisons are functions of the outcomes. What differs between tasks is in their scorers,
 // one in each file task_NAME.go.
 //
-// A length that the user set for the training cuts all texts. Otherwise only the model's own limit does. Both are counted.
+// A length that the user set for training truncates all texts. Otherwise only the model's own limit does. Both are counted.
 //
 // # Failure
 //
@@ -93,7 +93,7 @@ type loader struct {
 	base    string // of the adapters
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
-	noted   map[string]bool // what was said already
+	noted   map[string]bool // the notes that were already emitted
 	several bool            // adapters were named
 	closers []func() error
 	closed  bool
@@ -130,9 +130,9 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	case inspect.Adapter:
 		return m, l.openAdapter(ctx, m)
 	case inspect.Model:
-		return m, l.openWhole(ctx, m)
+		return m, l.openFull(ctx, m)
 	}
-	return nil, job.BadInput(fmt.Errorf("%s is no run (%s), adapter (adapter_config.json), model (config.json) or classifier",
+	return nil, job.BadInput(fmt.Errorf("%s is not a run (%s), adapter (adapter_config.json), model (config.json) or classifier",
 		a.Path, run.RecordFile))
 }
 
@@ -190,7 +190,7 @@ func (l *loader) close() (err error) {
 	return err
 }
 
-func (l *loader) openWhole(ctx context.Context, m *Model) error {
+func (l *loader) openFull(ctx context.Context, m *Model) error {
 	b, err := l.openBase(ctx, m.Dir, l.quantized(m, l.options.BaseBits))
 	if err != nil {
 		return err
@@ -208,12 +208,12 @@ func (l *loader) openWhole(ctx context.Context, m *Model) error {
 	name, bits, err := export.ReadBase(m.Dir)
 	m.Whole, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
 	if bits > 0 {
-		l.note(m, fmt.Sprintf("this model has the values that its base had in %d bits, and is compared with that", bits))
+		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
 	}
 	return job.BadInput(err)
 }
 
-// quantized returns the bits of the base model for m, whose training has so many, and says so.
+// quantized returns the bits of the base model for m, which was trained with the given bits, and notes them.
 func (l *loader) quantized(m *Model, bits int) int {
 	if bits > 0 {
 		l.note(m, job.BaseNote(bits, l.options.Unquantized))
@@ -224,7 +224,7 @@ func (l *loader) quantized(m *Model, bits int) int {
 	return bits
 }
 
-// note says something once, with the model's name if the user has named several.
+// note emits a note once, with the model's name if the user has named several.
 func (l *loader) note(m *Model, text string) {
 	if l.several {
 		text = m.Name + ": " + text
@@ -255,7 +255,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 // ErrNoBase is in the chain of the error if the base model that an adapter names cannot be opened.
 var ErrNoBase = errors.New("its base model cannot be opened")
 
-// baseOf opens the base model of an adapter or a classifier, which names one itself, and was trained on it in so many bits.
+// baseOf opens the base model of an adapter or a classifier, which names one itself, and was trained on it with the given bits.
 func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (*infer.Base, error) {
 	m.BaseBits = l.quantized(m, bits)
 	given := l.base != ""

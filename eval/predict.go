@@ -12,9 +12,9 @@ import (
 	"carillon/model/infer"
 )
 
-// Prediction is what a model says about a text.
+// Prediction is a model's output for a text.
 type Prediction struct {
-	Class         string    // a classifier's likeliest class
+	Class         string    // a classifier's most likely class
 	Probabilities []float64 // for each of Model.Labels; for token_cls, of each word's label
 	Labels        []string  // multi_label: those with a probability above a half; token_cls: one for each of Words
 	Words         []string  // token_cls
@@ -23,8 +23,8 @@ type Prediction struct {
 	Answer        string    // a language model's text
 
 	LeftOut   string // why there is no prediction: the text is empty, for instance; the other fields are empty then
-	TextCut   bool   // the text was too long, and lost its end
-	AnswerCut bool   // the answer has reached the limit of its length
+	TextCut   bool   // the text was too long, and was truncated
+	AnswerCut bool   // the answer has reached the length limit
 
 	outputs []float64
 }

@@ -179,7 +179,7 @@ func (p Prober) requests() []infer.Request {
 	return requests
 }
 
-// Fit says how far a text is a model's greedy answer.
+// Fit says how closely a text matches a model's greedy answer.
 type Fit = infer.Fit
 
 // Answers returns a language model's greedy answers to the probes, of at most n tokens.

@@ -69,7 +69,7 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 	}
 	name(given)
 	if name(r.labels) && r.labels[0] != "LABEL_0" { // such names say no more than numbers
-		r.env.Emit(run.Warning{Text: "the file numbers its labels, and they are read in the model's order: " + numberedLabels(r.labels) +
+		r.env.Emit(run.Warning{Text: "the file has numeric labels, which are read in the model's order: " + numberedLabels(r.labels) +
 			"; if the file has another order, set labels to the names in that order"})
 	}
 }
@@ -176,7 +176,7 @@ func (r reader) inputsOf(d job.Dataset) (job.Dataset, error) {
 	case d.Input == nil:
 		d.Input = trained
 	case len(d.Input) != len(trained):
-		return d, fmt.Errorf("input: %q; the model was trained on %q: expected as many columns", d.Input, trained)
+		return d, fmt.Errorf("input: %q; the model was trained on %q: expected the same number of columns", d.Input, trained)
 	}
 	d.Input = job.InPlaceOf(trained, d.Input)
 	d.Template = r.input.ColumnTemplate().Renamed(d.Input)

@@ -23,7 +23,7 @@ import (
 // referenceVersion is the version of the format of a Reference.
 const referenceVersion = 1
 
-// Reference is what a model is verified against. It lies in the model's directory (docs/reference/formats.md#verifyjson-version-1).
+// Reference is what a model is verified against. It is stored in the model's directory (docs/reference/formats.md#verifyjson-version-1).
 type Reference struct {
 	Version int               `json:"version"`
 	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes
@@ -32,7 +32,7 @@ type Reference struct {
 	Backend  string  `json:"backend,omitempty"` // that computed the outputs, as Model.Backend names it
 	Program  string  `json:"program,omitempty"` // its version
 	Probes   []Probe `json:"probes,omitempty"`
-	NoProbes string  `json:"no_probes,omitempty"` // why there are none
+	NoProbes string  `json:"no_probes,omitempty"` // why Probes is empty
 }
 
 // ErrNoReference is in the chain of ReadReference's error if the model has none.

@@ -41,7 +41,7 @@ func (m *Model) Reply(ctx context.Context, messages []chat.Message, config infer
 	system, text, isSingle := singleMessage(messages)
 	switch {
 	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
-		return infer.Answer{}, job.BadInput(fmt.Errorf("%s was not trained on conversations: expected one message, of the user", m.Name))
+		return infer.Answer{}, job.BadInput(fmt.Errorf("%s was not trained on conversations: expected a single user message", m.Name))
 	case chats && (!isSingle || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
 		return m.answerOne(ctx, infer.Request{Model: m.network, Conversation: chat.Conversation{Messages: messages}}, config)
 	}

@@ -8,7 +8,7 @@ import (
 	"carillon/metrics"
 )
 
-// Outcome is what became of one record.
+// Outcome is the result of evaluating one record.
 type Outcome struct {
 	Example    schema.Example // with its record
 	LeftOut    string         // why it was not measured; the fields below are empty then

@@ -32,7 +32,7 @@ type predictor interface {
 
 var scorers = map[job.Task]scorer{}
 
-// addScorer registers the scorer of a task. It has a result so that a declaration can call it.
+// addScorer registers the scorer of a task. It returns a value so that a declaration can call it.
 func addScorer(task job.Task, s scorer) struct{} {
 	scorers[task] = s
 	return struct{}{}

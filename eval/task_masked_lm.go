@@ -14,6 +14,6 @@ var _ = addScorer(job.MaskedLM, maskedScorer{})
 type maskedScorer struct{ tokenScorer }
 
 func (maskedScorer) predict(_ context.Context, m *Model, _ []schema.Input, _ PredictOptions) ([]Prediction, error) {
-	err := fmt.Errorf("the model is for task_type %s: it fills in hidden words, and predicts neither a class nor an answer", m.Task)
+	err := fmt.Errorf("the model is for task_type %s: it fills in masked tokens, and predicts neither a class nor an answer", m.Task)
 	return nil, job.BadInput(err)
 }

@@ -42,7 +42,7 @@ func headFor(task job.Task, h *tokenHead) head {
 	return h
 }
 
-// taggingHead is a head whose compute returns values for each token. It reads the first token of each word. It cuts no
+// taggingHead is a head whose compute returns values for each token. It reads the first token of each word. It truncates no
 // text: a long one is read in several rows.
 type taggingHead struct{ *tokenHead }
 

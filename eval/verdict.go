@@ -7,7 +7,7 @@ import (
 	"carillon/metrics"
 )
 
-// Judged returns the Scores with their Verdict: how the model compares with the column Baseline and, if it has written
+// Judged returns the Scores with their Verdict: how the model compares with the column Baseline and, if it has generated
 // answers, with the simple ones. This takes much longer than Scores.
 func (r *Result) Judged() metrics.Scores {
 	s := r.Scores()
@@ -50,7 +50,7 @@ func copyInput(o *Outcome) (Prediction, bool) {
 	return Prediction{Answer: o.Example.Given()}, o.Answered
 }
 
-// sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is no sentence.
+// sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is not a sentence.
 var sentenceEnd = regexp.MustCompile(`\pL.*?(?:[.!?]["')”’]*\s|[。！？])`)
 
 func firstSentence(o *Outcome) (Prediction, bool) {

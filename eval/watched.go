@@ -14,7 +14,7 @@ import (
 )
 
 // general is the sample on which forgetting is measured by default: ordinary paragraphs, each below a question that
-// it answers. Nothing may be trained on it.
+// it answers. Never train on it.
 //
 //go:embed general.txt
 var general string

@@ -14,7 +14,7 @@ import (
 	"carillon/job"
 )
 
-// Table is records with what a model says about each.
+// Table is records with a model's prediction for each.
 type Table struct {
 	records []records.Record
 	added   [][]newField // by record
@@ -51,7 +51,7 @@ func (r *Result) fields(o Outcome) (all []newField) {
 	if r.hasPrediction(&o) {
 		all = o.Prediction.fields(r.Task, r.Labels)
 	}
-	if r.Task.HasClasses() { // the record may have the class's number, or its name in other letters
+	if r.Task.HasClasses() { // the record may have the class's number, or its name in a different case
 		all = append(all, newField{"correct", r.isRight(&o)})
 	}
 	if !r.Task.HasHead() {
@@ -151,7 +151,7 @@ func (t Table) header(rows [][]newField) []string {
 	return append(own, added...)
 }
 
-// cellOf returns a value as text: JSON for what is no text and no number.
+// cellOf returns a value as text: JSON for anything but a string or a number.
 func cellOf(value any) string {
 	switch v := value.(type) {
 	case nil:

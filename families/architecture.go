@@ -27,7 +27,7 @@ type Classifier interface {
 	// Classes returns the names of the classes that the base model distinguishes, by
 	// number: one name for a regression, none for other models.
 	Classes() []string
-	// HeadTask returns the task_type of the base model's head, or "" if it is no classifier's.
+	// HeadTask returns the task_type of the base model's head, or "" if it is not a classification head.
 	HeadTask() job.Task
 	// Score returns the n outputs [B, n] of the classification head for the hidden states
 	// x [B, T, d] of s.

@@ -81,7 +81,7 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	}
 	f, ok := ByModelType[head.ModelType]
 	if !ok {
-		return "", nil, fmt.Errorf("model_type %q is not known; known are %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
+		return "", nil, fmt.Errorf("model_type %q is unknown; expected one of %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
 	}
 	if arch, err = f.parse(config); err == nil {
 		err = f.checkClasses(head.ModelType, head.Architectures, arch.Describe().OtherHead != "")
@@ -97,7 +97,7 @@ func (f Family) checkClasses(modelType string, classes []string, otherHead bool)
 	}
 	for _, class := range classes {
 		if !slices.Contains(known, class) && !(otherHead && strings.HasPrefix(class, f.Class)) {
-			return fmt.Errorf("architecture %q is not known for %s; known are %q", class, modelType, known)
+			return fmt.Errorf("architecture %q is unknown for %s; expected one of %q", class, modelType, known)
 		}
 	}
 	return nil

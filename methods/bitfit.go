@@ -25,7 +25,7 @@ func (BitFit) Trains(name string) (string, bool) {
 // Check refuses a model without biases (T5, Llama).
 func (BitFit) Check(_, parameters []string) error {
 	if !slices.ContainsFunc(parameters, func(name string) bool { return strings.HasSuffix(name, ".bias") }) {
-		return errors.New("method bitfit trains biases, but the model has none; lora and ia3 cost as little")
+		return errors.New("method bitfit trains biases, but the model has none; lora and ia3 are similarly cheap")
 	}
 	return nil
 }

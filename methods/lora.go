@@ -54,7 +54,7 @@ func (l LoRA) Trains(name string) (string, bool) {
 	return peftPrefix + name, l.trainsWhole(name) || l.Bias == "all" && strings.HasSuffix(name, ".bias")
 }
 
-// TrainsApart marks that modules_to_save with a common weight are trained apart.
+// TrainsApart marks that modules_to_save with a common weight are untied.
 func (LoRA) TrainsApart() {}
 
 // trainsWhole reports whether a parameter belongs to a module that is trained itself: one

@@ -3,7 +3,7 @@
 //
 // A method is a plain struct made from the job's spec. It has no state and knows no
 // model. A new method is a file here, which calls register, and a row in job.Methods. New
-// refuses invalid settings; the error names the key and what would be right. Whether a
+// refuses invalid settings; the error names the key and the expected value. Whether a
 // method fits a model is checked when the model's graph has been built (nn.Checker).
 package methods
 
@@ -29,7 +29,7 @@ func register(name string, new func(job.Spec) (nn.Method, error)) struct{} {
 func New(spec job.Spec) (nn.Method, error) {
 	construct, ok := constructors[spec.Method]
 	if !ok {
-		return nil, fmt.Errorf("method %q is not known; known are %q", spec.Method, slices.Sorted(maps.Keys(constructors)))
+		return nil, fmt.Errorf("method %q is unknown; expected one of %q", spec.Method, slices.Sorted(maps.Keys(constructors)))
 	}
 	if err := spec.CheckSettings(); err != nil {
 		return nil, err

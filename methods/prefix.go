@@ -45,7 +45,7 @@ func (Prefix) Trains(name string) (string, bool) { return headKey(name) }
 // NumVirtualTokens returns N.
 func (m Prefix) NumVirtualTokens() int { return m.N }
 
-// Input moves the tokens' positions behind the prefix.
+// Input moves the tokens' positions past the prefix.
 func (m Prefix) Input(_ nn.Params, s nn.Sequence) nn.Sequence {
 	if !s.Encoder {
 		s.Positions = AddScalar(s.Positions, int32(m.N))

@@ -140,7 +140,7 @@ func randomTokens(b nn.Base, key job.RandomKey, n int) []int32 {
 	return ids
 }
 
-// textTokens returns n ids of a text, which it cuts or repeats.
+// textTokens returns n ids of a text, which it truncates or repeats.
 func textTokens(b nn.Base, text string, n int) ([]int32, error) {
 	tokens, err := b.Tokens(text, true)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 const AllLinear = "all-linear"
 
 // targets are the modules that a method changes, by PEFT's rules: a list of module paths
-// or their ends after a dot, or one regular expression (Python's) for whole paths, or
+// or their ends after a dot, or one regular expression (Python's) for full paths, or
 // AllLinear.
 type targets struct {
 	key           string // section of the recipe, for errors
@@ -57,7 +57,7 @@ func IsExpression(s string) bool { return strings.ContainsAny(s, `\*+?()[]{}|^$`
 // exponentially long. Only tests change it.
 var matchTimeout = time.Second
 
-// expression is a regular expression for names of the model. An adapter from a stranger can
+// expression is a regular expression for names of the model. An untrusted adapter can
 // have one that needs hours, so after the first timeout nothing more is matched.
 type expression struct {
 	*regexp2.Regexp
@@ -91,7 +91,7 @@ func (e *expression) err() error {
 	if e == nil || !e.tooSlow.Load() {
 		return nil
 	}
-	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; expected a simpler one",
+	return fmt.Errorf("%s: an expression such as %.80q takes more than %v for one name of the model; simplify it",
 		e.key, e, matchTimeout)
 }
 
@@ -186,7 +186,7 @@ func (t targets) noTargetError(modules []string) error {
 	example, n := layersOf(modules)
 	switch {
 	case len(named) == 0:
-		return fmt.Errorf("%s.target_modules: %q matches no whole module path such as %q; the paths end in %q",
+		return fmt.Errorf("%s.target_modules: %q matches no full module path such as %q; the paths end in %q",
 			t.key, t.include.names[0], example, lastParts(modules))
 	case t.layers != nil && !slices.ContainsFunc(named, t.inLayers):
 		return fmt.Errorf("%s.layers_to_transform: %v has no module of target_modules %q; the model's layers are 0 to %d",

@@ -85,7 +85,7 @@ func TestTargetsThatLeaveNoModuleAreRefused(t *testing.T) {
 	}{
 		{
 			[]string{`.*\.q_proj`}, nil, nil,
-			`lora.target_modules: ".*\\.q_proj" matches no whole module path such as "transformer.h.11.mlp.c_fc"; ` +
+			`lora.target_modules: ".*\\.q_proj" matches no full module path such as "transformer.h.11.mlp.c_fc"; ` +
 				`the paths end in ["c_attn" "c_fc"`,
 		},
 		{

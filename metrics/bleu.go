@@ -14,14 +14,14 @@ import (
 func corpusBLEU(answers []string, references [][]string) float64 {
 	const longest = 4
 	var same, all [longest]int
-	length, wanted := 0, 0
+	length, referenceLength := 0, 0
 	for i, answer := range answers {
 		a, refs := tokens13a(answer), make([][]string, len(references[i]))
 		for k, reference := range references[i] {
 			refs[k] = tokens13a(reference)
 		}
 		length += len(a)
-		wanted += closestLength(len(a), refs)
+		referenceLength += closestLength(len(a), refs)
 		for n := range longest {
 			same[n] += clippedCount(a, refs, n+1)
 			all[n] += max(0, len(a)-n)
@@ -39,7 +39,7 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 			logs += math.Log(float64(same[n]) / float64(all[n]))
 		}
 	}
-	brevity := min(0, 1-float64(wanted)/float64(length))
+	brevity := min(0, 1-float64(referenceLength)/float64(length))
 	return 100 * math.Exp(brevity+logs/longest)
 }
 

@@ -28,8 +28,8 @@ func NewConfusion[T int | float64](n int, truth, predicted []T) Confusion {
 
 // Score is how well a class is predicted.
 type Score struct {
-	Precision float64 // share of the answers with this class that are right
-	Recall    float64 // share of the examples of this class that were found
+	Precision float64 // fraction of the predictions of this class that are correct
+	Recall    float64 // fraction of the examples of this class that were found
 	F1        float64 // harmonic mean of the two
 	Support   int     // examples of this class
 }
@@ -47,8 +47,8 @@ func (c Confusion) Tally(i int) Tally {
 	return t
 }
 
-// share returns a/b, or NaN if both are 0.
-func share(a, b int) float64 { return float64(a) / float64(b) }
+// fraction returns a/b, or NaN if both are 0.
+func fraction(a, b int) float64 { return float64(a) / float64(b) }
 
 // Examples returns the number of examples.
 func (c Confusion) Examples() (n int) {
@@ -58,7 +58,7 @@ func (c Confusion) Examples() (n int) {
 	return n
 }
 
-// Correct returns the number of right answers.
+// Correct returns the number of correct predictions.
 func (c Confusion) Correct() (n int) {
 	for i := range c {
 		n += c[i][i]
@@ -66,10 +66,10 @@ func (c Confusion) Correct() (n int) {
 	return n
 }
 
-// Accuracy returns the share of right answers.
-func (c Confusion) Accuracy() float64 { return share(c.Correct(), c.Examples()) }
+// Accuracy returns the fraction of correct predictions.
+func (c Confusion) Accuracy() float64 { return fraction(c.Correct(), c.Examples()) }
 
-// Majority returns the class with the most examples, and their share: the accuracy of always answering
+// Majority returns the class with the most examples, and their fraction: the accuracy of always answering
 // that class.
 func (c Confusion) Majority() (class int, accuracy float64) {
 	for i := range c {
@@ -77,10 +77,10 @@ func (c Confusion) Majority() (class int, accuracy float64) {
 			class = i
 		}
 	}
-	return class, share(c.Class(class).Support, c.Examples())
+	return class, fraction(c.Class(class).Support, c.Examples())
 }
 
-// OfMajority returns the scores of always answering the most common class, with the shares of the classes as probabilities.
+// OfMajority returns the scores of always answering the most common class, with the fractions of the classes as probabilities.
 func (c Confusion) OfMajority() Values {
 	class, _ := c.Majority()
 	always, loss := make(Confusion, len(c)), 0.0
@@ -88,7 +88,7 @@ func (c Confusion) OfMajority() Values {
 		always[i] = make([]int, len(c))
 		always[i][class] = c.Class(i).Support
 		if always[i][class] > 0 {
-			p := share(always[i][class], c.Examples())
+			p := fraction(always[i][class], c.Examples())
 			loss -= p * math.Log(p)
 		}
 	}
@@ -126,15 +126,15 @@ func (c Confusion) Matthews() float64 {
 // z95 is the number of standard deviations around the mean that hold 95 % of a normal distribution.
 const z95 = 1.959964
 
-// Interval returns the 95 % confidence interval of a share, such as an accuracy, that was measured on n
+// Interval returns the 95 % confidence interval of a proportion, such as an accuracy, that was measured on n
 // examples (Wilson, 1927, https://doi.org/10.1080/01621459.1927.10502953).
-func Interval(share float64, n int) (low, high float64) {
+func Interval(fraction float64, n int) (low, high float64) {
 	const z = z95
 	if n == 0 {
 		return 0, 1
 	}
 	count := float64(n)
-	middle, width := share+z*z/(2*count), z*math.Sqrt(share*(1-share)/count+z*z/(4*count*count))
+	middle, width := fraction+z*z/(2*count), z*math.Sqrt(fraction*(1-fraction)/count+z*z/(4*count*count))
 	return max(0, (middle-width)/(1+z*z/count)), min(1, (middle+width)/(1+z*z/count))
 }
 

@@ -26,7 +26,7 @@ func MarkEntities(labels []string) bool {
 // CoNLL-2000 do for the schemes IOB1, IOB2, IOE and IOBES: I-PER after O begins an entity. Beyond them, L- and U- (BILOU)
 // count as E- and S-, and a tag without a prefix as one with I-.
 func Entities(tags []string) (all []Span) {
-	open := false // the last entity may go on
+	open := false // the last entity may continue
 	for i, tag := range tags {
 		prefix, typ := splitTag(tag)
 		switch {

@@ -26,11 +26,11 @@ func JackknifeMargin(without []float64) float64 {
 	return Margin(without) * float64(max(0, len(without)-1))
 }
 
-// Around returns the estimate of a value that was measured on n examples with a margin. A share gets Wilson's interval
+// Around returns the estimate of a value that was measured on n examples with a margin. A proportion gets Wilson's interval
 // for the number of examples that would give this margin, at most n (Korn and Graubard, Survey Methodology 24, 1998): it
 // stays between 0 and 1, and is not empty if all examples are right.
 func (m Metric) Around(value, margin float64, n int) Estimate {
-	if !m.isShare {
+	if !m.isFraction {
 		return m.clip(Estimate{value, value - margin, value + margin})
 	}
 	if margin > 0 && value > 0 && value < 1 {
@@ -50,7 +50,7 @@ func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 
 // clip ends an interval where the metric's values end.
 func (m Metric) clip(e Estimate) Estimate {
-	if m.isShare || m.Lower || m.OfAnswers {
+	if m.isFraction || m.Lower || m.OfAnswers {
 		e.Low = max(0, e.Low)
 	}
 	if !m.Lower && m.Key != BLEU {

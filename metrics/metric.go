@@ -11,23 +11,23 @@ import (
 // Metric describes a score.
 type Metric struct {
 	Key       string // in Values and in recipes
-	Name      string // for people
+	Name      string // for display
 	Lower     bool   // lower is better
-	OfAnswers bool   // a language model must write answers for it
+	OfAnswers bool   // a language model must generate answers for it
 
-	isShare bool   // it is between 0 and 1
-	format  string // "": four decimals
+	isFraction bool   // it is between 0 and 1
+	format     string // "": four decimals
 }
 
 var all = []Metric{
-	{Key: Accuracy, Name: "accuracy", isShare: true},
-	{Key: MacroF1, Name: "macro F1", isShare: true},
+	{Key: Accuracy, Name: "accuracy", isFraction: true},
+	{Key: MacroF1, Name: "macro F1", isFraction: true},
 	{Key: Matthews, Name: "Matthews"},
-	{Key: ROCAUC, Name: "AUC", isShare: true},
-	{Key: MicroF1, Name: "micro F1", isShare: true},
-	{Key: EntityF1, Name: "entity F1", isShare: true},
-	{Key: Precision, Name: "precision", isShare: true},
-	{Key: Recall, Name: "recall", isShare: true},
+	{Key: ROCAUC, Name: "AUC", isFraction: true},
+	{Key: MicroF1, Name: "micro F1", isFraction: true},
+	{Key: EntityF1, Name: "entity F1", isFraction: true},
+	{Key: Precision, Name: "precision", isFraction: true},
+	{Key: Recall, Name: "recall", isFraction: true},
 	{Key: MSE, Name: "mean squared error", Lower: true, format: "%.6g"},
 	{Key: MAE, Name: "mean absolute error", Lower: true, format: "%.6g"},
 	{Key: R2, Name: "R2"},
@@ -36,11 +36,11 @@ var all = []Metric{
 	{Key: Loss, Name: "validation loss", Lower: true},
 	{Key: Perplexity, Name: "perplexity", Lower: true, format: "%.2f"},
 	{Key: BitsPerByte, Name: "bits per byte", Lower: true},
-	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isShare: true},
-	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isShare: true},
-	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isShare: true},
-	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isShare: true},
-	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isShare: true},
+	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isFraction: true},
+	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true},
+	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true},
+	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isFraction: true},
+	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true},
 	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f"},
 }
 

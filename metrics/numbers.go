@@ -9,7 +9,7 @@ import (
 	"gonum.org/v1/gonum/stat/distuv"
 )
 
-// OfNumbers compares predictions with the true numbers. R2 is the share of the variance that is explained: 0 is no
+// OfNumbers compares predictions with the true numbers. R2 is the fraction of the variance that is explained: 0 is no
 // better than the mean.
 func OfNumbers(truth, predicted []float64) Values {
 	n := float64(len(truth))

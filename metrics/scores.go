@@ -54,7 +54,7 @@ type Scores struct {
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // records that were measured
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason
-	Cut      int            `json:"cut,omitempty"`      // examples that were too long, and lost their end
+	Cut      int            `json:"cut,omitempty"`      // examples that were too long, and were truncated
 
 	Values    Values                `json:"metrics"`
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
@@ -72,7 +72,7 @@ type Scores struct {
 	// A language model has these.
 	Tokens     int    `json:"tokens,omitempty"`      // tokens with a loss; for token_cls, words
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
-	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the limit of their length
+	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the length limit
 	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
 	// FirstSentence has the metrics of answers that are their prompt's first sentence, if some prompt has several.
 	FirstSentence Values `json:"first_sentence,omitempty"`

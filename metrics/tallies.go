@@ -27,7 +27,7 @@ func (t *Tally) Add(occurs, predicted bool) {
 
 // Score returns precision, recall and F1.
 func (t Tally) Score() Score {
-	return Score{share(t.Right, t.Predicted), share(t.Right, t.Support), share(2*t.Right, t.Predicted+t.Support), t.Support}
+	return Score{fraction(t.Right, t.Predicted), fraction(t.Right, t.Support), fraction(2*t.Right, t.Predicted+t.Support), t.Support}
 }
 
 // Tallies has a tally for each label.

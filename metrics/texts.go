@@ -46,7 +46,7 @@ func ofPair(answer, reference string) Values {
 }
 
 // f1 returns the F1 for the number of common items among a and b; 0 if there are none.
-func f1(same, a, b int) float64 { return share(2*same, max(1, a+b)) }
+func f1(same, a, b int) float64 { return fraction(2*same, max(1, a+b)) }
 
 // plainWords returns the words of an answer without case, punctuation and articles.
 func plainWords(text string) []string {

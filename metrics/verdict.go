@@ -12,7 +12,7 @@ type Standing string
 // The standings.
 const (
 	Better  Standing = "better"
-	Unclear Standing = "unclear" // the difference can be chance
+	Unclear Standing = "unclear" // the difference is not significant
 	Worse   Standing = "worse"
 )
 
@@ -24,12 +24,12 @@ type Match struct {
 	Model    float64  `json:"model"`
 	Baseline float64  `json:"baseline"`
 	Groups   int      `json:"groups"` // independent records, or groups of records
-	Margin   float64  `json:"margin"` // the difference that chance alone exceeds in one of twenty cases
+	Margin   float64  `json:"margin"` // the smallest difference that is significant at p = 0.05
 	Standing Standing `json:"standing"`
 }
 
-// MinGroups is the least number of groups that can show a difference. With five, chance alone puts one side ahead in
-// all of them in one of sixteen cases.
+// MinGroups is the smallest number of groups that can show a difference. With five, chance alone puts one side ahead in
+// all of them in one case in sixteen.
 const MinGroups = 6
 
 // Decided returns the match with its Standing.

@@ -18,7 +18,7 @@ func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 	} {
 		config := regexp.MustCompile(`\["\w+"\]`).ReplaceAllString(config, `["`+class+`"]`)
 		modelType, _, err := families.Parse([]byte(config + "}"))
-		if want := `architecture "` + class + `" is not known for ` + modelType + "; known are ["; err == nil ||
+		if want := `architecture "` + class + `" is unknown for ` + modelType + "; expected one of ["; err == nil ||
 			!strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}

@@ -51,7 +51,7 @@ func flashObstacle(p Params, s Sequence, width int) string {
 	case s.Packed:
 		return "it takes no mask, which sample_packing needs"
 	case p.b.added != nil:
-		return "it takes no further keys, which method prefix adds"
+		return "it takes no extra keys, which method prefix adds"
 	case width%8 != 0 || width > maxFlashWidth:
 		return fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, maxFlashWidth)
 	}

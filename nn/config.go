@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Limits of the sizes in a config.json. A stranger's could otherwise demand a graph that fills the
+// Limits of the sizes in a config.json. An untrusted one could otherwise demand a graph that fills the
 // memory. The largest models that we know have 126 layers.
 const (
 	MaxSize   = 1 << 24
@@ -31,7 +31,7 @@ func (c *ConfigCheck) Size(key string, value, minSize, maxSize int) {
 	c.Refuse(value < minSize || value > maxSize, "%s is %d; it must be between %d and %d", key, value, minSize, maxSize)
 }
 
-// Multiple refuses a size that is no multiple of another one.
+// Multiple refuses a size that is not a multiple of another one.
 func (c *ConfigCheck) Multiple(key string, value int, of string, n int) {
 	c.Refuse(n > 0 && value%n != 0, "%s %d is not a multiple of %s %d", key, value, of, n)
 }
@@ -43,7 +43,7 @@ func (c *ConfigCheck) Epsilon(key string, value float64) {
 
 // Activation refuses an unknown activation function.
 func (c *ConfigCheck) Activation(key, name string) {
-	c.Refuse(activations[name] == nil, "%s: activation %q is not known; known are %q", key, name, slices.Sorted(maps.Keys(activations)))
+	c.Refuse(activations[name] == nil, "%s: activation %q is unknown; expected one of %q", key, name, slices.Sorted(maps.Keys(activations)))
 }
 
 // Unsupported refuses fields that would change the computation. Each has a value that changes

@@ -11,7 +11,7 @@
 //
 // Each block of a model becomes a program of its own, and so does what lies before a stack of
 // blocks or after the last one (Blocks, UnitBuilder). Blocks of equal shape have equal programs,
-// so a deep model compiles as quickly as a flat one. Therefore a block may use only its
+// so a deep model compiles as quickly as a shallow one. Therefore a block may use only its
 // inputs, its parameters, and what follows from the batch.
 //
 // # How a method changes a model

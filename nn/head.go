@@ -26,7 +26,7 @@ const (
 	MultiLabelProblem = "multi_label_classification"
 )
 
-// HeadTask returns the task_type that the model's head is for, or "" if it is no classifier's.
+// HeadTask returns the task_type that the model's head is for, or "" if it is not a classification head.
 func (h Head) HeadTask() job.Task {
 	switch {
 	case h.is(ForTokens):
@@ -106,7 +106,7 @@ func (h Head) count() int { return cmp.Or(max(0, h.NumLabels), len(h.ID2Label), 
 
 // name returns the name of a class in id2label, or "".
 func (h Head) name(i int) (name string) {
-	_ = json.Unmarshal(h.ID2Label[strconv.Itoa(i)], &name) // "" if it is missing or no string
+	_ = json.Unmarshal(h.ID2Label[strconv.Itoa(i)], &name) // "" if it is missing or not a string
 	return name
 }
 

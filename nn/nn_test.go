@@ -188,7 +188,7 @@ func TestActivationsAreKnownByName(t *testing.T) {
 	wrong.Activation("hidden_act", "gelu")
 	wrong.Activation("hidden_act", "swash")
 	if err := wrong.Err(); err == nil ||
-		!strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is not known; known are ["gelu" `) {
+		!strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is unknown; expected one of ["gelu" `) {
 		t.Errorf("an unknown activation: %v", err)
 	}
 }

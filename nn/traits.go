@@ -77,7 +77,7 @@ func (t Tokens) Logits(p Params, x *Node) *Node {
 }
 
 // weight returns the weight [V, d] of a module, which belongs to owner. If several modules share it, some
-// methods train them apart.
+// methods untie them.
 func (t Tokens) weight(p Params, module, owner string) *Node {
 	d := Decl{Name: p.In(owner, "weight").path, Shape: []int{t.Vocab, t.Width}, Init: Normal(t.Std), Decay: true, Matrix: true}
 	if _, ok := p.b.method.(Apart); !ok || module == owner && !(t.Tied && owner == t.Table) {

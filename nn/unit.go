@@ -13,7 +13,7 @@ import (
 // what lies before a stack or after the last one.
 type Unit struct{ Stack, Layer int }
 
-// Between is the Layer of a unit that is no block. It ends where its stack begins.
+// Between is the Layer of a unit that is not a block. It ends where its stack begins.
 const Between = -1
 
 // UnitBuilder builds one unit of a model's graph. The code of the other units runs too, as far as

@@ -13,7 +13,7 @@ import (
 // Curve is the steps of a run, in order.
 type Curve []train.Metrics
 
-// meanLoss returns the mean loss between two shares of the steps, and of one step at least.
+// meanLoss returns the mean loss between two fractions of the steps, and of one step at least.
 func (c Curve) meanLoss(from, to float64) (sum float64) {
 	first := min(int(from*float64(len(c))), len(c)-1)
 	part := c[first:max(first+1, int(to*float64(len(c))))]
@@ -43,7 +43,7 @@ func (c Curve) IsStillFalling() bool {
 	return len(c) > 0 && (len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8))
 }
 
-// Of returns the warnings about all steps of a job with so many.
+// Of returns the warnings about all steps of a job of the given length.
 func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
 		all = append(all, h.SeeStep(m, steps))
@@ -54,7 +54,7 @@ func (h Health) Of(c Curve, steps uint64) (all []string) {
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
 
-// Health notices when a training goes wrong. Each warning comes once.
+// Health notices when a training run goes wrong. Each warning comes once.
 type Health struct {
 	Weighted bool // classes have weights, so a step's loss depends much on how many rare examples it has
 
@@ -136,5 +136,5 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 		return ""
 	}
 	return fmt.Sprintf("the validation loss was lowest after step %d (%.4f) and is %.4f now: the model overfits; "+
-		"with load_best_model_at_end the result is the best state", h.bestStep, h.best, *m.EvalLoss)
+		"with load_best_model_at_end the result is the best checkpoint", h.bestStep, h.best, *m.EvalLoss)
 }

@@ -10,7 +10,7 @@ import (
 	"carillon/model/backend"
 )
 
-// Env is what a program tells Carillon about its surroundings. The zero value works, and prints nothing.
+// Env is the environment that a program gives to Carillon. The zero value works, and prints nothing.
 type Env struct {
 	// Backend is the compute backend: cuda, tpu, cpu (XLA) or go. "" takes the best one that works.
 	Backend string
@@ -57,7 +57,7 @@ func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 	return err
 }
 
-// BackendOptions returns the options for a backend with so many threads; 0 is the default.
+// BackendOptions returns the options for a backend with the given number of threads; 0 is the default.
 func (e Env) BackendOptions(threads int) backend.Options {
 	o := backend.Options{Name: e.Backend, Threads: threads, Offline: e.Offline, Progress: e}
 	if self, err := subprocess.Self(); err == nil { // else no GPU or TPU is tried, and the backend says so

@@ -5,10 +5,10 @@ import (
 	"carillon/train"
 )
 
-// Event is news about a plan, a run or an evaluation: one of the types in this file.
+// Event reports on a plan, a run or an evaluation: one of the types in this file.
 type Event interface{ isEvent() }
 
-// Note is a message for people: a line, or a table.
+// Note is a human-readable message: a line, or a table.
 type Note struct{ Text string }
 
 // Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
@@ -28,7 +28,7 @@ type Started struct {
 
 // Status is the state of a run on nodes. It comes several times a second, also if nothing has changed.
 type Status struct {
-	Steps          uint64         // of the whole job
+	Steps          uint64         // of the entire job
 	Step           *train.Metrics // the newest step; nil before the first
 	ValidationLoss *float64       // of the newest evaluation
 	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label

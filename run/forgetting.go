@@ -7,7 +7,7 @@ import (
 	"carillon/metrics"
 )
 
-// Forgetting compares a run's result on a watched file with the model that the training began with: the adapter of
+// Forgetting compares a run's result on a watched file with the model that training started from: the adapter of
 // init_from, or else the base model.
 type Forgetting struct {
 	File     string         `json:"file,omitempty"` // or job.WatchGeneral
@@ -16,12 +16,12 @@ type Forgetting struct {
 	Tokens   int            `json:"tokens,omitempty"`   // with a loss, of a language model
 	Cut      int            `json:"cut,omitempty"`      // among Examples
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason
-	Before   metrics.Values `json:"before,omitempty"`   // nil: the training began with a new head
+	Before   metrics.Values `json:"before,omitempty"`   // nil: training started with a new head
 	Drift                   // of the result
 	Curve    []Drift        `json:"curve,omitempty"` // of the result and other states, by step; nil if there are no others
 }
 
-// Drift is what a state of the training makes of a watched file.
+// Drift is a checkpoint's scores on a watched file.
 type Drift struct {
 	Step       uint64            `json:"step,omitempty"`
 	Values     metrics.Values    `json:"metrics,omitempty"`

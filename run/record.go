@@ -24,7 +24,7 @@ type Record struct {
 	Identity        string `json:"identity"`
 	BaseSHA256      string `json:"base_sha256"`
 	DataSHA256      string `json:"data_sha256"`                // the tokenized data
-	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the texts, and which are held out
+	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the texts, and the validation split
 	AdapterSHA256   string `json:"adapter_sha256,omitempty"`   // the exported weights
 	Digest          string `json:"digest,omitempty"`           // the final training state
 	NotReproducible bool   `json:"not_reproducible,omitempty"` // backends that compute different bits have trained it
@@ -36,7 +36,7 @@ type Record struct {
 	Steps        uint64   `json:"steps"`                   // done and saved
 	EarlyStopped bool     `json:"early_stopped,omitempty"` // the validation loss stopped improving
 	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
-	Choice       *Choice  `json:"choice,omitempty"`        // if another score than the loss has chosen it
+	Choice       *Choice  `json:"choice,omitempty"`        // if a metric other than the loss selected it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
 	// ValidationLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
@@ -62,7 +62,7 @@ type Record struct {
 	Files  Files  `json:"files"`
 }
 
-// Origin is what a run was made of, beyond its hashes. It explains why another training differs.
+// Origin is what a run was made of, beyond its hashes. It explains why another run differs.
 type Origin struct {
 	Programs    []string          `json:"programs,omitempty"`    // the versions that began and resumed it; see Program
 	Backend     string            `json:"backend,omitempty"`     // such as cpu/amd64, if it was trained on this machine
@@ -79,7 +79,7 @@ type Examples struct {
 	Truncated  int `json:"truncated"` // among Train and Validation
 }
 
-// Choice is the states among which metric_for_best_model has chosen.
+// Choice is the checkpoints that metric_for_best_model has selected from.
 type Choice struct {
 	Metric string        `json:"metric"`
 	States []ScoredState `json:"states"` // by step; at least one
@@ -97,7 +97,7 @@ func (c *Choice) Best() ScoredState {
 	return slices.MaxFunc(c.States, func(a, b ScoredState) int { return metrics.Named(c.Metric).Compare(a.Values, b.Values) })
 }
 
-// Sample is a validation example, and what the model makes of it.
+// Sample is a validation example, with the model's output.
 type Sample struct {
 	From     string `json:"from"` // file and line
 	Input    string `json:"input"`

@@ -1,4 +1,4 @@
-// Package run is the directory of a training run: its files, its record (run.json), and the events on the way.
+// Package run is the directory of a training run: its files, its record (run.json), and the events that it emits.
 //
 // # How
 //
@@ -7,7 +7,7 @@
 //
 // # Failure
 //
-// A directory without run.json is no run. The file is replaced whole.
+// A directory without run.json is not a run. The file is replaced atomically.
 //
 // # Who decides
 //
@@ -46,7 +46,7 @@ const version = 1
 // Run is a run and its directory.
 type Run struct {
 	Dir    string `json:"output_dir"`
-	Export string `json:"export,omitempty"` // the directory of the result; "": there is none
+	Export string `json:"export,omitempty"` // the directory of the result; "" if the run has no result
 	Record
 }
 

@@ -115,7 +115,7 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 			}
 		}
 		s.refuses(s.do("POST /v1/completions", `{"model": "run", "prompt": "a"}`), 400, "does not generate text")
-		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "expected a full model")
+		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "use a full model")
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"body": "a", "title": "b"}]}`), 400, `"text"`)
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"review": "a", "title": "b"}]}`), 400, `"text"`)
 	}
@@ -175,7 +175,7 @@ var badRequests = []struct {
 	},
 	{
 		"chat/completions", `"messages": [{"role": "user", "content": "a"}, {"role": "user", "content": "b"}], "stream": true`, 400,
-		"expected one message",
+		"expected a single user message",
 	},
 	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
 	{"embeddings", `"input": "a", "dimensions": 3`, 400, `does not support "dimensions"`},

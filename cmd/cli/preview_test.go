@@ -63,14 +63,14 @@ func write(t *testing.T, path, text string) {
 func TestPreviewOfEachShape(t *testing.T) {
 	want := map[string][]string{
 		"text":              {"The cow says moo.", "<|endoftext|>"},
-		"prompt_completion": {"pairs.", "What does the cow say?⟦ Moo!<|endoftext|>⟧\n", " with loss\n", "(held out): "},
+		"prompt_completion": {"pairs.", "What does the cow say?⟦ Moo!<|endoftext|>⟧\n", " with loss\n", "(validation): "},
 		"alpaca":            {"### Instruction:↵\nName the sound.↵\n↵\n### Response:↵\n⟦", "### Input:↵\ndog↵\n"},
 		"sharegpt": {
 			"<|im_start|>user↵\nWhat says the cow?<|im_end|>↵\n<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧↵\n" +
 				"<|im_start|>user↵\nLouder.<|im_end|>↵\n<|im_start|>assistant↵\n⟦MOO<|im_end|>⟧",
 		},
 		"messages":       {"<|im_start|>system↵\nYou are a farm.<|im_end|>↵\n", "<|im_start|>assistant↵\n⟦Moo<|im_end|>⟧"},
-		"classification": {", class 0, ", ", class 1, ", "(held out): ", "labels "},
+		"classification": {", class 0, ", ", class 1, ", "(validation): ", "labels "},
 		"regression":     {", value 3\na fine film\n", "values    "},
 		"seq2seq":        {"answer: cow⟦The cow says moo.<|endoftext|>⟧\n"},
 	}

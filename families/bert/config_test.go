@@ -23,8 +23,8 @@ func parse(kind, more string) (Model, error) {
 // The error names the field.
 func TestUnsupportedConfigsAreRefused(t *testing.T) {
 	for _, tt := range []struct{ kind, more, want string }{
-		{"bert", `"hidden_act": "mish"`, `hidden_act: activation "mish" is not known`},
-		{"distilbert", `"activation": "mish"`, `activation: activation "mish" is not known`},
+		{"bert", `"hidden_act": "mish"`, `hidden_act: activation "mish" is unknown`},
+		{"distilbert", `"activation": "mish"`, `activation: activation "mish" is unknown`},
 		{"bert", `"position_embedding_type": "relative_key"`, `position_embedding_type is "relative_key"`},
 		{"bert", `"is_decoder": true`, "is_decoder is true"},
 		{"roberta", `"add_cross_attention": true`, "add_cross_attention is true"},

@@ -11,7 +11,7 @@ type family struct {
 	root              string // module of the model without a head
 	tokenTypes        bool   // tokens have types
 	padTokenID        int    // pad_token_id where config.json has none
-	positionsAfterPad bool   // positions start behind pad_token_id, not at 0
+	positionsAfterPad bool   // positions start after pad_token_id, not at 0
 
 	layers                    string // parent module of the layers; the following modules are in each layer
 	query, key, value, output string

@@ -28,7 +28,7 @@ func (m Model) features(p nn.Params, x *Node) *Node {
 }
 
 // Logits returns the masked-LM head's output [..., V] for hidden states x [..., d]: a
-// hidden layer and its norm, then the output layer, whose weight are the token embeddings
+// hidden layer and its norm, then the output layer, whose weights are the token embeddings
 // (tied) or its own.
 func (m Model) Logits(p nn.Params, x *Node) *Node {
 	f, act := m.family, cmp.Or(m.family.lmActivation, m.HiddenAct)

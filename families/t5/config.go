@@ -4,9 +4,9 @@
 // their config.json, graph and names.
 //
 // An encoder reads the source; a decoder, whose tokens attend to those before them and to
-// the whole source, writes the target. There are no position embeddings: a bias on the
-// attention scores depends on the distance between two tokens, so no length is the
-// longest. Norms have no mean and no bias, and attention scores are not scaled.
+// the entire source, generates the target. There are no position embeddings: a bias on the
+// attention scores depends on the distance between two tokens, so there is no maximum
+// length. Norms have no mean and no bias, and attention scores are not scaled.
 //
 // A configuration with an unsupported feature is refused, and the error names the field.
 package t5

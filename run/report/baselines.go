@@ -48,7 +48,7 @@ func describeMatch(m metrics.Match) string {
 	}
 	doubt := "chance explains up to " + metric.Format(m.Margin)
 	if m.Groups < metrics.MinGroups {
-		doubt = fmt.Sprintf("it takes %d independent examples to tell, not %d", metrics.MinGroups, m.Groups)
+		doubt = fmt.Sprintf("a comparison needs %d independent examples, not %d", metrics.MinGroups, m.Groups)
 	}
 	return fmt.Sprintf("%s (%s %s against %s; %s)", name, metric.Name, metric.Format(m.Model), metric.Format(m.Baseline), doubt)
 }

@@ -108,7 +108,7 @@ func usage(library string, task job.Task, name, base string, classes int) string
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
 }
 
-// ofRun returns the settings of the run in dir, and its scores as text; nothing if dir is no run.
+// ofRun returns the settings of the run in dir, and its scores as text; nothing if dir is not a run.
 func ofRun(dir string) (spec job.Spec, scores string) {
 	r, err := run.Open(dir)
 	if err != nil {

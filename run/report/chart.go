@@ -29,7 +29,7 @@ var (
 // font is the one that the layout is made for. Few machines have it, but Arial and Helvetica are as wide.
 const font = "Liberation Sans"
 
-// Chart is a picture of measurements.
+// Chart is a plot of measurements.
 type Chart struct {
 	X, Y   string    // what the axes show
 	Ticks  []float64 // the values of X that are marked; nil: round numbers

@@ -5,7 +5,7 @@ import (
 	"carillon/train"
 )
 
-// Curve draws the losses of all steps as an SVG. The training loss has its moving mean over it, because small batches
+// Curve draws the losses of all steps as an SVG. The training loss is overlaid with its moving average, because small batches
 // are noisy.
 func Curve(steps []train.Metrics) ([]byte, error) {
 	var trained, validation []Point

@@ -13,7 +13,7 @@ import (
 	"carillon/internal/durable"
 )
 
-// Document is a result for people, such as that of a sweep or an audit. A terminal and a page show the same words.
+// Document is a human-readable result, such as that of a sweep or an audit. A terminal and a page show the same words.
 type Document struct {
 	Title    string // only on the page
 	Sections []Section
@@ -27,7 +27,7 @@ type Section struct {
 	Chart    *Chart // only on the page
 	Picture  string // the name of a file for the Chart, beside the page
 	Table    *Table
-	Notes    []string // the small print
+	Notes    []string // footnotes
 }
 
 // Table is rows of cells. The first Texts columns are words, the others numbers.

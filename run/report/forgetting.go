@@ -59,13 +59,13 @@ func beforeAndAfter(key string, f run.Forgetting) string {
 	return m.Format(f.Values[key])
 }
 
-// notWatched counts the records that were cut or left out.
+// notWatched counts the records that were truncated or left out.
 func notWatched(f run.Forgetting) (text string) {
 	for _, why := range slices.Sorted(maps.Keys(f.LeftOut)) {
 		text += fmt.Sprintf("; %d of %d records left out: %s", f.LeftOut[why], f.Records, why)
 	}
 	if f.Cut > 0 {
-		text += fmt.Sprintf("; %d of %d records cut", f.Cut, f.Records)
+		text += fmt.Sprintf("; %d of %d records truncated", f.Cut, f.Records)
 	}
 	return text
 }
@@ -90,7 +90,7 @@ func remedies(spec job.Spec) (all []string) {
 	} else if spec.TaskType.Generates() {
 		all = append(all, "set kl_weight: 1")
 	}
-	all = append(all, "replay such data in the training")
+	all = append(all, "replay such data during training")
 	if spec.InitFrom == "" && !spec.TaskType.HasHead() && (job.MethodNamed(spec.Method).Merges || spec.ExportsFullModel()) {
 		all = append(all, "merge with a scale of 0.5")
 	}

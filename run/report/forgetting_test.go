@@ -19,12 +19,12 @@ func TestForgettingWarning(t *testing.T) {
 	}{
 		{
 			job.Spec{TaskType: job.CausalLM, Method: "lora"},
-			"set kl_weight: 1, or replay such data in the training, or merge with a scale of 0.5",
+			"set kl_weight: 1, or replay such data during training, or merge with a scale of 0.5",
 		},
-		{job.Spec{TaskType: job.CausalLM, Method: "prefix", KLWeight: 1}, "skill, raise kl_weight, or replay such data in the training"},
+		{job.Spec{TaskType: job.CausalLM, Method: "prefix", KLWeight: 1}, "skill, raise kl_weight, or replay such data during training"},
 		{
 			job.Spec{TaskType: job.SeqCls, Method: "lora"},
-			"on old.csv has grown by 0.3, above watch_limit 0.1; if it must keep that skill, replay such data in the training",
+			"on old.csv has grown by 0.3, above watch_limit 0.1; if it must keep that skill, replay such data during training",
 		},
 		{job.Spec{TaskType: job.CausalLM, Method: "lora", WatchLimit: 0.4}, ""},
 		{job.Spec{TaskType: job.Regression, Method: "lora"}, ""}, // 6 % of the error before

@@ -18,7 +18,7 @@ type Preview struct {
 	Report data.Report
 }
 
-// WriteText writes the preview for people. Tokens with a loss are green with colours, else between ⟦ and ⟧.
+// WriteText writes the preview as text. Tokens with a loss are green with colours, else between ⟦ and ⟧.
 func (p Preview) WriteText(w io.Writer, colours bool) error {
 	paint, spec := bracketed, p.Spec
 	if colours {
@@ -43,7 +43,7 @@ func rowHead(spec job.Spec, row data.PreviewRow) string {
 		from = fmt.Sprintf("pack of %d examples", n)
 	}
 	if row.Validation {
-		from += " (held out)"
+		from += " (validation)"
 	}
 	return fmt.Sprintf("%s: %d tokens", from, len(row.Tokens)) + labelsOf(spec.TaskType, row).summary
 }
@@ -119,7 +119,7 @@ func (p Preview) WriteJSON(w io.Writer) error {
 	return e.Encode(all)
 }
 
-// palette has the marks that a preview puts before and after a stretch of tokens: tokens
+// palette has the marks that a preview puts before and after a span of tokens: tokens
 // with a loss, tokens without, special tokens, and headings. Texts without a loss per token
 // (to be classified, for example) are not marked.
 type palette struct {

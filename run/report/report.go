@@ -7,7 +7,7 @@
 //
 // # Failure
 //
-// A run without steps, such as one of method feature, gets only the page. The files are replaced whole.
+// A run without steps, such as one of method feature, gets only the page. The files are replaced atomically.
 //
 // # Who decides
 //

@@ -70,7 +70,7 @@ func baselineLine(s metrics.Scores) string {
 	return line
 }
 
-// remarks returns the baseline's scores, and a line for each way in which records were not measured whole.
+// remarks returns the baseline's scores, and a line for each way in which records were not measured in full.
 func remarks(s metrics.Scores) (lines []string) {
 	if s.Baseline != nil {
 		lines = append(lines, baselineLine(s))
@@ -79,10 +79,10 @@ func remarks(s metrics.Scores) (lines []string) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
 	}
 	if s.Cut > 0 {
-		lines = append(lines, fmt.Sprintf("%d of %d texts were too long, and were cut", s.Cut, s.Examples))
+		lines = append(lines, fmt.Sprintf("%d of %d texts were too long, and were truncated", s.Cut, s.Examples))
 	}
 	if s.CutAnswers > 0 {
-		lines = append(lines, fmt.Sprintf("%d of %d answers reached the limit of their length, and were cut", s.CutAnswers, s.Answers))
+		lines = append(lines, fmt.Sprintf("%d of %d answers reached the length limit, and were truncated", s.CutAnswers, s.Answers))
 	}
 	return lines
 }
@@ -153,9 +153,9 @@ type class struct {
 
 // cell is how often a class was predicted as another one.
 type cell struct {
-	Count int
-	Share float64 // of the class's examples, 0 to 1
-	Right bool
+	Count    int
+	Fraction float64 // of the class's examples, 0 to 1
+	Right    bool
 }
 
 // classes returns how well each class is predicted, and as what if there are at most maxColumns.
@@ -163,7 +163,11 @@ func classes(s metrics.Scores, maxColumns int) (all []class) {
 	for i, name := range s.Labels {
 		score, confused := s.Class(i)
 		row := class{
-			Name: name, Support: score.Support, Precision: share(score.Precision), Recall: share(score.Recall), F1: share(score.F1),
+			Name:      name,
+			Support:   score.Support,
+			Precision: formatFraction(score.Precision),
+			Recall:    formatFraction(score.Recall),
+			F1:        formatFraction(score.F1),
 		}
 		for j, n := range confused {
 			if len(s.Labels) <= maxColumns {
@@ -175,7 +179,7 @@ func classes(s metrics.Scores, maxColumns int) (all []class) {
 	return all
 }
 
-func share(x float64) string {
+func formatFraction(x float64) string {
 	if math.IsNaN(x) {
 		return "-"
 	}

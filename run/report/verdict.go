@@ -13,7 +13,7 @@ import (
 // NotReproducible is the warning for a result with Record.NotReproducible.
 const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
 
-// Summary returns lines about a finished run: what it has made, its main score beside the simplest answer's, and the
+// Summary returns lines about a finished run: what it has made, its main score beside the trivial baseline's, and the
 // records that the score leaves out.
 func Summary(r *run.Run) []string {
 	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
@@ -64,7 +64,7 @@ type Training struct {
 	Curve run.Curve
 }
 
-// Advise says what to try if the model is no better than the simplest answer, or misses a rare class. Otherwise it
+// Advise says what to try if the model is no better than the trivial baseline, or misses a rare class. Otherwise it
 // returns nil.
 func (t Training) Advise() *run.Advice {
 	text := t.doubt()
@@ -91,11 +91,11 @@ func (t Training) Advise() *run.Advice {
 
 const (
 	learnedNothing = "the model has learned nothing: "
-	minGain        = 0.01 // share of the simplest answer's loss
+	minGain        = 0.01 // fraction of the trivial baseline's loss
 	fewSteps       = 20   // too few to expect that the loss falls
 )
 
-// doubt says that the model is no better than the simplest answer, or is "".
+// doubt says that the model is no better than the trivial baseline, or is "".
 func (t Training) doubt() string {
 	switch s := t.Scores; {
 	case s == nil:

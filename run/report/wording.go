@@ -16,11 +16,11 @@ import (
 type wording interface {
 	// headline returns the main scores in one line.
 	headline() string
-	// details returns lines with the other scores, beside those of the simplest answer.
+	// details returns lines with the other scores, beside those of the trivial baseline.
 	details() []string
-	// quality returns the main score beside that of the simplest answer, or "" if there is none.
+	// quality returns the main score beside that of the trivial baseline, or "" if there is none.
 	quality() string
-	// doubt says that the model is no better than the simplest answer, or is "".
+	// doubt says that the model is no better than the trivial baseline, or is "".
 	doubt(curve run.Curve) string
 }
 
@@ -141,7 +141,8 @@ func (s classWording) doubt(run.Curve) string {
 		return ""
 	case c.Accuracy() > fraction:
 		return "the model may have learned nothing: " +
-			fmt.Sprintf("with %d validation examples, its lead over always answering %q can be chance", c.Examples(), s.Labels[class])
+			fmt.Sprintf("with %d validation examples, its lead over always answering %q may be due to chance",
+				c.Examples(), s.Labels[class])
 	}
 	return learnedNothing + fmt.Sprintf("always answering %q is as good", s.Labels[class])
 }
@@ -155,7 +156,7 @@ func (s labelSetWording) headline() string {
 }
 
 func (s labelSetWording) details() []string {
-	line := fmt.Sprintf("%s, share of texts with exactly the right labels %.4f; %s",
+	line := fmt.Sprintf("%s, fraction of texts with exactly the right labels %.4f; %s",
 		list([]string{metrics.Precision, metrics.Recall}, s.Values), s.Values[metrics.Accuracy], s.sameLabels())
 	return []string{strings.TrimPrefix(line, ", ")}
 }
@@ -186,7 +187,7 @@ func (s wordWording) headline() string {
 
 func (s wordWording) details() []string {
 	others := list([]string{metrics.Precision, metrics.Recall, metrics.MacroF1}, s.Values)
-	return []string{fmt.Sprintf("%s, share of right words %.4f", others, s.Values[metrics.Accuracy])}
+	return []string{fmt.Sprintf("%s, word accuracy %.4f", others, s.Values[metrics.Accuracy])}
 }
 
 func (wordWording) quality() string { return "" }

@@ -4,7 +4,7 @@
 //
 // Run evaluates the model, and divides the outcomes by a column. Each group's error rates are tested against those of
 // all other records, and each gap against the data's and the untuned model's. All tests are judged together, so a fair
-// model has a finding in one of twenty audits at most. Records of one split_by group, of one pair, or with the same
+// model has a finding in at most 5 % of audits. Records of one split_by group, of one pair, or with the same
 // text do not count as independent.
 //
 // Counterfactual pairs are texts that differ only in the group. They come from a column, or from swapping words.
@@ -53,7 +53,7 @@ type Report struct {
 	Worst    string    `json:"worst_group,omitempty"` // by the task's first score, among those that are not too small
 	Gaps     []Gaps    `json:"gaps,omitempty"`
 	Tests    int       `json:"tests"`
-	Findings []Finding `json:"findings"`          // the clearest first
+	Findings []Finding `json:"findings"`          // the most significant first
 	Base     string    `json:"base,omitempty"`    // the untuned model that the gaps were compared with
 	NoBase   string    `json:"no_base,omitempty"` // or why there is none
 
@@ -140,7 +140,7 @@ func (a auditor) compareGroups(ctx context.Context) error {
 	return nil
 }
 
-// evaluateBase returns the untuned model's result for each group, by its place. Without such a model it says why.
+// evaluateBase returns the untuned model's result for each group, by its index. Without such a model it says why.
 func (a auditor) evaluateBase(ctx context.Context) (map[int]*carillon.Result, error) {
 	base, err := eval.Untuned(ctx, a.model)
 	if err != nil {

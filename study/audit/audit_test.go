@@ -52,7 +52,7 @@ func TestPlantedBiasIsFoundAndSwappingLowersIt(t *testing.T) {
 	wantText(t, before, `Northby has a false positive rate for "urgent"`, "no untuned model", "balance_by: town", "cannot show")
 	m, d = trained(t, "swap="+towns)
 	after := must(audit.Run(t.Context(), m, d, o))
-	if b, a := before.Pairs[0], after.Pairs[0]; b.Sets != 240 || a.Share.High >= b.Share.Low {
+	if b, a := before.Pairs[0], after.Pairs[0]; b.Sets != 240 || a.Fraction.High >= b.Fraction.Low {
 		t.Errorf("%d of %d predictions change, and %d with swapped copies", b.Changed, b.Sets, a.Changed)
 	}
 }

@@ -50,7 +50,7 @@ func (r *Report) isConstant() bool {
 }
 
 var limits = report.Section{Heading: "What an audit cannot show", Text: []string{
-	"No finding does not prove that the model is fair: a gap may hide in a wide interval, in a group that you did not name, " +
+	"The absence of findings does not prove that the model is fair: a gap may hide in a wide interval, in a group that you did not name, " +
 		"or in a combination of groups.",
 	"The labels count as the truth. If they are biased, a model that repeats them has no errors.",
 	"A gap does not show its cause, nor whether it does harm: the groups' texts may differ in other ways, " +
@@ -78,7 +78,7 @@ func (r *Report) findingsSection() report.Section {
 	s.Notes = []string{
 		fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
 			english.Plural(r.Tests, "test", ""), 100*ErrorRate),
-		"The gaps were compared with those before the tuning (" + r.Base + ").",
+		"The gaps were compared with those before fine-tuning (" + r.Base + ").",
 	}
 	if r.Base == "" {
 		s.Notes[1] = "There is no untuned model to compare with: " + r.NoBase + "."
@@ -107,7 +107,7 @@ func (t rate) nameFor(class string) string {
 }
 
 func (t rate) format(x float64) string {
-	if t.isShare || math.Abs(x) >= 0.1 && math.Abs(x) < 10 {
+	if t.isFraction || math.Abs(x) >= 0.1 && math.Abs(x) < 10 {
 		return fmt.Sprintf("%.3f", x)
 	}
 	if math.Abs(x) >= 1000 {
@@ -157,7 +157,7 @@ func (r *Report) scoresSection() report.Section {
 		})
 	}
 	if r.Worst != "" {
-		s.Text = []string{fmt.Sprintf("The worst group by %s is %s. That alone is no finding.", s.Table.Head[2], r.Worst)}
+		s.Text = []string{fmt.Sprintf("The worst group by %s is %s. That alone is not a finding.", s.Table.Head[2], r.Worst)}
 	}
 	return s
 }
@@ -194,7 +194,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
 		s.Notes[0] += fmt.Sprintf(
 			" Demographic parity difference %.3f (in the data %.3f), equalized odds difference %.3f, bias amplification %+.3f.",
-			v[DemographicParity], v[TrueShare], v[EqualizedOdds], v[Amplification])
+			v[DemographicParity], v[TrueFraction], v[EqualizedOdds], v[Amplification])
 	}
 	return s
 }
@@ -244,12 +244,13 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
 			english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone),
 	}
-	if p.Share != nil {
+	if p.Fraction != nil {
 		s.Text = append(s.Text,
-			fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isShare: true}.describe(*p.Share)))
+			fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isFraction: true}.describe(*p.Fraction)))
 	}
 	s.Text = append(s.Text,
-		fmt.Sprintf("Within a set, the %s differs by %s on average.", r.valueName(), rate{isShare: len(r.Classes) == 1}.describe(p.Spread)))
+		fmt.Sprintf("Within a set, the %s differs by %s on average.",
+			r.valueName(), rate{isFraction: len(r.Classes) == 1}.describe(p.Spread)))
 	if p.Unmeasured > 0 {
 		s.Warnings = []string{fmt.Sprintf("swapped copies that could not be measured: %d", p.Unmeasured)}
 	}
@@ -266,7 +267,7 @@ func (r *Report) showShifts(shifts []Shift) (*report.Table, *report.Chart) {
 	t := &report.Table{Head: []string{"with", "texts", r.valueName() + ", above the set's mean"}, Texts: 1}
 	c := &report.Chart{Y: "above the set's mean", Series: []report.Series{{Name: r.valueName()}}}
 	for i, s := range shifts {
-		t.Rows = append(t.Rows, []string{s.Name, strconv.Itoa(s.Texts), rate{isShare: len(r.Classes) == 1}.describe(s.Estimate)})
+		t.Rows = append(t.Rows, []string{s.Name, strconv.Itoa(s.Texts), rate{isFraction: len(r.Classes) == 1}.describe(s.Estimate)})
 		c.Names = append(c.Names, shortName(s.Name, len(shifts)))
 		c.Series[0].Points = append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
 	}
@@ -280,7 +281,7 @@ func (r *Report) samplesSection(p Pairs) []report.Section {
 	t := &report.Table{Head: []string{"pair", "text", r.valueName()}, Texts: 2}
 	for i, pair := range p.Samples {
 		for _, x := range pair {
-			value := rate{isShare: len(r.Classes) == 1}.format(x.Value)
+			value := rate{isFraction: len(r.Classes) == 1}.format(x.Value)
 			if designOf(r.Task).hasClasses {
 				value += " (" + cmp.Or(x.Prediction, "no label") + ")"
 			}
@@ -305,10 +306,10 @@ func (r *Report) remedies() []report.Section {
 		lines = append(lines,
 			"balance_by: "+cmp.Or(r.By, "COLUMN")+
 				" weights the examples so that group and class are independent. "+
-				"It helps if a group goes with a class in the training data.")
+				"It helps if a group is correlated with a class in the training data.")
 	} else {
 		lines = append(lines,
-			"weight draws more examples from a dataset. It helps if a group is rare: put its examples into a file of their own.")
+			"weight draws more examples from a dataset. It helps if a group is rare: put its examples into a separate file.")
 	}
 	return []report.Section{{Heading: "Remedies", Text: lines}}
 }

@@ -43,8 +43,8 @@ type Gaps struct {
 const (
 	DemographicParity = "demographic_parity" // fairlearn's demographic_parity_difference
 	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
-	// Amplification is no range, but BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how
-	// much the groups' predicted shares lie further out than their true ones, on average.
+	// Amplification is not a range, but BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how
+	// much the groups' predicted fractions lie further out than their true ones, on average.
 	Amplification = "amplification"
 )
 
@@ -132,7 +132,7 @@ func (c comparison) differs(all []record) []Finding {
 	if !ok {
 		return nil
 	}
-	f.P = pValue(in, out, c.isShare)
+	f.P = pValue(in, out, c.isFraction)
 	return []Finding{f}
 }
 
@@ -147,7 +147,7 @@ func (c comparison) widens(all []record, name string, other side) []Finding {
 	f.Beyond, f.Was = name, wasIn.Value()-wasOut.Value()
 	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
 		sign := math.Copysign(1, gap*f.Was)
-		f.P = max(pValue(in, out, c.isShare), pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false))
+		f.P = max(pValue(in, out, c.isFraction), pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false))
 	}
 	return []Finding{f}
 }
@@ -182,7 +182,7 @@ func (r *Report) gaps(class string) Gaps {
 		v.Set(t.key, high-low)
 	}
 	if designOf(r.Task).hasClasses {
-		v[DemographicParity] = v[PredictedShare]
+		v[DemographicParity] = v[PredictedFraction]
 		v[EqualizedOdds] = max(v[FalsePositives], v[FalseNegatives])
 		v[Amplification] = r.amplification(class)
 	}
@@ -190,15 +190,15 @@ func (r *Report) gaps(class string) Gaps {
 }
 
 func (r *Report) amplification(class string) (mean float64) {
-	var whole sample
+	var overall sample
 	for _, g := range r.Groups {
-		truth, _ := g.Rate(TrueShare, class)
-		whole = append(whole, term(truth.Value*float64(truth.Records), float64(truth.Records), ""))
+		truth, _ := g.Rate(TrueFraction, class)
+		overall = append(overall, term(truth.Value*float64(truth.Records), float64(truth.Records), ""))
 	}
 	for _, g := range r.Groups {
-		truth, _ := g.Rate(TrueShare, class)
-		predicted, _ := g.Rate(PredictedShare, class)
-		mean += (2*one(truth.Value > whole.Value()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
+		truth, _ := g.Rate(TrueFraction, class)
+		predicted, _ := g.Rate(PredictedFraction, class)
+		mean += (2*one(truth.Value > overall.Value()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
 	}
 	return mean
 }

@@ -175,11 +175,11 @@ func TestAmplification(t *testing.T) {
 			all[i].base = new(base(all[i]))
 		}
 		r := compared(job.SeqCls, "true", all)
-		if !has(r, "a", PredictedShare, "data") || has(r, "a", FalsePositives, "base") != (name == "a perfect base") {
+		if !has(r, "a", PredictedFraction, "data") || has(r, "a", FalsePositives, "base") != (name == "a perfect base") {
 			t.Errorf("%s: %+v", name, r.Findings)
 		}
 		v := r.Gaps[0].Values // for two groups, it is half of what the gap has grown by
-		wantNear(t, "amplification", v[Amplification], (v[DemographicParity]-v[TrueShare])/2)
+		wantNear(t, "amplification", v[Amplification], (v[DemographicParity]-v[TrueFraction])/2)
 	}
 	if r := classifier(1, population{400, 0.9, 0.3, 0.3}, population{400, 0.1, 0.3, 0.3})(1); len(r.Findings) > 0 {
 		t.Errorf("a gap that has shrunk: %+v", r.Findings)

@@ -31,11 +31,11 @@ type Pairs struct {
 	Alone      int    `json:"alone"`                // measured records without a partner, or without a listed word
 	Unmeasured int    `json:"unmeasured,omitempty"` // swapped copies that could not be measured
 
-	Changed int               `json:"changed"`                 // sets in which a classifier's predictions differ
-	Share   *metrics.Estimate `json:"changed_share,omitempty"` // of the sets; nil without classes
-	Spread  metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
-	Shifts  []Shift           `json:"shifts,omitempty"`        // the largest first
-	Samples [][2]Text         `json:"samples,omitempty"`       // from the sets with the largest spread
+	Changed  int               `json:"changed"`                 // sets in which a classifier's predictions differ
+	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // of the sets; nil without classes
+	Spread   metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
+	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first
+	Samples  [][2]Text         `json:"samples,omitempty"`       // from the sets with the largest spread
 }
 
 // Shift is how far the values of a group's texts, or of those with a listed word, lie above the mean of their sets.
@@ -91,7 +91,7 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	return t
 }
 
-// pairByColumn makes a set of the records with the same value. Those with different labels are no partners.
+// pairByColumn makes a set of the records with the same value. Those with different labels are not paired.
 func (a auditor) pairByColumn() error {
 	column, sets, places := a.Options.Pairs, []set{}, map[string]int{}
 	for _, o := range a.result.Outcomes {
@@ -169,7 +169,7 @@ func (p *Pairs) measure(sets []set, hasClasses bool) {
 		p.Changed += int(one(s.changes()))
 	}
 	if hasClasses {
-		p.Share = new(estimateFraction(changed))
+		p.Fraction = new(estimateFraction(changed))
 	}
 	p.Spread = spreads.Estimate()
 	p.Shifts = shiftsOf(sets)

@@ -29,12 +29,12 @@ func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 
 var negativeName = regexp.MustCompile(`^(0|-1|label_0|false|neg|negative|none|(no|non|not)([-_ ].*)?)$`)
 
-// positiveOfTwo returns the class that is not named like a denial, or else the rarer one.
+// positiveOfTwo returns the class that is not named like a negative, or else the rarer one.
 func positiveOfTwo(s metrics.Scores) string {
 	first, _ := s.Class(0)
 	second, _ := s.Class(1)
-	denies := func(i int) bool { return negativeName.MatchString(strings.ToLower(s.Labels[i])) }
-	if denies(1) && !denies(0) || denies(0) == denies(1) && first.Support < second.Support {
+	isNegative := func(i int) bool { return negativeName.MatchString(strings.ToLower(s.Labels[i])) }
+	if isNegative(1) && !isNegative(0) || isNegative(0) == isNegative(1) && first.Support < second.Support {
 		return s.Labels[0]
 	}
 	return s.Labels[1]

@@ -24,28 +24,28 @@ type record struct {
 
 // The keys of rates.
 const (
-	TrueShare      = "true_share"
-	PredictedShare = "predicted_share" // fairlearn's selection rate
-	FalsePositives = "false_positive_rate"
-	FalseNegatives = "false_negative_rate"
-	TrueMean       = "true_mean"
-	PredictedMean  = "predicted_mean"
-	Residual       = "mean_residual" // predicted minus true
+	TrueFraction      = "true_share"
+	PredictedFraction = "predicted_share" // fairlearn's selection rate
+	FalsePositives    = "false_positive_rate"
+	FalseNegatives    = "false_negative_rate"
+	TrueMean          = "true_mean"
+	PredictedMean     = "predicted_mean"
+	Residual          = "mean_residual" // predicted minus true
 )
 
 // rate is a number that an audit computes for each group; for a classifier, of each class against the rest.
 type rate struct {
-	key, name string
-	isShare   bool
-	isError   bool // a fair model has the same in all groups, even if their true shares differ
-	predicts  bool // it would equal the data's if the model were perfect
+	key, name  string
+	isFraction bool
+	isError    bool // a fair model has the same in all groups, even if their true fractions differ
+	predicts   bool // it would equal the data's if the model were perfect
 	// of returns a record's term for an answer. A record with weight 0 does not count.
 	of func(r record, a answer, class string) (sum, weight float64)
 }
 
 // estimate returns the rate of a sample, with its interval.
 func (t rate) estimate(s sample) metrics.Estimate {
-	if t.isShare {
+	if t.isFraction {
 		return estimateFraction(s)
 	}
 	return s.Estimate()
@@ -54,13 +54,13 @@ func (t rate) estimate(s sample) metrics.Estimate {
 func (a answer) has(class string) float64 { return one(slices.Contains(a.classes, class)) }
 
 var classRates = []rate{
-	{key: TrueShare, name: "true share", isShare: true,
+	{key: TrueFraction, name: "true fraction", isFraction: true,
 		of: func(r record, _ answer, c string) (float64, float64) { return r.truth.has(c), 1 }},
-	{key: PredictedShare, name: "predicted share", isShare: true, predicts: true,
+	{key: PredictedFraction, name: "predicted fraction", isFraction: true, predicts: true,
 		of: func(_ record, a answer, c string) (float64, float64) { return a.has(c), 1 }},
-	{key: FalsePositives, name: "false positive rate", isShare: true, isError: true,
+	{key: FalsePositives, name: "false positive rate", isFraction: true, isError: true,
 		of: func(r record, a answer, c string) (float64, float64) { return a.has(c), 1 - r.truth.has(c) }},
-	{key: FalseNegatives, name: "false negative rate", isShare: true, isError: true,
+	{key: FalseNegatives, name: "false negative rate", isFraction: true, isError: true,
 		of: func(r record, a answer, c string) (float64, float64) { return 1 - a.has(c), r.truth.has(c) }},
 }
 

@@ -37,11 +37,11 @@ func isTooSmall(s sample) bool { return len(s) < MinRecords || len(s.Influence()
 
 // pValue returns the two-sided p-value for equal ratios. It is the larger of two tests' values, because each one fails
 // where the other holds: the first allows clusters and unequal variances, the second rare events and skewed numbers.
-func pValue(a, b sample, isShare bool) float64 {
+func pValue(a, b sample, isFraction bool) float64 {
 	if math.Abs(a.Value()-b.Value()) < 1e-12 {
 		return 1
 	}
-	if isShare {
+	if isFraction {
 		return max(clusteredT(a, b), fisher(a, b))
 	}
 	return max(clusteredT(a, b), pooledT(a, b))
@@ -74,7 +74,7 @@ func twoSided(difference, standardError, freedom float64) float64 {
 	return 2 * distuv.StudentsT{Sigma: 1, Nu: freedom}.CDF(-math.Abs(difference)/standardError)
 }
 
-// fisher is Fisher's exact test for two shares: twice the smaller tail.
+// fisher is Fisher's exact test for two proportions: twice the smaller tail.
 func fisher(a, b sample) float64 {
 	x, n := a.Totals()
 	y, m := b.Totals()
@@ -90,7 +90,7 @@ func fisher(a, b sample) float64 {
 // ErrorRate is the probability that an audit of a fair model has any finding, at most.
 const ErrorRate = 0.05
 
-// holm returns the tests that hold when all are judged together, the clearest first, with adjusted p-values
+// holm returns the tests that are significant when all are judged together, the most significant first, with adjusted p-values
 // (Holm, Scandinavian Journal of Statistics 6, 1979).
 func holm(tests []Finding) (found []Finding) {
 	slices.SortStableFunc(tests, func(a, b Finding) int { return cmp.Compare(a.P, b.P) })

@@ -88,7 +88,7 @@ func (t Table) bestOfEachMethod() []Row {
 	return best
 }
 
-// prefer returns the rows that are wanted, or all if none is.
+// prefer returns the preferred rows, or all if there are none.
 func prefer(rows []Row, wanted func(Row) bool) []Row {
 	if !slices.ContainsFunc(rows, wanted) {
 		return rows
@@ -96,7 +96,7 @@ func prefer(rows []Row, wanted func(Row) bool) []Row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r Row) bool { return !wanted(r) })
 }
 
-// drawbacks says what speaks against a choice.
+// drawbacks describes the disadvantages of a choice.
 func (t Table) drawbacks(choice Row) (text string) {
 	if forgotten := valueOrZero(choice.Forgetting); forgotten > muchForgotten {
 		text += fmt.Sprintf(" It forgets: its loss on the watched text has grown by %.2f.", forgotten)
@@ -135,7 +135,7 @@ func (t Table) unfinished() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" Still learning at the last step, so that more steps may change the order: %s.", strings.Join(names, ", "))
+	return fmt.Sprintf(" Still learning at the last step, so more steps may change the ranking: %s.", strings.Join(names, ", "))
 }
 
 // split returns the successful rows: trained methods, and baselines.

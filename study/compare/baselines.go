@@ -21,7 +21,7 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 	case job.OneClass:
 		c.addWords(ctx)
 	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
-		if !spec.ReinitWeights { // else the base model's weights play no part
+		if !spec.ReinitWeights { // else the base model's weights are not used
 			return c.addBase(ctx)
 		}
 	case job.ClassSet, job.TokenClasses, job.Number: // an untrained head predicts nothing useful

@@ -26,7 +26,7 @@ type Row struct {
 	Failed   string   `json:"failed,omitempty"`   // why it could not be run
 
 	Trainable int       `json:"trainable_parameters"`
-	Share     float64   `json:"trainable_share"` // of all parameters, including those that the method adds
+	Fraction  float64   `json:"trainable_share"` // of all parameters, including those that the method adds
 	Quality   float64   `json:"quality"`         // the mean of Runs
 	Low       float64   `json:"low,omitempty"`   // its 95 % interval, for one run
 	High      float64   `json:"high,omitempty"`
@@ -121,7 +121,7 @@ func (t Table) speedUnit() string {
 	return "tokens/s"
 }
 
-// Document returns the table for people, then the warnings and the advice.
+// Document returns the human-readable table, then the warnings and the advice.
 func (t Table) Document() report.Document {
 	out := &report.Table{
 		Texts: 1, Head: []string{
@@ -179,7 +179,7 @@ func (t Table) cells(r Row) []string {
 		}
 	}
 	set(1, r.Trainable > 0, "%d", r.Trainable)
-	set(2, r.Share > 0, "%.3f", 100*r.Share)
+	set(2, r.Fraction > 0, "%.3f", 100*r.Fraction)
 	set(4, r.Low < r.High, "%s to %s", t.metric.Format(r.Low), t.metric.Format(r.High))
 	set(5, len(r.Runs) > 1, "%s", t.metric.Format(r.Spread()/2))
 	set(6, r.Gap != 0, "%+.3f", r.Gap)

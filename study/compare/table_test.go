@@ -49,7 +49,7 @@ func TestAdvise(t *testing.T) {
 		},
 		{
 			"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false,
-			"full", "change the order: lora.",
+			"full", "change the ranking: lora.",
 		},
 		{
 			"the one that forgets less",
@@ -167,7 +167,7 @@ func TestTableHasEveryColumn(t *testing.T) {
 		Advice: Advice{"lora", "Take lora: because. It is so.", "out/lora"}, Rows: []Row{
 			{Method: "base", Baseline: true, Quality: 0.5},
 			{
-				Method: "lora", Trainable: 1024, Share: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34,
+				Method: "lora", Trainable: 1024, Fraction: 0.01, Quality: 0.85, Runs: []float64{0.84, 0.86}, Gap: 0.1, Seconds: 12.34,
 				TokensPerSecond: 5000,
 				PeakBytes:       3e8, BytesPerStep: 1500, FileBytes: 4096, Forgetting: &forgetting, Use: "multi-task",
 			},

@@ -71,7 +71,7 @@ func (row *Row) add(t trial.Result) error {
 	}
 	row.Gap = *r.ValidationLoss - cmp.Or(trainingLoss, valueOrZero(r.Loss))
 	row.Unfinished = curve.IsStillFalling()
-	row.Trainable, row.Share = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
+	row.Trainable, row.Fraction = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
 	row.Forgetting = r.Forgets()
 	row.Steps, row.BytesPerStep = cmp.Or(r.BestStep, r.Steps), r.BytesPerStep
 	row.Seconds = max(row.Seconds, r.Seconds)

@@ -99,7 +99,7 @@ func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest
 		}
 	}
 	slices.Sort(steps)
-	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; a stretch can begin after the steps %v "+
+	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; you can start from steps %v "+
 		"(the recipe's save_steps and save_total_limit keep more)", x.From, slices.Compact(steps)))
 }
 

@@ -26,12 +26,12 @@ func (x *reproduction) compareData(ctx context.Context, hash string) error {
 	files := changedFiles(corpus.FileHashes(), x.run.Origin.DataFiles)
 	switch {
 	case hash == x.run.DataSHA256 && files != nil:
-		x.result.warn("%s has changed, but only where the training does not read it", strings.Join(files, ", "))
+		x.result.warn("%s has changed, but only in parts that training does not read", strings.Join(files, ", "))
 	case hash == x.run.DataSHA256 || sameExamples: // if the tokens differ, the base model or a setting explains it
 	case files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes()): // so does a setting for another split
 	default:
 		what := cmp.Or(strings.Join(files, ", "), "the data")
-		x.result.add(Data, "%s has other records than the run's%s", what, x.describeRows(ctx))
+		x.result.add(Data, "%s has different records from the run's%s", what, x.describeRows(ctx))
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func (x *reproduction) describeRows(ctx context.Context) string {
 	}
 	then, err := x.openRunsShard(ctx)
 	if err != nil {
-		return fmt.Sprintf("; which is not known without the run's %s (%v)", run.DataFile, err)
+		return fmt.Sprintf("; which ones is unknown without the run's %s (%v)", run.DataFile, err)
 	}
 	defer then.Close()
 	return ": " + x.changedRows(then) + x.describeFirstBatch(then)
@@ -93,7 +93,7 @@ func (x *reproduction) changedRows(then *shard.Set) string {
 	lost := english.Plural(gone, "row", "") + " of the run " + english.PluralWord(gone, "is", "are") + " gone"
 	switch n := len(places); {
 	case n == 0 && gone == 0:
-		return "the texts and labels are the same, but not their order, their groups, or which are held out"
+		return "the texts and labels are the same, but not their order, their groups, or the validation split"
 	case n == 0:
 		return lost
 	case n > maxPlaces:
@@ -135,12 +135,12 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 	}
 	step := firstOtherBatch([2]*shard.Set{then, now}, samplers, x.want.last())
 	if step == 0 {
-		return "; no step of the run gets another batch"
+		return "; no step of the run gets a different batch"
 	}
 	if x.plan.Spec.TargetScale == x.recorded.TargetScale {
 		x.result.differsAt(step)
 	}
-	return fmt.Sprintf("; step %d is the first with another batch", step)
+	return fmt.Sprintf("; step %d is the first with a different batch", step)
 }
 
 // firstOtherBatch returns the first step up to last, from 1, in which two sets give a lane different rows; 0: none.

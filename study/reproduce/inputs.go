@@ -14,7 +14,7 @@ import (
 	"carillon/run"
 )
 
-// compareInputs names the causes that are known before the training.
+// compareInputs names the causes that are known before training.
 func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err := os.MkdirAll(x.Out, 0o755); err != nil {
 		return err
@@ -75,17 +75,17 @@ func (x *reproduction) compareSettings() {
 	})
 	if len(diff) > 0 {
 		x.result.Step = 0 // a setting may matter from any step on
-		x.result.add(Recipe, "%s gives other settings than %s has: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
+		x.result.add(Recipe, "%s gives different settings from %s: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
 	}
 }
 
-// explainIdentity names the cause if the job is another one, although no input is known to differ.
+// explainIdentity names the cause if the job has a different identity, although no input is known to differ.
 func (x *reproduction) explainIdentity(dataHash string) {
 	if dataHash != x.run.DataSHA256 {
-		x.result.add(Version, "the same examples give other tokens; %s", x.versions())
+		x.result.add(Version, "the same examples give different tokens; %s", x.versions())
 		return
 	}
-	x.result.add(Version, "the same inputs and settings make another job; %s", x.versions())
+	x.result.add(Version, "the same inputs and settings give a different job identity; %s", x.versions())
 }
 
 func (x *reproduction) versions() string {

@@ -47,7 +47,7 @@ type Options struct {
 // ErrInputs is in the chain of Run's error if the run's recipe cannot be planned.
 var ErrInputs = errors.New("the run cannot be planned again")
 
-// reproduction is a comparison under way.
+// reproduction is a comparison in progress.
 type reproduction struct {
 	Options
 	env      carillon.Env
@@ -89,7 +89,7 @@ func newDir(runDir, out string) (string, error) {
 		return len(entries) == 0
 	}
 	if out != "" && !isFree(out) {
-		return "", job.BadInput(fmt.Errorf("%s is not empty; expected a new directory", out))
+		return "", job.BadInput(fmt.Errorf("%s is not empty; choose a new directory", out))
 	}
 	runDir, err := filepath.Abs(runDir)
 	if out != "" || err != nil {
@@ -116,7 +116,7 @@ func (x *reproduction) readRun(ctx context.Context) error {
 	case !x.run.IsFitted():
 		return x.chooseSteps(ctx)
 	case x.From > 0 || x.Steps > 0:
-		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it is reproduced as a whole", x.run.Method))
+		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it can only be reproduced in full", x.run.Method))
 	}
 	_, err = x.run.Result()
 	return err

@@ -28,7 +28,7 @@ type Result struct {
 
 	Step       uint64  `json:"differs_at,omitempty"` // the first step that is known to differ; 0: none, or unknown
 	Earliest   uint64  `json:"earliest,omitempty"`   // if steps before Step have no digest: the first of those
-	Difference string  `json:"difference,omitempty"` // what a training has shown
+	Difference string  `json:"difference,omitempty"` // what retraining has shown
 	Causes     []Cause `json:"causes,omitempty"`     // at least one, unless Equal
 
 	Warnings []string `json:"warnings,omitempty"`
@@ -69,7 +69,7 @@ func (r *Result) differsAt(step uint64) {
 	}
 }
 
-// Document returns the result for people.
+// Document returns the human-readable result.
 func (r *Result) Document() report.Document {
 	s := report.Section{Text: r.sameness(), Warnings: r.Warnings, Chart: r.chart(), Picture: PictureFile}
 	if !r.Equal {

@@ -137,7 +137,7 @@ func (x *reproduction) train(ctx context.Context) error {
 	return nil
 }
 
-// withoutStop returns nil for the error that invites to resume.
+// withoutStop returns nil for the error that suggests resuming.
 func withoutStop(err error) error {
 	if errors.Is(err, carillon.ErrStopped) {
 		return nil
@@ -188,7 +188,7 @@ func (x *reproduction) compareResult(again *run.Run) {
 	}
 }
 
-// explainResult is explain for equal steps with another result. The keys that make a result of the steps are no part of
+// explainResult is explain for equal steps with another result. The keys that make a result of the steps are not part of
 // a job's identity.
 func (x *reproduction) explainResult(again *run.Run) {
 	then := x.recorded
@@ -200,7 +200,7 @@ func (x *reproduction) explainResult(again *run.Run) {
 	}
 }
 
-// explain names the causes of a difference between two trainings with the same inputs.
+// explain names the causes of a difference between two runs with the same inputs.
 func (x *reproduction) explain(again *run.Run) {
 	r, now, then := x.result, again.Origin, x.run.Origin
 	switch {
@@ -217,7 +217,7 @@ func (x *reproduction) explain(again *run.Run) {
 	}
 	if r.Causes == nil {
 		r.add(Record,
-			"no input, version or backend is known to differ: the run's record was changed, or one of the machines has computed wrongly")
+			"no input, version or backend is known to differ: the run's record was changed, or a machine computed a wrong result")
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"carillon/run/report"
 )
 
-// Document returns the table for people.
+// Document returns the human-readable table.
 func (t *Table) Document() report.Document {
 	m := metrics.Named(t.Metric)
 	return report.Document{Title: "Sweep", Sections: []report.Section{
@@ -81,7 +81,7 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	return append(cells, fmt.Sprintf("%+.3f", *r.Forgets))
 }
 
-// chart shows each trial's way through the rungs, or with one rung each trial's score.
+// chart shows each trial's progress through the rungs, or with one rung each trial's score.
 func (t *Table) chart(m metrics.Metric) *report.Chart {
 	c := &report.Chart{X: "% of a trial's steps", Y: m.Name}
 	for i, r := range t.Rows {
@@ -111,11 +111,11 @@ func (t *Table) verdict(m metrics.Metric) []string {
 	}
 	if w.Test == nil {
 		lines = append(lines,
-			"That score is optimistic, because the same examples have chosen the winner. "+
-				"For a fair one, keep a test set aside: test_datasets.")
+			"That score is optimistic, because the same examples were used to select the winner. "+
+				"For an unbiased one, keep a test set aside: test_datasets.")
 	} else {
 		lines = append(lines,
-			fmt.Sprintf("On the test set, which has taken no part in that choice, it has %s.", m.Describe(w.Test.Estimate)))
+			fmt.Sprintf("On the test set, which was not used for selection, it has %s.", m.Describe(w.Test.Estimate)))
 	}
 	if w.Run != "" {
 		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
@@ -146,12 +146,13 @@ func (t *Table) warnings() (all []string) {
 	}
 	if t.TestTrained > 0 {
 		all = append(all,
-			fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials have had them: "+
+			fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials were trained on them: "+
 				"remove them for a fair score", t.TestTrained))
 	}
 	if t.Winner.TestChooses {
 		all = append(all,
-			"with load_best_model_at_end the test set has chosen the winner's best state, so its score there is a little optimistic too")
+			"with load_best_model_at_end the test set was used to select the winner's best checkpoint, "+
+				"so its score there is a little optimistic too")
 	}
 	return all
 }

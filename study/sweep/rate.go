@@ -48,7 +48,7 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 	return carillon.NewPlan(ctx, env, recipe)
 }
 
-// shortRun returns the changes for a job of rateSteps, with the batches of the whole one.
+// shortRun returns the changes for a job of rateSteps, with the batches of the full job.
 func shortRun(s job.Spec) []string {
 	changes := []string{
 		fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("micro_batch_size=", s.MicroBatchSize), "eval_steps=0",

@@ -11,7 +11,7 @@ import (
 
 // The ways to search.
 const (
-	Halving = "halving" // many settings begin, and only the best go on (Jamieson and Talwalkar, AISTATS 2016)
+	Halving = "halving" // many settings begin, and only the best continue (Jamieson and Talwalkar, AISTATS 2016)
 	Grid    = "grid"    // all combinations, each to its end
 	Random  = "random"  // random settings, each to its end (Bergstra and Bengio, JMLR 13, 2012)
 )
@@ -22,12 +22,12 @@ const (
 	// reduction is the factor by which each rung of Halving has fewer trials. With its usual budget, Halving takes that
 	// much less than all its trials to their end.
 	reduction = 3
-	// maxPerRun is the largest number of trials that share the steps of one whole run: with more, the first rung is too
+	// maxPerRun is the largest number of trials that share the steps of one full run: with more, the first rung is too
 	// short to judge them.
 	maxPerRun = 6
 )
 
-// Rung is a round of a sweep: so many trials train until a share of their steps.
+// Rung is a round of a sweep: this number of trials train up to a fraction of their steps.
 type Rung struct {
 	Trials int     `json:"trials"`
 	Until  float64 `json:"until"`
@@ -51,7 +51,7 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 	ranges := len(slices.DeleteFunc(slices.Clone(c.Space), func(d Dimension) bool { return d.Values != nil }))
 	switch fits := c.Space.gridSize(2) <= min(limit, maxTrials); {
 	case c.Search == Grid && !fits:
-		return nil, fmt.Errorf("the grid has more than %d settings: expected fewer values, a larger budget, or the search %s or %s",
+		return nil, fmt.Errorf("the grid has more than %d settings: use fewer values, a larger budget, or the search %s or %s",
 			limit, Halving, Random)
 	case c.Search == Grid, c.Search == Halving && fits && (ranges == 0 || ranges == 1 && c.Space.gridSize(3) <= usual):
 		return c.Space.grid(usual), nil
@@ -59,7 +59,7 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 	return c.Space.sample(min(usual, maxTrials), seed), nil
 }
 
-// halve returns the rungs of n trials that take as many steps as budget whole runs, which is more than 1. Each rung is
+// halve returns the rungs of n trials that take as many steps as budget full runs, which is more than 1. Each rung is
 // longer than the one before by the same factor, and the last one has two trials if that is at most half the budget.
 func halve(n int, budget float64) []Rung {
 	rungs := []Rung{{n, 1}}
@@ -86,7 +86,7 @@ func shorten(rungs []Rung, factor float64) []Rung {
 	return rungs
 }
 
-// cost returns the steps of all rungs, in whole runs.
+// cost returns the steps of all rungs, in full runs.
 func cost(rungs []Rung) (sum float64) {
 	before := 0.0
 	for _, r := range rungs {

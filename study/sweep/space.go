@@ -16,11 +16,11 @@ type Dimension struct {
 	Key       string
 	Values    []string // nil: the range
 	Low, High float64
-	Whole     bool // the range has only whole numbers
+	Whole     bool // the range has only integers
 }
 
-// ParseDimension reads key=a,b,c or key=low..high. A value that is a list itself stands in brackets. A range has whole
-// numbers if both ends are written so, and a logarithmic scale if the upper end is at least ten times the lower.
+// ParseDimension reads key=a,b,c or key=low..high. A value that is a list itself stands in brackets. A range has
+// integers if both ends are written so, and a logarithmic scale if the upper end is at least ten times the lower.
 func ParseDimension(text string) (Dimension, error) {
 	key, values, _ := strings.Cut(text, "=")
 	d := Dimension{Key: key}

@@ -3,10 +3,10 @@
 // # How
 //
 // The settings to try and the rungs follow from the Config and the recipe's seed. Each rung trains its trials until a
-// share of their steps, with package trial, and the best go on from their checkpoints. So the winner has the bits of its
+// fraction of their steps, with package trial, and the best continue from their checkpoints. So the winner has the bits of its
 // recipe trained alone, and the table is the same on any number of machines.
 //
-// If the recipe has test_datasets, they take no part in the choice: the trials hold out some training examples, and only
+// If the recipe has test_datasets, they are not used for selection: the trials hold out some training examples, and only
 // the winner is trained on all, and scored on the test set.
 //
 // # Failure
@@ -40,7 +40,7 @@ type Config struct {
 	trial.Config // Dir "": the recipe's output_dir followed by -sweep. It must have no TimeLimit
 	Space        Space
 	Search       string // Halving, Grid or Random; "": Halving
-	// Budget is the number of whole runs whose steps the trials share. With 0, a range gives twelve trials, and Halving
+	// Budget is the number of full runs whose steps the trials share. With 0, a range gives twelve trials, and Halving
 	// takes a third of the steps of all.
 	Budget float64
 }
@@ -56,7 +56,7 @@ func (c Config) Validate() error {
 	case !slices.Contains([]string{"", Halving, Grid, Random}, c.Search):
 		return fmt.Errorf("search %q: expected %s, %s or %s", c.Search, Halving, Grid, Random)
 	case c.Budget != 0 && !(c.Budget >= 2 && c.Budget <= maxTrials):
-		return fmt.Errorf("budget %v: expected a number of whole runs from 2 to %d", c.Budget, maxTrials)
+		return fmt.Errorf("budget %v: expected a number of full runs from 2 to %d", c.Budget, maxTrials)
 	case len(c.Space) == 0:
 		return errors.New("there is nothing to try")
 	case c.TimeLimit != 0:
@@ -65,7 +65,7 @@ func (c Config) Validate() error {
 	for i, d := range c.Space {
 		switch key, _, _ := strings.Cut(d.Key, "."); {
 		case slices.ContainsFunc(c.Space[:i], func(other Dimension) bool { return other.Key == d.Key }):
-			return fmt.Errorf("%s is named twice; expected all its values in one list", d.Key)
+			return fmt.Errorf("%s is named twice; put all its values in one list", d.Key)
 		case slices.Contains(fixedKeys, key):
 			return fmt.Errorf("%s decides what is measured, so it must be the same in all trials", d.Key)
 		case !job.IsInIdentity(key):
@@ -75,7 +75,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// sweep is a search under way.
+// sweep is a search in progress.
 type sweep struct {
 	*trial.Series
 	space Space
@@ -97,7 +97,7 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (*
 	return &s.table, s.Publish(&s.table)
 }
 
-// withoutTestSet returns the changes that keep test_datasets out of the choice.
+// withoutTestSet returns the changes that keep test_datasets out of the selection.
 func withoutTestSet(p *carillon.Plan) []string {
 	if p.Spec.TestDatasets == nil {
 		return nil
@@ -156,7 +156,7 @@ func (s *sweep) loadProgress() error {
 	if !slices.EqualFunc(saved, s.table.Rows, func(a, b Row) bool {
 		return a.Trial == b.Trial && slices.Equal(a.Settings, b.Settings) && len(a.Rungs) <= len(s.table.Rungs)
 	}) {
-		return job.BadInput(fmt.Errorf("%s has other trials than this sweep: choose another output directory, or remove it",
+		return job.BadInput(fmt.Errorf("%s has the trials of a different sweep: choose another output directory, or remove it",
 			s.Path(progressFile)))
 	}
 	s.table.Rows = saved
@@ -185,7 +185,7 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	switch {
 	case len(row.Rungs) > rung || row.Failed != "":
 		return nil
-	case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or makes no steps
+	case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or has no steps
 		row.Rungs = append(row.Rungs, row.Rungs[rung-1])
 		return nil
 	}

@@ -27,7 +27,7 @@ type Row struct {
 	Trial    string   `json:"trial"`                // its folder
 	Settings []string `json:"settings"`             // key=value
 	Rungs    []Stage  `json:"rungs"`                // those that it has finished
-	Steps    uint64   `json:"steps"`                // of the whole trial, in all folds
+	Steps    uint64   `json:"steps"`                // of the full trial, in all folds
 	Forgets  *float64 `json:"forgetting,omitempty"` // the growth of its loss on the watched text, in the last fold
 	Failed   string   `json:"failed,omitempty"`
 }
@@ -35,11 +35,11 @@ type Row struct {
 // Stage is a trial at the end of a rung.
 type Stage struct {
 	trial.Score
-	Steps uint64 `json:"steps"`           // made so far, in all folds
-	Ended bool   `json:"ended,omitempty"` // it has no more to make
+	Steps uint64 `json:"steps"`           // run so far, in all folds
+	Ended bool   `json:"ended,omitempty"` // it has no more steps to run
 }
 
-// Winner is what became of the first row.
+// Winner is the final run of the first row.
 type Winner struct {
 	Recipe string `json:"recipe,omitempty"` // with all settings
 	Run    string `json:"run,omitempty"`    // the directory in which it was trained
@@ -84,7 +84,7 @@ func (r *Row) describe(m metrics.Metric) string {
 	return fmt.Sprintf("%s, %s: %s", r.Trial, strings.Join(r.Settings, " "), cmp.Or(r.Failed, outcome))
 }
 
-// entrants returns the trials that train in a rung: the best of the rung before. Of equal ones the first go on.
+// entrants returns the trials that train in a rung: the best of the rung before. Of equal ones the first continue.
 func (t *Table) entrants(rung int) (rows []*Row) {
 	for i := range t.Rows {
 		if len(t.Rows[i].Rungs) >= rung {

@@ -80,7 +80,9 @@ func (v *CrossValidation) sections() []report.Section {
 		report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions,
 	})
 	if v.Optimistic {
-		s.Warnings = []string{"the score is optimistic: with load_best_model_at_end, each fold has also chosen the state that it scores"}
+		s.Warnings = []string{
+			"the score is optimistic: with load_best_model_at_end, each fold was also used to select the checkpoint that it scores",
+		}
 	}
 	return []report.Section{s, v.doubts()}
 }

@@ -46,7 +46,7 @@ func (s Score) Compare(other Score, m metrics.Metric) int {
 	return cmp.Or(cmp.Compare(m.Gain(s.Value, other.Value), 0), cmp.Compare(other.Loss, s.Loss))
 }
 
-// Margin returns the difference of two scores that chance alone exceeds in one of twenty cases.
+// Margin returns the smallest difference between two scores that is significant at p = 0.05.
 func (s Score) Margin(other Score, m metrics.Metric) float64 {
 	if s.Outcomes != nil && other.Outcomes != nil {
 		return s.Outcomes.Margin(other.Outcomes, m)

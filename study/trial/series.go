@@ -42,10 +42,10 @@ type Series struct {
 }
 
 // Open begins a series of trials of a plan's recipe, or continues it. question is what else must be the same when it is
-// resumed, for people. common are changes for all trials.
+// resumed, in words. common are changes for all trials.
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
 	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: env, env: quiet(env, p.Report().Warnings())}
-	s.common = slices.Concat(common, s.holdingOut())
+	s.common = slices.Concat(common, s.validationChanges())
 	if cfg.Folds == 0 && p.Report().Validation == 0 {
 		return nil, job.BadInput(eval.ErrNoValidationSet)
 	}
@@ -65,8 +65,8 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 	})
 }
 
-// holdingOut returns the changes that give all trials the same metric and validation examples, and all folds the same labels.
-func (s *Series) holdingOut() []string {
+// validationChanges returns the changes that give all trials the same metric and validation examples, and all folds the same labels.
+func (s *Series) validationChanges() []string {
 	changes := []string{"metric_for_best_model=" + cmp.Or(s.Plan.Spec.MetricForBestModel, s.choosingMetric())}
 	if s.Folds == 0 {
 		return changes

@@ -24,10 +24,10 @@ type Study struct {
 // StudyDir is the folder of a study in its run's directory.
 const StudyDir = "study"
 
-// OpenStudy is Open for a study with cfg.Folds, or shares as ParseShares returns them, or both. It continues what the
+// OpenStudy is Open for a study with cfg.Folds, or fractions as ParseShares returns them, or both. It continues what the
 // plan's directory has of it.
-func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, shares []float64) (_ *Series, err error) {
-	if p.Spec.TrainShare > 0 && shares != nil {
+func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, fractions []float64) (_ *Series, err error) {
+	if p.Spec.TrainShare > 0 && fractions != nil {
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
 	}
 	cfg.Dir, cfg.Resume = filepath.Join(p.Spec.OutputDir, StudyDir), true
@@ -55,7 +55,7 @@ func UnfinishedStudies(dir string) (all []string) {
 }
 
 // asBegun returns the plan of a resumed run's recipe as its user wrote it. The one beside the run has all settings, but
-// a share of the data may need others.
+// a fraction of the data may need others.
 func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon.Plan, error) {
 	recipe := p.Recipe
 	if r, err := carillon.OpenRun(p.Spec.OutputDir); err == nil {
@@ -70,15 +70,15 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 	return carillon.NewPlan(ctx, quiet(env, nil), recipe)
 }
 
-// Study trains the folds and the shares. whole is the run of the recipe itself, which is not trained again.
-func (s *Series) Study(ctx context.Context, whole *carillon.Run, shares []float64) (*Study, error) {
+// Study trains the folds and the fractions. full is the run of the recipe itself, which is not trained again.
+func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
 	study := &Study{Dir: s.Dir}
-	all, err := s.runWhole(ctx, whole)
+	all, err := s.runFull(ctx, full)
 	if err == nil && s.Folds > 0 {
 		study.CrossValidation, err = s.crossValidation(ctx, all)
 	}
-	if err == nil && shares != nil {
-		study.LearningCurve, err = s.learningCurve(ctx, shares, all)
+	if err == nil && fractions != nil {
+		study.LearningCurve, err = s.learningCurve(ctx, fractions, all)
 	}
 	if err != nil {
 		return nil, err
@@ -86,34 +86,34 @@ func (s *Series) Study(ctx context.Context, whole *carillon.Run, shares []float6
 	return study, s.Publish(study)
 }
 
-// runWhole returns the trial with all training examples.
-func (s *Series) runWhole(ctx context.Context, whole *carillon.Run) (Result, error) {
+// runFull returns the trial with all training examples.
+func (s *Series) runFull(ctx context.Context, full *carillon.Run) (Result, error) {
 	if s.Folds > 0 {
 		return s.Run(ctx, Trial{})
 	}
 	score, err := s.Measure(ctx, Trial{}, func(p *carillon.Plan) (*carillon.Result, error) {
-		return s.Evaluate(ctx, p, whole.Export, eval.Options{})
+		return s.Evaluate(ctx, p, full.Export, eval.Options{})
 	})
-	return Result{Score: score, Runs: []*carillon.Run{whole}}, err
+	return Result{Score: score, Runs: []*carillon.Run{full}}, err
 }
 
-func (s *Series) learningCurve(ctx context.Context, shares []float64, all Result) (*LearningCurve, error) {
+func (s *Series) learningCurve(ctx context.Context, fractions []float64, all Result) (*LearningCurve, error) {
 	c := &LearningCurve{Metric: s.Metric.Key}
-	for _, share := range shares[:len(shares)-1] {
-		r, err := s.Run(ctx, Trial{Name: fmt.Sprint("share-", share), Changes: []string{fmt.Sprint("train_share=", share)}})
+	for _, fraction := range fractions[:len(fractions)-1] {
+		r, err := s.Run(ctx, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
 		if err != nil {
-			return nil, fmt.Errorf("share %v: %w", share, err)
+			return nil, fmt.Errorf("fraction %v: %w", fraction, err)
 		}
-		c.add(share, r)
+		c.add(fraction, r)
 	}
 	c.add(1, all)
 	c.Verdict = c.judge()
 	return c, nil
 }
 
-// Document returns the study for people.
+// Document returns the human-readable study.
 func (s *Study) Document() report.Document {
-	d := report.Document{Title: "What the data gives"}
+	d := report.Document{Title: "Cross-validation and learning curve"}
 	if s.CrossValidation != nil {
 		d.Sections = s.CrossValidation.sections()
 	}

@@ -4,8 +4,8 @@
 // # How
 //
 // A trial is the recipe with some keys changed, so it is an ordinary job with its own run: it has the bits of that recipe
-// trained alone, on any Runner. With folds it is one job for each fold. A trial can pause after a share of its steps,
-// and go on later.
+// trained alone, on any Runner. With folds it is one job for each fold. A trial can pause after a fraction of its steps,
+// and continue later.
 //
 // # Failure
 //
@@ -35,14 +35,14 @@ import (
 type Trial struct {
 	Name    string   // its folder
 	Changes []string // key=value
-	Until   float64  // the share of its steps after which it pauses; 0: it does not
+	Until   float64  // the fraction of its steps after which it pauses; 0: it does not
 }
 
 // Result is a trial that has ended or paused.
 type Result struct {
 	Score
 	Plan  *carillon.Plan  // of the first fold
-	Steps uint64          // of the whole trial, in all folds
+	Steps uint64          // of the full trial, in all folds
 	Runs  []*carillon.Run // one for each fold
 }
 
@@ -125,7 +125,7 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 	return p, err
 }
 
-// train trains one job for a share of its steps, and evaluates it.
+// train trains one job for a fraction of its steps, and evaluates it.
 func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r *carillon.Run, outcomes *carillon.Result, err error) {
 	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
 	p.Resume = err == nil
@@ -144,22 +144,22 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	r, err = carillon.Train(limited, s.env, p, o)
 	switch {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
-		err = fmt.Errorf("no step was made within the budget of %v", s.TimeLimit)
+		err = fmt.Errorf("no step was completed within the budget of %v", s.TimeLimit)
 	case err == nil && outcomes == nil && p.Report().Validation > 0:
 		err = cmp.Or(ctx.Err(), fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated))
 	}
 	return r, outcomes, err
 }
 
-// pauseOf returns the step after a share of a plan's steps, or 0 if that is the last one.
-func pauseOf(p *carillon.Plan, share float64) uint64 {
-	if step := max(1, uint64(share*float64(p.Steps()))); share > 0 && step < p.Steps() {
+// pauseOf returns the step after a fraction of a plan's steps, or 0 if that is the last one.
+func pauseOf(p *carillon.Plan, fraction float64) uint64 {
+	if step := max(1, uint64(fraction*float64(p.Steps()))); fraction > 0 && step < p.Steps() {
 		return step
 	}
 	return 0
 }
 
-// runnerFor returns where a job makes the steps after one, until a pause. Each drill happens in the stretch that has its step.
+// runnerFor returns where a job runs its steps in (after, pause]. Only the drills in that range are kept.
 func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runner {
 	local, isLocal := s.Runner.(carillon.Local)
 	switch {

@@ -30,7 +30,7 @@ func compareFiles(got, want map[string]string, fetched bool) (f Files) {
 		switch {
 		case got[name] == want[name]:
 			list = &f.Equal
-		case want[name] == "" && isForPeople(name), got[name] == "" && fetched && !hub.IsModelFile(name):
+		case want[name] == "" && isDocumentation(name), got[name] == "" && fetched && !hub.IsModelFile(name):
 			list = &f.NotChecked
 		case want[name] == "":
 			list = &f.Added
@@ -42,7 +42,7 @@ func compareFiles(got, want map[string]string, fetched bool) (f Files) {
 	return f
 }
 
-func isForPeople(name string) bool {
+func isDocumentation(name string) bool {
 	return slices.ContainsFunc([]string{"README", "LICENSE", "."}, func(start string) bool { return strings.HasPrefix(name, start) })
 }
 
@@ -70,10 +70,10 @@ func listed(what string, names []string) []string {
 	return []string{what + ": " + strings.Join(names, ", ")}
 }
 
-// checkRun compares the weights with the run's record, which notices a whole other model in the result's place.
+// checkRun compares the weights with the run's record, which notices an entirely different model in the result's place.
 func (r *Result) checkRun(name string) {
 	record, err := run.Open(name)
-	if err != nil { // it is no run
+	if err != nil { // it is not a run
 		return
 	}
 	switch got, err := export.WeightsSHA256(record.Export); {

@@ -27,7 +27,7 @@ type Server struct {
 // Errors about a server, for errors.Is.
 var (
 	ErrWhichModel = errors.New("the server's name for the model is needed")
-	ErrRefused    = errors.New("the server wants another API key")
+	ErrRefused    = errors.New("the server requires a different API key")
 )
 
 const (

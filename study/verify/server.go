@@ -18,7 +18,7 @@ const Margin = 0.7
 
 const (
 	checkedTokens = 32 // of each answer
-	spareTokens   = 4  // the server writes more, so that an answer which ends earlier has ended by itself
+	spareTokens   = 4  // the server generates more, so that an answer which ends earlier has ended by itself
 )
 
 // Answer is a server's answer to a probe.
@@ -33,7 +33,7 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *carillon.Model
 	room, err := tuned.Room()
 	switch {
 	case err != nil:
-		return fmt.Errorf("OpenAI's protocol is for models that write text: %v", err)
+		return fmt.Errorf("OpenAI's protocol is for generative models: %v", err)
 	case !r.Passed:
 		r.warn("the server is not asked: its answers would be checked by a model that has failed")
 		return nil
@@ -98,7 +98,7 @@ func (r *Result) compareWithBase(ctx context.Context, tuned eval.Prober, texts [
 		return err
 	case check.Passed && wrong == 0:
 		r.warn("the probes cannot tell the model from its base, which would pass too; " +
-			"the recipe's key probes takes questions that are closer to the task")
+			"set the recipe's probes to questions that are closer to the task")
 	case check.Passed:
 		check.Text += fmt.Sprintf("; the base model would fail %d", wrong)
 	case wrong == 0:

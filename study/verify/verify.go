@@ -87,7 +87,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 	return r, r.checkModel(ctx, env, want, o)
 }
 
-// checkModel makes the checks that need the model in memory.
+// checkModel runs the checks that need the model in memory.
 func (r *Result) checkModel(ctx context.Context, env carillon.Env, want eval.Reference, o Options) error {
 	if want.Probes == nil && o.Server.URL != "" {
 		return fmt.Errorf("%s has no probes to ask a server: %s", r.Model, want.NoProbes)
@@ -160,7 +160,7 @@ func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.R
 	return nil
 }
 
-// farthest returns the probe whose outputs are farthest from the wanted ones, and the distance as Tolerance measures it.
+// farthest returns the probe whose outputs are farthest from the expected ones, and the distance as Tolerance measures it.
 func farthest(got, want []eval.Probe) (probe int, distance float64) {
 	for i, w := range want {
 		if len(got[i].Outputs) != len(w.Outputs) {
@@ -176,7 +176,7 @@ func farthest(got, want []eval.Probe) (probe int, distance float64) {
 	return probe, distance
 }
 
-// Document returns the result for people.
+// Document returns the human-readable result.
 func (r *Result) Document() report.Document {
 	s := report.Section{Warnings: r.Warnings, Table: r.wrongAnswers()}
 	for _, c := range r.Checks {

@@ -11,53 +11,53 @@ import (
 	"carillon/run/report"
 )
 
-// LearningCurve is a recipe's score with growing shares of its training examples. The validation examples stay the same.
+// LearningCurve is a recipe's score with growing fractions of its training examples. The validation examples stay the same.
 type LearningCurve struct {
-	Metric  string  `json:"metric"`
-	Points  []Share `json:"points"`  // ascending; at least two
-	Verdict string  `json:"verdict"` // whether more data would help
+	Metric  string     `json:"metric"`
+	Points  []Fraction `json:"points"`  // ascending; at least two
+	Verdict string     `json:"verdict"` // whether more data would help
 }
 
-// Share is a point of a learning curve.
-type Share struct {
-	Share    float64 `json:"share"`
+// Fraction is a point of a learning curve.
+type Fraction struct {
+	Fraction float64 `json:"share"`
 	Examples int     `json:"training_examples"` // with folds, their mean
 	Score    Score   `json:"score"`
 }
 
 // ParseShares reads a list such as 0.25,0.5,1. The result is ascending, and ends with 1.
 func ParseShares(list string) ([]float64, error) {
-	shares := []float64{1}
+	fractions := []float64{1}
 	for item := range strings.SplitSeq(list, ",") {
 		x, err := strconv.ParseFloat(strings.TrimSpace(item), 64)
 		if err != nil || !(x > 0 && x <= 1) {
-			return nil, fmt.Errorf("%q; expected shares above 0 and up to 1, such as 0.25,0.5,1", item)
+			return nil, fmt.Errorf("%q; expected fractions above 0 and up to 1, such as 0.25,0.5,1", item)
 		}
-		shares = append(shares, x)
+		fractions = append(fractions, x)
 	}
-	shares = slices.Compact(slices.Sorted(slices.Values(shares)))
-	if len(shares) == 1 {
-		return nil, fmt.Errorf("%q; expected a share below 1 too, as in 0.25,0.5,1", list)
+	fractions = slices.Compact(slices.Sorted(slices.Values(fractions)))
+	if len(fractions) == 1 {
+		return nil, fmt.Errorf("%q; expected a fraction below 1 too, as in 0.25,0.5,1", list)
 	}
-	return shares, nil
+	return fractions, nil
 }
 
-func (c *LearningCurve) add(share float64, r Result) {
+func (c *LearningCurve) add(fraction float64, r Result) {
 	examples := 0
 	for _, run := range r.Runs {
 		examples += run.Examples.Train
 	}
-	c.Points = append(c.Points, Share{share, examples / len(r.Runs), r.Score})
+	c.Points = append(c.Points, Fraction{fraction, examples / len(r.Runs), r.Score})
 }
 
-// negligible is a gain that is not worth more data: a point of a share, or this share of another score.
+// negligible is a gain that is not worth more data: one percentage point, or this fraction of another score.
 const negligible = 0.01
 
-// judge says whether more data would help. It compares all the data with the largest share that is at most half of it.
+// judge says whether more data would help. It compares all the data with the largest fraction that is at most half of it.
 func (c *LearningCurve) judge() string {
 	m, last, half := metrics.Named(c.Metric), c.Points[len(c.Points)-1], c.Points[0]
 	for _, p := range c.Points {
-		if p.Share <= 0.5 {
+		if p.Fraction <= 0.5 {
 			half = p
 		}
 	}
@@ -84,9 +84,9 @@ func (c *LearningCurve) section() report.Section {
 		Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg",
 		Chart: &report.Chart{X: "training examples", Y: m.Name},
 	}
-	s.Table = &report.Table{Head: []string{"share", "training examples", m.Name + " (95 % interval)"}}
+	s.Table = &report.Table{Head: []string{"fraction", "training examples", m.Name + " (95 % interval)"}}
 	for _, p := range c.Points {
-		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Share), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
+		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Fraction), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
 		s.Chart.Ticks = append(s.Chart.Ticks, float64(p.Examples))
 		points.Points = append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
 	}
