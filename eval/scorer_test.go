@@ -34,3 +34,13 @@ func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
 		}
 	}
 }
+
+func TestClassesThatDifferByCaseStayApart(t *testing.T) {
+	r := &Result{Task: job.SeqCls, Labels: []string{"US", "us"}, predictionsOnly: true, Outcomes: []Outcome{
+		{target: 0, Prediction: Prediction{Class: "US"}},
+		{target: 1, Prediction: Prediction{Class: "us"}},
+	}}
+	if got := r.Scores().Values["accuracy"]; got != 1 {
+		t.Errorf("accuracy %v; expected 1", got)
+	}
+}

@@ -71,7 +71,7 @@ func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
 
 // numberOf returns the number of a class. All unknown classes have the one after the last.
 func (r *Result) numberOf(class string) int {
-	if i := slices.IndexFunc(r.Labels, func(name string) bool { return strings.EqualFold(name, strings.TrimSpace(class)) }); i >= 0 {
+	if i := classOf(strings.TrimSpace(class), r.Labels); i >= 0 {
 		return i
 	}
 	return len(r.Labels)
