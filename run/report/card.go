@@ -139,7 +139,8 @@ func settingsOf(spec job.Spec) (string, error) {
 	all := keys.Content[0]
 	private := map[string]bool{
 		"datasets": true, "test_datasets": true, "output_dir": true, "store": true, "init_from": true, "base_model": true, "nodes": true,
-		"min_nodes": true, "max_nodes": true, "watch": true, "probes": true, "chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja"),
+		"min_nodes": true, "max_nodes": true, "watch": true, "probes": true,
+		"chat_template": strings.HasSuffix(spec.ChatTemplate, ".jinja"),
 	}
 	kept := all.Content[:0]
 	for i := 0; i+1 < len(all.Content); i += 2 {

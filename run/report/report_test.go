@@ -52,7 +52,7 @@ func TestWrite(t *testing.T) {
 		"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667",
 		"<summary>Settings</summary>\n<pre>method: lora &lt;&amp;&gt;",
 		"What is &lt;b&gt;?", "<dd>no idea</dd>", "Pay &lt;now&gt;", "mails.csv:7", "few &lt;examples&gt;",
-		"9 for training, 3 held out, 2 dropped",
+		"9 for training, 3 for validation, 2 dropped",
 		"1 of 4 records left out: no &lt;class&gt;", "NOT REPRODUCIBLE",
 	} {
 		if !strings.Contains(string(page), want) {

@@ -42,7 +42,8 @@ func TestLearningCurveVerdict(t *testing.T) {
 			return Score{Estimate: metrics.Estimate{Value: x, Low: x - tt.margin, High: x + tt.margin}}
 		}
 		c := LearningCurve{
-			Metric: tt.metric, Points: []Fraction{{0.25, 25, at(0)}, {0.5, 50, at(tt.half)}, {0.9, 90, at(tt.whole)}, {1, 100, at(tt.whole)}},
+			Metric: tt.metric,
+			Points: []Fraction{{0.25, 25, at(0)}, {0.5, 50, at(tt.half)}, {0.9, 90, at(tt.whole)}, {1, 100, at(tt.whole)}},
 		}
 		if got := c.judge(); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%+v: %s", tt, got)
