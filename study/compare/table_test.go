@@ -76,7 +76,7 @@ func TestAdvise(t *testing.T) {
 			[]Row{
 				{Method: "base", Baseline: true, Quality: 4.5}, {Method: "full", Quality: 3.6, Seconds: 90},
 				{Method: "lora", Quality: 3.8, Seconds: 50},
-			}, true, "full", "held-out",
+			}, true, "full", "validation loss",
 		},
 		{
 			"losses within half a percent are equal",
