@@ -148,7 +148,7 @@ func TestBadMixesAreRefused(t *testing.T) {
 		{classes, "datasets.0.replay=true", "the data of the task first"},
 		{grouped(t, 10, 10, 0, 0, 0), "balance_by=group", "it has 1 value"},
 		{classes.WithReplay(texts, 0.6).WithReplay("other", 0.4), "seed=1", "add up to 1"},
-		{classes.WithReplay(texts, 0.1), "method=feature", "uses every example once"},
+		{classes.WithReplay(classes.Spec().Datasets[0].Path, 0.1), "method=feature", "uses every example once"},
 		{classes.WithReplay(texts, 0.1), "datasets.1.type=completion", "the job is for seq_cls"},
 		{classes.WithReplay("self", 0.1), "seed=1", "set kl_weight"},
 	} {

@@ -27,10 +27,10 @@ var taskKeys = []struct {
 	{"kl_weight", func(s Spec) (any, bool) { return s.KLWeight, s.KLWeight > 0 }, "mix the earlier data into datasets instead"},
 }
 
-// CheckTaskKeys returns an error if the spec sets a key that its task does not accept. Validate calls it; call it again
-// after the task has been inferred from the data.
+// CheckTaskKeys returns an error if the spec sets a key that its task, or its method for that task, does not accept.
+// Validate checks this too; call it again after the task has been inferred from the data.
 func (s Spec) CheckTaskKeys() error {
-	if err := s.checkTaskKeys(); err != nil {
+	if err := cmp.Or(s.checkTaskKeys(), s.checkMix()); err != nil {
 		return err
 	}
 	return nil
