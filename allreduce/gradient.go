@@ -33,10 +33,12 @@ func (g *Gradient) Add(at int, x []float32) {
 
 // addToBlocks adds x at an index. It begins in block from, and ends in block to-1.
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
-	switch values := blocks(g.values, from, to); {
+	switch {
 	case allAbsent(g.exps[from:to]):
-		clear(values[:at-from*Block])
-		clear(values[at-from*Block+copy(g.values[at:], x):])
+		values, offset := blocks(g.values, from, to), at-from*Block
+		clear(values[:offset])
+		n := copy(g.values[at:], x)
+		clear(values[offset+n:])
 	case to-from > 1:
 		middle := (from + to) / 2
 		g.addToBlocks(from, middle, at, x[:middle*Block-at])

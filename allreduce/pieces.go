@@ -19,7 +19,10 @@ type Pieces struct {
 // exps.
 func Partition(exps []byte, ranks int) Pieces {
 	p := Pieces{
-		agreed: slices.Clone(exps), bounds: make([]int, ranks+1), presentBlocks: make([]int, ranks), messages: make([][]byte, ranks),
+		agreed:        slices.Clone(exps),
+		bounds:        make([]int, ranks+1),
+		presentBlocks: make([]int, ranks),
+		messages:      make([][]byte, ranks),
 	}
 	present, b := presentBlocks(exps), 0
 	for r := range ranks {

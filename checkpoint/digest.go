@@ -74,7 +74,8 @@ const sumPiece = 1 << 20
 // That sum is hashed in the background, so it must not change until the function has
 // returned.
 func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
-	pieces, hashed := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*sha256.Size), make(chan struct{})
+	pieces := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*sha256.Size)
+	hashed := make(chan struct{})
 	go func() {
 		defer close(hashed)
 		parallel.Chunks(len(canonical), sumPiece, func(from, to int) {

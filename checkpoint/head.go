@@ -101,7 +101,8 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 		if err != nil {
 			return Head{}, fmt.Errorf("%s: %w", HeadKey(id), err)
 		}
-		switch _, err = store.CompareAndSwap(ctx, HeadKey(id), tag, b); {
+		_, err = store.CompareAndSwap(ctx, HeadKey(id), tag, b)
+		switch {
 		case err == nil:
 			return to, nil
 		case !errors.Is(err, objstore.ErrStale):

@@ -120,8 +120,13 @@ func replaceHead(ctx context.Context, store objstore.Store, id job.ID, was, to H
 			return now, fmt.Errorf("job %s: HEAD has changed from %v to %v: %w", id, was, now, ErrMoved)
 		}
 		return Head{
-			Ledger: now.Ledger, Incarnation: now.Incarnation + 1, Term: now.Term, Generation: now.Generation + 1, Step: to.Step,
-			Manifest: to.Manifest, EvalDue: to.EvalDue,
+			Ledger:      now.Ledger,
+			Incarnation: now.Incarnation + 1,
+			Term:        now.Term,
+			Generation:  now.Generation + 1,
+			Step:        to.Step,
+			Manifest:    to.Manifest,
+			EvalDue:     to.EvalDue,
 		}, nil
 	})
 }

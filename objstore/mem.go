@@ -2,7 +2,6 @@ package objstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,7 +21,7 @@ type Mem struct {
 
 // PutIfAbsent implements Store.
 func (m *Mem) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
-	if err := cmp.Or(ctx.Err(), CheckKey(key)); err != nil {
+	if err := CheckCall(ctx, key); err != nil {
 		return err
 	}
 	var b bytes.Buffer
@@ -48,7 +47,7 @@ func (m *Mem) set(key string, value []byte) {
 
 // Get implements Store.
 func (m *Mem) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error) {
-	if err := cmp.Or(ctx.Err(), CheckKey(key)); err != nil {
+	if err := CheckCall(ctx, key); err != nil {
 		return nil, Info{}, err
 	}
 	m.mu.Lock()
@@ -71,7 +70,7 @@ func (m *Mem) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser,
 
 // CompareAndSwap implements Store.
 func (m *Mem) CompareAndSwap(ctx context.Context, key, old string, value []byte) (string, error) {
-	if err := cmp.Or(ctx.Err(), CheckSwap(key, value)); err != nil {
+	if err := CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
 	m.mu.Lock()
@@ -108,7 +107,7 @@ func (m *Mem) List(ctx context.Context, prefix string, fn func(key string) error
 
 // Remove implements Store.
 func (m *Mem) Remove(ctx context.Context, key string) error {
-	if err := cmp.Or(ctx.Err(), CheckKey(key)); err != nil {
+	if err := CheckCall(ctx, key); err != nil {
 		return err
 	}
 	m.mu.Lock()

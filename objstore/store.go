@@ -92,12 +92,20 @@ func badRune(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_.=+@", r)
 }
 
-// CheckSwap returns an error if the arguments of a CompareAndSwap are invalid.
-func CheckSwap(key string, value []byte) error {
+// CheckCall returns an error if ctx has ended or key is invalid. Implementations of Store call it first.
+func CheckCall(ctx context.Context, key string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return CheckKey(key)
+}
+
+// CheckSwap is CheckCall for a CompareAndSwap: it also checks the size of the value.
+func CheckSwap(ctx context.Context, key string, value []byte) error {
 	if len(value) > MaxSwap {
 		return fmt.Errorf("swap %s: %d bytes are too many; the limit is %d", key, len(value), MaxSwap)
 	}
-	return CheckKey(key)
+	return CheckCall(ctx, key)
 }
 
 // SHA256 returns the SHA-256 of an object in hex: its tag in some stores, and a part of many

@@ -29,7 +29,8 @@ func newMix(pools []Pool) mix {
 	}
 	m := mix{[]uint64{0}, []uint64{0}}
 	for i, p := range pools {
-		m.first, m.draws = append(m.first, m.first[i]+uint64(p.Examples)), append(m.draws, m.draws[i]+uint64(p.Draws))
+		m.first = append(m.first, m.first[i]+uint64(p.Examples))
+		m.draws = append(m.draws, m.draws[i]+uint64(p.Draws))
 	}
 	return m
 }
@@ -79,7 +80,8 @@ func passKey(seed uint64, pool int, pass uint64) job.RandomKey {
 // FirstPositionIn is FirstPosition for an example of one of several pools, counted in that pool. Its time grows with
 // the result.
 func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
-	m, want := newMix(pools), permute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples), true)
+	m := newMix(pools)
+	want := permute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples), true)
 	for position := want; ; position++ {
 		if p, earlier := m.draw(position); p == pool && earlier == want {
 			return position
@@ -99,7 +101,8 @@ func (s *Set) EpochLen() int {
 func checkPools(pools []Pool, train uint64) error {
 	var examples, draws uint64
 	for i, p := range pools {
-		examples, draws = examples+uint64(p.Examples), draws+uint64(p.Draws)
+		examples += uint64(p.Examples)
+		draws += uint64(p.Draws)
 		if p.Examples < 1 || p.Draws < 1 || examples > maxItems || draws > maxItems {
 			return fmt.Errorf("pool %d: %d examples and %d draws; expected at least 1 of both, and at most %d in all pools",
 				i, p.Examples, p.Draws, uint64(maxItems))

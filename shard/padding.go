@@ -57,8 +57,13 @@ func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
 		return nil, err
 	}
 	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
-	for i := 0; info.Task.Output() == job.OneClass && len(pools) == 0 && i < s.Len() && err == nil; i++ {
-		err = s.addClass(i, order[i].Labels[0])
+	if info.Task.Output() != job.OneClass || len(pools) > 0 {
+		return s, nil
 	}
-	return s, err
+	for i, x := range order[:s.Len()] {
+		if err := s.addClass(i, x.Labels[0]); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
 }

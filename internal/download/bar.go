@@ -14,7 +14,8 @@ func Bar(w io.Writer, size int64) func(n int64) {
 	return func(n int64) {
 		mu.Lock()
 		defer mu.Unlock()
-		if done += n; ok && done/1e6 > (done-n)/1e6 {
+		done += n
+		if ok && done/1e6 > (done-n)/1e6 {
 			listener.Progress("downloading, MB", int(done/1e6), int(size/1e6))
 		}
 	}

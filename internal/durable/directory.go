@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -20,14 +19,27 @@ func ReplaceDir(path string, fill func(dir string) error) error {
 	if err != nil {
 		return err
 	}
-	err = cmp.Or(os.Chmod(tmp, 0o755), fill(tmp), SyncAll(tmp))
-	if err == nil {
-		if err = os.Rename(tmp, path); errors.Is(err, fs.ErrExist) {
-			err = exchange(tmp, path)
-		}
-	}
+	err = fillAndRename(tmp, path, fill)
 	// tmp now has what could not be finished, or what was replaced.
-	return cmp.Or(err, os.RemoveAll(tmp), Sync(parent))
+	return errors.Join(err, os.RemoveAll(tmp), Sync(parent))
+}
+
+// fillAndRename fills the directory tmp and renames it to path. If path exists, the two are swapped.
+func fillAndRename(tmp, path string, fill func(dir string) error) error {
+	if err := os.Chmod(tmp, 0o755); err != nil {
+		return err
+	}
+	if err := fill(tmp); err != nil {
+		return err
+	}
+	if err := SyncAll(tmp); err != nil {
+		return err
+	}
+	err := os.Rename(tmp, path)
+	if errors.Is(err, fs.ErrExist) {
+		return exchange(tmp, path)
+	}
+	return err
 }
 
 // exchangeSlowly swaps the names of two directories by a third name. If the second rename

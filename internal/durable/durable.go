@@ -7,7 +7,6 @@
 package durable
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -103,7 +102,7 @@ func Sync(path string) error {
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOTSUP) {
 		err = nil
 	}
-	return cmp.Or(err, f.Close())
+	return errors.Join(err, f.Close())
 }
 
 // WriteJSON is WriteFile for a value, as indented JSON.

@@ -64,9 +64,13 @@ func (c modelConfig) checkSizes(path string) error {
 		key             string
 		value, minValue int
 	}{
-		{"hidden_size", c.Width, 1}, {"num_attention_heads", c.Heads, 1}, {"vocab_size", c.Vocab, 1},
+		{"hidden_size", c.Width, 1},
+		{"num_attention_heads", c.Heads, 1},
+		{"vocab_size", c.Vocab, 1},
 		{"intermediate_size", c.FeedForward, 0},
-		{"num_hidden_layers", c.Layers, 0}, {"num_key_value_heads", c.KVHeads, 0}, {"head_dim", c.HeadDim, 0},
+		{"num_hidden_layers", c.Layers, 0},
+		{"num_key_value_heads", c.KVHeads, 0},
+		{"head_dim", c.HeadDim, 0},
 		{"max_position_embeddings", c.Context, 0},
 	} {
 		if v.value < v.minValue || v.value > maxSize {
@@ -83,11 +87,18 @@ func (c modelConfig) describe(m *metadata, arch string) {
 		key   string
 		value any
 	}{
-		{"context_length", c.Context}, {"embedding_length", c.Width}, {"block_count", c.Layers}, {"feed_forward_length", c.FeedForward},
-		{"attention.head_count", c.Heads}, {"attention.head_count_kv", cmp.Or(c.KVHeads, c.Heads)}, {"attention.key_length", headDim},
+		{"context_length", c.Context},
+		{"embedding_length", c.Width},
+		{"block_count", c.Layers},
+		{"feed_forward_length", c.FeedForward},
+		{"attention.head_count", c.Heads},
+		{"attention.head_count_kv", cmp.Or(c.KVHeads, c.Heads)},
+		{"attention.key_length", headDim},
 		{"attention.value_length", headDim},
-		{"attention.layer_norm_rms_epsilon", cmp.Or(c.Epsilon, 1e-6)}, {"rope.freq_base", cmp.Or(c.Theta, 10000)},
-		{"rope.dimension_count", headDim}, {"vocab_size", c.Vocab},
+		{"attention.layer_norm_rms_epsilon", cmp.Or(c.Epsilon, 1e-6)},
+		{"rope.freq_base", cmp.Or(c.Theta, 10000)},
+		{"rope.dimension_count", headDim},
+		{"vocab_size", c.Vocab},
 	} {
 		m.add(arch+"."+v.key, v.value)
 	}

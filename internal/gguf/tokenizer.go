@@ -134,9 +134,9 @@ func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	space := strings.Contains(string(f.Normalizer), `"Prepend"`) || has("Metaspace") && !has("never")
 	switch onlyFirst := has("Metaspace") && has("first"); {
 	case onlyFirst && chat:
-		space, m.note = false,
-			"llama.cpp cannot add a space only before a text's first word, as this tokenizer does; "+
-				"it adds none, which is right after the special tokens of a conversation"
+		space = false
+		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
+			"it adds none, which is right after the special tokens of a conversation"
 	case onlyFirst:
 		m.note = "llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
 			"it also adds one after each special token in a text"
@@ -222,9 +222,9 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 			m.add("tokenizer.ggml."+role[1]+"_token_id", id)
 		}
 	}
-	m.add("tokenizer.ggml.add_bos_token",
-		string(config["add_bos_token"]) == "true" ||
-			config["add_bos_token"] == nil && text("bos_token") != "" && strings.Contains(string(f.Post), `"`+text("bos_token")+`"`))
+	bos := text("bos_token")
+	inTemplate := bos != "" && strings.Contains(string(f.Post), `"`+bos+`"`)
+	m.add("tokenizer.ggml.add_bos_token", string(config["add_bos_token"]) == "true" || config["add_bos_token"] == nil && inTemplate)
 	templates, err := readTemplates(dir, config["chat_template"])
 	return errors.Join(err, describeTemplates(m, templates))
 }

@@ -77,7 +77,7 @@ func (m *metadata) add(name string, value any) {
 		m.text(v)
 	case bool:
 		m.key(name, boolValue)
-		m.data = append(m.data, map[bool]byte{true: 1}[v])
+		m.data, _ = binary.Append(m.data, binary.LittleEndian, v) // cannot fail for a bool
 	case int:
 		m.key(name, uint32Value)
 		m.data = binary.LittleEndian.AppendUint32(m.data, uint32(v))

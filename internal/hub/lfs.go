@@ -35,7 +35,8 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	var objects []object
 	large := map[string]*upload{} // by hash
 	for _, f := range files {
-		if f.lfs = f.lfs && f.path != ""; !f.lfs {
+		f.lfs = f.lfs && f.path != ""
+		if !f.lfs {
 			continue
 		}
 		var err error
@@ -131,9 +132,8 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		}
 		parts = append(parts, part{number, etag})
 	}
-	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, http.Header{
-		"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {},
-	}) // the address itself authorizes
+	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}} // the address itself authorizes
+	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, header)
 }
 
 // put sends n bytes to an address that needs no authentication.

@@ -96,8 +96,8 @@ func (c Client) create(ctx context.Context, r Repo, private bool) error {
 	if !found {
 		return fmt.Errorf("%s: expected the name of a repository with its owner, USER/NAME", r.ID)
 	}
-	err := c.post(ctx, c.Endpoint+"/api/repos/create",
-		map[string]any{"name": name, "organization": owner, "type": "model", "private": private}, nil, nil)
+	request := map[string]any{"name": name, "organization": owner, "type": "model", "private": private}
+	err := c.post(ctx, c.Endpoint+"/api/repos/create", request, nil, nil)
 	if err == nil {
 		return nil
 	}
@@ -167,8 +167,8 @@ func (c Client) chooseWays(ctx context.Context, r Repo, files []*upload) error {
 			UploadMode string `json:"uploadMode"`
 		} `json:"files"`
 	}
-	if err := c.post(ctx, fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, r.Revision), map[string]any{"files": all},
-		&answer, nil); err != nil {
+	address := fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, r.Revision)
+	if err := c.post(ctx, address, map[string]any{"files": all}, &answer, nil); err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}
 	for _, f := range files {
@@ -207,14 +207,14 @@ func (c Client) commit(ctx context.Context, r Repo, files []*upload, message str
 			content, readErr = os.ReadFile(f.path)
 			err = errors.Join(err, readErr)
 		}
-		err = errors.Join(err,
-			add("file", map[string]any{"path": f.name, "encoding": "base64", "content": base64.StdEncoding.EncodeToString(content)}))
+		encoded := base64.StdEncoding.EncodeToString(content)
+		err = errors.Join(err, add("file", map[string]any{"path": f.name, "encoding": "base64", "content": encoded}))
 	}
 	if err != nil {
 		return err
 	}
-	resp, err := c.do(ctx, http.MethodPost, fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision), body.Bytes(),
-		http.Header{"Content-Type": {"application/x-ndjson"}})
+	address := fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision)
+	resp, err := c.do(ctx, http.MethodPost, address, body.Bytes(), http.Header{"Content-Type": {"application/x-ndjson"}})
 	if err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}

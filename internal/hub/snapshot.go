@@ -75,7 +75,8 @@ func (c Client) Snapshot(ctx context.Context, r Repo, want func(path string) boo
 		return "", err
 	}
 	files = slices.DeleteFunc(files, func(f file) bool { return f.Type != "file" || !want(f.Path) })
-	switch files, err = c.fetchUsed(ctx, r, commit, files); {
+	files, err = c.fetchUsed(ctx, r, commit, files)
+	switch {
 	case errors.As(err, &refused):
 		return "", r.explain(c.Endpoint, err)
 	case err != nil:

@@ -44,7 +44,8 @@ func (x *call) given(s *state, c *scope) args { return evalArgs(s, c, x.args) }
 
 func evalArgs(s *state, c *scope, list []argument) (a args) {
 	for _, arg := range list {
-		if v := s.eval(arg.value, c); arg.name == "" {
+		v := s.eval(arg.value, c)
+		if arg.name == "" {
 			a.plain = append(a.plain, v)
 		} else {
 			a.named = append(a.named, Pair{arg.name, v})

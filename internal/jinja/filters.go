@@ -190,9 +190,8 @@ func dictSorted(s *state, v any, a args) any {
 	}
 	which := map[string]int{"key": 0, "value": 1}[by]
 	key := s.keyOf(missing{}, g[0])
-	return &list{
-		items: s.sortItems(s.pairs(d).items, g[2] != (missing{}) && truth(g[2]), func(v any) any { return key(v.(*list).items[which]) }),
-	}
+	pairKey := func(v any) any { return key(v.(*list).items[which]) }
+	return &list{items: s.sortItems(s.pairs(d).items, g[2] != (missing{}) && truth(g[2]), pairKey)}
 }
 
 func unique(s *state, v any, a args) any {

@@ -13,7 +13,8 @@ var directive = regexp.MustCompile(`%(?:(\.[0-9]{1,2})?([a-zA-Z])|%|.?)`)
 // format replaces the placeholders of a format string by values: %s, %d, %f, %.2f, %%.
 func (s *state) format(text string, values []any) string {
 	var b strings.Builder
-	for s.read(text); text != "" && s.countSteps(1); {
+	s.read(text)
+	for text != "" && s.countSteps(1) {
 		at := directive.FindStringSubmatchIndex(text)
 		if at == nil {
 			break

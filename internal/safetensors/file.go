@@ -59,7 +59,11 @@ func OpenDir(dir string) (*Dir, error) {
 			found[t.Name] = name
 		}
 	}
-	if err := cmp.Or(d.index(), checkIndex(fileOf, found)); err != nil {
+	err = d.index()
+	if err == nil {
+		err = checkIndex(fileOf, found)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), d.Close())
 	}
 	return d, nil

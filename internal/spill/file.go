@@ -51,7 +51,8 @@ func (f *file) put(b []byte) ([]byte, error) {
 	if _, err := f.f.WriteAt(b, f.size-int64(len(f.free))); err != nil {
 		return nil, err
 	}
-	f.values[hash], f.free = f.free[:len(b):len(b)], f.free[room:]
+	f.values[hash] = f.free[:len(b):len(b)]
+	f.free = f.free[room:]
 	return f.values[hash], nil
 }
 
@@ -77,10 +78,13 @@ func (f *file) reserve(n int) (err error) {
 		return err
 	}
 	region, err := mmap.MapRegion(f.f, n, mmap.RDONLY, 0, f.size)
-	if err == nil {
-		f.regions, f.free, f.size = append(f.regions, region), region, f.size+int64(n)
+	if err != nil {
+		return err
 	}
-	return err
+	f.regions = append(f.regions, region)
+	f.free = region
+	f.size += int64(n)
+	return nil
 }
 
 // limitHeap makes the garbage collector run before the heap takes two thirds of the memory. What describes large data stays on

@@ -46,7 +46,8 @@ func (k *Keeper) Ints(v []int32) []int32 { return floatbytes.Numbers[int32](k.ke
 func (k *Keeper) Err() error { return k.err }
 
 func (k *Keeper) keep(b []byte) []byte {
-	if k.size += len(b); k.size <= OnHeap || k.err != nil {
+	k.size += len(b)
+	if k.size <= OnHeap || k.err != nil {
 		return b
 	}
 	if len(b) < minSize {

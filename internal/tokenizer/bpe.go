@@ -29,8 +29,11 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 		return nil, fmt.Errorf(`model option "end_of_word_suffix" %q is not supported with ByteLevel`, *f.EndOfWordSuffix)
 	}
 	m := &byteBPE{
-		ids: make(map[string]int32, len(f.Vocab.ids)), merges: newMergeTable(len(f.Merges)), ignoreMerges: f.IgnoreMerges, unknown: none,
-		fuse: f.FuseUnk,
+		ids:          make(map[string]int32, len(f.Vocab.ids)),
+		merges:       newMergeTable(len(f.Merges)),
+		ignoreMerges: f.IgnoreMerges,
+		unknown:      none,
+		fuse:         f.FuseUnk,
 	}
 	for name, id := range f.Vocab.ids {
 		if text, err := fromAlphabet(name); err == nil {

@@ -1,7 +1,6 @@
 package tokenizer
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -29,7 +28,10 @@ func (f *file) build() (*Tokenizer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(t.setTokens(f, bytes), t.Err()); err != nil {
+	if err := t.setTokens(f, bytes); err != nil {
+		return nil, err
+	}
+	if err := t.Err(); err != nil {
 		return nil, err
 	}
 	if t.model, err = newModel(f.Model, bytes); err != nil {

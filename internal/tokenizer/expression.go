@@ -33,9 +33,8 @@ func expression(expr string) (finder, error) {
 	return func(text string) [][]int {
 		found, err := re.FindAllStringIndex(text, -1)
 		if err != nil {
-			panic(tooMuch{
-				fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text),
-			})
+			err = fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text)
+			panic(tooMuch{err})
 		}
 		return found
 	}, nil

@@ -34,7 +34,8 @@ func newPreTokenizers(p *component, model string) (steps []preTokenizer, bytes b
 			if err != nil {
 				return nil, false, err
 			}
-			steps, bytes = append(steps, s...), last
+			steps = append(steps, s...)
+			bytes = last
 			continue
 		}
 		s, err := newPreTokenizer(p)

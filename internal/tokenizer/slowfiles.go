@@ -1,7 +1,6 @@
 package tokenizer
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -53,7 +52,10 @@ func slowFile(dir, class string) (data []byte, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return slowBPE(dir, class)
 	}
-	if err := cmp.Or(err, checkSlowClass(dir, bertVocab, class)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := checkSlowClass(dir, bertVocab, class); err != nil {
 		return nil, err
 	}
 	vocab := map[string]int{}
@@ -98,7 +100,10 @@ func specialEntries(vocab map[string]int, tokens ...string) []map[string]any {
 
 func slowBPE(dir, class string) (data []byte, err error) {
 	text, err := bounded.ReadFile(filepath.Join(dir, bpeMerges), maxFile)
-	if err := cmp.Or(err, checkSlowClass(dir, bpeVocab, class)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := checkSlowClass(dir, bpeVocab, class); err != nil {
 		return nil, err
 	}
 	vocab := map[string]int{}

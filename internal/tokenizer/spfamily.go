@@ -71,9 +71,8 @@ func (f *spFile) llamaTemplate(c spConfig) error {
 // <extra_id_99> down to <extra_id_0>, and </s> after each text.
 func (m *spModel) t5(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
-	if err := m.fits(classT5, spUnigram, spNormalizer{
-		charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true,
-	}); err != nil {
+	want := spNormalizer{charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true}
+	if err := m.fits(classT5, spUnigram, want); err != nil {
 		return nil, err
 	}
 	if m.trainer.byteFallback {

@@ -129,13 +129,15 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 	for at := int32(0); int(at) < len(word); {
 		end := path[at].to
 		if path[end].id != m.unknown {
-			dst, at = append(dst, path[end].id), end
+			dst = append(dst, path[end].id)
+			at = end
 			continue
 		}
 		for int(end) < len(word) && path[path[end].to].id == m.unknown {
 			end = path[end].to
 		}
-		dst, at = m.unknowns(word[at:end], dst), end
+		dst = m.unknowns(word[at:end], dst)
+		at = end
 	}
 	return dst
 }

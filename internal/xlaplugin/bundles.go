@@ -177,7 +177,8 @@ var TPU = Bundle{
 // CUDACompiler is the part of CUDA that compiles for a GPU, which need not be there.
 var CUDACompiler = func() Bundle {
 	b := CUDA
-	b.name, b.wheels = CUDA.name+"-compiler", slices.DeleteFunc(slices.Clone(CUDA.wheels), func(w wheel) bool {
+	b.name += "-compiler"
+	b.wheels = slices.DeleteFunc(slices.Clone(CUDA.wheels), func(w wheel) bool {
 		return !slices.Contains([]string{"jax-cuda13-pjrt", "nvidia-cuda-nvcc", "nvidia-nvvm"}, w.pkg)
 	})
 	return b

@@ -78,7 +78,7 @@ func (s *Store) sweep() error {
 
 // PutIfAbsent implements objstore.Store.
 func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
 	if _, err := os.Lstat(s.path(key)); err == nil {
@@ -107,7 +107,7 @@ func (s *Store) alreadyExists(key string) error {
 
 // Get implements objstore.Store.
 func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, objstore.Info, error) {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return nil, objstore.Info{}, err
 	}
 	f, err := os.Open(s.path(key))
@@ -161,14 +161,14 @@ const lockRetryInterval = 2 * time.Millisecond
 
 // CompareAndSwap implements objstore.Store.
 func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
-	if err := cmp.Or(ctx.Err(), objstore.CheckSwap(key, value)); err != nil {
+	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
 	lock := flock.New(filepath.Join(s.root, ".lock"))
 	if _, err := lock.TryLockContext(ctx, lockRetryInterval); err != nil {
 		return "", s.explain("swap "+key+": wait for the lock "+lock.Path(), err)
 	}
-	defer func() { err = cmp.Or(err, lock.Close()) }()
+	defer func() { err = errors.Join(err, lock.Close()) }()
 	if tag, err := s.etag(key); err != nil || tag != old {
 		return "", cmp.Or(err, fmt.Errorf("swap %s: %w", key, objstore.ErrStale))
 	}
@@ -202,7 +202,10 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 		return fmt.Errorf("list %s: %w", prefix, err)
 	}
 	for _, key := range keys {
-		if err := cmp.Or(ctx.Err(), fn(key)); err != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := fn(key); err != nil {
 			return err
 		}
 	}
@@ -242,7 +245,7 @@ func (s *Store) keys(prefix string) (keys []string, err error) {
 
 // Remove implements objstore.Store. It also removes folders that become empty.
 func (s *Store) Remove(ctx context.Context, key string) error {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
 	path := s.path(key)

@@ -1,7 +1,6 @@
 package dir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -19,11 +18,23 @@ func (s *Store) write(ctx context.Context, fill func(io.Writer) error) (path str
 	if err != nil {
 		return "", err
 	}
-	err = cmp.Or(fill(f), f.Chmod(0o644), f.Sync(), ctx.Err())
-	if err = cmp.Or(err, f.Close()); err != nil {
+	if err := errors.Join(fillAndSync(ctx, f, fill), f.Close()); err != nil {
 		return "", errors.Join(err, os.Remove(f.Name()))
 	}
 	return f.Name(), nil
+}
+
+func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) error {
+	if err := fill(f); err != nil {
+		return err
+	}
+	if err := f.Chmod(0o644); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	return ctx.Err()
 }
 
 // maxPublishAttempts limits how often publish creates a folder that a Remove deletes again.

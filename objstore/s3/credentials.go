@@ -38,9 +38,8 @@ func newChain() *chain {
 		{"profile " + profileName() + " of ~/.aws", &credentials.FileAWSCredentials{}},
 	}}
 	if hasRole() {
-		c.sources = append(c.sources, source{
-			"role of this machine, container or web identity", &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()},
-		})
+		role := &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()}
+		c.sources = append(c.sources, source{"role of this machine, container or web identity", role})
 	}
 	return c
 }
@@ -55,9 +54,8 @@ func profileName() string {
 // hasRole reports whether to request credentials of a role. AWS_EC2_METADATA_DISABLED avoids
 // the wait for a timeout on machines without a metadata service.
 func hasRole() bool {
-	for _, name := range []string{
-		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-	} {
+	roleEnv := []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"}
+	for _, name := range roleEnv {
 		if os.Getenv(name) != "" {
 			return true
 		}
@@ -71,8 +69,9 @@ func roleClient() *http.Client {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &http.Client{
-		Timeout: 10 * time.Second, CheckRedirect: stay,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext},
+		Timeout:       10 * time.Second,
+		CheckRedirect: stay,
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext},
 	}
 }
 

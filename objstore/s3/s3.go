@@ -86,7 +86,7 @@ func (s *Store) key(key string) string {
 // PutIfAbsent implements objstore.Store. It reads r twice, so the bytes of a reader that
 // cannot seek are kept in memory.
 func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
 	if size > MaxObject {
@@ -137,7 +137,7 @@ func (s *Store) mustBeAbsent(ctx context.Context, key string) error {
 
 // CompareAndSwap implements objstore.Store.
 func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byte) (string, error) {
-	if err := cmp.Or(ctx.Err(), objstore.CheckSwap(key, value)); err != nil {
+	if err := objstore.CheckSwap(ctx, key, value); err != nil {
 		return "", err
 	}
 	sum := sha256.Sum256(value)
@@ -176,7 +176,7 @@ func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64
 
 // Get implements objstore.Store.
 func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, objstore.Info, error) {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return nil, objstore.Info{}, err
 	}
 	if off < 0 || n == 0 { // HTTP has no such ranges
@@ -235,8 +235,11 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 			if objstore.CheckKey(key) != nil {
 				continue // not an object of this package
 			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
 			w.stop()
-			if fnErr = cmp.Or(ctx.Err(), fn(key)); fnErr != nil {
+			if fnErr = fn(key); fnErr != nil {
 				return nil
 			}
 			w.reset()
@@ -248,7 +251,7 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 
 // Remove implements objstore.Store.
 func (s *Store) Remove(ctx context.Context, key string) error {
-	if err := cmp.Or(ctx.Err(), objstore.CheckKey(key)); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
 	}
 	err := s.try(ctx, "remove "+key, func(ctx context.Context, _ *watchdog) error {

@@ -25,7 +25,8 @@ func Write(dir, text string, size int, special ...string) error {
 			return fmt.Errorf("the text has pairs for only %d tokens, not %d", len(names)+len(special), size)
 		}
 		merges = append(merges, [2]string{names[best[0]], names[best[1]]})
-		words, names = merge(words, best, len(names)), append(names, names[best[0]]+names[best[1]])
+		words = merge(words, best, len(names))
+		names = append(names, names[best[0]]+names[best[1]])
 	}
 	config := map[string]any{"tokenizer_class": "PreTrainedTokenizerFast"}
 	if len(special) > 0 {
@@ -43,9 +44,12 @@ func alphabet(text string) (names []string, words [][]int) {
 	for _, printable := range []bool{true, false} {
 		for b, next := 0, 256; b < 256; b++ {
 			if is := b > 32 && b < 127 || b > 160 && b != 173; is && printable {
-				ids[b], names = len(names), append(names, string(rune(b)))
+				ids[b] = len(names)
+				names = append(names, string(rune(b)))
 			} else if !is && !printable {
-				ids[b], names, next = len(names), append(names, string(rune(next))), next+1
+				ids[b] = len(names)
+				names = append(names, string(rune(next)))
+				next++
 			}
 		}
 	}
