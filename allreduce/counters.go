@@ -9,13 +9,12 @@ import (
 // are never rounded.
 type Counters [8]int64
 
-// The indices of Counters. Those from 5 on are reserved and zero.
+// The indices of Counters. Those from 4 on are reserved and zero.
 const (
-	Tokens     = 0 // tokens with loss
-	Examples   = 1
-	Loss       = 2 // summed loss in units of 2^-20 (FixedPointLoss)
-	BadLoss    = 3 // lanes whose loss is not finite; they add 0 to Loss
-	Overflowed = 4 // reserved, always 0
+	Tokens   = 0 // tokens with loss
+	Examples = 1
+	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
+	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
 )
 
 // countersSize is the size of encoded Counters in bytes.

@@ -34,7 +34,7 @@ func (g *Gradient) Add(at int, x []float32) {
 // addToBlocks adds x at an index. It begins in block from, and ends in block to-1.
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	switch {
-	case allAbsent(g.exps[from:to]):
+	case presentBlocks(g.exps[from:to]) == 0:
 		values, offset := blocks(g.values, from, to), at-from*Block
 		clear(values[:offset])
 		n := copy(g.values[at:], x)

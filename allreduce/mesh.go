@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"carillon/job"
 )
@@ -101,10 +102,8 @@ func (a Algorithm) String() string {
 
 // ParseAlgorithm is the inverse of String.
 func ParseAlgorithm(name string) (Algorithm, error) {
-	for a, known := range algorithmNames {
-		if name == known {
-			return Algorithm(a), nil
-		}
+	if i := slices.Index(algorithmNames[:], name); i >= 0 {
+		return Algorithm(i), nil
 	}
 	return 0, fmt.Errorf("algorithm %q is not one of auto, ring, twoshot, fanout", name)
 }

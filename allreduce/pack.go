@@ -149,7 +149,10 @@ func (p Pieces) blockOffsets(n int, msg []byte, exps []byte, r int) ([]int, erro
 		}
 		at[b-from+1] = at[b-from] + size
 	}
-	return at, checkNoTrailingBytes(msg[at[to-from]:])
+	if rest := len(msg) - at[to-from]; rest > 0 {
+		return nil, fmt.Errorf("%d bytes are left after the last block", rest)
+	}
+	return at, nil
 }
 
 // packedBlockSize returns the size in bytes of the packed block of n values at the start of
@@ -179,13 +182,6 @@ func (p Pieces) maxPartial(r int) int { return p.presentBlocks[r] * maxPacked }
 
 // maxFinal is maxPartial for packFinal.
 func (p Pieces) maxFinal(r int) int { return p.presentBlocks[r] + p.maxPartial(r) }
-
-func checkNoTrailingBytes(msg []byte) error {
-	if len(msg) > 0 {
-		return fmt.Errorf("%d bytes are left after the last block", len(msg))
-	}
-	return nil
-}
 
 // width returns how many bits the values of s need in two's complement.
 func width(s []int32) int {

@@ -5,9 +5,9 @@ import (
 	"math"
 	"math/bits"
 	"slices"
-	"unsafe"
 
 	"carillon/internal/errcode"
+	"carillon/internal/floatbytes"
 	"carillon/job"
 )
 
@@ -244,11 +244,12 @@ const blocksPerCall = 4
 // len(exps) is Blocks(len(sum)).
 func (q Quantizer) Dequantize(sum []int32, exps []byte, then func(from int, g []float32)) ([]float32, error) {
 	mustMatch("sum", len(sum), len(exps))
-	g, bad := asFloats(sum), make([]bool, len(exps))
+	g := floatbytes.Numbers[float32](floatbytes.Of(sum))
+	bad := make([]bool, len(exps))
 	inParallel(len(exps), func(from, to int) {
 		for first := from; first < to; first += blocksPerCall {
 			next := min(first+blocksPerCall, to)
-			if allAbsent(exps[first:next]) {
+			if presentBlocks(exps[first:next]) == 0 {
 				clear(blocks(g, first, next))
 				continue
 			}
@@ -262,20 +263,6 @@ func (q Quantizer) Dequantize(sum []int32, exps []byte, then func(from int, g []
 		return nil, fmt.Errorf("block %d of %d (values %d to %d): %w", b, len(exps), b*Block, min((b+1)*Block, len(sum))-1, ErrNotFinite)
 	}
 	return g, nil
-}
-
-func allAbsent(exps []byte) bool {
-	for _, e := range exps {
-		if e != absent {
-			return false
-		}
-	}
-	return true
-}
-
-// asFloats returns the memory of s as floats.
-func asFloats(s []int32) []float32 {
-	return unsafe.Slice((*float32)(unsafe.Pointer(unsafe.SliceData(s))), len(s))
 }
 
 // dequantizeBlock multiplies by two powers of two, because their product may not fit into a

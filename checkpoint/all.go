@@ -36,14 +36,10 @@ func isManifestKey(key string) bool {
 
 // visitManifest calls fn with a manifest, if it still exists.
 func visitManifest(ctx context.Context, store objstore.Store, key string, fn func(Manifest) error) error {
-	b, _, err := objstore.ReadAll(ctx, store, key)
-	if errors.Is(err, objstore.ErrNotExist) {
+	m, err := readManifest(ctx, store, key)
+	if errors.Is(err, errNoManifest) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	m, err := parseManifest(key, b)
 	if err != nil {
 		return err
 	}

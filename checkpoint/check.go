@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -98,11 +99,7 @@ func scan(ctx context.Context, store objstore.Store, id job.ID) ([]*storedCheckp
 		}
 		return nil
 	})
-	all := make([]*storedCheckpoint, 0, len(found))
-	for _, c := range found {
-		all = append(all, c)
-	}
-	slices.SortFunc(all, func(a, b *storedCheckpoint) int {
+	all := slices.SortedFunc(maps.Values(found), func(a, b *storedCheckpoint) int {
 		return cmp.Or(cmp.Compare(a.generation, b.generation), cmp.Compare(a.step, b.step))
 	})
 	return all, err

@@ -154,18 +154,32 @@ func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v
 	return updates, err
 }
 
-// eachChunk calls read for each chunk of a checkpoint, several at the same time.
+// eachChunk calls read for each chunk of a checkpoint, several at the same time. It returns a *MissingError with all
+// chunks for which read returns objstore.ErrNotExist.
 func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i int, r Range) error) error {
-	var missing missing
+	var mu sync.Mutex // guards missing
+	var missing []int
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(Concurrency(m.Size))
 	for i, r := range Ranges(m.Size) {
-		g.Go(func() error { return missing.collect(i, read(ctx, i, r)) })
+		g.Go(func() error {
+			if err := read(ctx, i, r); !errors.Is(err, objstore.ErrNotExist) {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			missing = append(missing, i)
+			return nil
+		})
 	}
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("checkpoint %s: %w", m.Name(), err)
 	}
-	return missing.err(m)
+	if len(missing) > 0 {
+		slices.Sort(missing)
+		return &MissingError{m.Name(), missing}
+	}
+	return nil
 }
 
 // readChunk fills dst with chunk i of m, and verifies it.
@@ -191,49 +205,15 @@ func readChunk(ctx context.Context, store objstore.Store, m Manifest, i int, dst
 // checkStored checks that all chunks of m are stored, and their sizes. That is enough,
 // because their keys have their hashes.
 func checkStored(ctx context.Context, store objstore.Store, m Manifest) error {
-	var missing missing
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(Concurrency(m.Size))
-	for i, c := range m.Chunks {
-		g.Go(func() error {
-			r, info, err := store.Get(ctx, chunkKey(m.Job, m.Generation, m.Step, c.SHA256), 0, 0)
-			if err != nil {
-				return missing.collect(i, err)
-			}
-			if err := r.Close(); err != nil || info.Size != c.Size {
-				return errors.Join(fmt.Errorf("chunk %d has %d bytes in the store, expected %d", i, info.Size, c.Size), err)
-			}
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return fmt.Errorf("checkpoint %s: %w", m.Name(), err)
-	}
-	return missing.err(m)
-}
-
-// missing collects the numbers of missing chunks from several goroutines.
-type missing struct {
-	mu     sync.Mutex // guards the fields below
-	chunks []int
-}
-
-// collect records the chunk if err says that it does not exist. It returns any other error.
-func (m *missing) collect(chunk int, err error) error {
-	if !errors.Is(err, objstore.ErrNotExist) {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.chunks = append(m.chunks, chunk)
-	return nil
-}
-
-// err returns a MissingError if chunks of the manifest are missing.
-func (m *missing) err(of Manifest) error {
-	if len(m.chunks) == 0 {
+	return eachChunk(ctx, m, func(ctx context.Context, i int, _ Range) error {
+		c := m.Chunks[i]
+		r, info, err := store.Get(ctx, chunkKey(m.Job, m.Generation, m.Step, c.SHA256), 0, 0)
+		if err != nil {
+			return err
+		}
+		if err := r.Close(); err != nil || info.Size != c.Size {
+			return errors.Join(fmt.Errorf("chunk %d has %d bytes in the store, expected %d", i, info.Size, c.Size), err)
+		}
 		return nil
-	}
-	slices.Sort(m.chunks)
-	return &MissingError{of.Name(), m.chunks}
+	})
 }

@@ -78,7 +78,7 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 			head, tries = now, 0
 		}
 		_, damage = verify(ctx, store, head.Manifest)
-		if damage == nil || !errors.Is(damage, ErrDamaged) {
+		if !errors.Is(damage, ErrDamaged) {
 			return head, nil, damage
 		}
 	}
@@ -155,7 +155,7 @@ func newestIntact(ctx context.Context, store objstore.Store, id job.ID, step uin
 		}
 		for _, key := range c.manifests {
 			m, err := verify(ctx, store, key)
-			if err == nil || !errors.Is(err, ErrDamaged) {
+			if !errors.Is(err, ErrDamaged) {
 				return m, err
 			}
 		}

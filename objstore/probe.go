@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -31,7 +30,7 @@ func ProbeFolder(ctx context.Context, s Store) []Promise { return probe(ctx, s, 
 
 func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 	const large = "an existing object of 8 MiB is not overwritten"
-	p := prober{Store: s, prefix: "store-check/" + nonce() + "/"}
+	p := prober{Store: s, prefix: "store-check/" + rand.Text() + "/"}
 	var all []Promise
 	for _, tt := range []struct {
 		name string
@@ -74,12 +73,6 @@ func Broken(all []Promise) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func nonce() string {
-	var random [8]byte
-	rand.Read(random[:]) // never fails (crypto/rand)
-	return hex.EncodeToString(random[:])
 }
 
 // prober is a store under test.

@@ -240,3 +240,15 @@ func Remove(path string) error {
 	}
 	return errors.Join(errs...)
 }
+
+// HashFile returns the hash of a file's bytes in hexadecimal.
+func HashFile(path string, h hash.Hash) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	// The wrappers make CopyBuffer use the large buffer.
+	_, err = io.CopyBuffer(struct{ io.Writer }{h}, struct{ io.Reader }{f}, make([]byte, 1<<20))
+	return hex.EncodeToString(h.Sum(nil)), err
+}

@@ -19,6 +19,7 @@ import (
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
+	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
 )
 
@@ -91,14 +92,10 @@ func (m *metadata) add(name string, value any) {
 		}
 	case []int32:
 		m.list(name, int32Value, len(v))
-		for _, x := range v {
-			m.data = binary.LittleEndian.AppendUint32(m.data, uint32(x))
-		}
+		m.data = append(m.data, floatbytes.Of(v)...)
 	case []float32:
 		m.list(name, float32Value, len(v))
-		for _, x := range v {
-			m.data = binary.LittleEndian.AppendUint32(m.data, math.Float32bits(x))
-		}
+		m.data = append(m.data, floatbytes.Of(v)...)
 	}
 }
 

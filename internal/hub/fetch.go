@@ -33,8 +33,7 @@ func (c Client) checkConfig(ctx context.Context, r Repo, commit string, files []
 	if err := c.fetch(ctx, r, commit, files[i:i+1]); err != nil {
 		return err
 	}
-	sum, _ := files[i].sum()
-	config, err := bounded.ReadFile(filepath.Join(c.folder(r), "blobs", sum), bounded.Config)
+	config, err := bounded.ReadFile(filepath.Join(c.folder(r), "blobs", files[i].sum()), bounded.Config)
 	if err != nil {
 		return err
 	}
@@ -60,8 +59,7 @@ func (c Client) indexedFiles(ctx context.Context, r Repo, commit string, index f
 	if err := c.fetch(ctx, r, commit, []file{index}); err != nil {
 		return nil, err
 	}
-	sum, _ := index.sum()
-	return safetensors.Files(filepath.Join(c.folder(r), "blobs", sum))
+	return safetensors.Files(filepath.Join(c.folder(r), "blobs", index.sum()))
 }
 
 // fetch puts the files that the cache lacks into it.
@@ -83,11 +81,10 @@ func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) 
 	var size int64
 	var all []download.File
 	for _, f := range missing {
-		sum, h := f.sum()
 		address := c.Endpoint + "/" + strings.TrimPrefix(string(r.Kind)+"/", string(Model)+"/") + r.ID + "/resolve/" + commit + "/" +
 			(&url.URL{Path: f.Path}).EscapedPath()
 		all = append(all, download.File{
-			URL: address, Header: c.header(address), Path: filepath.Join(blobs, sum), Size: f.Size, Hash: h, Sum: sum,
+			URL: address, Header: c.header(address), Path: filepath.Join(blobs, f.sum()), Size: f.Size, Hash: f.newHash(), Sum: f.sum(),
 		})
 		size = diskspace.Sum(size, f.Size)
 	}
@@ -95,22 +92,18 @@ func (c Client) fetch(ctx context.Context, r Repo, commit string, files []file) 
 		return nil
 	}
 	fmt.Fprintf(c.Progress, "fetching %s, once: %d files, %s\n", r.ID, len(all), humanize.Bytes(uint64(size)))
-	bar := download.Bar(c.Progress, size)
-	err = download.Files(ctx, all, download.Silence, bar)
-	return err
+	return download.Files(ctx, all, download.Silence, download.Bar(c.Progress, size))
 }
 
 // missing returns the files whose content is not in the cache, each content once, sorted by hash.
 func (c Client) missing(blobs string, files []file) (missing []file) {
 	for _, f := range files {
-		sum, _ := f.sum()
-		if _, err := os.Stat(filepath.Join(blobs, sum)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(blobs, f.sum())); errors.Is(err, fs.ErrNotExist) {
 			missing = append(missing, f)
 		}
 	}
-	sumOf := func(f file) string { sum, _ := f.sum(); return sum }
-	slices.SortFunc(missing, func(a, b file) int { return strings.Compare(sumOf(a), sumOf(b)) })
-	return slices.CompactFunc(missing, func(a, b file) bool { return sumOf(a) == sumOf(b) })
+	slices.SortFunc(missing, func(a, b file) int { return strings.Compare(a.sum(), b.sum()) })
+	return slices.CompactFunc(missing, func(a, b file) bool { return a.sum() == b.sum() })
 }
 
 // lock holds the locks under which Python's huggingface_hub, too, fetches these files.
@@ -126,8 +119,7 @@ func (c Client) lock(ctx context.Context, r Repo, files []file) (unlock func(), 
 		}
 	}
 	for _, f := range files {
-		sum, _ := f.sum()
-		l := flock.New(filepath.Join(dir, sum+".lock"))
+		l := flock.New(filepath.Join(dir, f.sum()+".lock"))
 		if _, err := l.TryLockContext(ctx, 100*time.Millisecond); err != nil {
 			unlock()
 			return nil, err

@@ -3,7 +3,6 @@ package hub
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net/http"
@@ -40,7 +39,7 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 			continue
 		}
 		var err error
-		if f.sum, err = hashFile(f.path); err != nil {
+		if f.sum, err = download.HashFile(f.path, sha256.New()); err != nil {
 			return err
 		}
 		large[f.sum] = f
@@ -88,17 +87,6 @@ func (c Client) verifyHeader(verify *action) http.Header {
 		}
 	}
 	return h
-}
-
-func hashFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return hex.EncodeToString(h.Sum(nil)), err
 }
 
 // send stores a file at the address that the hub names, whole or in parts.

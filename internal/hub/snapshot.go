@@ -33,24 +33,28 @@ type file struct {
 	} `json:"lfs"` // for large files
 }
 
-// sum returns the file's hash, which is its name in the cache, and a function that computes it.
-func (f file) sum() (string, hash.Hash) {
+// sum returns the file's hash, which is its name in the cache.
+func (f file) sum() string {
 	if f.LFS != nil {
-		return f.LFS.OID, sha256.New()
+		return f.LFS.OID
 	}
-	return f.OID, newGitHash(f.Size)
+	return f.OID
+}
+
+// newHash returns the hash function of sum.
+func (f file) newHash() hash.Hash {
+	if f.LFS != nil {
+		return sha256.New()
+	}
+	h := gitHash{sha1.New(), f.Size}
+	h.Reset()
+	return h
 }
 
 // gitHash is git's hash of a file: SHA-1 of "blob SIZE\0" and the content.
 type gitHash struct {
 	hash.Hash
 	size int64
-}
-
-func newGitHash(size int64) hash.Hash {
-	h := gitHash{sha1.New(), size}
-	h.Reset()
-	return h
 }
 
 func (h gitHash) Reset() {
@@ -144,8 +148,8 @@ func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, 
 		return "", nil, err
 	}
 	for _, f := range files {
-		if sum, _ := f.sum(); !filepath.IsLocal(f.Path) || !isSum.MatchString(sum) || f.Size < 0 {
-			return "", nil, fmt.Errorf("%s: the hub lists a file %q with the hash %q", r.ID, f.Path, sum)
+		if !filepath.IsLocal(f.Path) || !isSum.MatchString(f.sum()) || f.Size < 0 {
+			return "", nil, fmt.Errorf("%s: the hub lists a file %q with the hash %q", r.ID, f.Path, f.sum())
 		}
 	}
 	return info.SHA, files, nil
@@ -189,8 +193,7 @@ func (c Client) link(r Repo, commit string, files []file) (dir string, err error
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			return "", err
 		}
-		sum, _ := f.sum()
-		target := path.Join(strings.Repeat("../", strings.Count(f.Path, "/")+2), "blobs", sum)
+		target := path.Join(strings.Repeat("../", strings.Count(f.Path, "/")+2), "blobs", f.sum())
 		if err := os.Symlink(target, name); err != nil && !errors.Is(err, fs.ErrExist) {
 			return "", err
 		}

@@ -28,7 +28,7 @@ type call struct {
 
 func (x *call) eval(s *state, c *scope) any {
 	f := s.eval(x.fn, c)
-	given := x.given(s, c)
+	given := evalArgs(s, c, x.args)
 	if s.err != nil {
 		return nil
 	}
@@ -39,8 +39,6 @@ func (x *call) eval(s *state, c *scope) any {
 	}
 	return fn.fn(s, given)
 }
-
-func (x *call) given(s *state, c *scope) args { return evalArgs(s, c, x.args) }
 
 func evalArgs(s *state, c *scope, list []argument) (a args) {
 	for _, arg := range list {

@@ -56,11 +56,14 @@ func (s *state) capture(run func()) string {
 }
 
 // write appends to the output of the template, or of the enclosing capture.
-func (s *state) write(text string) {
-	if s.out.Len()+len(text) > maxText {
+func (s *state) write(text string) { s.writeTo(s.out, text) }
+
+// writeTo appends a text to b, unless b becomes too long.
+func (s *state) writeTo(b *strings.Builder, text string) {
+	if b.Len()+len(text) > maxText {
 		s.fail("a text is longer than %d bytes", maxText)
 	} else if s.countBytes(len(text)) {
-		s.out.WriteString(text)
+		b.WriteString(text)
 	}
 }
 

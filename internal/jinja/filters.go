@@ -98,7 +98,7 @@ func orDefault(s *state, v any, a args) any {
 	if def == (missing{}) {
 		def = ""
 	}
-	if _, nothing := v.(undefined); nothing || given[1] != (missing{}) && truth(given[1]) && !truth(v) {
+	if _, nothing := v.(undefined); nothing || truth(given[1]) && !truth(v) {
 		return def
 	}
 	return v
@@ -168,7 +168,7 @@ func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
 		if attribute != (missing{}) && attribute != nil {
 			v = s.attribute(v, attribute)
 		}
-		if caseSensitive == (missing{}) || !truth(caseSensitive) {
+		if !truth(caseSensitive) {
 			v = s.foldCase(v)
 		}
 		return v
@@ -177,7 +177,7 @@ func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
 
 func sorted(s *state, v any, a args) any {
 	g := a.bind(s, "sort", "reverse", "case_sensitive", "attribute")
-	return &list{items: s.sortItems(s.items(v), g[0] != (missing{}) && truth(g[0]), s.keyOf(g[2], g[1]))}
+	return &list{items: s.sortItems(s.items(v), truth(g[0]), s.keyOf(g[2], g[1]))}
 }
 
 func dictSorted(s *state, v any, a args) any {
@@ -191,7 +191,7 @@ func dictSorted(s *state, v any, a args) any {
 	which := map[string]int{"key": 0, "value": 1}[by]
 	key := s.keyOf(missing{}, g[0])
 	pairKey := func(v any) any { return key(v.(*list).items[which]) }
-	return &list{items: s.sortItems(s.pairs(d).items, g[2] != (missing{}) && truth(g[2]), pairKey)}
+	return &list{items: s.sortItems(s.pairs(d).items, truth(g[2]), pairKey)}
 }
 
 func unique(s *state, v any, a args) any {
@@ -252,9 +252,8 @@ func indented(s *state, v any, a args) any {
 		return ""
 	}
 	lines := strings.Split(text, "\n")
+	first, blank := truth(g[1]), truth(g[2])
 	for i := range lines {
-		first := g[1] != (missing{}) && truth(g[1])
-		blank := g[2] != (missing{}) && truth(g[2])
 		if i == 0 && first || i > 0 && (blank || lines[i] != "") {
 			lines[i] = indent + lines[i]
 		}

@@ -23,8 +23,8 @@ type jsonWriter struct {
 func toJSON(s *state, v any, a args) any {
 	g := a.bind(s, "tojson", "ensure_ascii", "indent", "separators", "sort_keys")
 	w := &jsonWriter{s: s, comma: ", ", sep: ": "}
-	w.ascii = g[0] != (missing{}) && truth(g[0])
-	w.sortKeys = g[3] != (missing{}) && truth(g[3])
+	w.ascii = truth(g[0])
+	w.sortKeys = truth(g[3])
 	if g[1] != nil && g[1] != (missing{}) {
 		w.indent = s.indentBy("tojson", g[1], "")
 		w.pretty = true
@@ -61,13 +61,7 @@ func (w *jsonWriter) write(v any, depth int) {
 }
 
 // text writes a part of the output, unless that becomes too long.
-func (w *jsonWriter) text(text string) {
-	if w.b.Len()+len(text) > maxText {
-		w.s.fail("a text is longer than %d bytes", maxText)
-	} else if w.s.countBytes(len(text)) {
-		w.b.WriteString(text)
-	}
-}
+func (w *jsonWriter) text(text string) { w.s.writeTo(&w.b, text) }
 
 func (w *jsonWriter) dict(d *dict, depth int) {
 	keys := d.keys

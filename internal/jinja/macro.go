@@ -70,5 +70,5 @@ func (n *callBlock) exec(s *state, c *scope) {
 		return
 	}
 	caller := n.caller.function(c, nil)
-	s.write(s.str(f.macro(caller).fn(s, n.call.given(s, c))))
+	s.write(s.str(f.macro(caller).fn(s, evalArgs(s, c, n.call.args))))
 }

@@ -65,18 +65,11 @@ func (s *state) equal(a, b any) bool {
 
 // asFloat converts a number or a boolean.
 func asFloat(v any) (float64, bool) {
-	switch v := v.(type) {
-	case bool:
-		if v {
-			return 1, true
-		}
-		return 0, true
-	case int64:
-		return float64(v), true
-	case float64:
-		return v, true
+	if n, ok := asInt(v); ok {
+		return float64(n), true
 	}
-	return 0, false
+	f, ok := v.(float64)
+	return f, ok
 }
 
 // asInt converts a whole number or a boolean.
@@ -247,7 +240,7 @@ func (s *state) intArithmetic(op string, a, b int64) any {
 	case op == "%":
 		return ((a % b) + b) % b
 	}
-	result := map[string]float64{"+": x + y, "-": x - y, "*": x * y, "**": math.Pow(x, y)}[op]
+	result := s.floatArithmetic(op, x, y).(float64) // +, -, * or **, which cannot fail
 	if math.Abs(result) > 1<<53 {
 		s.fail("%d %s %d: the result is too large", a, op, b)
 	}

@@ -184,34 +184,32 @@ func (p *parser) brackets() expr {
 	return x
 }
 
-// items parses expressions separated by commas, up to and including the closing bracket.
-func (p *parser) items(end string) []expr {
-	var items []expr
-	for p.err == nil && !p.accept(end) {
-		if len(items) > 0 {
+// separated calls item for each item of a list with commas, up to and including the closing bracket.
+func (p *parser) separated(end string, item func()) {
+	for first := true; p.err == nil && !p.accept(end); first = false {
+		if !first {
 			p.want(",")
 			if p.accept(end) {
-				break
+				return
 			}
 		}
-		items = append(items, p.expr())
+		item()
 	}
+}
+
+// items parses expressions separated by commas, up to and including the closing bracket.
+func (p *parser) items(end string) (items []expr) {
+	p.separated(end, func() { items = append(items, p.expr()) })
 	return items
 }
 
 func (p *parser) dict() expr {
 	d := &dictOf{}
-	for p.err == nil && !p.accept("}") {
-		if len(d.keys) > 0 {
-			p.want(",")
-			if p.accept("}") {
-				break
-			}
-		}
+	p.separated("}", func() {
 		d.keys = append(d.keys, p.expr())
 		p.want(":")
 		d.values = append(d.values, p.expr())
-	}
+	})
 	return d
 }
 
@@ -265,13 +263,7 @@ func (p *parser) subscript(x expr) expr {
 // arguments parses the arguments of a call after the opening bracket.
 func (p *parser) arguments() []argument {
 	var args []argument
-	for p.err == nil && !p.accept(")") {
-		if len(args) > 0 {
-			p.want(",")
-			if p.accept(")") {
-				break
-			}
-		}
+	p.separated(")", func() {
 		if p.is("*") || p.is("**") {
 			p.fail("arguments with * and ** are not supported")
 		}
@@ -285,7 +277,7 @@ func (p *parser) arguments() []argument {
 		}
 		a.value = p.expr()
 		args = append(args, a)
-	}
+	})
 	return args
 }
 

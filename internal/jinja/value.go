@@ -1,6 +1,7 @@
 package jinja
 
 import (
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -43,7 +44,7 @@ func (d *dict) set(key, value any) {
 // truth converts a value to a boolean, like Python.
 func truth(v any) bool {
 	switch v := v.(type) {
-	case nil, undefined:
+	case nil, undefined, missing:
 		return false
 	case bool:
 		return v
@@ -237,7 +238,4 @@ func quote(text string) string {
 	return b.String()
 }
 
-func hex(r rune, digits int) string {
-	text := strconv.FormatInt(int64(r), 16)
-	return strings.Repeat("0", max(0, digits-len(text))) + text
-}
+func hex(r rune, digits int) string { return fmt.Sprintf("%0*x", digits, r) }

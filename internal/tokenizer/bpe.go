@@ -3,6 +3,7 @@ package tokenizer
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -30,7 +31,6 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 	}
 	m := &byteBPE{
 		ids:          make(map[string]int32, len(f.Vocab.ids)),
-		merges:       newMergeTable(len(f.Merges)),
 		ignoreMerges: f.IgnoreMerges,
 		unknown:      none,
 		fuse:         f.FuseUnk,
@@ -53,30 +53,31 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 		}
 		m.unknown = int32(id)
 	}
-	return m, m.setMerges(f)
+	var err error
+	m.merges, err = f.mergeTable()
+	return m, err
 }
 
-func (m *byteBPE) setMerges(f *fileModel) error {
+// mergeTable reads the merges. A merged token is written without the prefix of its second part.
+func (f *fileModel) mergeTable() (*mergeTable, error) {
+	table := newMergeTable(len(f.Merges))
+	prefix := valueOr(f.ContinuingSubwordPrefix, "")
 	for rank, names := range f.Merges {
-		ids, err := f.merge(rank, names)
-		if err != nil {
-			return err
-		}
-		m.merges.put(pair{ids[0], ids[1]}, merge{int32(rank), ids[2]})
-	}
-	return nil
-}
-
-// merge returns the ids of a merge's two tokens and of the merged token.
-func (f *fileModel) merge(rank int, names fileMerge) (ids [3]int32, err error) {
-	for i, name := range []string{names[0], names[1], names[0] + names[1]} {
-		id, ok := f.Vocab.ids[name]
+		second, ok := strings.CutPrefix(names[1], prefix)
 		if !ok {
-			return ids, fmt.Errorf("model.merges: merge %d needs token %q, which is not in model.vocab", rank, name)
+			return nil, fmt.Errorf("model.merges: merge %d: %q does not start with continuing_subword_prefix %q", rank, names[1], prefix)
 		}
-		ids[i] = int32(id)
+		var ids [3]int32
+		for i, name := range []string{names[0], names[1], names[0] + second} {
+			id, ok := f.Vocab.ids[name]
+			if !ok {
+				return nil, fmt.Errorf("model.merges: merge %d needs token %q, which is not in model.vocab", rank, name)
+			}
+			ids[i] = int32(id)
+		}
+		table.put(pair{ids[0], ids[1]}, merge{int32(rank), ids[2]})
 	}
-	return ids, nil
+	return table, nil
 }
 
 // encode appends the ids of a word's tokens after all merges.

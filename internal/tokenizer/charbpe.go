@@ -29,7 +29,6 @@ const spaceMark = "▁"
 func newCharBPE(f *fileModel) (model, error) {
 	m := &charBPE{
 		ids:              f.Vocab.ids,
-		merges:           newMergeTable(len(f.Merges)),
 		fuse:             f.FuseUnk,
 		ignoreMerges:     f.IgnoreMerges,
 		continuingPrefix: valueOr(f.ContinuingSubwordPrefix, ""),
@@ -41,7 +40,8 @@ func newCharBPE(f *fileModel) (model, error) {
 	if err := m.setUnknown(f.UnkToken); err != nil {
 		return nil, err
 	}
-	if err := m.setMerges(f.Merges); err != nil {
+	var err error
+	if m.merges, err = f.mergeTable(); err != nil {
 		return nil, err
 	}
 	m.splittable = m.isSplittable(f)
@@ -60,27 +60,6 @@ func (m *charBPE) setUnknown(name *string) error {
 		m.unknown = int32(id)
 	case m.bytes == nil || slices.Contains(m.bytes, none):
 		return fmt.Errorf("model.unk_token: %q is not in model.vocab", *name)
-	}
-	return nil
-}
-
-// setMerges reads the merges. A merged token is written without the prefix of its second part.
-func (m *charBPE) setMerges(list []fileMerge) error {
-	for rank, names := range list {
-		second, ok := strings.CutPrefix(names[1], m.continuingPrefix)
-		if !ok {
-			return fmt.Errorf("model.merges: merge %d: %q does not start with continuing_subword_prefix %q",
-				rank, names[1], m.continuingPrefix)
-		}
-		var ids [3]int32
-		for i, name := range []string{names[0], names[1], names[0] + second} {
-			id, ok := m.ids[name]
-			if !ok {
-				return fmt.Errorf("model.merges: merge %d needs token %q, which is not in model.vocab", rank, name)
-			}
-			ids[i] = int32(id)
-		}
-		m.merges.put(pair{ids[0], ids[1]}, merge{int32(rank), ids[2]})
 	}
 	return nil
 }

@@ -123,9 +123,7 @@ func (c *config) applyTo(f *file) error {
 	if err := c.addTokens(f); err != nil {
 		return err
 	}
-	if err := c.addNamed(f); err != nil {
-		return err
-	}
+	c.addNamed(f)
 	if c.exists && f.PreTokenizer.name() == byteLevel && string(c.tokens.PrefixSpace) != "null" {
 		f.PreTokenizer.set("add_prefix_space", string(c.tokens.PrefixSpace) == "true")
 	}
@@ -196,7 +194,7 @@ func (f *file) add(a fileAdded, known []int) error {
 
 // addNamed makes the special tokens in the files added tokens, so that they are found in text,
 // if they are only in the vocabulary so far.
-func (c *config) addNamed(f *file) error {
+func (c *config) addNamed(f *file) {
 	known := map[string]bool{}
 	for _, a := range f.AddedTokens {
 		known[a.Content] = true
@@ -210,7 +208,6 @@ func (c *config) addNamed(f *file) error {
 			}
 		}
 	}
-	return nil
 }
 
 // check returns an error for a special token that is neither a string nor {"content": …}.

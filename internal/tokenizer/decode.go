@@ -102,10 +102,14 @@ func newDecodeStep(p *component, inParts bool) (startDecoder, error) {
 	case "Fuse":
 		return newIdentityStep, p.read(&struct{}{})
 	case byteLevel:
-		return mapped(p, &byteLevelOptions{}, func() (func(string) string, error) { return bytesOfPiece, nil })
+		return mapping(bytesOfPiece), p.read(&byteLevelOptions{})
 	case "Replace":
 		var o replaceOptions
-		return mapped(p, &o, func() (func(string) string, error) { return newReplacer(o.Pattern, o.Content) })
+		if err := p.read(&o); err != nil {
+			return nil, err
+		}
+		replace, err := newReplacer(o.Pattern, o.Content)
+		return mapping(replace), err
 	case "ByteFallback":
 		return func(emit func(string)) decodeStep { return &byteFallbackStep{emit: emit} }, p.read(&struct{}{})
 	case "Metaspace":
@@ -129,16 +133,9 @@ func (s mapStep) end()              {}
 
 func unchanged(piece string) string { return piece }
 
-// mapped reads a component's options and returns a mapStep with the function from change.
-func mapped(p *component, options any, change func() (func(string) string, error)) (startDecoder, error) {
-	if err := p.read(options); err != nil {
-		return nil, err
-	}
-	f, err := change()
-	if err != nil {
-		return nil, err
-	}
-	return func(emit func(string)) decodeStep { return mapStep{emit, f} }, nil
+// mapping returns a decoder that applies change to each piece.
+func mapping(change func(string) string) startDecoder {
+	return func(emit func(string)) decodeStep { return mapStep{emit, change} }
 }
 
 // bytesOfPiece converts a piece from GPT-2's alphabet to bytes. It returns other pieces

@@ -85,9 +85,7 @@ func isASCII(text string) bool {
 
 // lowercase converts each character separately, so a final sigma gets no special form.
 func lowercase(text string) string {
-	if strings.Contains(text, "İ") { // the one character that becomes two
-		text = strings.ReplaceAll(text, "İ", "i\u0307")
-	}
+	text = strings.ReplaceAll(text, "İ", "i\u0307") // the one character that becomes two
 	return strings.ToLower(text)
 }
 

@@ -24,11 +24,10 @@ func lookUp(ctx context.Context, w wheel) (string, error) {
 		if _, isText := errors.AsType[*json.SyntaxError](err); isText { // go-xla ignores the answer's status
 			err = errors.New("the registry answers with no list of files, so it, or a proxy, refuses the package")
 		}
-		if err != nil {
-			answers <- answer{"", err}
-			return
+		var address string
+		if err == nil {
+			address, err = addressOf(info, w)
 		}
-		address, err := addressOf(info, w)
 		answers <- answer{address, err}
 	}()
 	select {

@@ -2,13 +2,12 @@ package xlaplugin
 
 import (
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
-	"hash"
-	"io"
 	"os"
 
 	"github.com/zeebo/xxh3"
+
+	"carillon/internal/download"
 )
 
 // A wheel is one published file, pinned by its hash. A plugin's wheel also names the
@@ -36,7 +35,7 @@ func (w wheel) check(path string) error {
 	if info.Size() != w.librarySize {
 		return fmt.Errorf("%s %s is damaged: %d bytes, expected %d", w.what, path, info.Size(), w.librarySize)
 	}
-	sum, err := hashFile(path, xxh3.New128())
+	sum, err := download.HashFile(path, xxh3.New128())
 	if err != nil {
 		return fmt.Errorf("read %s: %w", w.what, err)
 	}
@@ -48,7 +47,7 @@ func (w wheel) check(path string) error {
 
 // checkWheel returns nil if the file is the pinned wheel.
 func (w wheel) checkWheel(path string) error {
-	sum, err := hashFile(path, sha256.New())
+	sum, err := download.HashFile(path, sha256.New())
 	if err != nil {
 		return fmt.Errorf("read the wheel: %w", err)
 	}
@@ -56,16 +55,4 @@ func (w wheel) checkWheel(path string) error {
 		return fmt.Errorf("%s is not the pinned wheel: sha256 %s, expected %s", path, sum, w.sha256)
 	}
 	return nil
-}
-
-// hashFile returns the hash of a file's bytes in hexadecimal.
-func hashFile(path string, h hash.Hash) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	// The wrappers make CopyBuffer use the large buffer.
-	_, err = io.CopyBuffer(struct{ io.Writer }{h}, struct{ io.Reader }{f}, make([]byte, 1<<20))
-	return hex.EncodeToString(h.Sum(nil)), err
 }

@@ -3,7 +3,6 @@ package s3
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -83,7 +82,7 @@ func transport(secure bool, caBundle string) (*http.Transport, error) {
 		pool = x509.NewCertPool()
 	}
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", errors.New(caBundle+" contains no PEM certificate"))
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s contains no PEM certificate", caBundle)
 	}
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
 	return t, nil

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,20 +36,13 @@ var _ credentials.Provider = (*chain)(nil)
 func newChain() *chain {
 	c := &chain{sources: []source{
 		{"environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)", &credentials.EnvAWS{}},
-		{"profile " + profileName() + " of ~/.aws", &credentials.FileAWSCredentials{}},
+		{"profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default") + " of ~/.aws", &credentials.FileAWSCredentials{}},
 	}}
 	if hasRole() {
 		role := &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()}
 		c.sources = append(c.sources, source{"role of this machine, container or web identity", role})
 	}
 	return c
-}
-
-func profileName() string {
-	if p := os.Getenv("AWS_PROFILE"); p != "" {
-		return p
-	}
-	return "default"
 }
 
 // hasRole reports whether to request credentials of a role. AWS_EC2_METADATA_DISABLED avoids
@@ -92,22 +86,22 @@ func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCre
 // RetrieveWithCredContext implements credentials.Provider. A role's credentials are renewed
 // long before they expire; if that fails, the old ones are used while they are valid.
 func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	var errs []error
+	var reasons []string
 	for _, s := range c.sources {
 		v, err := s.RetrieveWithCredContext(cc)
 		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
 			c.current, c.last = s.Provider, v
 			return v, nil
 		}
-		errs = append(errs, fmt.Errorf("%s: %s", s.name, s.reason(err)))
+		reasons = append(reasons, s.name+": "+s.reason(err))
 	}
 	switch {
 	case c.current == nil:
-		return credentials.Value{}, fmt.Errorf("%w: %s", errNoCredentials, oneLine(errs))
+		return credentials.Value{}, fmt.Errorf("%w: %s", errNoCredentials, strings.Join(reasons, "; "))
 	case time.Now().Before(c.last.Expiration):
 		return c.last, nil
 	}
-	return credentials.Value{}, fmt.Errorf("cannot renew the credentials for the store: %s", oneLine(errs))
+	return credentials.Value{}, fmt.Errorf("cannot renew the credentials for the store: %s", strings.Join(reasons, "; "))
 }
 
 // reason says why a source has no credentials. It hides a parser's error, which quotes the
@@ -135,12 +129,4 @@ func (c *chain) IsExpired() bool {
 		return false
 	}
 	return c.current.IsExpired()
-}
-
-func oneLine(errs []error) string {
-	texts := make([]string, len(errs))
-	for i, err := range errs {
-		texts[i] = err.Error()
-	}
-	return strings.Join(texts, "; ")
 }

@@ -39,10 +39,7 @@ func (a Address) complete() (settings, error) {
 // there is one. (The client library reads the credentials, from this file and from
 // ~/.aws/credentials.)
 func readProfile() (settings, error) {
-	home, err := os.UserHomeDir()
-	if err != nil {
-		home = ""
-	}
+	home, _ := os.UserHomeDir() // "" if it is unknown
 	path := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), filepath.Join(home, ".aws", "config"))
 	f, err := ini.LoadSources(ini.LoadOptions{Loose: true, SkipUnrecognizableLines: true}, path)
 	if err != nil {

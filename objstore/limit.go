@@ -6,23 +6,40 @@ import (
 	"sync"
 
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 )
 
 // LimitConcurrency returns a store that makes at most n calls of s at a time; the others wait.
 // A Get counts until its reader is closed. This limits a process's memory and connections.
-func LimitConcurrency(n int64, s Store) Store { return limitedStore{s, semaphore.NewWeighted(n)} }
+func LimitConcurrency(n int64, s Store) Store {
+	slots := semaphore.NewWeighted(n)
+	return limitedStore{
+		Store:   s,
+		acquire: func(ctx context.Context) error { return slots.Acquire(ctx, 1) },
+		release: func() { slots.Release(1) },
+	}
+}
 
+// RateLimit returns a store that makes at most perSecond calls of s per second, with bursts of
+// up to as many calls. A List counts as one call, even if the server needs several pages.
+func RateLimit(perSecond float64, s Store) Store {
+	limit := rate.NewLimiter(rate.Limit(perSecond), max(1, int(perSecond)))
+	return limitedStore{Store: s, acquire: limit.Wait, release: func() {}}
+}
+
+// limitedStore acquires a slot before each call, and releases it afterwards.
 type limitedStore struct {
 	Store
-	slots *semaphore.Weighted
+	acquire func(context.Context) error
+	release func()
 }
 
 // do waits for a free slot and makes the call.
 func (s limitedStore) do(ctx context.Context, call func() error) error {
-	if err := s.slots.Acquire(ctx, 1); err != nil {
+	if err := s.acquire(ctx); err != nil {
 		return err
 	}
-	defer s.slots.Release(1)
+	defer s.release()
 	return call()
 }
 
@@ -54,15 +71,15 @@ func (s limitedStore) List(ctx context.Context, prefix string, fn func(key strin
 }
 
 func (s limitedStore) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error) {
-	if err := s.slots.Acquire(ctx, 1); err != nil {
+	if err := s.acquire(ctx); err != nil {
 		return nil, Info{}, err
 	}
 	r, info, err := s.Store.Get(ctx, key, off, n)
 	if err != nil {
-		s.slots.Release(1)
+		s.release()
 		return nil, Info{}, err
 	}
-	return &slotReader{ReadCloser: r, release: sync.OnceFunc(func() { s.slots.Release(1) })}, info, nil
+	return &slotReader{ReadCloser: r, release: sync.OnceFunc(s.release)}, info, nil
 }
 
 // slotReader keeps its slot until it is closed.
