@@ -3,7 +3,7 @@
 //
 // # Numbers
 //
-// A gradient is a flat []float32, cut into blocks of 256 values. First the nodes agree on
+// A gradient is a flat []float32, split into blocks of 256 values. First the nodes agree on
 // one exponent for each block, the largest in any lane of any node (MaxExponents, Agree).
 // Then each lane is rounded to integers on that shared scale (SumLanes). Sums of integers
 // do not depend on the order. The finished sum is rounded once more to the width of the
@@ -20,7 +20,7 @@
 //   - TwoShot sends each piece directly to its owner, which sends the finished piece to all.
 //   - FanOut sends everything to all in one hop, for tiny vectors.
 //
-// A large vector is first cut into segments, of which Channels are added up at the same time.
+// A large vector is first split into segments, of which Channels are added up at the same time.
 // Neither that nor the algorithm changes the bits.
 //
 // # Failure

@@ -36,7 +36,7 @@ func MaxExponents(dst []byte, g []float32) {
 	})
 }
 
-// maxExponent keeps four maxima, so that the CPU makes four comparisons at once.
+// maxExponent keeps four maxima, so that the CPU runs four comparisons at once.
 func maxExponent(g []float32) byte {
 	const magnitude = 1<<31 - 1 // without the sign, floats order as their bits do
 	m0, done := maxMagnitudeVectors(g)
@@ -64,7 +64,7 @@ func mustMatch(what string, n, blocks int) {
 	}
 }
 
-// parallelBlocks is how many blocks are worth a goroutine: rounding them takes 0.2 ms.
+// parallelBlocks is the least number of blocks that justifies a goroutine: rounding them takes 0.2 ms.
 const parallelBlocks = 512
 
 // workersFor returns how many goroutines to use for a number of blocks.

@@ -4,7 +4,7 @@ import (
 	"carillon/job"
 )
 
-// Gradient collects a lane's gradient from pieces. It notes each block's exponent while the piece is in the
+// Gradient collects a lane's gradient from pieces. It records each block's exponent while the piece is in the
 // cache. Blocks that get no piece are neither written nor read: most rows of an embedding's gradient.
 // The zero value is empty.
 type Gradient struct {
@@ -12,11 +12,11 @@ type Gradient struct {
 	exps   []byte
 }
 
-// Reset makes g a vector of n zeros. It keeps its memory, or gets new memory for the most values that g will ever have.
+// Reset makes g a vector of n zeros. It keeps its memory, or allocates capacity values, the most that g will ever need.
 // The system provides only the pages that are written.
-func (g *Gradient) Reset(n, most int) {
+func (g *Gradient) Reset(n, capacity int) {
 	if cap(g.values) < n {
-		g.values, g.exps = make([]float32, most), make([]byte, Blocks(most))
+		g.values, g.exps = make([]float32, capacity), make([]byte, Blocks(capacity))
 	}
 	g.values, g.exps = g.values[:n], g.exps[:Blocks(n)]
 	clear(g.exps)
@@ -54,7 +54,7 @@ func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	}
 }
 
-// MaxExponents is the function of that name for this gradient.
+// MaxExponents is like the function MaxExponents, but uses the exponents that Add has recorded.
 func (g *Gradient) MaxExponents(dst []byte) {
 	mustMatch("gradient", len(g.values), len(dst))
 	for b, e := range g.exps {

@@ -74,7 +74,7 @@ type Mesh interface {
 	// Exchange cannot deadlock. Afterwards the caller may change out; in is valid until the next
 	// exchange of the hop's channel begins. The error wraps
 	// a PeerError for each suspected rank, and ctx's error if ctx ends first. If ctx's deadline
-	// has passed, or its cause is ErrStalled, those ranks are suspected for which it waited.
+	// has passed, or its cause is ErrStalled, the ranks that it waited for are suspected.
 	// Exchanges of different channels may run at the same time.
 	Exchange(ctx context.Context, hop Hop, out [][]byte, from []int, limit int) (in [][]byte, err error)
 }

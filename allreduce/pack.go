@@ -24,15 +24,15 @@ func (p Pieces) packPartial(sum []int32, r int) []byte {
 }
 
 // pack appends the blocks of piece r whose exponent in exps is not 0. Each core packs some
-// of them into its own share of the free memory behind dst.
+// of them into its own slot in the spare capacity of dst.
 func (p Pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 	from, to := p.Range(r)
 	dst = slices.Grow(dst, p.sizeHint(r))
 	runs := make([][]byte, workersFor(to-from))
 	room := dst[len(dst):cap(dst)]
-	share := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked) // pages far behind dst stay unwritten
+	slot := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked) // pages far beyond dst stay unwritten
 	inParallelRuns(len(runs), to-from, func(i, first, next int) {
-		run := room[i*share : i*share : (i+1)*share]
+		run := room[i*slot : i*slot : (i+1)*slot]
 		for b := from + first; b < from+next; b++ {
 			if p.agreed[b] != absent && exps[b] != absent {
 				run = packBlock(run, block(sum, b))
@@ -40,18 +40,18 @@ func (p Pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 		}
 		runs[i] = run
 	})
-	return appendRuns(dst, runs, share)
+	return appendRuns(dst, runs, slot)
 }
 
-// appendRuns appends runs, which lie behind dst in shares of that size. If one did not fit
-// into its share, it allocates larger memory, which is enough when the caller uses it again
+// appendRuns appends runs, which follow dst in slots of the given size. If one did not fit
+// into its slot, it allocates larger memory, which is enough when the caller uses it again
 // for the next step.
-func appendRuns(dst []byte, runs [][]byte, share int) []byte {
+func appendRuns(dst []byte, runs [][]byte, slot int) []byte {
 	longest := 0
 	for _, run := range runs {
 		longest = max(longest, len(run))
 	}
-	if longest > share {
+	if longest > slot {
 		dst = slices.Grow(slices.Clip(dst), len(runs)*(longest+longest/8)+countersSize)
 	}
 	for _, run := range runs {
@@ -221,7 +221,7 @@ func packBlock(dst []byte, s []int32) []byte {
 	return dst
 }
 
-// What unpackBlock does with the values that are there: s&mode + x.
+// The modes of unpackBlock, which computes s&mode + x: overwrite the old values, or add to them.
 const (
 	set int32 = 0
 	add int32 = -1
@@ -242,7 +242,7 @@ func unpackBlock(s []int32, msg []byte, mode int32) {
 
 // unpack reads len(s) values of w bits. src has exactly as many bytes as they need.
 func unpack(s []int32, src []byte, w int, mode int32) {
-	if len(src)%4 != 0 { // the last block may be short: fill it up to whole words
+	if len(src)%4 != 0 { // the last block may be short: pad it to full words
 		var padded [4 * Block]byte
 		src = padded[:(copy(padded[:], src)+3)&^3]
 	}

@@ -2,7 +2,7 @@ package allreduce
 
 // Eight values of w bits are w bytes. AVX2 packs and unpacks them at once. It writes and reads
 // 16 bytes at a time, so the last values of a block are left to the plain loops, unless
-// there is more memory behind them.
+// there is more memory after them.
 
 // packVectors packs the first values of width w into dst, all of which it may overwrite. It returns
 // how many it has packed.

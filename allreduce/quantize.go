@@ -33,7 +33,7 @@ const MaxLanes = 4096
 type Quantizer struct {
 	codec Codec
 	bits  int // b: the integers of a lane are in [-2^(b-1), 2^(b-1)]
-	carry int // the further bits of a sum of all V lanes: ceil(log2 V)
+	carry int // the extra bits of a sum of all V lanes: ceil(log2 V)
 }
 
 // NewQuantizer returns the quantizer of a codec for a job with the given number of lanes.

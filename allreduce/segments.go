@@ -29,7 +29,7 @@ func (s segment) Exchange(ctx context.Context, hop Hop, out [][]byte, from []int
 	return s.Mesh.Exchange(ctx, hop, out, from, limit)
 }
 
-// eachSegment cuts a vector into segments with equally many present blocks, and calls sum for each, on all channels at once.
+// eachSegment splits a vector into segments with equally many present blocks, and calls sum for each, on all channels at once.
 // The first error ends the others.
 func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Context, segment) error) error {
 	cut := Partition(exps, max(1, presentBlocks(exps)/(PieceBlocks*m.Size())))

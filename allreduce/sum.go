@@ -57,7 +57,7 @@ var algorithms = [...]struct {
 	FanOut:  {fanOutReduce, func(context.Context, Mesh, Pieces, []int32, []byte) error { return nil }},
 }
 
-// choose returns the fastest algorithm for a vector with so many present values. FanOut saves a hop, but sends and adds up
+// choose returns the fastest algorithm for a vector with the given number of present values. FanOut saves a hop, but sends and adds up
 // more. Ring was never clearly faster than TwoShot, and has more hops (BenchmarkSum of package wire;
 // docs/cluster/large-models.md#all-reduce-performance).
 func choose(ranks, values int) Algorithm {

@@ -438,7 +438,7 @@ func TestInvalidManifests(t *testing.T) {
 		want   string
 	}{
 		{"version", func(m *Manifest) { m.Version = 2 }, "versions 2"},
-		{"no job", func(m *Manifest) { m.Job = "" }, "has no job"},
+		{"no job", func(m *Manifest) { m.Job = "" }, "the job is missing"},
 		{"digest", func(m *Manifest) { m.Digest = "abc" }, `digest "abc"`},
 		{"size", func(m *Manifest) { m.Size = 1 << 62 }, "a state of 4611686018427387904 bytes cannot have 3 chunks"},
 		{"negative size", func(m *Manifest) { m.Size = -1 }, "-1 bytes"},

@@ -8,7 +8,7 @@ import (
 )
 
 // Copy makes a checkpoint the newest one of the job id in another store, or in the same. It verifies every chunk, and
-// only reads the source. The copy has no fingerprint, so any backend may go on from it. No node may be training id.
+// only reads the source. The copy has no fingerprint, so any backend may continue from it. No node may be training id.
 func Copy(ctx context.Context, from objstore.Store, m Manifest, to objstore.Store, id job.ID) error {
 	head, err := Claim(ctx, to, id, Head{Ledger: "copy", Term: 1})
 	if err != nil {

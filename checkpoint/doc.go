@@ -1,11 +1,11 @@
 // Package checkpoint saves, reads, checks and prunes checkpoints in a store.
 //
 //	A manifest names only stored chunks, and HEAD names only a stored manifest.
-//	Removal goes the other way round.
+//	Removal happens in the reverse order.
 //
 // # How
 //
-// A state (parameters and moments, see EncodeState) is cut into chunks of a fixed size. Any
+// A state (parameters and moments, see EncodeState) is split into chunks of a fixed size. Any
 // node that has the state may store a chunk, under <job>/<generation>-<step>/<sha256>. When
 // all chunks are stored, Commit stores the manifest, whose name has its own hash, and moves
 // <job>/HEAD to it by compare-and-swap. Only the checkpoint that HEAD names counts as

@@ -14,7 +14,7 @@ import (
 	"carillon/objstore"
 )
 
-// Why a leader's checkpoint did not become HEAD.
+// The errors for a checkpoint that must not become HEAD.
 var (
 	// ErrDeposed says that HEAD has another ledger than the caller, or a newer incarnation or term.
 	ErrDeposed = errors.New("another leader has taken over HEAD")
@@ -22,14 +22,14 @@ var (
 	ErrOutdated = errors.New("HEAD already names a newer checkpoint")
 )
 
-// Head names the newest checkpoint of a job. (Incarnation, Term) never falls, nor does
+// Head names the newest checkpoint of a job. (Incarnation, Term) never decreases, nor does
 // (Generation, Step).
 type Head struct {
 	Version     int    `json:"version"`
 	Ledger      string `json:"ledger,omitempty"`         // random id of the ledger that has claimed the job
-	Incarnation uint64 `json:"incarnation"`              // rises when another ledger claims the job, and when HEAD goes back
+	Incarnation uint64 `json:"incarnation"`              // increases when another ledger claims the job, and when HEAD goes back
 	Term        uint64 `json:"term"`                     // raft term of the leader that wrote it
-	Generation  uint64 `json:"generation"`               // how often HEAD went back so far
+	Generation  uint64 `json:"generation"`               // number of rollbacks so far
 	Step        uint64 `json:"step"`                     // step of the checkpoint that it names
 	Manifest    string `json:"manifest"`                 // key of the manifest; "" if nothing is saved yet
 	EvalDue     bool   `json:"evaluation_due,omitempty"` // as in that manifest
@@ -63,7 +63,7 @@ func parseHead(b []byte) (h Head, err error) {
 		return Head{}, err
 	}
 	if h.Version != Version {
-		return Head{}, fmt.Errorf("unknown format version %d; this program knows %d", h.Version, Version)
+		return Head{}, fmt.Errorf("unknown format version %d; this program supports %d", h.Version, Version)
 	}
 	if _, ok := manifestHash(h.Manifest); h.Manifest != "" && !ok {
 		return Head{}, fmt.Errorf("%q is not the key of a manifest", h.Manifest)
@@ -118,7 +118,7 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 	}
 }
 
-// Claim takes over a job's HEAD for the ledger that by names. The incarnation in HEAD rises
+// Claim takes over a job's HEAD for the ledger that by names. The incarnation in HEAD increases
 // above both the old one and by.Incarnation (the first is 1), and HEAD still names the same
 // checkpoint. Leaders of other ledgers get ErrDeposed from now on. If the ledger has HEAD
 // already, Claim changes nothing, and a leader whose successor has claimed it gets
@@ -140,7 +140,7 @@ func Claim(ctx context.Context, store objstore.Store, id job.ID, by Head) (Head,
 // Commit makes m the newest checkpoint of its job. It checks that all chunks are stored
 // (else the error is a *MissingError), stores the manifest, and moves HEAD to it. leader
 // has the ledger, incarnation and term of the caller; its other fields are ignored. ErrDeposed and
-// ErrOutdated say that m must not become HEAD. It is no error to commit the same checkpoint
+// ErrOutdated say that m must not become HEAD. It is not an error to commit the same checkpoint
 // again, even in another term.
 func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) (Head, error) {
 	m.Version, m.StateVersion = Version, stateVersion
@@ -191,7 +191,7 @@ func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now He
 	}
 	other, err := readManifest(ctx, store, now.Manifest)
 	if err == nil && other.Digest != m.Digest {
-		err = fmt.Errorf("job %s step %d has two digests: %s is saved, %s was to be saved now", m.Job, m.Step, other.Digest, m.Digest)
+		err = fmt.Errorf("job %s step %d has two digests: %s in the store, %s in the new one", m.Job, m.Step, other.Digest, m.Digest)
 	}
 	return err == nil && (m.EvalDue || !other.EvalDue), err
 }

@@ -10,7 +10,7 @@ import (
 	"carillon/objstore"
 )
 
-// ChunkSize is the size of all chunks but the last, in bytes. Every S3 server accepts so
+// ChunkSize is the size of all chunks but the last, in bytes. Every S3 server accepts this
 // much in a single PUT, so multipart uploads are not needed. It is a part of the format: only
 // the simulation changes it, so that its small states have several chunks.
 var ChunkSize int64 = 8 << 20

@@ -84,10 +84,10 @@ func (m Manifest) CheckIdentity(identity string) error {
 func (m Manifest) Validate() error {
 	switch {
 	case m.Version != Version || m.StateVersion != stateVersion:
-		return fmt.Errorf("manifest: unknown format versions %d and %d; this program knows %d and %d",
+		return fmt.Errorf("manifest: unknown format versions %d and %d; this program supports %d and %d",
 			m.Version, m.StateVersion, Version, stateVersion)
 	case m.Job == "":
-		return errors.New("manifest: it has no job")
+		return errors.New("manifest: the job is missing")
 	case !job.IsSHA256(m.Digest):
 		return fmt.Errorf("manifest: digest %q is not a SHA-256 in hex", m.Digest)
 	}

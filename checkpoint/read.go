@@ -16,7 +16,7 @@ import (
 	"carillon/objstore"
 )
 
-// LargeState is the size in bytes above which a state is not copied for checkpoints, and more of its chunks travel at a time.
+// LargeState is the size in bytes above which a state is not copied for checkpoints, and more chunks are transferred concurrently.
 const LargeState = 4 << 30
 
 // Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes ChunkSize bytes

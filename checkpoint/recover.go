@@ -51,17 +51,17 @@ func Recover(ctx context.Context, store objstore.Store, id job.ID) (*Recovered, 
 	return r, nil
 }
 
-// String says it to people.
+// String describes the rollback for the user.
 func (r *Recovered) String() string {
-	to := "GOING BACK to " + r.To
+	to := "ROLLING BACK to " + r.To
 	if r.To == "" {
-		to = "no other is whole: STARTING AGAIN from step 0"
+		to = "no other is intact: RESTARTING from step 0"
 	}
 	return fmt.Sprintf("the checkpoint %s is damaged (%v): %s: %d STEPS ARE LOST and will be repeated", r.From, r.Damage, to, r.Lost)
 }
 
 // checkHead returns HEAD, and what is wrong with the checkpoint that it names. It reads a
-// damaged checkpoint twice, because it may have been damaged on the way, or pruned after
+// damaged checkpoint twice, because it may have been corrupted in transit, or pruned after
 // HEAD had moved.
 func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head, damage, err error) {
 	for tries := 0; tries < 2; {

@@ -62,7 +62,7 @@ func TestRecoverGoesBackToTheStart(t *testing.T) {
 	mustSave(t, store, term(1), p)
 	damageChunk(t, store, p)
 	r, err := Recover(t.Context(), store, id)
-	if err != nil || r == nil || r.To != "" || r.Lost != 10 || !strings.Contains(r.String(), "STARTING AGAIN") {
+	if err != nil || r == nil || r.To != "" || r.Lost != 10 || !strings.Contains(r.String(), "RESTARTING") {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	if h := mustHead(t, store); h.Manifest != "" || h.Step != 0 || h.Generation != 1 {

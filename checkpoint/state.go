@@ -67,7 +67,7 @@ func checkState(size int64, header []byte, n int) error {
 			size, n, want)
 	}
 	if version := binary.LittleEndian.Uint64(header); version != stateVersion {
-		return fmt.Errorf("the state has version %d; this program knows %d", version, stateVersion)
+		return fmt.Errorf("the state has version %d; this program supports %d", version, stateVersion)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// Counted returns a store that calls received whenever n more bytes of an object have come, from the goroutine that reads it.
+// Counted returns a store that calls received whenever n more bytes of an object have arrived, from the goroutine that reads it.
 func Counted(s Store, received func(n int)) Store { return counted{s, received} }
 
 type counted struct {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// LimitConcurrency returns a store that makes at most n calls of s at a time; the others wait.
+// LimitConcurrency returns a store that allows at most n concurrent calls of s; the others wait.
 // A Get counts until its reader is closed. This limits a process's memory and connections.
 func LimitConcurrency(n int64, s Store) Store {
 	slots := semaphore.NewWeighted(n)

@@ -25,7 +25,7 @@ type Promise struct {
 // Probe writes about 9 MB under "store-check/" and removes them.
 func Probe(ctx context.Context, s Store) []Promise { return probe(ctx, s, true) }
 
-// ProbeFolder is Probe without its large object: only a bucket takes another way for those.
+// ProbeFolder is Probe without its large object: only buckets handle those differently.
 func ProbeFolder(ctx context.Context, s Store) []Promise { return probe(ctx, s, false) }
 
 func probe(ctx context.Context, s Store, withLarge bool) []Promise {

@@ -105,7 +105,7 @@ func bucket(buckets []int, n int) int {
 	return buckets[i]
 }
 
-// dropTokens replaces a random share of a row's tokens by Blank. The example's position decides
+// dropTokens replaces a random fraction of a row's tokens by Blank. The example's position decides
 // which. The first token of each segment stays, because it may mark the start of a text.
 func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	key := job.NewRandomKey(p.Seed, job.ForTokenDropout, position)

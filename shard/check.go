@@ -17,7 +17,7 @@ func check(data []byte) (*Set, error) {
 		return nil, err
 	}
 	if want := h.hashAt() + hashSize; uint64(len(data)) != want {
-		return nil, fmt.Errorf("%d bytes, but the header says %d: cut short or damaged", len(data), want)
+		return nil, fmt.Errorf("%d bytes, but the header says %d: truncated or damaged", len(data), want)
 	}
 	c := checker{set: &Set{header: h, data: data, mix: newMix(h.pools)}, seen: header{info: h.info}, sum: sha256.New()}
 	fault := c.examples()

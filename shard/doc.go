@@ -17,19 +17,18 @@
 // masked tokens of job.MaskedTokens (mask.go). The masked tokens of a validation example depend only on
 // the example, so that evaluations can be compared.
 //
-// Only the mapped file grows with the number of training examples.
-// Training examples are sorted by
+// Only the mapped file grows with the number of training examples. They are sorted by
 // class, so balanced sampling needs no list of each class's examples.
 //
 // # Failure
 //
-// If a file is cut short, damaged or of another version, Open returns an error that names
+// If a file is truncated, damaged or of another version, Open returns an error that names
 // the file and the place. Build writes a temporary file and renames it, so there is never a
 // partial shard.
 //
 // # Who decides
 //
-// Package data decides what an example is, which ones are held out, and what is packed.
+// Package data decides what an example is, which ones form the validation set, and what is packed.
 // The length of a batch depends on the lane's examples and the job's length buckets, never
 // on the number of nodes or their memory.
 package shard

@@ -33,7 +33,7 @@ func (in Info) check() error {
 	case in.Task.HasClasses() && (in.Classes < 1 || in.Classes > math.MaxInt32):
 		return fmt.Errorf("%d classes, expected 1 to %d", in.Classes, math.MaxInt32)
 	case !in.Task.HasClasses() && in.Classes != 0:
-		return fmt.Errorf("%d classes for %v, which has none", in.Classes, in.Task)
+		return fmt.Errorf("%d classes for %v, which does not use classes", in.Classes, in.Task)
 	case in.Blank != -1 && !in.has(in.Blank):
 		return fmt.Errorf("blank %d, expected -1 or an id of the vocabulary of %d", in.Blank, in.Vocab)
 	case in.Task.Output() == job.MaskedTokens && in.Blank == -1:

@@ -7,7 +7,7 @@ import (
 )
 
 // Masking selects and replaces tokens for masked language modelling, as for BERT (Devlin et
-// al. 2019, section 3.1): a random share of the tokens is selected; of those, 80 % become
+// al. 2019, section 3.1): a random fraction of the tokens is selected; of those, 80 % become
 // Token, 10 % become a random token, and 10 % stay unchanged, because real texts have no
 // [MASK].
 type Masking struct {
@@ -16,10 +16,10 @@ type Masking struct {
 	Vocab       int     // random tokens are in [0, Vocab)
 }
 
-// Shares of the selected tokens; the others stay unchanged.
+// Fractions of the selected tokens; the others stay unchanged.
 const (
-	maskedShare = 0.8
-	randomShare = 0.1
+	maskedFraction = 0.8
+	randomFraction = 0.1
 )
 
 // Apply masks tokens, with random numbers from key. labels has one entry for each token: the
@@ -62,9 +62,9 @@ func (m Masking) lowestDraw(key job.RandomKey, labels []int32) int {
 // number.
 func (m Masking) replacement(key job.RandomKey, at uint64, token int32) int32 {
 	switch u := key.Uniform(at + 1); {
-	case u < maskedShare:
+	case u < maskedFraction:
 		return m.Token
-	case u < maskedShare+randomShare:
+	case u < maskedFraction+randomFraction:
 		return int32(intN(m.Vocab, key.Uint32(at+2), key.Uint32(at+3)))
 	}
 	return token

@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// Pool is some training examples that fill a fixed part of each epoch. It goes through shuffled passes of its own, so
-// no example comes again before all others of the pool have come.
+// Pool is a group of training examples that fills a fixed fraction of each epoch. It is shuffled in passes of its own, so
+// no example repeats before all others of the pool have been drawn.
 type Pool struct {
 	Examples int
 	Draws    int // positions of each epoch; with more than Examples they are repeated, with fewer a pass takes several epochs
@@ -19,7 +19,7 @@ type Pool struct {
 // poolSize is the size of a row in the file's table of pools.
 const poolSize = 16
 
-// mix deals the positions of a job to pools. It has a sum for each pool and for the end, over the pools before.
+// mix assigns the positions of a job to pools. It holds the prefix sums of the pools' examples and draws.
 // A shard without pools has the zero value.
 type mix struct{ first, draws []uint64 }
 
@@ -37,15 +37,15 @@ func newMix(pools []Pool) mix {
 
 func (m mix) pools() int { return max(0, len(m.first)-1) }
 
-// draw returns the pool of a position, and how many earlier positions have that pool. It halves the pools, and deals
-// the positions to the two halves as evenly as whole numbers allow (Bresenham 1965). So in any stretch a pool has its
-// share to within one position for each halving, and in an epoch exactly.
+// draw returns the pool of a position, and how many earlier positions have that pool. It bisects the pools, and assigns
+// the positions to the two halves as evenly as integers allow (Bresenham 1965). So in any range of positions a pool gets its
+// fraction to within one position per bisection, and exactly in an epoch.
 func (m mix) draw(position uint64) (pool int, earlier uint64) {
 	from, to := 0, m.pools()
 	for to-from > 1 {
 		middle := (from + to) / 2
 		part, all := m.draws[middle]-m.draws[from], m.draws[to]-m.draws[from]
-		if before := shareOf(position, part, all); shareOf(position+1, part, all) > before {
+		if before := fractionOf(position, part, all); fractionOf(position+1, part, all) > before {
 			to, position = middle, before
 		} else {
 			from, position = middle, position-before
@@ -54,12 +54,12 @@ func (m mix) draw(position uint64) (pool int, earlier uint64) {
 	return from, position
 }
 
-// shareOf returns n*part/all, rounded to the nearest. part must be below all.
-func shareOf(n, part, all uint64) uint64 {
+// fractionOf returns n*part/all, rounded to the nearest. part must be below all.
+func fractionOf(n, part, all uint64) uint64 {
 	high, low := bits.Mul64(n, part)
 	low, carry := bits.Add64(low, all/2, 0)
-	share, _ := bits.Div64(high+carry, low, all)
-	return share
+	quotient, _ := bits.Div64(high+carry, low, all)
+	return quotient
 }
 
 // example returns the training example of a position.
@@ -124,7 +124,7 @@ func checkMembers(pools []Pool, train []*Example) error {
 	}
 	for i, p := range pools {
 		if train[0].Pool != i || train[p.Examples-1].Pool != i {
-			return fmt.Errorf("pool %d: it does not have the %d examples that it says", i, p.Examples)
+			return fmt.Errorf("pool %d does not have the %d examples that it declares", i, p.Examples)
 		}
 		train = train[p.Examples:]
 	}
@@ -142,7 +142,7 @@ func appendPools(b []byte, pools []Pool) []byte {
 func (h *header) readPools(data []byte) error {
 	from, to := h.poolsAt(), uint64(len(data)-hashSize)
 	if from >= to || (to-from)%poolSize != 0 {
-		return errors.New("no whole table of pools follows the examples: cut short or damaged")
+		return errors.New("the table of pools is incomplete: truncated or damaged")
 	}
 	for row := data[from:to]; len(row) > 0; row = row[poolSize:] {
 		h.pools = append(h.pools, Pool{int(binary.LittleEndian.Uint64(row)), int(binary.LittleEndian.Uint64(row[8:]))})

@@ -11,7 +11,7 @@ type Padding struct {
 // maxCountedRows limits the time that counting takes. Later steps are like the earlier ones.
 const maxCountedRows = 1 << 18
 
-// CountPadding counts the tokens of the batches that a job of some steps makes of the shard that Build would
+// CountPadding counts the tokens of the batches that a job with the given number of steps draws from the shard that Build would
 // write. Of a long job it counts the steps of the first 262,144 rows. It returns the errors of Build and Check.
 func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
 	s, err := indexOf(info, examples, pools)

@@ -8,7 +8,7 @@ import (
 	"carillon/internal/durable"
 )
 
-// ErrDamaged is in the chain of Receive's error if the bytes are not the wanted shard.
+// ErrDamaged is in the chain of Receive's error if the bytes are not the expected shard.
 var ErrDamaged = errors.New("it is damaged")
 
 // Receive writes the shard from r to path and opens it. If the shard does not have the given

@@ -42,7 +42,7 @@ func TestReceiveRefusesAndLeavesNothing(t *testing.T) {
 		r          io.Reader
 	}{
 		{"damaged", "damaged", bytes.NewReader(broken)},
-		{"cut short", "cut short", bytes.NewReader(set.data[:200])},
+		{"truncated", "truncated", bytes.NewReader(set.data[:200])},
 		{"empty", "empty file", bytes.NewReader(nil)},
 		{"another shard", "the hash is " + other.Hash().String() + ", expected " + set.Hash().String(), bytes.NewReader(other.data)},
 		{"a read error", lost.Error(), io.MultiReader(bytes.NewReader(set.data[:50]), iotest.ErrReader(lost))},

@@ -26,10 +26,10 @@ type Sampler struct {
 	// same probability, then one of its examples. job.OneClass only. The pools of a shard
 	// that has some are balanced already.
 	Balanced bool
-	// TokenDropout is the share of a training row's tokens that are replaced by Blank,
+	// TokenDropout is the fraction of a training row's tokens that are replaced by Blank,
 	// in [0, 1). The first token of a segment is never replaced.
 	TokenDropout float64
-	// MLMProbability is the share of a row's tokens that are masked and predicted, in
+	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
 	// (0, 1]. job.MaskedTokens only, else 0.
 	MLMProbability float64
 	// TargetLen is the padded length of targets. job.TargetTokens only.

@@ -82,7 +82,7 @@ func reuse(t *testing.T, meshes []allreduce.Mesh) {
 	})
 }
 
-// tooLong lets rank 1 send 100 MiB where ten bytes are due. Rank 0 must not wait for all of
+// tooLong lets rank 1 send 100 MiB where ten bytes are expected. Rank 0 must not wait for all of
 // it, and knows who sent it.
 func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -115,7 +115,7 @@ func deadline(t *testing.T, meshes []allreduce.Mesh) {
 	}
 }
 
-// sums makes a step with each algorithm, and compares the bits with a single rank's result.
+// sums runs a step with each algorithm, and compares the bits with a single rank's result.
 func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 	const lanes = 5
 	q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
@@ -156,7 +156,7 @@ func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m
 // Directive is what rank 0 announces in Step.
 const Directive = "after this step, roster 1.2"
 
-// Segments returns the length at which ranks cut a vector of Gradients into n segments.
+// Segments returns the length at which ranks split a vector of Gradients into n segments.
 func Segments(ranks, n int) int { return ranks*n*allreduce.PieceBlocks*4/3*allreduce.Block + 1000 }
 
 // Gradients returns a gradient of n values for each lane. Every fourth block is zero in all

@@ -154,7 +154,7 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 	for f, msg := range in {
 		if len(msg) > limit {
 			return nil, &allreduce.PeerError{
-				Rank: f, ID: r.ID(f), Err: fmt.Errorf("its message has %d bytes, at most %d are due", len(msg), limit),
+				Rank: f, ID: r.ID(f), Err: fmt.Errorf("its message has %d bytes, expected at most %d", len(msg), limit),
 			}
 		}
 	}

@@ -8,7 +8,7 @@
 //
 // No clock decides between the two. A submitter writes its hold, and then reads the announcements of
 // removals. Prune writes its announcement, and then reads the holds. So at least one sees the other:
-// Prune keeps the input, or the submitter waits for Prune's end and uploads the input again.
+// Prune keeps the input, or the submitter waits for Prune to finish and uploads the input again.
 //
 // # Failure
 //

@@ -18,13 +18,13 @@ type Holder struct {
 	Job      job.ID
 	Identity string            // the job's identity, SHA-256 in hex
 	Steps    uint64            // the job's total steps
-	Note     func(text string) // gets a message for people if Hold must wait
+	Note     func(text string) // receives a message for the user if Hold must wait
 
 	holds []string // keys
 }
 
 // Hold protects the inputs with these keys. Upload them after it has returned, also if they were
-// stored before: if a Prune is removing one of them, Hold waits for its end.
+// stored before: if a Prune is removing one of them, Hold waits for it to finish.
 func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 	head, _, err := checkpoint.ReadHead(ctx, h.Store, h.Job)
 	if ignoreMissing(err) != nil {
@@ -46,7 +46,7 @@ func (h *Holder) Release(ctx context.Context) error {
 const (
 	// pruneCheckInterval is how often Hold checks whether a Prune has ended.
 	pruneCheckInterval = time.Second
-	// pruneTimeout is how long Hold waits for that. Then it fails: it never takes Prune for dead.
+	// pruneTimeout is how long Hold waits for that. Then it fails: it never assumes that Prune has died.
 	pruneTimeout = 10 * time.Minute
 )
 

@@ -11,7 +11,7 @@ import (
 	"carillon/objstore"
 )
 
-// PruneOptions are a person's choices for Prune.
+// PruneOptions are the user's options for Prune.
 type PruneOptions struct {
 	DryRun  bool     // change nothing
 	Release []job.ID // jobs that are neither queued nor running, so that their holds have ended
@@ -24,7 +24,7 @@ type Object struct {
 	Size int64 // in bytes
 }
 
-// Kind says in words what the input is.
+// Kind describes the type of the input, for messages.
 func (o Object) Kind() string {
 	switch o.Key[:strings.LastIndexByte(o.Key, '/')+1] {
 	case "shards/":
@@ -37,7 +37,7 @@ func (o Object) Kind() string {
 	return "piece of a base model"
 }
 
-// Pruned says what Prune has done, or would do.
+// Pruned reports what Prune has done, or would do.
 type Pruned struct {
 	Removed []Object
 	Holding []job.ID // jobs whose inputs stay because they may be queued or running

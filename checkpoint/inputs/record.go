@@ -32,7 +32,7 @@ type record struct {
 // pruneFolder holds the announcements. No job's name begins with an underscore.
 const pruneFolder = "_prune/"
 
-// The keys of inputs and records. They are matched whole, because a job may be named models or shards.
+// The keys of inputs and records. They are matched in full, because a job may be named models or shards.
 var (
 	inputKey = regexp.MustCompile(
 		`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
@@ -68,7 +68,7 @@ func readRecord(ctx context.Context, store objstore.Store, key string) (record, 
 		return r, fmt.Errorf("%s is damaged (%w); remove it if the command that wrote it has ended", key, err)
 	}
 	if r.Version != version {
-		return r, fmt.Errorf("%s: unknown format version %d; this program knows %d", key, r.Version, version)
+		return r, fmt.Errorf("%s: unknown format version %d; this program supports %d", key, r.Version, version)
 	}
 	return r, nil
 }

@@ -101,7 +101,7 @@ func TestADamagedShardInTheStoreIsAnError(t *testing.T) {
 		stored     []byte
 	}{
 		{"a bit flipped", "damaged", flipped},
-		{"cut short", "cut short", data[:len(data)-1]},
+		{"truncated", "truncated", data[:len(data)-1]},
 		{"no shard at all", "not a shard", bytes.Repeat([]byte("no shard"), 100)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

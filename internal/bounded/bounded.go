@@ -1,4 +1,4 @@
-// Package bounded reads files that may come from a stranger, such as a downloaded model's files.
+// Package bounded reads untrusted files, such as a downloaded model's files.
 package bounded
 
 import (
@@ -34,7 +34,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	b := bytes.NewBuffer(make([]byte, 0, min(info.Size(), limit)+bytes.MinRead))
-	// The size may be wrong: a link can lead to a device without end.
+	// The size may be wrong: a link can lead to an endless device.
 	if _, err := b.ReadFrom(io.LimitReader(f, limit+1)); err != nil {
 		return nil, err
 	}

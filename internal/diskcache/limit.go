@@ -42,15 +42,15 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 	return remove
 }
 
-// ParseSize returns the bytes of a size such as 50GB, or of a share of the disk that holds dir,
+// ParseSize returns the bytes of a size such as 50GB, or of a fraction of the disk that holds dir,
 // such as 20%.
 func ParseSize(text, dir string) (int64, error) {
-	if number, isShare := strings.CutSuffix(text, "%"); isShare {
+	if number, isPercent := strings.CutSuffix(text, "%"); isPercent {
 		if percent, err := strconv.ParseFloat(number, 64); err == nil && percent >= 0 && percent <= 100 {
 			return int64(percent / 100 * float64(diskspace.Total(dir))), nil
 		}
 	} else if n, err := humanize.ParseBytes(text); err == nil && n <= math.MaxInt64 {
 		return int64(n), nil
 	}
-	return 0, fmt.Errorf("%q is no size; expected one such as 50GB, a share of the disk such as 20%%, or 0", text)
+	return 0, fmt.Errorf("%q is not a size; expected a size such as 50GB, a percentage of the disk such as 20%%, or 0", text)
 }

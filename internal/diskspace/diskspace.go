@@ -1,7 +1,7 @@
 // Package diskspace says whether files will fit on a disk, before their first byte is written.
 //
 // It reserves nothing: another process may still fill the disk. A file system that does not
-// report its size is taken to have room.
+// report its size is assumed to have enough space.
 package diskspace
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 )
 
-// ErrNoRoom is in the error of files that do not fit.
+// ErrNoRoom is wrapped by the error for files that do not fit.
 var ErrNoRoom = errors.New("not enough disk space")
 
 // Check returns ErrNoRoom if files of these sizes, in bytes, do not fit into a folder together.
@@ -25,13 +25,13 @@ func Check(dir string, sizes ...int64) error {
 	if d.Total == 0 || need <= d.Free {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has %s free; expected %s", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
+	return fmt.Errorf("%w: %s has %s free, but %s are needed", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
 }
 
 // Total returns the size of the disk that holds a folder, in bytes; 0 if it is not known.
 func Total(dir string) int64 { return int64(min(usage(dir).Total, math.MaxInt64)) }
 
-// Sum adds sizes that a stranger may have chosen. It ignores negative ones, and stops at the
+// Sum adds untrusted sizes. It ignores negative ones, and stops at the
 // largest int64.
 func Sum(sizes ...int64) (sum int64) {
 	for _, n := range sizes {

@@ -6,7 +6,7 @@ import (
 )
 
 // Bar returns a progress function for Files, for size bytes in all. It tells a writer that has a method Progress how
-// many megabytes have come. Other writers get nothing.
+// many megabytes have arrived. Other writers get nothing.
 func Bar(w io.Writer, size int64) func(n int64) {
 	listener, ok := w.(interface{ Progress(string, int, int) })
 	var mu sync.Mutex // guards done

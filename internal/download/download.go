@@ -1,5 +1,5 @@
-// Package download fetches files over HTTP. A file appears whole, with the right hash, or not at all. A
-// transfer that was cut off goes on where it stopped, and one that goes silent ends. Nothing is fetched
+// Package download fetches files over HTTP. A file appears complete, with the right hash, or not at all. A
+// transfer that was interrupted resumes where it stopped, and one that stalls fails. Nothing is fetched
 // that does not fit on the disk, and no more is written than a file's announced size.
 package download
 
@@ -27,24 +27,24 @@ import (
 type File struct {
 	URL    string
 	Header http.Header // request headers; may be nil
-	Path   string      // its place; until it is whole, it is in Path + Partial
+	Path   string      // destination; until the file is complete, it is at Path + Partial
 	Size   int64       // in bytes
 	Hash   hash.Hash
 	Sum    string // what Hash must give, in hex
 }
 
-// Partial ends the name of a file that is not whole.
+// Partial is the suffix of an incomplete file.
 const Partial = ".incomplete"
 
 // Silence is how long a server may send nothing.
 const Silence = 20 * time.Second
 
-var errSilent = errors.New("the network went silent")
+var errSilent = errors.New("the download stalled")
 
-// errDamaged is in the error of a file with another hash.
-var errDamaged = errors.New("what was sent is not the published file")
+// errDamaged is wrapped by the error for a file with the wrong hash.
+var errDamaged = errors.New("the download differs from the published file")
 
-// StatusError is an answer of a server that is no file.
+// StatusError is an HTTP response with an unexpected status.
 type StatusError struct {
 	Code   int
 	Status string
@@ -59,7 +59,7 @@ func (e *StatusError) Error() string {
 // parallel is how many files are fetched at a time.
 const parallel = 4
 
-// Files fetches files, several at a time. progress, which may be nil, gets the number of bytes that have come.
+// Files fetches files, several at a time. progress, which may be nil, gets the number of bytes received.
 func Files(ctx context.Context, files []File, silence time.Duration, progress func(n int64)) error {
 	if err := checkSpace(files); err != nil {
 		return err
@@ -88,7 +88,7 @@ func checkSpace(files []File) (err error) {
 	return err
 }
 
-// fetch fetches one file. After an interruption it tries again, as long as more comes each time.
+// fetch fetches one file. After an interruption it tries again, as long as each attempt makes progress.
 func (f File) fetch(ctx context.Context, silence time.Duration, progress func(int64)) error {
 	shown := int64(0)
 	show := func(have int64) {
@@ -113,7 +113,7 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 	}
 }
 
-// transfer asks once for what is missing. show gets the number of bytes that are there.
+// transfer requests the missing bytes once. show receives the number of bytes on disk.
 func (f File) transfer(ctx context.Context, silence time.Duration, show func(have int64)) (err error) {
 	out, have, err := f.openPartial() // takes long if much is there
 	if err != nil {
@@ -159,7 +159,7 @@ func (f File) verify(rest io.Reader) error {
 	return nil
 }
 
-// openPartial opens what there is of the file, and hashes it.
+// openPartial opens the partial file, and hashes it.
 func (f File) openPartial() (out *os.File, have int64, err error) {
 	out, err = os.OpenFile(f.Path+Partial, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -201,7 +201,7 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 	return resp.Body, nil
 }
 
-// Refusal makes an error of a response, and closes it.
+// Refusal converts a response to a *StatusError, and closes it.
 func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 300))
@@ -230,7 +230,7 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// Remove removes a file and what there is of it.
+// Remove removes a file and its partial download.
 func Remove(path string) error {
 	var errs []error
 	for _, name := range []string{path, path + Partial} {

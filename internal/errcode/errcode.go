@@ -60,7 +60,7 @@ func Of(err error) Code {
 	return ""
 }
 
-// Split returns what is sent of an error: the arguments of New. Both are "" for nil.
+// Split returns the wire form of an error: the arguments of New. Both are "" for nil.
 func Split(err error) (code Code, text string) {
 	if err == nil {
 		return "", ""

@@ -31,7 +31,7 @@ func encode(to kind, x []float32) (data []byte, err error) {
 			continue
 		}
 		if v > 65504 || v < -65504 {
-			return nil, fmt.Errorf("it has %v, which is too large for f16; expected q8_0", v)
+			return nil, fmt.Errorf("the value %v is too large for f16; use q8_0", v)
 		}
 		data = binary.LittleEndian.AppendUint16(data, safetensors.ToFloat16(v))
 	}

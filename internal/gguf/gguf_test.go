@@ -162,7 +162,7 @@ func TestHalvesOfAHeadBecomePairs(t *testing.T) {
 
 func TestOtherFamiliesAreRefused(t *testing.T) {
 	err := Check("../../model/testdata/gpt2")
-	if err == nil || !strings.Contains(err.Error(), "of the families llama, mistral, qwen2 and qwen3, not gpt2") {
+	if err == nil || !strings.Contains(err.Error(), "model types llama, mistral, qwen2 and qwen3, not gpt2") {
 		t.Errorf("GPT-2: %v", err)
 	}
 }

@@ -73,12 +73,12 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		return err
 	}
 	if f.Model.Type != "BPE" {
-		return fmt.Errorf("tokenizer.json has a model of type %s; a GGUF file can have BPE", f.Model.Type)
+		return fmt.Errorf("tokenizer.json has a model of type %s; GGUF export supports only BPE", f.Model.Type)
 	}
 	tokens, types := make([]string, size), slices.Repeat([]int32{unusedToken}, size)
 	set := func(id int, text string, kind int32) error {
 		if id < 0 || id >= size {
-			return fmt.Errorf("token %q has id %d, and the model has %d tokens", text, id, size)
+			return fmt.Errorf("token %q has id %d, but the model has only %d tokens", text, id, size)
 		}
 		tokens[id], types[id] = text, kind
 		return nil

@@ -57,7 +57,7 @@ const alignment = 32
 type metadata struct {
 	data  []byte
 	count uint64
-	note  string // what the values cannot say
+	note  string // a warning about what the format cannot express
 }
 
 func (m *metadata) key(name string, t uint32) {
@@ -121,7 +121,7 @@ func (t outgoing) bytes() int {
 	return n / k.numbers * k.bytes
 }
 
-// Check returns an error if a GGUF file cannot have the model of a Hugging Face directory.
+// Check returns an error if the model in a Hugging Face directory cannot be exported to GGUF.
 func Check(dir string) error {
 	_, _, err := describeModel(dir)
 	return err
@@ -143,7 +143,7 @@ func describeModel(dir string) (c modelConfig, arch string, err error) {
 	}
 	arch = architectures[c.ModelType]
 	if arch == "" {
-		return c, arch, fmt.Errorf("%s: a GGUF file can have models of the families llama, mistral, qwen2 and qwen3, not %s",
+		return c, arch, fmt.Errorf("%s: GGUF export supports the model types llama, mistral, qwen2 and qwen3, not %s",
 			dir, c.ModelType)
 	}
 	return c, arch, c.checkSizes(filepath.Join(dir, "config.json"))
@@ -155,8 +155,8 @@ type Options struct {
 	Chat    bool   // the model is for conversations: their tokens matter more than those of plain texts
 }
 
-// Write makes path the GGUF file of a Hugging Face directory. It returns a sentence for people if llama.cpp will give
-// some texts other tokens than the directory's tokenizer.
+// Write converts a Hugging Face directory to a GGUF file at path. It returns a note for the user if llama.cpp will tokenize
+// some texts differently from the directory's tokenizer.
 func Write(dir, path string, o Options) (note string, err error) {
 	var m metadata
 	err = write(&m, dir, path, o)

@@ -26,7 +26,7 @@ var extras = []string{
 	cardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
 }
 
-// filesToPush returns the files of the model, adapter or classifier in a folder, and the names of all else in it.
+// filesToPush returns the files of the model, adapter or classifier in a folder, and the names of its other entries.
 func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -63,7 +63,7 @@ func uploadOf(path string) (*upload, error) {
 	return &upload{path: path, name: filepath.Base(path), size: info.Size()}, nil
 }
 
-// checkEssentials returns an error if a folder's files are no model, adapter or classifier.
+// checkEssentials returns an error if a folder does not contain a model, adapter or classifier.
 func checkEssentials(dir string, files []*upload) error {
 	missing := func(name string) bool {
 		return !slices.ContainsFunc(files, func(f *upload) bool { return f.name == name })
@@ -75,5 +75,6 @@ func checkEssentials(dir string, files []*upload) error {
 		}
 		wanted = append(wanted, strings.Join(names, " with "))
 	}
-	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing is sent; expected one of: %s", dir, strings.Join(wanted, ", "))
+	return fmt.Errorf("%s holds no model, adapter or classifier, so nothing was uploaded; expected one of: %s",
+		dir, strings.Join(wanted, ", "))
 }

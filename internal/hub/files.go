@@ -13,7 +13,7 @@ import (
 )
 
 // limits has the files that are read of a model, an adapter or a classifier, except the weights, and
-// how many bytes each may have.
+// the size limit of each, in bytes.
 var limits = map[string]int64{
 	"config.json":            bounded.Config,
 	"generation_config.json": bounded.Config,
@@ -45,7 +45,7 @@ var adapterWeights = []string{"adapter_model.safetensors", "adapter.safetensors"
 
 const (
 	weightsExt = ".safetensors"
-	// PoolingFile says how an embedding model of sentence-transformers makes one vector of a text.
+	// PoolingFile says how an embedding model of sentence-transformers pools a text into one vector.
 	PoolingFile = "1_Pooling/config.json"
 	// ReferenceFile has the hashes and the probes that a result is verified against.
 	ReferenceFile = "verify.json"

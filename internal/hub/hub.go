@@ -40,7 +40,7 @@ type Client struct {
 	CheckConfig func(config []byte) error
 }
 
-// New returns the client that the environment describes. progress gets messages for people.
+// New returns the client that the environment describes. progress receives messages for the user.
 func New(progress io.Writer) Client {
 	user, _ := os.UserHomeDir()
 	home := cmp.Or(os.Getenv("HF_HOME"), filepath.Join(cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(user, ".cache")), "huggingface"))

@@ -123,10 +123,10 @@ func TestWhatTheHubRefuses(t *testing.T) {
 		{"me/none", s.URL + " has no model me/none; if it is private, set HF_TOKEN"},
 		{"me/gated@old", "gated"},
 		{"me/pickles@old", "me/pickles has no revision old: expected a branch, a tag or a commit"},
-		{"me/pickles", "me/pickles has its weights as pickles only"},
+		{"me/pickles", "me/pickles has only pickled weights"},
 		{"me/bell-GGUF", "me/bell-GGUF is a GGUF model, which cannot be loaded; use the model that it was converted from"},
 		{"me/config-GGUF", "me/config-GGUF is a GGUF model"},
-		{"me/damaged", "what was sent is not the published file"},
+		{"me/damaged", "the download differs from the published file"},
 		{"none", "there is no directory none; on the Hugging Face Hub, names look like"},
 		{"./none", "there is no directory ./none"},
 		{"a/b/c", "there is no directory a/b/c"},
@@ -140,7 +140,7 @@ func TestWhatTheHubRefuses(t *testing.T) {
 	s.Close()
 	if _, err := hub.New(io.Discard).Locate(t.Context(), "me/other"); err == nil ||
 		!strings.Contains(err.Error(), "me/other cannot be fetched") ||
-		!strings.Contains(err.Error(), "fetch it where there is a network") {
+		!strings.Contains(err.Error(), "download it on a machine with network access") {
 		t.Errorf("without a network: %v", err)
 	}
 }
@@ -199,7 +199,7 @@ func push(t *testing.T, dir string) (string, error) {
 func TestPush(t *testing.T) {
 	s := hubtest.Start(t)
 	dir := folder(t, model())
-	if _, err := push(t, dir); err == nil || !strings.Contains(err.Error(), "set HF_TOKEN to a token that may write") {
+	if _, err := push(t, dir); err == nil || !strings.Contains(err.Error(), "set HF_TOKEN to a token with write access") {
 		t.Errorf("without a token: %v", err)
 	}
 	t.Setenv("HF_TOKEN", hubtest.Token)

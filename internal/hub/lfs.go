@@ -59,7 +59,7 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	for _, o := range answer.Objects {
 		f := large[o.OID]
 		if o.Error != nil || f == nil {
-			return fmt.Errorf("publish %s: the hub refuses a file: %+v", r.ID, o.Error)
+			return fmt.Errorf("publish %s: the hub rejected a file: %+v", r.ID, o.Error)
 		}
 		if o.Actions["upload"] == nil {
 			continue // the hub has it
@@ -89,7 +89,7 @@ func (c Client) verifyHeader(verify *action) http.Header {
 	return h
 }
 
-// send stores a file at the address that the hub names, whole or in parts.
+// send stores a file at the address that the hub names, in one request or in parts.
 func (c Client) send(ctx context.Context, f *upload, to *action) error {
 	in, err := os.Open(f.path)
 	if err != nil {

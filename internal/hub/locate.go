@@ -37,8 +37,8 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 		return "", ggufError(name)
 	}
 	if err == nil && pickles && !weights {
-		return "", fmt.Errorf("%s has its weights as pickles only, which can run any program and are not read; "+
-			"expected a repository with .safetensors files", name)
+		return "", fmt.Errorf("%s has only pickled weights, which are not loaded because they can run arbitrary code; "+
+			"use a repository with .safetensors files", name)
 	}
 	return dir, err
 }

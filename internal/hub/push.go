@@ -37,7 +37,8 @@ func (c Client) Push(
 	ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string,
 ) (address string, err error) {
 	if c.Token == "" {
-		return "", fmt.Errorf("publishing needs an account: set HF_TOKEN to a token that may write, from %s/settings/tokens", c.Endpoint)
+		return "", fmt.Errorf("publishing requires an account: set HF_TOKEN to a token with write access from %s/settings/tokens",
+			c.Endpoint)
 	}
 	files, leftOut, err := filesToPush(dir)
 	if err != nil {
@@ -50,7 +51,7 @@ func (c Client) Push(
 		return "", err
 	}
 	c.printFiles(r, files, leftOut)
-	if err := c.chooseWays(ctx, r, files); err != nil {
+	if err := c.chooseUploadModes(ctx, r, files); err != nil {
 		return "", err
 	}
 	if err := c.sendLarge(ctx, r, files); err != nil {
@@ -126,7 +127,7 @@ func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error)
 }
 
 // ErrPublic is in the chain of Push's error if files that should be private might become public.
-var ErrPublic = errors.New("so nothing is sent")
+var ErrPublic = errors.New("so nothing was uploaded")
 
 // checkVisibility returns an error if an existing repository should be private, and is not known to be.
 // infoErr is why there is no info.
@@ -143,8 +144,8 @@ func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
 	return nil
 }
 
-// chooseWays asks the hub which files go through git LFS.
-func (c Client) chooseWays(ctx context.Context, r Repo, files []*upload) error {
+// chooseUploadModes asks the hub which files go through git LFS.
+func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) error {
 	type fileInfo struct {
 		Path   string `json:"path"`
 		Size   int64  `json:"size"`

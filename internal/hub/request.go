@@ -34,7 +34,7 @@ func (c Client) get(ctx context.Context, r Repo, address string, into any) (next
 	return next, nil
 }
 
-// do sends a request. An answer that is no success is a *download.StatusError.
+// do sends a request. An unsuccessful response is returned as a *download.StatusError.
 func (c Client) do(ctx context.Context, method, address string, body []byte, header http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
@@ -54,10 +54,10 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 	return resp, nil
 }
 
-// ErrNoRevision is in the error of a repository that exists, but not at the revision that was asked for.
+// ErrNoRevision is wrapped by the error for a repository that exists but lacks the requested revision.
 var ErrNoRevision = errors.New("no revision")
 
-// explain says what a refusal of the hub means, and what to do.
+// explain says what an error response of the hub means, and what to do.
 func (r Repo) explain(endpoint string, err error) error {
 	var refused *download.StatusError
 	if !errors.As(err, &refused) {
@@ -73,5 +73,5 @@ func (r Repo) explain(endpoint string, err error) error {
 	case code == "RepoNotFound" || refused.Code == http.StatusNotFound || refused.Code == http.StatusUnauthorized:
 		return fmt.Errorf("%s has no %s %s; if it is private, set HF_TOKEN to a token of your account (%w)", endpoint, what, r.ID, err)
 	}
-	return fmt.Errorf("%s does not give %s %s: %w", endpoint, what, r.ID, err)
+	return fmt.Errorf("%s did not serve %s %s: %w", endpoint, what, r.ID, err)
 }

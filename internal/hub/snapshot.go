@@ -107,7 +107,7 @@ func (c Client) fetchUsed(ctx context.Context, r Repo, commit string, files []fi
 	return files, c.fetch(ctx, r, commit, files)
 }
 
-// cached returns the snapshot that the cache has of a revision. why is why the hub is not asked.
+// cached returns the snapshot that the cache has of a revision. why is the reason for not using the hub.
 func (c Client) cached(r Repo, why error, want func(path string) bool) (dir string, err error) {
 	commit := r.Revision
 	if text, err := bounded.ReadFile(filepath.Join(c.folder(r), "refs", filepath.FromSlash(r.Revision)), bounded.Config); err == nil {
@@ -116,7 +116,8 @@ func (c Client) cached(r Repo, why error, want func(path string) bool) (dir stri
 	dir = filepath.Join(c.folder(r), "snapshots", commit)
 	if _, err := os.Stat(dir); err != nil {
 		return "", fmt.Errorf("%s cannot be fetched (%w), and is not in the cache %s; "+
-			"fetch it where there is a network, and copy its folder %s into this cache", r.ID, why, c.Cache, filepath.Base(c.folder(r)))
+			"download it on a machine with network access, and copy its folder %s into this cache",
+			r.ID, why, c.Cache, filepath.Base(c.folder(r)))
 	}
 	err = filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
@@ -128,7 +129,7 @@ func (c Client) cached(r Repo, why error, want func(path string) bool) (dir stri
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(c.Progress, "%v; %s is taken from the cache\n", why, r.ID)
+	fmt.Fprintf(c.Progress, "%v; using the cached %s\n", why, r.ID)
 	return dir, nil
 }
 
@@ -142,7 +143,7 @@ func (c Client) list(ctx context.Context, r Repo) (commit string, files []file, 
 		return "", nil, err
 	}
 	if !isCommit.MatchString(info.SHA) {
-		return "", nil, fmt.Errorf("%s: the hub names the commit %q", r.ID, info.SHA)
+		return "", nil, fmt.Errorf("%s: the hub returned an invalid commit %q", r.ID, info.SHA)
 	}
 	if files, err = c.pages(ctx, r, base+"/tree/"+info.SHA+"?recursive=true"); err != nil {
 		return "", nil, err

@@ -72,7 +72,7 @@ func (a args) bind(s *state, what string, params ...string) []any {
 		case i < 0:
 			s.fail("%s has no parameter %s, only %s", what, n.Key, strings.Join(params, ", "))
 		case i < len(a.plain) || values[i] != missing{}:
-			s.fail("%s gets the parameter %s twice", what, n.Key)
+			s.fail("%s got the parameter %s twice", what, n.Key)
 		default:
 			values[i] = n.Value
 		}
@@ -100,7 +100,7 @@ func (s *state) number(what string, v any, def int64) int64 {
 	case nil, missing:
 		return def
 	}
-	s.fail("%s: %s, expected a whole number", what, kindOf(v))
+	s.fail("%s: %s, expected an integer", what, kindOf(v))
 	return 0
 }
 

@@ -14,7 +14,7 @@
 // by the size of what it touches (limits.go), so that no template can hang or use up the memory.
 //
 // No Go library was suitable. Those that were tried render common templates correctly, but
-// drop white space around {{ }} next to tags or cut strings inside characters, and they have
+// drop white space around {{ }} next to tags or split strings inside characters, and they have
 // no such limits.
 //
 // # Who decides

@@ -250,7 +250,7 @@ func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 	case int64:
 		return min(max(v, -maxText), maxText)
 	default:
-		s.fail("%s as a bound of a slice, expected a whole number", kindOf(v))
+		s.fail("%s as a bound of a slice, expected an integer", kindOf(v))
 		return def
 	}
 }

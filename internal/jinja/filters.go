@@ -72,7 +72,7 @@ func callText(s *state, text, method string, a args) any {
 	return s.method(text, method).fn(s, a)
 }
 
-// aNumber returns the value as a number, and fails if it is none.
+// aNumber returns the value as a number, and fails if it is not one.
 func (s *state) aNumber(what string, v any) float64 {
 	n, ok := asFloat(v)
 	if !ok {

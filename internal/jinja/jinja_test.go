@@ -71,7 +71,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{"{{ messages[0].items }}", "items() cannot be converted to text"},
 		{"{{ '\\N{DASH}' }}", "by name"},
 		{"{{ '\\ud800' }}", "expected a code point"},
-		{"{{ 12345678901234567890 }}", `"12345678901234567890" is not a whole number`},
+		{"{{ 12345678901234567890 }}", `"12345678901234567890" is not a 64-bit integer`},
 		{"{{ 'a' is string is defined }}{% if %}", "line 1"},
 		{"{{ strftime_now('%Q') }}", "strftime_now: %Q is not supported"},
 		{"{{ raise_exception('roles must alternate') }}", "line 1: the template refuses: roles must alternate"},

@@ -20,7 +20,7 @@ const (
 // would be a few steps, and take hours.
 const (
 	nodeWork   = 64  // an evaluated expression
-	stepWork   = 256 // a tag, a turn of a loop, or an item that is created
+	stepWork   = 256 // a tag, a loop iteration, or an item that is created
 	readWork   = 8   // a byte of a text or an item of a list that an operation reads
 	createWork = 4   // a byte of a text that is created: so all texts together have 256 MiB at most
 )
@@ -43,7 +43,7 @@ func (s *state) spend(work int) bool {
 	return s.err == nil
 }
 
-// countSteps counts tags, turns of a loop, or items that are created.
+// countSteps counts tags, loop iterations, or items that are created.
 func (s *state) countSteps(steps int) bool { return s.spend(stepWork * steps) }
 
 // remainingSteps returns how many more steps are allowed.

@@ -18,7 +18,7 @@ var stringMethods = map[string]stringMethod{
 	"rstrip": {[]string{"chars"}, func(s *state, text string, a []any) any { return strings.TrimRightFunc(text, s.cutset(a[0])) }},
 	"upper":  {nil, func(s *state, text string, _ []any) any { return upper(text) }},
 	"lower":  {nil, func(s *state, text string, _ []any) any { return lower(text) }},
-	"title":  {nil, func(s *state, text string, _ []any) any { return title(text, isWordOnly) }},
+	"title":  {nil, func(s *state, text string, _ []any) any { return title(text, isCasedRune) }},
 	"capitalize": {nil, func(s *state, text string, _ []any) any {
 		return capitalize(text)
 	}},

@@ -72,7 +72,7 @@ func asFloat(v any) (float64, bool) {
 	return f, ok
 }
 
-// asInt converts a whole number or a boolean.
+// asInt converts an integer or a boolean.
 func asInt(v any) (int64, bool) {
 	switch v := v.(type) {
 	case bool:
@@ -222,7 +222,7 @@ func (s *state) repeat(v any, n int64) any {
 	return nil
 }
 
-// intArithmetic evaluates an operation on two whole numbers.
+// intArithmetic evaluates an operation on two integers.
 func (s *state) intArithmetic(op string, a, b int64) any {
 	x, y := float64(a), float64(b)
 	switch {

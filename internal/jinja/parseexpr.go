@@ -138,7 +138,7 @@ func (p *parser) primary() expr {
 	case t.kind == tokenInt:
 		n, err := strconv.ParseInt(t.text, 10, 64)
 		if err != nil || len(t.text) > 1 && t.text[0] == '0' && strings.Trim(t.text, "0") != "" {
-			p.fail("%q is not a whole number of 64 bits", t.text)
+			p.fail("%q is not a 64-bit integer", t.text)
 		}
 		return constant{n}
 	case t.kind == tokenFloat:

@@ -36,9 +36,9 @@ func title(text string, inWord func(rune) bool) string {
 	}, text)
 }
 
-// isWordOnly reports whether r is inside a word for Python's method title(). The filter title
+// isCasedRune reports whether r is inside a word for Python's method title(). The filter title
 // has another rule.
-func isWordOnly(r rune) bool { return unicode.IsUpper(r) || unicode.IsLower(r) || unicode.IsTitle(r) }
+func isCasedRune(r rune) bool { return unicode.IsUpper(r) || unicode.IsLower(r) || unicode.IsTitle(r) }
 
 // fieldsN splits at white space into at most n parts (n < 0: no limit). The last part may contain
 // white space.

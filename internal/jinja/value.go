@@ -72,7 +72,7 @@ func kindOf(v any) string {
 	case bool:
 		return "a boolean"
 	case int64:
-		return "a whole number"
+		return "an integer"
 	case float64:
 		return "a number"
 	case string:

@@ -14,6 +14,6 @@
 //
 // # Failure
 //
-// The error for a damaged file names the file, the tensor and what would be right. Write
+// The error for a damaged file names the file, the tensor and the expected value. Write
 // checks all numbers before it writes anything.
 package safetensors

@@ -126,8 +126,8 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 	return names, index.WeightMap, nil
 }
 
-// pickleFiles are the names of PyTorch's weights. They are pickles, which can run any
-// program when they are read, so they are not.
+// pickleFiles are the names of PyTorch's weights. They are pickles, which can run arbitrary
+// code when they are loaded, so they are refused.
 var pickleFiles = []string{"pytorch_model.bin", "pytorch_model.bin.index.json"}
 
 // checkNotPickled returns an error that says how to convert dir if it has only PyTorch's
@@ -138,7 +138,7 @@ func checkNotPickled(dir string) error {
 	}
 	for _, name := range pickleFiles {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return fmt.Errorf("%s holds weights as PyTorch's %s, which is not read: a file of that kind can run any program; "+
+			return fmt.Errorf("%s holds weights as PyTorch's %s, which is not loaded because it can run arbitrary code; "+
 				"convert it with: "+
 				`python3 -c "import sys, transformers as t; d = sys.argv[1]; c = t.AutoConfig.from_pretrained(d); `+
 				`getattr(t, c.architectures[0]).from_pretrained(d, torch_dtype='auto').save_pretrained(d)" %s`, dir, name, dir)

@@ -53,7 +53,7 @@ func (t Info) Size() int {
 // Bytes returns how many bytes it takes in a file.
 func (t Info) Bytes() int64 { return int64(t.Size()) * sizes[t.DType] }
 
-// A header has at most maxHeader bytes, so that parsing a stranger's takes little memory. The
+// A header has at most maxHeader bytes, so that parsing an untrusted one takes little memory. The
 // format allows 100 MB, but 16 MiB are enough for 100,000 tensors.
 const (
 	maxHeader     = 16 << 20
@@ -77,7 +77,7 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
 	}
 	if n > uint64(len(b)-8) {
-		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is cut short or not a safetensors file",
+		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is truncated or not a safetensors file",
 			n, len(b)-8)
 	}
 	entries, err := parseHeader(b[8 : 8+n])
@@ -126,7 +126,7 @@ func parseHeader(b []byte) (map[string]entry, error) {
 			return nil, fmt.Errorf("tensor %q: %w", name, err)
 		}
 		if _, twice := entries[name]; twice {
-			return nil, fmt.Errorf("tensor %q is there twice", name)
+			return nil, fmt.Errorf("tensor %q appears twice", name)
 		}
 		entries[name] = e
 	}
@@ -158,7 +158,7 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 	}
 	from, to := e.Offsets[0], e.Offsets[1]
 	if from < 0 || to < from || to > int64(len(data)) {
-		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is cut short or damaged",
+		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is truncated or damaged",
 			from, to, len(data))
 	}
 	if to-from != size {

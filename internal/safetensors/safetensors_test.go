@@ -87,7 +87,7 @@ func TestDamagedFilesAreNamed(t *testing.T) {
 	}{
 		{"empty", nil, "empty file"},
 		{"short", []byte("abc"), "too few"},
-		{"long header", file(`{}`, "")[:9], "cut short"},
+		{"long header", file(`{}`, "")[:9], "truncated"},
 		{"no object", file(`[]`, ""), "JSON object"},
 		{"broken JSON", file(`{"a":{"dtype":"F32",`, ""), "header"},
 		{

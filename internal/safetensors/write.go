@@ -26,7 +26,7 @@ func Write(w io.Writer, t DType, tensors []Tensor) error {
 	for i, x := range tensors {
 		infos[i] = Info{Name: x.Name, DType: t, Shape: x.Shape}
 		if n := infos[i].Size(); n != len(x.Data) || (i > 0 && tensors[i-1].Name == x.Name) || x.Name == "__metadata__" {
-			return fmt.Errorf("tensor %q has %d elements for shape %v; expected %d, and a name of its own", x.Name, len(x.Data), x.Shape, n)
+			return fmt.Errorf("tensor %q has %d elements for shape %v; expected %d, and a unique name", x.Name, len(x.Data), x.Shape, n)
 		}
 		if err := checkFloats(t, x.Data); err != nil {
 			return fmt.Errorf("tensor %q: %w", x.Name, err)

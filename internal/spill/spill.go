@@ -42,7 +42,7 @@ func (k *Keeper) String(s string) string {
 // Ints returns a slice that equals v. Neither may be changed afterwards.
 func (k *Keeper) Ints(v []int32) []int32 { return floatbytes.Numbers[int32](k.keep(floatbytes.Of(v))) }
 
-// Err returns the first error. The values are right all the same, but they fill the heap.
+// Err returns the first error. The values are still correct, but they fill the heap.
 func (k *Keeper) Err() error { return k.err }
 
 func (k *Keeper) keep(b []byte) []byte {
@@ -63,6 +63,6 @@ func (k *Keeper) keep(b []byte) []byte {
 
 func explain(err error) error {
 	return fmt.Errorf(
-		"the data is too large for memory, and cannot be kept on disk: %w; make room in %s, or set XDG_CACHE_HOME to another folder",
+		"the data is too large for memory, and cannot be kept on disk: %w; free space in %s, or set XDG_CACHE_HOME to another folder",
 		err, folder())
 }

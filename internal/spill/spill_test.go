@@ -66,7 +66,7 @@ func TestAFullDiskIsAnError(t *testing.T) {
 		}
 		_, _, err := ReadAll(strings.NewReader(text))
 		for _, err := range []error{k.Err(), err} {
-			if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "make room in "+dir) {
+			if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "free space in "+dir) {
 				t.Errorf("err = %v; want one that says where the disk is full", err)
 			}
 		}

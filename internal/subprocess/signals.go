@@ -40,6 +40,6 @@ func OnStop(first func(os.Signal), second func(os.Signal)) {
 	}()
 }
 
-// SurviveClosedOutput lets the process go on if nobody reads its output any more, as when an ssh
+// SurviveClosedOutput lets the process continue if nobody reads its output any more, as when an ssh
 // connection without a terminal breaks. Otherwise its next message would kill it.
 func SurviveClosedOutput() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }

@@ -8,7 +8,7 @@
 // # Failure
 //
 // A child that is busy with something that cannot be interrupted, such as a compilation,
-// exits five seconds later all the same.
+// exits five seconds later anyway.
 //
 // A process that a user starts by hand also runs until its standard input ends.
 //

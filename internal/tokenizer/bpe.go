@@ -123,7 +123,7 @@ func (w *chain) add(id int32) {
 	w.links = append(w.links, link{id: id, left: n - 1, right: n + 1})
 }
 
-// joined makes all merges and appends the ids of the tokens to dst. The chain must not be used
+// joined applies all merges and appends the ids of the tokens to dst. The chain must not be used
 // after that.
 func (w *chain) joined(dst []int32) []int32 {
 	if len(w.links) == 0 {

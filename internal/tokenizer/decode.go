@@ -75,7 +75,7 @@ func newDecodeSequence(starts []startDecoder) startDecoder {
 			steps[i] = step
 			emit = func(piece string) {
 				if len(piece) > maxPiece {
-					panic(tooMuch{fmt.Errorf("the tokenizer's decoder makes a piece of more than %d MiB, the limit", maxPiece>>20)})
+					panic(tooMuch{fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)})
 				}
 				step.push(piece)
 			}

@@ -31,7 +31,7 @@
 //
 // Open returns an error that names any unsupported component or option, because wrong ids
 // would train a wrong model without a warning. For a damaged file it names the file and the
-// place. Encoding cannot fail.
+// place. Encoding fails only if a text exceeds a limit on time or memory: see Err.
 //
 // # Who decides
 //

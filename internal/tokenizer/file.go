@@ -164,7 +164,7 @@ func unmarshal(data []byte, v any) error {
 	switch {
 	case errors.As(err, &syntax):
 		if int(syntax.Offset) >= len(data) {
-			return fmt.Errorf("cut short: the JSON is incomplete after %d bytes", len(data))
+			return fmt.Errorf("truncated: the JSON is incomplete after %d bytes", len(data))
 		}
 		return fmt.Errorf("byte %d: %w", syntax.Offset, err)
 	case errors.As(err, &kind) && kind.Field == "":
@@ -183,7 +183,7 @@ func inWords(t reflect.Type) string {
 	case reflect.String:
 		return "a string"
 	case reflect.Int:
-		return "a whole number"
+		return "an integer"
 	case reflect.Slice:
 		return "a list"
 	}

@@ -62,7 +62,7 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 		{`normalizer "NFC": option "form" is not supported`, top("normalizer", map[string]any{"type": "NFC", "form": 1})},
 		{`normalizer "Sequence": expected a list "normalizers"`, top("normalizer", kind("Sequence"))},
 		{`normalizer "Sequence": the list contains null`, top("normalizer", sequence("normalizers", nil))},
-		{`normalizer "Replace": option "pattern": want {"String"`, top("normalizer", kind("Replace"))},
+		{`normalizer "Replace": option "pattern": expected {"String"`, top("normalizer", kind("Replace"))},
 		{
 			`normalizer "Replace": option "pattern": expression "(": `,
 			top("normalizer", map[string]any{"type": "Replace", "pattern": map[string]any{"Regex": "("}}),
@@ -77,7 +77,7 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 			top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "?"}),
 		},
 		{
-			`normalizer "Precompiled": option "precompiled_charsmap": 3 bytes: cut short`,
+			`normalizer "Precompiled": option "precompiled_charsmap": 3 bytes: truncated`,
 			top("normalizer", map[string]any{"type": "Precompiled", "precompiled_charsmap": "AAAA"}),
 		},
 		{
@@ -130,7 +130,7 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 			delete(object(object(f["model"])["vocab"]), "!")
 		}},
 		{
-			`field "model.vocab" is a JSON string, expected a whole number`,
+			`field "model.vocab" is a JSON string, expected an integer`,
 			func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = "0" },
 		},
 		{`merge 0 needs token "nosuch"`, model("merges", []any{"nosuch e"})},
@@ -202,8 +202,8 @@ func TestACutFileIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
 	for n := 0; n < len(data)-2; n += 97 {
-		if _, err := Parse(data[:n]); err == nil || !strings.Contains(err.Error(), "cut short") {
-			t.Fatalf("the first %d of %d bytes: err = %v; want one that says cut short", n, len(data), err)
+		if _, err := Parse(data[:n]); err == nil || !strings.Contains(err.Error(), "truncated") {
+			t.Fatalf("the first %d of %d bytes: err = %v; want one that says truncated", n, len(data), err)
 		}
 	}
 	os.WriteFile(path, data[:500], 0o644)
@@ -243,7 +243,7 @@ func TestEOSIsFound(t *testing.T) {
 			"no token", map[string]string{"tokenizer_config.json": `{"eos_token": "<eos>"}`}, 0,
 			`tokenizer_config.json: eos_token "<eos>" is not in tokenizer.json`,
 		},
-		{"broken", map[string]string{"config.json": `{"eos`}, 0, "cut short"},
+		{"broken", map[string]string{"config.json": `{"eos`}, 0, "truncated"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()

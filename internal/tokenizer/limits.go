@@ -7,7 +7,7 @@ import (
 	"carillon/internal/bounded"
 )
 
-// A tokenizer's files may come from a stranger. They must not be able to hang the program or to
+// A tokenizer's files are untrusted. They must not be able to hang the program or to
 // use up the memory: neither when they are read, nor with what they do to a text.
 const (
 	maxFile       = bounded.Tokenizer // bytes of a file
@@ -35,7 +35,7 @@ type tooMuch struct{ error }
 // grown panics if a step makes a text too long: a few steps that double it would fill the memory.
 func grown(from, to int) {
 	if to > 256+maxGrowth*from {
-		panic(tooMuch{fmt.Errorf("the tokenizer makes %d bytes of a text of %d; the limit is %d times", to, from, maxGrowth)})
+		panic(tooMuch{fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)})
 	}
 }
 

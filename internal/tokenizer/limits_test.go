@@ -40,7 +40,7 @@ func TestFilesThatWouldTakeTooMuchAreRefused(t *testing.T) {
 		},
 		"doubled added token": {
 			`"added_tokens":[{"id":3,"content":"ab","normalized":true}],"normalizer":` +
-				repeated("normalizers", 60, `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`), "the limit is 64 times",
+				repeated("normalizers", 60, `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`), "the limit is a factor of 64",
 		},
 		"many special tokens": {
 			`"post_processor":{"type":"TemplateProcessing","single":[{"Sequence":{"id":"A"}},{"SpecialToken":{"id":"x"}}],` +

@@ -52,7 +52,7 @@ func newPrecompiled(p *component) (normalizer, error) {
 // newCharsmap parses a table: the trie's length in bytes, the trie, and the texts.
 func newCharsmap(data []byte) (*charsmap, error) {
 	if len(data) < 4 {
-		return nil, fmt.Errorf("%d bytes: cut short", len(data))
+		return nil, fmt.Errorf("%d bytes: truncated", len(data))
 	}
 	size, data := int64(binary.LittleEndian.Uint32(data)), data[4:]
 	if size%4 != 0 || size == 0 || size > int64(len(data)) {

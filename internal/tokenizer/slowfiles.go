@@ -46,7 +46,7 @@ func hasSlowFiles(dir string) bool {
 	return false
 }
 
-// slowFile returns the tokenizer.json that transformers makes of slow tokenizers' files.
+// slowFile returns the tokenizer.json that transformers builds from slow tokenizers' files.
 func slowFile(dir, class string) (data []byte, err error) {
 	text, err := bounded.ReadFile(filepath.Join(dir, bertVocab), maxFile)
 	if errors.Is(err, fs.ErrNotExist) {

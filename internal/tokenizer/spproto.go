@@ -226,5 +226,5 @@ func spValue(number protowire.Number, kind protowire.Type, data []byte) (f spFie
 }
 
 func broken(at, n int) error {
-	return fmt.Errorf("byte %d: %w: cut short, or not a SentencePiece model", at, protowire.ParseError(n))
+	return fmt.Errorf("byte %d: %w: truncated, or not a SentencePiece model", at, protowire.ParseError(n))
 }

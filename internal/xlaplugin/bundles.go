@@ -52,8 +52,7 @@ var cpuWheels = map[string]wheel{
 	},
 }
 
-// CPU returns the bundle with XLA's CPU plugin, or an error for a platform that has
-// none.
+// CPU returns the bundle with XLA's CPU plugin, or an error for an unsupported platform.
 func CPU(goos, goarch string) (Bundle, error) {
 	platform := goos + "/" + goarch
 	w, ok := cpuWheels[platform]
@@ -79,7 +78,7 @@ var CUDA = Bundle{
 	name:     "cuda13-0.11.2",
 	platform: "linux/amd64",
 	what:     "XLA's CUDA plugin",
-	notice:   "NVIDIA's libraries come under NVIDIA's licences, which lie beside them",
+	notice:   "NVIDIA's libraries come under NVIDIA's licences, which are installed beside them",
 	plugin:   "jax_plugins/xla_cuda13/xla_cuda_plugin.so",
 	keep: []string{
 		"jax_plugins/xla_cuda13/*.so", "nvidia/*/lib/lib*.so*", "nvidia/cu13/bin/ptxas", "nvidia/cu13/bin/nvlink",
@@ -160,7 +159,7 @@ var CUDA = Bundle{
 	},
 }
 
-// TPU has the TPU's plugin, one library. It is untested: we had no TPU.
+// TPU has the TPU's plugin, one library. It is untested on a real TPU.
 var TPU = Bundle{
 	name:     "tpu-0.0.51",
 	platform: "linux/amd64",

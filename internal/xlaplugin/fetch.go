@@ -31,7 +31,7 @@ func (in Installer) fetch(ctx context.Context, w wheel, file string) error {
 
 // wheelURL looks up the wheel's URL.
 func (in Installer) wheelURL(ctx context.Context, w wheel) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, in.timeout, errors.New("the network went silent"))
+	ctx, cancel := context.WithTimeoutCause(ctx, in.timeout, errors.New("the download stalled"))
 	defer cancel()
 	url, err := in.lookUp(ctx, w)
 	if cause := context.Cause(ctx); err != nil && cause != nil {

@@ -68,7 +68,7 @@ func (in Installer) HaveWheels() bool {
 // wheels in the cache, else from the network. Several processes may call it at once: one fetches, the
 // others wait. An interrupted call leaves no plugin behind.
 func (in Installer) Run(ctx context.Context) (string, error) {
-	// The usual case takes no lock: a bundle appears by rename, whole or not at all.
+	// The usual case takes no lock: a bundle appears by rename, complete or not at all.
 	if in.Check() == nil {
 		return in.Library(), nil
 	}
@@ -104,18 +104,18 @@ func (in Installer) checkInstallable() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%s is not installed", in.what)
 	}
-	return fmt.Errorf("%w, and %w; allow it once, or %s", err, ErrOffline, in.hint())
+	return fmt.Errorf("%w, and %w; allow network access once, or %s", err, ErrOffline, in.hint())
 }
 
 // ErrOffline is in the chain of Run's error if the plugin would have to be fetched.
-var ErrOffline = errcode.New(errcode.Offline, "the network is not to be used")
+var ErrOffline = errcode.New(errcode.Offline, "offline mode is on")
 
 // hint says what a person can do if the network fails.
 func (in Installer) hint() string {
 	if len(in.wheels) == 1 {
 		return fmt.Sprintf("put a copy of %s into %s", in.wheels[0].name, in.dir)
 	}
-	return fmt.Sprintf("put copies of its %d wheels, from %s on, into %s", len(in.wheels), in.wheels[0].name, in.dir)
+	return fmt.Sprintf("put copies of its %d wheels (%s and the others) into %s", len(in.wheels), in.wheels[0].name, in.dir)
 }
 
 // lock makes the folder and holds its lock file until unlock is called. The kernel
@@ -138,7 +138,7 @@ func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 
 // install unpacks all wheels into a partial folder, checks the library there and moves the
 // result into place. The caller holds the lock. The partial folder has a fixed name: the
-// next installation continues a killed one, which so does not fill the disk.
+// next installation continues a killed one, so leftovers do not fill the disk.
 func (in Installer) install(ctx context.Context) error {
 	partial := in.site() + ".part"
 	if len(in.wheels) > 1 {

@@ -237,12 +237,12 @@ func TestABadAnswerLeavesNothingBehind(t *testing.T) {
 			for _, err := w.Write(library); err == nil; _, err = w.Write(library) {
 			}
 		}, "longer than the announced"},
-		"silence": {func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() }, "the network went silent"},
+		"silence": {func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() }, "the download stalled"},
 		"silence in the middle": {func(w http.ResponseWriter, q *http.Request) {
 			_, _ = w.Write([]byte("PK"))
 			_ = http.NewResponseController(w).Flush()
 			<-q.Context().Done()
-		}, "the network went silent"},
+		}, "the download stalled"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRegistry(t)
@@ -322,7 +322,7 @@ func TestABundleContinuesWhereItStopped(t *testing.T) {
 		_, _ = w.Write(r.files["plugin.whl"])
 	}
 	_, err := r.Run(t.Context())
-	wantError(t, err, "fetch libraries.whl", "404", "put copies of its 2 wheels, from plugin.whl on, into "+r.dir)
+	wantError(t, err, "fetch libraries.whl", "404", "put copies of its 2 wheels (plugin.whl and the others) into "+r.dir)
 	if _, err := os.Stat(r.Library()); err == nil {
 		t.Error("half a bundle can be opened")
 	}
@@ -346,7 +346,7 @@ func TestADamagedBundleIsMadeAgain(t *testing.T) {
 			put(t, filepath.Join(r.site(), file), []byte(content))
 			r.offline = true
 			_, err := r.Run(t.Context())
-			wantError(t, err, "damaged", "the network is not to be used")
+			wantError(t, err, "damaged", "offline mode is on")
 			r.offline = false
 			if _, err := r.Run(t.Context()); err != nil {
 				t.Fatal(err)
@@ -359,7 +359,7 @@ func TestABundleInTheCacheServesAMachineWithoutNetwork(t *testing.T) {
 	r := newBundleRegistry(t)
 	r.offline = true
 	_, err := r.Run(t.Context())
-	wantError(t, err, "a small plugin is not installed", "allow it once")
+	wantError(t, err, "a small plugin is not installed", "allow network access once")
 	for name, content := range r.files {
 		put(t, filepath.Join(r.dir, name), content)
 	}

@@ -22,7 +22,7 @@ func lookUp(ctx context.Context, w wheel) (string, error) {
 	go func() {
 		info, err := installer.GetPipInfo(w.pkg)
 		if _, isText := errors.AsType[*json.SyntaxError](err); isText { // go-xla ignores the answer's status
-			err = errors.New("the registry answers with no list of files, so it, or a proxy, refuses the package")
+			err = errors.New("the registry did not return a list of files; it or a proxy may be blocking the package")
 		}
 		var address string
 		if err == nil {
@@ -53,7 +53,7 @@ func addressOf(info *installer.PipPackageInfo, w wheel) (string, error) {
 	return "", fmt.Errorf("the registry has no such file in %s %s", w.pkg, w.version)
 }
 
-// absolute resolves a file's address, which mirrors give relative to the list of files. go-xla does not tell the
+// absolute resolves a file's address, which mirrors give relative to the list of files. go-xla does not return the
 // address of the list, but that of the project's page is as deep, on the same host.
 func absolute(file, page string) (string, error) {
 	base, err := url.Parse(page)

@@ -207,7 +207,7 @@ func TestAutoFallsBackToGoAndSaysWhy(t *testing.T) {
 	if !strings.HasPrefix(why, "go: XLA, about 20 times faster, is not available: ") || strings.Contains(why, "\n") {
 		t.Errorf("Why() = %q", why)
 	}
-	if !strings.Contains(why, "allow it once") && !strings.Contains(why, "CGO_ENABLED=1") &&
+	if !strings.Contains(why, "allow network access once") && !strings.Contains(why, "CGO_ENABLED=1") &&
 		!strings.Contains(why, "exists for linux") {
 		t.Errorf("Why() = %q, want a way to get XLA in it", why)
 	}

@@ -186,7 +186,7 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	}
 	o.Name = backend.CUDA
 	_, err = backend.Choose(t.Context(), o)
-	if err == nil || !strings.Contains(err.Error(), "XLA's CUDA plugin is not installed, and the network is not to be used") {
+	if err == nil || !strings.Contains(err.Error(), "XLA's CUDA plugin is not installed, and offline mode is on") {
 		t.Errorf("by name, offline: %v", err)
 	}
 	o = backend.OnSystem(t.TempDir(), backend.Options{Name: backend.TPU})
