@@ -28,7 +28,8 @@ func TestMain(m *testing.M) {
 		select {} // ignores its context
 	}
 	if os.Getenv(failingEnv) != "" {
-		subprocess.PrintError(os.Stderr, fmt.Errorf("step 3: %w", errcode.New(errcode.Code(os.Getenv(codeEnv)), "no room")))
+		err := fmt.Errorf("step 3: %w", errcode.New(errcode.Code(os.Getenv(codeEnv)), "no room"))
+		subprocess.PrintError(os.Stderr, errors.Join(err, errors.New("close failed")))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
@@ -62,7 +63,7 @@ func TestErrorOfAChildKeepsItsCode(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.Stop(time.Minute)
-		if err := p.ExitError(); errcode.Of(err) != code || err.Error() != "step 3: no room" {
+		if err := p.ExitError(); errcode.Of(err) != code || err.Error() != "step 3: no room; close failed" {
 			t.Errorf("got %q with code %q, want the child's text and code %q", err, errcode.Of(err), code)
 		}
 	}

@@ -122,10 +122,11 @@ func (p *Process) Stop(timeout time.Duration) {
 
 // PrintError prints the error that ends a child, as its last line. The parent gets it from ExitError.
 func PrintError(stderr io.Writer, err error) {
+	text := strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; ") // errors.Join makes several lines
 	if code := errcode.Of(err); code != "" {
-		fmt.Fprintf(stderr, "carillon (%s): %v\n", code, err)
+		fmt.Fprintf(stderr, "carillon (%s): %s\n", code, text)
 	} else {
-		fmt.Fprintln(stderr, "carillon:", err)
+		fmt.Fprintln(stderr, "carillon:", text)
 	}
 }
 
