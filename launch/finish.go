@@ -38,10 +38,13 @@ func (e *evaluator) finish(ctx context.Context) error {
 	if err = errors.Join(err, r.Save()); err != nil {
 		return err
 	}
-	if err := e.evaluate(e.evalContext(ctx)); err != nil {
+	if e.ExportAtDeadline { // a run's time limit does not apply to its evaluation
+		ctx = context.WithoutCancel(ctx)
+	}
+	if err := e.evaluate(ctx); err != nil {
 		r.NotEvaluated = err.Error()
 	}
-	if err := e.ensureReference(e.evalContext(ctx)); err != nil {
+	if err := e.ensureReference(ctx); err != nil {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
 	r.Warnings = append(r.Warnings, e.newHealth().Of(curve, e.spec.TotalSteps(e.data.train))...)
@@ -51,14 +54,6 @@ func (e *evaluator) finish(ctx context.Context) error {
 	}
 	r.Files.Report = report.PageFile
 	return nil
-}
-
-// evalContext returns the context of the evaluation: a run's time limit does not end that.
-func (e *evaluator) evalContext(ctx context.Context) context.Context {
-	if e.ExportAtDeadline {
-		return context.WithoutCancel(ctx)
-	}
-	return ctx
 }
 
 // evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
@@ -81,7 +76,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	e.probe(ctx, m)
+	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why
 	if err := e.score(ctx, m, d); err != nil {
 		return err
 	}

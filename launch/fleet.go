@@ -57,9 +57,11 @@ func (f *fleet) start() error {
 		return err
 	}
 	for i := range f.peers {
-		if err := f.startCoordinator(i); err != nil {
+		p, err := f.startCoordinator(i)
+		if err != nil {
 			return err
 		}
+		f.coordinators = append(f.coordinators, p)
 	}
 	for _, name := range nodeNames(f.t.spec, f.local.Drills) {
 		p, err := f.startNode(name)
@@ -71,19 +73,10 @@ func (f *fleet) start() error {
 	return nil
 }
 
-func (f *fleet) startCoordinator(i int) error {
+func (f *fleet) startCoordinator(i int) (*process, error) {
 	name := fmt.Sprintf("c%d", i+1)
-	p, err := f.startChild(name, nil, "voter", "--id", name, "--peers", strings.Join(f.peers, ","),
+	return f.startChild(name, nil, "voter", "--id", name, "--peers", strings.Join(f.peers, ","),
 		"--dir", filepath.Join(f.t.run.Dir, "ledger", name), "--store", f.t.storeAddr, "--out", f.t.run.Dir)
-	if err != nil {
-		return err
-	}
-	if i < len(f.coordinators) {
-		f.coordinators[i] = p
-	} else {
-		f.coordinators = append(f.coordinators, p)
-	}
-	return nil
 }
 
 func (f *fleet) startNode(name string) (*process, error) {
@@ -156,10 +149,12 @@ func (f *fleet) supervise(s leader.Status) error {
 			return fmt.Errorf("coordinator %s keeps ending after a restart: %w", p.Name, p.exitError())
 		}
 		f.t.env.Note(fmt.Sprintf("coordinator %s has ended (%v); restarting it", p.Name, p.Err()))
-		if err := f.startCoordinator(i); err != nil {
+		next, err := f.startCoordinator(i)
+		if err != nil {
 			return err
 		}
-		f.coordinators[i].restarted = true
+		next.restarted = true
+		f.coordinators[i] = next
 	}
 	return nil
 }
@@ -239,7 +234,7 @@ func (f *fleet) killedBySignal(name string) bool {
 
 // withExitErrors adds to err the processes that ended with an error, and why.
 func (f *fleet) withExitErrors(err error) error {
-	for _, p := range append(append([]*process{}, f.coordinators...), f.nodes...) {
+	for _, p := range slices.Concat(f.coordinators, f.nodes) {
 		if !p.Running() && p.Err() != nil {
 			err = fmt.Errorf("%w; %s: %w", err, p.Name, p.exitError())
 		}

@@ -59,11 +59,10 @@ func (j MemoryPlan) CheckMachine(host int64) error {
 	}
 	p := j.Predict()
 	p.Nodes, p.Node = 1, p.Lost
-	e := p.exceeds(host)
-	if e == nil {
-		return nil
+	if e := p.exceeds(host); e != nil {
+		return e
 	}
-	return e
+	return nil
 }
 
 // Fit returns j if the job fits a machine. Else it returns j with one lane at a time, which nodes see by themselves,

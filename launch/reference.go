@@ -61,12 +61,7 @@ func checkFits(need int64) error {
 	return nil
 }
 
-// probe writes the reference of the result with a model that is open anyway. If that fails, ensureReference says why.
-func (e *evaluator) probe(ctx context.Context, m *eval.Model) {
-	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil
-}
-
-// ensureReference writes the reference of the result, unless probe has.
+// ensureReference writes the reference of the result, unless evaluate already has.
 func (e *evaluator) ensureReference(ctx context.Context) error {
 	if e.probed {
 		return nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -46,7 +45,8 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 	if err != nil {
 		return spec, err
 	}
-	if _, isLocal := runner.(Local); isLocal && spec.Store == "" && !exists(address) {
+	_, isLocal := runner.(Local)
+	if _, err := os.Stat(address); err != nil && isLocal && spec.Store == "" {
 		return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
 	}
 	store, err := open.Interactive(ctx, address)
@@ -58,11 +58,6 @@ func savedSpec(ctx context.Context, recipe job.Recipe, runner Runner) (job.Spec,
 		return spec, err
 	}
 	return job.DecodeSpec(m.Spec)
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }
 
 // newestManifest returns the newest manifest that can be read. All manifests of a job have the
@@ -132,7 +127,7 @@ func (t *training) compareWithStore(ctx context.Context) error {
 		if t.plan.Resume {
 			t.env.Note("no checkpoint yet: starting from step 0")
 		}
-		return t.removeMetrics()
+		return os.RemoveAll(t.run.Path(run.MetricsFile)) // of an earlier run that left no checkpoint
 	case err != nil:
 		return err
 	case !t.plan.Resume:
@@ -201,14 +196,6 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 		t.env.Note(fmt.Sprintf("all %d steps are done already", m.Step))
 	default:
 		t.env.Note(fmt.Sprintf("resuming from step %d", m.Step))
-	}
-	return nil
-}
-
-// removeMetrics removes the metrics of a run that left no checkpoint.
-func (t *training) removeMetrics() error {
-	if err := os.Remove(t.run.Path(run.MetricsFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
 	}
 	return nil
 }

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
-	"io"
 	"path/filepath"
 	"strings"
 
@@ -84,7 +82,11 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	return f.print(cmd, r)
+	document := r.Document(strings.TrimSuffix(filepath.Base(f.page), ".html") + ".svg")
+	if err := printResult(cmd, f.eval.json, r, document.String()); err != nil || f.page == "" {
+		return err
+	}
+	return document.Write(f.page)
 }
 
 func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, read reader) (*audit.Report, error) {
@@ -98,17 +100,4 @@ func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, read reader) (*a
 		return nil, err
 	}
 	return audit.Run(cmd.Context(), models[0], d, f.options)
-}
-
-func (f auditFlags) print(cmd *cobra.Command, r *audit.Report) (err error) {
-	document := r.Document(strings.TrimSuffix(filepath.Base(f.page), ".html") + ".svg")
-	if f.eval.json {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
-	} else {
-		_, err = io.WriteString(cmd.OutOrStdout(), document.String())
-	}
-	if err != nil || f.page == "" {
-		return err
-	}
-	return document.Write(f.page)
 }

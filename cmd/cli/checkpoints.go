@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -65,13 +64,7 @@ func (f *storeFlags) listCommand() *cobra.Command {
 			"(the one that HEAD names), the best and pinned.",
 		arguments(0, 0, ""), func(cmd *cobra.Command, s objstore.Store, id job.ID, _ []string) error {
 			all, damage := listCheckpoints(cmd.Context(), s, id) // print what can be read before the error
-			var err error
-			if asJSON {
-				err = json.NewEncoder(cmd.OutOrStdout()).Encode(all)
-			} else {
-				err = printList(cmd.OutOrStdout(), all)
-			}
-			return errors.Join(err, damage)
+			return errors.Join(printResult(cmd, asJSON, all, aligned(printList, all)), damage)
 		})
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON array")
 	return cmd
@@ -109,8 +102,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 	return out, damage
 }
 
-func printList(out io.Writer, all []checkpointRow) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+func printList(w io.Writer, all []checkpointRow) {
 	for _, l := range all {
 		marks := ""
 		for _, m := range []struct {
@@ -127,7 +119,6 @@ func printList(out io.Writer, all []checkpointRow) error {
 		}
 		fmt.Fprintf(w, "%s\tstep %d\t%s\t%s\t%s\n", l.Name, l.Step, humanize.Bytes(uint64(l.Bytes)), loss, marks)
 	}
-	return w.Flush()
 }
 
 func (f *storeFlags) showCommand() *cobra.Command {

@@ -2,12 +2,11 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
+	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -106,16 +105,18 @@ func clusterVerb(
 	return cmd
 }
 
-// jsonFlag adds --json to a verb that prints a cluster's answer. It returns the function
-// that prints the answer, as JSON or as text.
-func jsonFlag(cmd *cobra.Command) func(v any, text func(w io.Writer)) error {
-	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return func(v any, text func(w io.Writer)) error {
-		if *asJSON {
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(v)
+// clusterQuery returns a subcommand that queries a cluster and prints the reply, as a table or with --json as JSON.
+func clusterQuery[T any](
+	use, short, long string, query func(*client.Client, context.Context) (T, error), write func(io.Writer, T),
+) *cobra.Command {
+	var asJSON bool
+	cmd := clusterVerb(use, short, long, arguments(0, 0, ""), func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		reply, err := query(c, cmd.Context())
+		if err != nil {
+			return err
 		}
-		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		text(w)
-		return w.Flush()
-	}
+		return printResult(cmd, asJSON, reply, aligned(write, reply))
+	})
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
 }

@@ -15,17 +15,8 @@ import (
 func coordinatorsCommand() *cobra.Command {
 	cmd := group("coordinators", "Lists or removes a cluster's coordinators")
 	cmd.Long = `Lists or removes a cluster's coordinators. To add one, start it with --join and an empty --dir.`
-	var show func(any, func(io.Writer)) error
-	list := clusterVerb("list", "Lists the coordinators",
-		"Lists the coordinators, the store, the number of refused connections, and revoked names.", arguments(0, 0, ""),
-		func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			all, err := c.Cluster(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return show(all, func(w io.Writer) { printCluster(w, all) })
-		})
-	show = jsonFlag(list)
+	list := clusterQuery("list", "Lists the coordinators",
+		"Lists the coordinators, the store, the number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
 	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster",
 		"Removes a coordinator from the cluster, forever, and ends its process. A majority of the\n"+
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -31,12 +30,11 @@ func (f evalFlags) printDrift(cmd *cobra.Command, env carillon.Env, v *view, rea
 		}
 		drift, err := m.Forgetting(cmd.Context(), d)
 		v.end()
-		if err == nil && f.json {
-			err = json.NewEncoder(cmd.OutOrStdout()).Encode(driftJSON{m.Name, drift})
-		} else if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", m.Name, report.Forgotten(drift))
-		}
 		if err != nil {
+			return err
+		}
+		text := fmt.Sprintf("%s: %s\n", m.Name, report.Forgotten(drift))
+		if err := printResult(cmd, f.json, driftJSON{m.Name, drift}, text); err != nil {
 			return err
 		}
 	}

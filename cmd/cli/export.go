@@ -22,6 +22,8 @@ import (
 type exportFlags struct {
 	storeFlags
 	base, out, gguf, identity string
+
+	record *run.Run // of --run; nil: there is none
 }
 
 func exportCommand() *cobra.Command {
@@ -62,10 +64,17 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	var spec job.Spec
+	if err := json.Unmarshal(m.Spec, &spec); err != nil {
+		return fmt.Errorf("checkpoint %s: its spec: %w", m.Name(), err)
+	}
+	if r, err := run.Open(f.run); f.run != "" && err == nil {
+		f.record = r
+	}
 	if err := f.checkJob(m); err != nil {
 		return err
 	}
-	out, err := f.outputDir(m)
+	out, err := f.outputDir(spec)
 	if err != nil {
 		return err
 	}
@@ -73,7 +82,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		return err
 	}
 	env, v := envFlags{}.env(cmd)
-	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m), Progress: env.Progress}
+	j := export.Job{ID: m.Job, Identity: m.Identity, State: f.chosenState(cmd, m.Step, spec), Progress: env.Progress}
 	r, err := export.FromStore(cmd.Context(), store, j, out, f.base)
 	v.end()
 	if errors.Is(err, export.ErrBaseMoved) && f.findBase(cmd) {
@@ -95,15 +104,11 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 		cmd.PrintErrln(report.NotReproducible)
 	}
 	errGGUF := writeGGUF(cmd, out, f.gguf) // first, for it is one of the files that are hashed
-	return errors.Join(errGGUF, f.writeReference(cmd, out, m))
+	return errors.Join(errGGUF, f.writeReference(cmd, out, spec))
 }
 
 // writeReference gives the export the probes that its recipe names.
-func (f exportFlags) writeReference(cmd *cobra.Command, out string, m checkpoint.Manifest) error {
-	spec, err := job.DecodeSpec(m.Spec)
-	if err != nil {
-		return err
-	}
+func (f exportFlags) writeReference(cmd *cobra.Command, out string, spec job.Spec) error {
 	base := cmp.Or(f.base, spec.BaseModel)
 	if spec.ExportsFullModel() {
 		base = ""
@@ -112,11 +117,11 @@ func (f exportFlags) writeReference(cmd *cobra.Command, out string, m checkpoint
 }
 
 // chosenState returns the checkpoint that the run has chosen by its score, or "".
-func (f exportFlags) chosenState(cmd *cobra.Command, newest checkpoint.Manifest) string {
-	if r, err := run.Open(f.run); f.run != "" && err == nil && r.Choice != nil && r.Steps == newest.Step {
+func (f exportFlags) chosenState(cmd *cobra.Command, newestStep uint64, spec job.Spec) string {
+	if r := f.record; r != nil && r.Choice != nil && r.Steps == newestStep {
 		return r.Choice.Best().Checkpoint
 	}
-	if spec, err := job.DecodeSpec(newest.Spec); err == nil && spec.ChoosesByScore() {
+	if spec.ChoosesByScore() {
 		cmd.PrintErrf("warning: this is the state with the lowest validation loss; "+
 			"the job's states are scored by %s when it is resumed to its end\n", spec.MetricForBestModel)
 	}
@@ -125,18 +130,17 @@ func (f exportFlags) chosenState(cmd *cobra.Command, newest checkpoint.Manifest)
 
 // findBase sets the base model to the one that the run names. A checkpoint names a folder, which may have been in a cache.
 func (f *exportFlags) findBase(cmd *cobra.Command) (found bool) {
-	r, err := run.Open(f.run)
-	if f.run == "" || err != nil {
+	if f.record == nil {
 		return false
 	}
-	recipe, err := r.Settings()
+	recipe, err := f.record.Settings()
 	f.base = recipe.Spec().BaseModel
 	return err == nil && locate(cmd, &f.base) == nil
 }
 
 // checkJob returns an error if the checkpoint is of another job than the flags name.
 func (f exportFlags) checkJob(m checkpoint.Manifest) error {
-	if r, err := run.Open(f.run); f.run != "" && err == nil && r.Identity != m.Identity {
+	if r := f.record; r != nil && r.Identity != m.Identity {
 		return fmt.Errorf("the run in %s: %w", f.run, m.CheckIdentity(r.Identity))
 	}
 	if !strings.HasPrefix(m.Identity, f.identity) {
@@ -146,14 +150,9 @@ func (f exportFlags) checkJob(m checkpoint.Manifest) error {
 }
 
 // outputDir returns the directory to create.
-func (f exportFlags) outputDir(m checkpoint.Manifest) (string, error) {
-	var spec job.Spec
-	if err := json.Unmarshal(m.Spec, &spec); err != nil {
-		return "", fmt.Errorf("checkpoint %s: its spec: %w", m.Name(), err)
-	}
-	whole := spec.ExportsFullModel()
+func (f exportFlags) outputDir(spec job.Spec) (string, error) {
 	switch {
-	case f.gguf != "" && !whole:
+	case f.gguf != "" && !spec.ExportsFullModel():
 		return "", fmt.Errorf("--gguf %s: method %s gives an adapter, and llama.cpp needs a full model: "+
 			"export without --gguf, then run carillon merge --adapter ADAPTER --out DIR --gguf %[1]s", f.gguf, spec.Method)
 	case f.out != "":

@@ -9,30 +9,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/client"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/job"
 )
 
 func jobsCommand() *cobra.Command {
-	var show func(any, func(io.Writer)) error
-	cmd := clusterVerb("jobs", "Lists a cluster's jobs",
-		fmt.Sprintf("Lists a cluster's jobs, in the order in which they run. Of those that have ended it keeps the last %d.",
-			ledger.MaxEndedJobs), arguments(0, 0, ""),
-		func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			all, err := c.Jobs(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return show(all, func(w io.Writer) {
-				for _, j := range all {
-					fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
-						j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
-				}
-			})
-		})
-	show = jsonFlag(cmd)
+	long := fmt.Sprintf("Lists a cluster's jobs in the order in which they run. Only the last %d ended jobs are kept.", ledger.MaxEndedJobs)
+	cmd := clusterQuery("jobs", "Lists a cluster's jobs", long, (*client.Client).Jobs, printJobs)
 	cmd.AddCommand(removeJobCommand())
 	return cmd
+}
+
+func printJobs(w io.Writer, all []leader.JobSummary) {
+	for _, j := range all {
+		fmt.Fprintf(w, "%s\t%s\tsaved %d of %d steps\t%d nodes\tsubmitted %s\t%s\n",
+			j.ID, j.State, j.SavedStep, j.Steps, j.Nodes, humanize.Time(j.Submitted), cmp.Or(j.Error, j.Stopped))
+	}
 }
 
 func removeJobCommand() *cobra.Command {

@@ -10,11 +10,8 @@ import (
 	"carillon/run/report"
 )
 
-// pushFlags are the flags of push.
-type pushFlags struct{ public bool }
-
 func pushCommand() *cobra.Command {
-	var f pushFlags
+	var public bool
 	cmd := &cobra.Command{
 		Use:   "push DIR USER/NAME",
 		Short: "Publishes an adapter or a model on the Hugging Face Hub",
@@ -27,13 +24,13 @@ there is no README.md, one is made from the run: base model, task, scores and se
 where the data is. Set HF_TOKEN to a token that may write, or run hf auth login once.`,
 		Example: `  carillon push runs/mails me/mails`,
 		Args:    arguments(2, 2, "DIR USER/NAME"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1]) },
+		RunE:    func(cmd *cobra.Command, args []string) error { return push(cmd, args[0], args[1], public) },
 	}
-	cmd.Flags().BoolVar(&f.public, "public", false, "let everybody see a new repository, and allow one that is public already")
+	cmd.Flags().BoolVar(&public, "public", false, "let everybody see a new repository, and allow one that is public already")
 	return cmd
 }
 
-func (f pushFlags) run(cmd *cobra.Command, dir, name string) error {
+func push(cmd *cobra.Command, dir, name string, public bool) error {
 	repo, ok := hub.ParseName(hub.Model, name)
 	if !ok {
 		return usage(cmd, "%s: expected the name of a repository, USER/NAME", name)
@@ -50,7 +47,7 @@ func (f pushFlags) run(cmd *cobra.Command, dir, name string) error {
 		}
 		more[report.CardFile] = card
 	}
-	address, err := hub.New(cmd.ErrOrStderr()).Push(cmd.Context(), repo, dir, more, !f.public, "Upload by Carillon")
+	address, err := hub.New(cmd.ErrOrStderr()).Push(cmd.Context(), repo, dir, more, !public, "Upload by Carillon")
 	if err != nil {
 		return err
 	}

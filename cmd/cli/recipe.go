@@ -59,7 +59,10 @@ func (f recipeFlags) change(cmd *cobra.Command, recipe carillon.Recipe) (carillo
 	if err != nil {
 		return recipe, err
 	}
-	return withSet(recipe, f.set)
+	if recipe, err = recipe.With(f.set...); err != nil {
+		return recipe, fmt.Errorf("--set %w", err)
+	}
+	return recipe, nil
 }
 
 // newPlan returns the plan of a new job.
@@ -85,14 +88,6 @@ func loadRecipe(path string) (carillon.Recipe, error) {
 			"and carillon init %[1]s --base MODEL writes a recipe", path)
 	}
 	return recipe, err
-}
-
-func withSet(recipe carillon.Recipe, set []string) (carillon.Recipe, error) {
-	recipe, err := recipe.With(set...)
-	if err != nil {
-		return recipe, fmt.Errorf("--set %w", err)
-	}
-	return recipe, nil
 }
 
 // keysOf returns the changes of a recipe for flags that stand for keys: pairs of a key and a value, which may be "".

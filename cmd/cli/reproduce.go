@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -68,7 +66,14 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 	if err != nil {
 		return err
 	}
-	return f.print(cmd, r)
+	err = printResult(cmd, f.json, r, r.Document().String())
+	if !f.json {
+		cmd.PrintErrln("as a page:", r.Page)
+	}
+	if err == nil && !r.Equal {
+		err = fmt.Errorf("%s is not reproduced", r.Run)
+	}
+	return err
 }
 
 func (f reproduceFlags) check(cmd *cobra.Command) error {
@@ -79,17 +84,4 @@ func (f reproduceFlags) check(cmd *cobra.Command) error {
 		return usage(cmd, "--steps 0: expected a number from 1")
 	}
 	return nil
-}
-
-func (f reproduceFlags) print(cmd *cobra.Command, r *reproduce.Result) (err error) {
-	if f.json {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
-	} else {
-		_, err = io.WriteString(cmd.OutOrStdout(), r.Document().String())
-		cmd.PrintErrln("as a page:", r.Page)
-	}
-	if err == nil && !r.Equal {
-		err = fmt.Errorf("%s is not reproduced", r.Run)
-	}
-	return err
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func statusCommand() *cobra.Command {
-	var show func(any, func(io.Writer)) error
+	var asJSON bool
 	cmd := clusterVerb("status [JOB]", "Shows the progress of a job", `Shows the progress of a job: step, loss, speed and nodes, and how to fetch the result of one that
 has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1, "JOB"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -27,9 +27,9 @@ has ended. Without JOB it is the running one, or else the last.`, arguments(0, 1
 			if err != nil {
 				return err
 			}
-			return show(s, func(w io.Writer) { printStatus(w, s) })
+			return printResult(cmd, asJSON, s, aligned(printStatus, s))
 		})
-	show = jsonFlag(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 

@@ -2,14 +2,12 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -134,11 +132,7 @@ func checkStore(cmd *cobra.Command, address string, asJSON bool) error {
 	if err := cmd.Context().Err(); err != nil {
 		return err
 	}
-	if asJSON {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(checksJSON(promises))
-	} else {
-		err = printPromises(cmd.OutOrStdout(), promises)
-	}
+	err = printResult(cmd, asJSON, checksJSON(promises), aligned(printPromises, promises))
 	broken := objstore.Broken(promises)
 	switch {
 	case err != nil, broken == nil:
@@ -150,8 +144,7 @@ func checkStore(cmd *cobra.Command, address string, asJSON bool) error {
 	return err
 }
 
-func printPromises(out io.Writer, promises []objstore.Promise) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+func printPromises(w io.Writer, promises []objstore.Promise) {
 	for _, p := range promises {
 		result := "ok"
 		if p.Err != nil {
@@ -159,7 +152,6 @@ func printPromises(out io.Writer, promises []objstore.Promise) error {
 		}
 		fmt.Fprintf(w, "%s\t%v\t%s\n", p.Name, p.Took.Round(time.Millisecond), result)
 	}
-	return w.Flush()
 }
 
 // checkJSON is the result of one test, as JSON.

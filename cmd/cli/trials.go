@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -84,7 +82,7 @@ func (f trialFlags) run(
 	if err != nil {
 		return sayHowToContinue(cmd, err)
 	}
-	return printTable(cmd, table, f.json)
+	return printResult(cmd, f.json, table, table.Document().String())
 }
 
 // parse checks the flags, and adds the keys that they stand for to the changes of the recipe.
@@ -110,12 +108,4 @@ func sayHowToContinue(cmd *cobra.Command, err error) error {
 	}
 	cmd.PrintErrln("stopped; the same command with --resume continues")
 	return carillon.ErrStopped
-}
-
-func printTable(cmd *cobra.Command, t trial.Table, asJSON bool) error {
-	if asJSON {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(t)
-	}
-	_, err := fmt.Fprint(cmd.OutOrStdout(), t.Document())
-	return err
 }

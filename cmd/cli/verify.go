@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -59,11 +57,7 @@ func (f verifyFlags) run(cmd *cobra.Command, name string) error {
 	if err != nil {
 		return err
 	}
-	if f.json {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
-	} else {
-		_, err = io.WriteString(cmd.OutOrStdout(), r.Document().String())
-	}
+	err = printResult(cmd, f.json, r, r.Document().String())
 	if err == nil && !r.Passed {
 		err = fmt.Errorf("%s is not verified", name)
 	}

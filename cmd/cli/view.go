@@ -38,14 +38,14 @@ func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	return carillon.Env{Backend: f.backend, Offline: f.offline, OnEvent: v.show}, v
 }
 
-// locate replaces the names of models on the Hugging Face Hub by the folders of their files, which it fetches.
-func locate(cmd *cobra.Command, names ...*string) error {
+// locate downloads a model from the Hugging Face Hub, and replaces its name with its local folder.
+func locate(cmd *cobra.Command, name *string) error {
 	env, v := envFlags{}.env(cmd)
 	defer v.end()
-	return env.Locate(cmd.Context(), names...)
+	return env.Locate(cmd.Context(), name)
 }
 
-// locateResult is locate for one name, which may also be the directory of a run.
+// locateResult is locate for a name that may also be the directory of a run.
 func locateResult(cmd *cobra.Command, name *string) (err error) {
 	if *name, err = run.ResultIn(*name); err != nil {
 		return err

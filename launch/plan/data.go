@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"carillon/data"
@@ -164,3 +165,6 @@ func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.
 	}
 	return p.tokenized.Write(path)
 }
+
+// Rows yields each row of the tokenized data, with the file and line of its examples. The plan must have its data.
+func (p *Plan) Rows() iter.Seq2[shard.Example, []string] { return p.tokenized.Rows() }

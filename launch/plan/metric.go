@@ -30,17 +30,12 @@ func (p *Plan) chooseMetric(env run.Env) error {
 func (p *Plan) checkMetric() error {
 	s := &p.Spec
 	s.MetricForBestModel = strings.TrimPrefix(s.MetricForBestModel, "eval_")
-	if keys := p.metricKeys(); s.MetricForBestModel != "" && !slices.Contains(keys, s.MetricForBestModel) {
+	keys := slices.DeleteFunc(metrics.KeysFor(s.TaskType, s.Labels), func(key string) bool {
+		return metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
+	})
+	if s.MetricForBestModel != "" && !slices.Contains(keys, s.MetricForBestModel) {
 		return fmt.Errorf("metric_for_best_model: %s; for this data (task_type %s) expected one of %s",
 			s.MetricForBestModel, s.TaskType, strings.Join(keys, ", "))
 	}
 	return nil
-}
-
-// metricKeys returns the metrics that an evaluation of the job has.
-func (p *Plan) metricKeys() []string {
-	s := p.Spec
-	return slices.DeleteFunc(metrics.KeysFor(s.TaskType, s.Labels), func(key string) bool {
-		return metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
-	})
 }
