@@ -1,5 +1,5 @@
-// Package carillon fine-tunes language models on machines that may join, leave or fail: the same job gives the same
-// bits. This package is the API, and the command line is its first user.
+// Package carillon fine-tunes language models on machines that may join, leave or fail: the same job gives
+// bitwise identical results. This package is the API; the command line is built on it.
 //
 // A [Recipe] says what to train. [NewPlan] checks it against the data and the base model, [Train] trains the plan
 // and evaluates the result, and [Open] opens any result as a [Model], which evaluates and predicts. Each takes an [Env].
@@ -23,37 +23,36 @@ import (
 	"carillon/run"
 )
 
-// Env says which compute backend to use, whether downloads are allowed, and who gets the progress. The zero value
-// works.
+// Env selects the compute backend, whether downloads are allowed, and the progress callback. The zero value is ready to use.
 type Env = run.Env
 
 // LoadRecipe reads a recipe from a YAML or JSON file (docs/reference/recipe.md).
 func LoadRecipe(path string) (Recipe, error) { return job.LoadRecipe(path) }
 
-// NewRecipe returns a recipe that trains a base model on a file of data, with LoRA. The columns that data does not
-// name, the task and all other settings are left to NewPlan.
+// NewRecipe returns a recipe that trains a base model on a data file, with LoRA. NewPlan chooses the task, the
+// columns that data leaves unset, and all other settings.
 func NewRecipe(base string, data Dataset) Recipe { return job.NewRecipe(base, data) }
 
-// Import converts the text of a recipe of Axolotl or LLaMA-Factory, from the file at path, and says what became of each
+// Import converts an Axolotl or LLaMA-Factory config, read from the file at path, and returns a note for each
 // key (docs/guides/import.md). It reads the data that is on this machine, and may fetch the base model's tokenizer.
 func Import(ctx context.Context, env Env, path string, text []byte) (recipe []byte, notes []translate.Note, err error) {
 	return plan.Import(ctx, env, path, text)
 }
 
-// NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and refuses what could
-// not be trained.
+// NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a job that
+// cannot be trained.
 func NewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.Make(ctx, env, recipe)
 }
 
-// PreviewPlan is NewPlan for a look at the data and the settings: if the base model has no weights, that is a warning,
+// PreviewPlan is NewPlan for inspecting the data and the settings: if the base model has no weights, that is a warning,
 // and the plan cannot be trained.
 func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.MakePreview(ctx, env, recipe)
 }
 
 // PreviewInChild plans a recipe in a child process, and returns the text of carillon preview with a number of rows. Call it before
-// NewPlan if the data comes from others: data that needs more than maxBytes of memory is an *InputError, and ends only the child.
+// NewPlan on untrusted data: data that needs more than maxBytes of memory is an *InputError, and terminates only the child.
 func PreviewInChild(ctx context.Context, env Env, recipe Recipe, rows int, maxBytes int64) (string, error) {
 	return preview.Run(ctx, env, recipe, rows, maxBytes)
 }
@@ -65,13 +64,13 @@ func Resume(ctx context.Context, env Env, recipe Recipe, runner Runner) (*Plan, 
 
 // Train trains a plan, evaluates the result on the validation examples, and writes both to the recipe's output_dir.
 //
-// When ctx ends, the last finished step is saved, and the error is ErrStopped. The run is nil if the job was refused
-// before it began.
+// When ctx ends, the last finished step is saved, and the error is ErrStopped. The run is nil if the job was rejected
+// before it started.
 func Train(ctx context.Context, env Env, p *Plan, o TrainOptions) (*Run, error) {
 	return launch.Train(ctx, env, p, o)
 }
 
-// PredictMemory returns the memory that a plan needs on this machine, and a *TooLargeError if that has less.
+// PredictMemory returns the memory that a plan needs on this machine, and a *TooLargeError if it does not fit.
 func PredictMemory(ctx context.Context, env Env, p *Plan, where Local) (Memory, error) {
 	return where.PredictMemory(ctx, env, p)
 }
@@ -101,11 +100,11 @@ func OpenAll(ctx context.Context, env Env, o OpenOptions, adapters ...Adapter) (
 	return eval.OpenAll(ctx, env, o, adapters)
 }
 
-// NewLibrary returns a library, which opens models as they are needed. They refuse a text of more than maxPromptTokens
-// tokens; 0 is no limit but their context. Close it when you are done.
+// NewLibrary returns a library, which opens models as they are needed. They reject inputs of more than maxPromptTokens
+// tokens; with 0 the limit is their context length. Close it when you are done.
 func NewLibrary(env Env, maxPromptTokens int) *Library { return eval.NewLibrary(env, maxPromptTokens) }
 
-// Generate answers requests, in their order. Requests to one model run as one batch. A bad request is a *PromptError.
+// Generate generates a response to each request, in order. Requests to one model run as one batch. A bad request is a *PromptError.
 func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {
 	return eval.Generate(ctx, requests, config)
 }

@@ -14,7 +14,7 @@ import (
 
 // children are the processes that Carillon starts, by their first argument.
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
-	"trainer":    node.Command,        // a node, on one device
+	"trainer":    node.Command,        // a node
 	"voter":      coordinator.Command, // a coordinator of a local run
 	preview.Verb: preview.Command,     // plans a recipe for a server
 	"probe": func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error { // tests a compute backend

@@ -17,7 +17,7 @@ import (
 
 // What is trained.
 type (
-	// Recipe is what a user has written; keys that were left out stay unset. Its method With changes keys.
+	// Recipe is a job's configuration as the user wrote it; omitted keys stay unset. Its method With overrides keys.
 	Recipe = job.Recipe
 	// Dataset names a file or a dataset on the hub, and the fields of its records.
 	Dataset = job.Dataset
@@ -45,7 +45,7 @@ type (
 	Estimate = estimate.Estimate
 	// Run is a run's directory and its record: state, hashes, scores and warnings.
 	Run = run.Run
-	// Event is news for Env.OnEvent. Package run has its types.
+	// Event is a progress report for Env.OnEvent. Package run defines its types.
 	Event = run.Event
 )
 
@@ -59,15 +59,15 @@ type (
 	OpenOptions = eval.OpenOptions
 	// Adapter names one of several models for OpenAll.
 	Adapter = eval.Adapter
-	// Data is records with known answers, as Model.ReadFile and Model.ReadValidation return them.
+	// Data is a labeled dataset, as Model.ReadFile and Model.ReadValidation return them.
 	Data = eval.Data
-	// EvalOptions say how many prompts a language model answers in an evaluation.
+	// EvalOptions set how many responses a language model generates in an evaluation.
 	EvalOptions = eval.Options
 	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
 	Result = eval.Result
 	// Prediction is a class, labels, a number or an answer.
 	Prediction = eval.Prediction
-	// PredictOptions say how a language model answers.
+	// PredictOptions configure generation for a language model.
 	PredictOptions = eval.PredictOptions
 	// Probes say which probes WriteReference stores.
 	Probes = launch.Probes
@@ -78,13 +78,13 @@ type (
 	Request = eval.Request
 	// Message is a turn of a conversation.
 	Message = chat.Message
-	// GenerationConfig says how long answers are, and how their tokens are chosen.
+	// GenerationConfig configures the output length and the decoding strategy.
 	GenerationConfig = infer.GenerationConfig
 	// Answer is a generated text.
 	Answer = infer.Answer
 )
 
-// AllAnswers is the number of answers that answers every prompt.
+// AllAnswers makes an evaluation generate a response to every prompt.
 const AllAnswers = eval.AllAnswers
 
 // Errors to look for with errors.As.
@@ -101,10 +101,10 @@ type (
 	LongerError = launch.LongerError
 )
 
-// Errors to look for with errors.Is, also if they have arisen on another machine.
+// Errors to look for with errors.Is, even if they occurred on another machine.
 var (
 	ErrStopped           = launch.ErrStopped           // the run was stopped and saved; Resume continues it
-	ErrStillRunning      = launch.ErrStillRunning      // a cluster goes on with the job
+	ErrStillRunning      = launch.ErrStillRunning      // the job continues in the cluster
 	ErrHasCheckpoint     = launch.ErrHasCheckpoint     // the job was trained before, and is not resumed
 	ErrDirInUse          = launch.ErrDirInUse          // the output directory has another run
 	ErrNoRun             = launch.ErrNoRun             // there is nothing to resume
@@ -112,12 +112,12 @@ var (
 	ErrNeedsNoNodes      = launch.ErrNeedsNoNodes      // only Local trains with this method
 	ErrNoStore           = launch.ErrNoStore           // Hosts needs a store
 	ErrBadStore          = launch.ErrBadStore          // the store cannot keep checkpoints
-	ErrNotFinite         = allreduce.ErrNotFinite      // the training has diverged
+	ErrNotFinite         = allreduce.ErrNotFinite      // training has diverged
 	ErrStoreFull         = objstore.ErrFull            // a checkpoint does not fit into the store
-	ErrOtherBackend      = leader.ErrOtherBackend      // a node computes other bits than the job's, and the recipe lacks mixed
+	ErrOtherBackend      = leader.ErrOtherBackend      // a node's backend gives different bits, and mixed is not set
 	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint // the state is lost; Resume continues from an older checkpoint
 	ErrDataChanged       = eval.ErrDataChanged         // the validation examples are no longer the run's
-	ErrNoBase            = eval.ErrNoBase              // an adapter's base model is not where it says
+	ErrNoBase            = eval.ErrNoBase              // an adapter's base model cannot be found
 	ErrNoReference       = eval.ErrNoReference         // the model was stored without hashes and probes
 	ErrNoText            = eval.ErrNoText              // the model predicts classes or numbers
 )

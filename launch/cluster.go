@@ -16,19 +16,19 @@ import (
 	"carillon/train/roster"
 )
 
-// Cluster gives a job to a running cluster. This machine uploads the data and the base model to the cluster's store,
+// Cluster submits a job to a running cluster. This machine uploads the data and the base model to the cluster's store,
 // so it needs access to that, too.
 type Cluster struct {
 	Client *client.Client // required
 	// NoWait makes Train return when the job is submitted.
 	NoWait bool
-	// KeepRunning lets the job go on if the context ends. Train then returns ErrStillRunning.
+	// KeepRunning lets the job continue if the context ends. Train then returns ErrStillRunning.
 	KeepRunning bool
 
 	lost func() error // says why the cluster is gone, or is nil
 }
 
-// ErrStillRunning is in the chain of Train's error if a cluster goes on with the job.
+// ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
 var ErrStillRunning = errors.New("the job is still running")
 
 // ErrJobExists is in the chain of Train's error if a cluster runs a job of the same name, or has it in its queue.
@@ -40,7 +40,7 @@ func (c Cluster) store(ctx context.Context, spec job.Spec) (string, error) {
 	}
 	cluster, err := c.Client.Await(ctx)
 	if err == nil && spec.Store != "" && spec.Store != cluster.Store {
-		err = job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: leave the key out", spec.Store, cluster.Store))
+		err = job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: omit the key", spec.Store, cluster.Store))
 	}
 	return cluster.Store, err
 }
@@ -127,7 +127,7 @@ func checkHasNodes(s job.Spec) error {
 	return nil
 }
 
-// describeLanes says how many nodes a job can keep busy. It only proposes other lanes: they change the
+// describeLanes says how many nodes a job can keep busy. It only suggests a different number of lanes: that changes the
 // result, which must not depend on the number of machines.
 func describeLanes(s job.Spec) string {
 	var even []string

@@ -43,7 +43,7 @@ func (c *collector) run(ctx context.Context, interval time.Duration) {
 			after = c.lines[n-1].Step
 		}
 		fetchCtx, cancel := context.WithTimeout(ctx, interval)
-		lines, _ := c.fetch(fetchCtx, after) // the next one, or that at the end, has what is missing
+		lines, _ := c.fetch(fetchCtx, after) // a later fetch fills in what is missing
 		cancel()
 		c.lines = mergeLines(c.lines, lines)
 	}

@@ -26,7 +26,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		c.Memory /= int64(n)
 	}
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
-		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; expected lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
+		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; set lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
 	}
 	if advice := SpeedAdvice(c.Kind, j.Spec, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)
@@ -39,8 +39,8 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 func SpeedAdvice(kind string, spec job.Spec, base model.Facts) string {
 	switch {
 	case !spec.BF16:
-		return "this job multiplies in float32. With bf16: true the device's kernels would take about a third of the time, by estimate, " +
-			"and the weights half of the memory; the result has other bits"
+		return "this job multiplies in float32. With bf16: true the device's kernels would take an estimated third of the time, " +
+			"and the weights half the memory; the result would not be bitwise identical"
 	case !spec.FlashAttention && base.CouldFlash && kind != backend.TPU:
 		return "this job could use flash_attention: true, which by estimate halves the kernels' time at 2,048 tokens. " +
 			"It has never run on a real GPU, so the device test would try it first"

@@ -31,7 +31,7 @@ func checkDrills(spec job.Spec, drills []job.Drill) error {
 	for _, d := range drills {
 		last := uint64(spec.MaxSteps)
 		if d.Kind == job.DrillJoin && last > 0 {
-			last-- // there must be a step to join in
+			last-- // a step must remain after the join
 		}
 		switch {
 		case d.Kind == job.DrillJoin && slices.Contains(initial, d.Target):

@@ -53,7 +53,7 @@ func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
 	case len(l.Drills) > 0:
 		return "", fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
 	case !open.IsLocal(t.spec.Store):
-		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or leave the key out",
+		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or omit the key",
 			t.spec.Store, t.spec.Method)
 	}
 	return l.store(ctx, t.spec)
@@ -77,7 +77,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	}
 	t.env.Note(fit.Summary)
 	r.SetExport(export)
-	r.Parameters += fit.Trainable - r.Trainable // the classifier is no part of the model
+	r.Parameters += fit.Trainable - r.Trainable // the classifier is not part of the model
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
 	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed
 	r.Seconds = time.Since(t.began).Seconds()

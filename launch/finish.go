@@ -12,7 +12,7 @@ import (
 	"carillon/run/report"
 )
 
-// evaluator does what follows a training: it scores the result, measures its forgetting, and writes its probes and its report.
+// evaluator runs after training: it scores the result, measures its forgetting, and writes its probes and its report.
 type evaluator struct {
 	*training
 	probes  []eval.Probe // for the result, without outputs
@@ -20,7 +20,7 @@ type evaluator struct {
 	watched []*eval.Data // one for each of spec.Watched
 }
 
-// newEvaluator reads the probes and the watched files, so that a wrong one is refused before the training.
+// newEvaluator reads the probes and the watched files, so that a wrong one is rejected before training.
 func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
 	probes, err := eval.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
 	if err != nil {
@@ -30,7 +30,7 @@ func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
 	return e, e.readWatched(ctx)
 }
 
-// finish evaluates a result, judges it, and writes its report. The result is recorded first, for this may take long.
+// finish evaluates a result, checks it for problems, and writes its report. The result is recorded first, because this may take long.
 func (e *evaluator) finish(ctx context.Context) error {
 	r := e.run
 	r.State, r.Ended = e.stateWithResult(), time.Now()
@@ -84,7 +84,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 	return nil
 }
 
-// checkRoom returns an error if this machine cannot hold so many copies of the model.
+// checkRoom returns an error if this machine cannot hold that many copies of the model.
 func (e *evaluator) checkRoom(copies int64) error {
 	return checkFits(copies * e.plan.Base.TotalBytes)
 }
@@ -101,7 +101,7 @@ func (e *evaluator) evalOptions() eval.Options {
 		return eval.Options{}.For(e.plan.Metric(), e.Answers)
 	case e.OnResult != nil:
 		return eval.Options{}
-	case e.Answers == 0: // a glance: too few and too short to be scored
+	case e.Answers == 0: // samples only: too few and too short to be scored
 		return eval.Options{Answers: 3, MaxNewTokens: min(64, e.spec.Input.AnswerLength)}
 	}
 	return eval.Options{Answers: e.Answers}
@@ -145,7 +145,7 @@ func (e *evaluator) scoreBase(ctx context.Context, m *eval.Model, d *eval.Data) 
 	return nil
 }
 
-// scoresOf returns a result's scores, without those of a glance.
+// scoresOf returns a result's scores, excluding answers that were generated only as samples.
 func (e *evaluator) scoresOf(result *eval.Result) *metrics.Scores {
 	scored := *result
 	scored.Outcomes = slices.Clone(result.Outcomes)

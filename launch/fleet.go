@@ -136,7 +136,7 @@ const (
 )
 
 // supervise reports nodes that have ended, unless the job's status has their errors. It starts
-// coordinators again, and nodes that ask for it. It returns an error if the job cannot go on.
+// coordinators again, and nodes that ask for it. It returns an error if the job cannot continue.
 func (f *fleet) supervise(s leader.Status) error {
 	if err := f.superviseNodes(s); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (f *fleet) supervise(s leader.Status) error {
 		case p.Running():
 			continue
 		case p.restarted && time.Since(p.Started) < minUptime:
-			return fmt.Errorf("coordinator %s keeps ending after a restart: %w", p.Name, p.exitError())
+			return fmt.Errorf("coordinator %s keeps exiting after a restart: %w", p.Name, p.exitError())
 		}
 		f.t.env.Note(fmt.Sprintf("coordinator %s has ended (%v); restarting it", p.Name, p.Err()))
 		next, err := f.startCoordinator(i)

@@ -58,7 +58,7 @@ func (e *evaluator) warnUnwatched(err error) {
 	}
 }
 
-// watchForgetting measures what the result m has forgotten, and warns if that is much.
+// watchForgetting measures what the result m has forgotten, and warns if it is substantial.
 func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
 	if !e.watches() {
 		return nil
@@ -80,7 +80,7 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
 	return nil
 }
 
-// openStart opens the model that the training began with. It is nil if that had no head for the task.
+// openStart opens the model that training started from. It is nil if that had no head for the task.
 func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.Model, err error) {
 	if m.Whole {
 		if err := e.checkRoom(2); err != nil {
@@ -137,7 +137,7 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, d *eval.Data
 	}
 }
 
-// addCurves measures the other states that were kept. Whoever only compares results (OnResult) gets no curve.
+// addCurves measures the other states that were kept. A caller that only compares results (OnResult) gets no curve.
 func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eval.Watch) error {
 	if e.spec.IsFitted() || e.OnResult != nil && e.spec.WatchPoints == 0 {
 		return nil
@@ -173,7 +173,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eva
 	return nil
 }
 
-// setCurve makes a curve of some states, the result, and the start if the training begins with exactly that model.
+// setCurve makes a curve of some states, the result, and the start if training starts from exactly that model.
 func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
 	f.Curve = append(states, f.Drift)
 	if f.KL != nil && (e.spec.InitFrom != "" || !job.MethodNamed(e.spec.Method).ChangesOutput) {

@@ -20,7 +20,7 @@ func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
 		t.Error(err)
 	}
 	m.Identity = strings.Repeat("0", 64) // of an earlier identityFormat
-	if err := checkFormat(spec, m); err == nil || !strings.Contains(err.Error(), "begun by another version") {
+	if err := checkFormat(spec, m); err == nil || !strings.Contains(err.Error(), "started by another version") {
 		t.Errorf("%v; want a refusal", err)
 	}
 }

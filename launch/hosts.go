@@ -106,9 +106,9 @@ func (h Hosts) machines() ([]ssh.Host, ssh.Runner, error) {
 	return hosts, ssh.Srun{Program: orCommand(h.Srun, "srun")}, err
 }
 
-func orCommand(command []string, usual string) []string {
+func orCommand(command []string, fallback string) []string {
 	if len(command) == 0 {
-		return []string{usual}
+		return []string{fallback}
 	}
 	return command
 }

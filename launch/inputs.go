@@ -111,7 +111,7 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 		return "", err
 	}
 	return m.Hash(), m.Put(ctx, t.store, func(done, total int64) {
-		t.env.Progress("base model to the store, MB", int(done/1e6), int(total/1e6))
+		t.env.Progress("uploading the base model, MB", int(done/1e6), int(total/1e6))
 	})
 }
 

@@ -50,7 +50,7 @@ type Runner interface {
 type Options struct {
 	Runner Runner
 	// Answers is the number of validation prompts that a language model and its base answer; the answers are scored. With
-	// 0 they give three short answers to look at, and with a negative number none.
+	// 0 they give three short, unscored samples, and with a negative number none.
 	Answers int
 	// OnResult, unless it is nil, gets the trained model and its evaluation. It replaces the answers and the comparison
 	// with the base model.
@@ -96,7 +96,7 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	return t.run, t.end(ctx, err)
 }
 
-// training is a run under way.
+// training is a run in progress.
 type training struct {
 	Options
 	env   run.Env
@@ -118,7 +118,7 @@ type training struct {
 
 func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if p == nil || p.Spec.BaseModel == "" {
-		return nil, job.BadInput(errors.New("the plan is empty: make one of a recipe"))
+		return nil, job.BadInput(errors.New("the plan is empty: create one from a recipe"))
 	}
 	if err := p.CheckWeights(); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 // ErrDirInUse is in the chain of Train's error if the output directory has another run.
 var ErrDirInUse = errors.New("holds another run")
 
-// begin writes the data, the recipe and the record. Nothing refuses the job after this.
+// begin writes the data, the recipe and the record. The job cannot be rejected after this.
 func (t *training) begin(ctx context.Context) (err error) {
 	if t.data == nil {
 		if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {

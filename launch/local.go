@@ -21,7 +21,7 @@ import (
 // Local trains on this machine, with the recipe's number of nodes. Nodes and coordinators are child processes, which
 // work together as they would on several machines.
 type Local struct {
-	Drills       []job.Drill // failures to rehearse
+	Drills       []job.Drill // failures to simulate
 	Coordinators int         // 1 or 3; 0 is one, or three if there are drills
 	Force        bool        // start even if the job is predicted not to fit into memory
 }
@@ -123,8 +123,8 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 	return prediction, err
 }
 
-// predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes compute
-// activations again, the flags say so.
+// predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes recompute
+// activations, the flags say so.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
 	j := MemoryPlan{
 		Spec: p.Spec, Base: p.Base, Coordinators: l.coordinators(), Drills: l.Drills,
@@ -144,8 +144,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	prediction.platform = choice.Platform()
 	env.Note(prediction.String())
 	if fitted.Spec.GradientCheckpointing && !p.Spec.GradientCheckpointing {
-		env.Note("this machine has too little memory to keep all activations for the gradient: " +
-			"nodes compute them again, which is slower and gives the same result")
+		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
+			"nodes recompute them, which is slower and gives the same result")
 		flags = append(flags, "--"+node.RecomputeFlag)
 	}
 	return prediction, flags, err

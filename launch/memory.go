@@ -124,7 +124,7 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	return int64(max(1, j.Devices)) * m.Part, device + lanes*m.Part
 }
 
-// offloaded is how much waits on the host, if a node would like so many bytes on its device. The device also needs
+// offloaded is how many bytes move to the host if a node wants the given number on its device. The device also needs
 // room to stream it.
 func offloaded(wanted, have, least int64) int64 {
 	if have == 0 || wanted <= have {
@@ -164,7 +164,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	switch {
 	case j.Kind == backend.Go:
 		return m.Unfused + others
-	case backend.IsDevice(j.Kind): // as its compiler counts; gaps only make more wait on the host
+	case backend.IsDevice(j.Kind): // as its compiler counts; fragmentation only offloads more to the host
 		return m.Activations + others + j.workspace()
 	}
 	return int64(fragmentation * float64(running*m.Activations+others))
@@ -182,7 +182,7 @@ func (j MemoryPlan) sumBytes(flat, part int64, nodes int) int64 {
 	return sum
 }
 
-// SumBits returns the most bits of a value in the job's unfinished sums of gradients, and in its finished ones.
+// SumBits returns the maximum bits per value in the job's partial gradient sums, and in its final ones.
 func (j MemoryPlan) SumBits() (partial, finished int64) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Spec.Compression), j.Spec.Lanes)
 	if err != nil {
@@ -255,7 +255,7 @@ func (j MemoryPlan) Predict() Prediction {
 // Host is the machine's memory that all processes need together: with all nodes, and after
 // two are lost.
 func (p Prediction) Host() (all, lost int64) {
-	others := int64(p.Coordinators+1) * coordinatorBytes // the one more is this process
+	others := int64(p.Coordinators+1) * coordinatorBytes // the extra one is this process
 	return int64(p.Nodes)*p.nodeHostBytes(p.Node) + others, int64(p.NodesLeft)*p.nodeHostBytes(p.Lost) + others
 }
 

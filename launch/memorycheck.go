@@ -24,7 +24,7 @@ func (e *TooLargeError) Error() string {
 		formatBytes(e.Want), e.What, formatBytes(e.Have), e.Largest.Name, formatBytes(e.Bytes), e.Hint)
 }
 
-// Check returns a *TooLargeError if a machine with so many bytes has less memory than the job needs with all its nodes,
+// Check returns a *TooLargeError if a machine with host bytes has less memory than the job needs with all its nodes,
 // or if a device cannot hold one program. 0 is unknown, and not checked. After a loss the job needs less: the other
 // nodes take over only the lanes.
 func (j MemoryPlan) Check(host int64) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// String sums up the prediction in one line.
+// String summarizes the prediction in one line.
 func (p Prediction) String() string {
 	all, _ := p.Host()
 	line := "memory: about " + formatBytes(all)
@@ -31,7 +31,7 @@ func (p Prediction) deviceLine() string {
 		return wanted + "; the device's memory is unknown and not checked"
 	case p.Node.Device() > p.DeviceMemory && p.DeviceLeast <= p.DeviceMemory:
 		return wanted + ", which has " + formatBytes(p.DeviceMemory) +
-			": the rest waits on the host, which is slower and gives the same result"
+			": the rest is offloaded to the host, which is slower and gives the same result"
 	}
 	return wanted + ", which has " + formatBytes(p.DeviceMemory)
 }

@@ -19,7 +19,7 @@ import (
 const metricsTimeout = 30 * time.Second
 
 // awaitMetrics calls fetch until it returns as many lines as the job has steps, or every coordinator
-// has answered, at the most for the timeout.
+// has answered, or the timeout has passed.
 func awaitMetrics(fetch func() ([]train.Metrics, error), steps uint64, timeout time.Duration) (lines []train.Metrics, err error) {
 	for began := time.Now(); ; time.Sleep(timeout / 50) {
 		lines, err = fetch()

@@ -12,7 +12,7 @@ import (
 	"carillon/run"
 )
 
-// checkSameJob returns an error if a checkpoint is of another job than the one that is resumed.
+// checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
 func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	saved, err := job.DecodeSpec(m.Spec)
 	if err != nil {
@@ -27,7 +27,7 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
 	if err := checkFormat(t.spec, m); err != nil {
-		return fmt.Errorf("%s: %w; or choose another %s and train anew", t.location(), err, t.locationKey())
+		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
 }
@@ -42,7 +42,7 @@ func differences(spec, saved job.Spec) []string {
 }
 
 // checkFormat refuses a job of this recipe, base model and data that another version of this program
-// has begun, if the two versions compute other bits.
+// started, if the two versions give different bits.
 func checkFormat(s job.Spec, m checkpoint.Manifest) error {
 	base, err1 := hex.DecodeString(m.BaseHash)
 	data, err2 := hex.DecodeString(m.DataHash)
@@ -50,13 +50,13 @@ func checkFormat(s job.Spec, m checkpoint.Manifest) error {
 		return fmt.Errorf("the manifest has hashes %q and %q; expected 64 hex digits each", m.BaseHash, m.DataHash)
 	}
 	if id := s.Identity([32]byte(base), [32]byte(data)); hex.EncodeToString(id[:]) != m.Identity {
-		return errors.New("this job was begun by another version of carillon, which computes other bits: finish it with that version")
+		return errors.New("this job was started by another version of carillon, which gives different results: finish it with that version")
 	}
 	return nil
 }
 
 // LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that
-// number, so the same run cannot just go on.
+// number, so the same run cannot simply continue.
 type LongerError struct {
 	Err error
 	Run *run.Run // the finished one: its directory, job and recipe
@@ -65,7 +65,7 @@ type LongerError struct {
 
 func (e *LongerError) Error() string {
 	return e.Err.Error() +
-		". A run can go on only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
+		". A run can be extended only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
 		"To train longer, start another run from its result"
 }
 

@@ -10,7 +10,7 @@ import (
 	"carillon/run"
 )
 
-// Probes say which probes a model gets. The zero value is texts of our own.
+// Probes say which probes a model gets. The zero value selects the built-in texts.
 type Probes struct {
 	File string // with records, as the recipe's key probes
 	Like string // the directory of a model whose probes are taken, if it has any
@@ -53,7 +53,7 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	return eval.Prober{Model: m, Probes: probes}.WriteReference(ctx)
 }
 
-// checkFits returns an error if this machine has too little memory to run a model of so many bytes.
+// checkFits returns an error if this machine has too little memory to run a model of the given size.
 func checkFits(need int64) error {
 	if have := hostmemory.Total(); have > 0 && need > have*2/3 {
 		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))

@@ -11,8 +11,8 @@ import (
 	"carillon/train"
 )
 
-// export sums up a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
-// unfinished adapter must not be taken for the result.
+// export summarizes a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
+// unfinished adapter must not be mistaken for the result.
 func (w *watcher) export(ctx context.Context) error {
 	r, end := w.run, w.status.End
 	r.Steps, r.NotReproducible = end.Step, w.status.Mixed
@@ -54,7 +54,7 @@ func (w *watcher) export(ctx context.Context) error {
 	return nil
 }
 
-// afterStop returns ctx, or if its end has stopped the job a context that goes on.
+// afterStop returns ctx, or if its end has stopped the job a context that is not cancelled.
 func afterStop(ctx context.Context) context.Context {
 	if ctx.Err() != nil {
 		return context.WithoutCancel(ctx)
@@ -80,7 +80,7 @@ func (w *watcher) addMetrics() error {
 	if w.status.MetricsError != "" {
 		w.keepWarning(w.status.MetricsError)
 	} else if err == nil && missing > 0 && !w.NoResult {
-		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they were made elsewhere, or their records were lost with a machine",
+		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they ran elsewhere, or their records were lost with a machine",
 			run.MetricsFile, missing, r.Steps))
 	}
 	return err

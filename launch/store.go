@@ -173,7 +173,7 @@ func (t *training) locationKey() string {
 	return "output_dir"
 }
 
-// loadStoredData loads the data from the store, because a resumed job does not train on its source.
+// loadStoredData loads the data from the store, because a resumed job does not read its source again.
 func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (err error) {
 	t.data, err = t.fetchShard(ctx, m.DataHash)
 	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
@@ -187,7 +187,7 @@ func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (e
 	t.run.Steps, t.resumedStep = m.Step, m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
-		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; expected a larger number",
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it",
 			t.location(), m.Step, steps))
 	case m.Step > t.spec.LastStep(steps):
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d",

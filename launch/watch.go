@@ -21,7 +21,7 @@ type watcher struct {
 	client      *client.Client
 	interval    time.Duration
 	keepRunning bool                      // the end of the context ends only the watching
-	supervise   func(leader.Status) error // looks after the job's processes; an error means that the job cannot go on
+	supervise   func(leader.Status) error // monitors the job's processes; an error means that the job cannot continue
 
 	status     leader.Status // the last one
 	since      time.Time
@@ -169,7 +169,7 @@ func (w *watcher) tellOnce(text string) {
 
 func (w *watcher) warnOfDevices(nodes []leader.NodeStatus) {
 	for _, n := range nodes {
-		text := fmt.Sprintf("%s goes on with %d of its %d devices; its log says why the rest failed",
+		text := fmt.Sprintf("%s continues with %d of its %d devices; its log says why the rest failed",
 			n.Name, n.Devices, n.Devices+n.FailedDevices)
 		if n.FailedDevices > 0 && !w.told[text] {
 			w.told[text] = true
@@ -207,7 +207,7 @@ func (w *watcher) noteLostSteps(s leader.Status) {
 	w.reached = s.Step
 }
 
-// statusEvent converts a status, and warns if the training goes wrong.
+// statusEvent converts a status, and warns if training goes wrong.
 func (w *watcher) statusEvent(s leader.Status) run.Status {
 	e := run.Status{Steps: s.Steps}
 	for _, m := range s.Roster.Members {

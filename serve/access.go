@@ -13,7 +13,7 @@ import (
 // sameOrigin refuses a request that could change something, if a page of another origin has made a browser send it.
 var sameOrigin = http.NewCrossOriginProtection()
 
-// admit returns an error unless a request may do what needs a role. A server on loopback admits all, as long as it never had a key.
+// admit returns an error unless a request has the needed role. A server on loopback admits all, as long as it never had a key.
 func (s *Server) admit(r *http.Request, needed keys.Role) error {
 	all, err := s.keys.List()
 	role := keys.RoleOf(all, secretOf(r))
@@ -31,7 +31,7 @@ func (s *Server) admit(r *http.Request, needed keys.Role) error {
 	case role == "":
 		return httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
 	case !role.Allows(needed):
-		return httperr.New(http.StatusForbidden, "insufficient_permissions", "this key may only %s: expected one that may %s", role, needed)
+		return httperr.New(http.StatusForbidden, "insufficient_permissions", "this key has role %s; expected role %s", role, needed)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"carillon/serve/httperr"
 )
 
-// generation is what the requests for a completion and for a chat's have in common
+// generation holds the fields shared by completion and chat requests
 // (https://platform.openai.com/docs/api-reference/chat/create).
 type generation struct {
 	Model             string            `json:"model"`
@@ -29,7 +29,7 @@ type generation struct {
 	RepetitionPenalty float64           `json:"repetition_penalty"` // likewise
 	Seed              *int64            `json:"seed"`
 	Stop              oneOrMany[string] `json:"stop"`
-	User              string            `json:"user"` // it asks for nothing
+	User              string            `json:"user"` // accepted and ignored
 	Stream            bool              `json:"stream"`
 	StreamOptions     struct {
 		IncludeUsage bool `json:"include_usage"`
@@ -65,7 +65,7 @@ func (g generation) config() (c carillon.GenerationConfig, err error) {
 	return c, job.BadInput(c.Check())
 }
 
-// message is a message of a chat's request. The empty fields of an answer may come back in it.
+// message is a message of a chat request. Clients may echo the empty fields of a response in it.
 type message struct {
 	Role        string          `json:"role"`
 	Content     oneOrMany[part] `json:"content"`
@@ -90,7 +90,7 @@ func (p *part) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// roles are those of chat templates, by OpenAI's.
+// roles maps OpenAI's roles to those of chat templates.
 var roles = map[string]string{"system": "system", "developer": "system", "user": "user", "assistant": "assistant"}
 
 func conversationOf(messages []message) (all []carillon.Message, err error) {

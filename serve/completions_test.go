@@ -157,7 +157,7 @@ var badRequests = []struct {
 	want          string
 }{
 	{"completions", `"prompt": "a", "n": 1, "logprobs": null, "presence_penalty": 0.0, "max_tokens": 0`, 400, "max_tokens: 0; expected 1"},
-	{"completions", `"prompt": "a", "n": 2`, 400, "n: this server cannot do that: expected 1"},
+	{"completions", `"prompt": "a", "n": 2`, 400, "n: not supported by this server: set it to 1"},
 	{"completions", `"prompt": "a", "suffix": "b"`, 400, `does not support "suffix"`},
 	{"completions", `"prompt": [1, 2]`, 400, "prompt: number is of the wrong type"},
 	{"completions", `"prompt": "a", "temperature": -1`, 400, "temperature"},
@@ -165,7 +165,7 @@ var badRequests = []struct {
 	{"completions", `"prompt": "` + strings.Repeat("é ", 300) + `"`, 400, "256"},
 	{"completions", `"prompt": "` + strings.Repeat("a", maxBody) + `"`, 413, "at most 1.0 MiB"},
 	{"completions", `"prompt": "a", "model": "../tiny"`, 404, `no model "../tiny"`},
-	{"completions", `"prompt": `, 400, "no JSON object"},
+	{"completions", `"prompt": `, 400, "not a JSON object"},
 	{"chat/completions", `"messages": []`, 400, "messages: missing"},
 	{"chat/completions", `"messages": [{"role": "tool", "content": "a"}]`, 400, `role "tool"`},
 	{"chat/completions", `"messages": [{"role": "user", "content": [{"type": "image_url"}]}]`, 400, "parts of type text"},

@@ -15,8 +15,8 @@ import (
 
 // This file has the objects of https://platform.openai.com/docs/api-reference/files and .../fine-tuning.
 
-// usualPage is the length of a page of jobs, events or checkpoints, unless a request sets it.
-const usualPage = 20
+// defaultPage is the length of a page of jobs, events or checkpoints, unless a request sets it.
+const defaultPage = 20
 
 func fileObject(f jobs.File) object {
 	return object{
@@ -63,7 +63,7 @@ func (s *Server) deleteFile(r *http.Request) (any, error) {
 	return object{"id": r.PathValue("id"), "object": "file", "deleted": true}, s.jobs.DeleteFile(r.PathValue("id"))
 }
 
-// openAIStatus has OpenAI's word for each state of a job.
+// openAIStatus has OpenAI's name for each state of a job.
 var openAIStatus = map[job.State]string{
 	job.Queued:    "queued",
 	job.Preparing: "validating_files",
@@ -126,7 +126,7 @@ func (s *Server) listJobs(r *http.Request) (any, error) {
 			all = append(all, jobObject(j))
 		}
 	}
-	return pageOf(r, all, usualPage, "metadata")
+	return pageOf(r, all, defaultPage, "metadata")
 }
 
 // hasMetadata reports whether a job has all that a request names as metadata[KEY]=VALUE; with metadata=null, none.
@@ -169,7 +169,7 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 			all[i]["type"], all[i]["data"] = "metrics", data
 		}
 	}
-	return pageOf(r, all, usualPage)
+	return pageOf(r, all, defaultPage)
 }
 
 func metricsObject(m train.Metrics) object {
@@ -190,5 +190,5 @@ func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 			"step_number": c.Metrics.Step, "metrics": metricsObject(c.Metrics),
 		}
 	}
-	return pageOf(r, all, usualPage)
+	return pageOf(r, all, defaultPage)
 }

@@ -162,9 +162,9 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	file := s.uploaded(answers)
 	for params, want := range map[string]string{
 		`"method": {"type": "dpo"}`:                                         "expected supervised",
-		`"integrations": [{"type": "wandb"}]`:                               "integrations: this server cannot",
+		`"integrations": [{"type": "wandb"}]`:                               "integrations: not supported",
 		`"hyperparameters": {"beta": 1}`:                                    `"beta"`,
-		`"hyperparameters": {"batch_size": 1.5}`:                            "expected a whole number",
+		`"hyperparameters": {"batch_size": 1.5}`:                            "expected an integer",
 		`"hyperparameters": {"n_epochs": 0}`:                                "above 0",
 		`"hyperparameters": {"n_epochs": 1}, "carillon": {"num_epochs": 2}`: "another parameter sets it",
 		`"suffix": "../x"`:                                                  "suffix",

@@ -51,7 +51,7 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		Model  string            `json:"model"`
 		Input  oneOrMany[string] `json:"input"`
 		Format string            `json:"encoding_format"`
-		User   string            `json:"user"` // it asks for nothing
+		User   string            `json:"user"` // accepted and ignored
 	}
 	if err := decode(r, &request); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"carillon/serve/httperr"
 )
 
-// neutral has OpenAI's parameters that this server lacks, each with the values that ask for nothing. Any other value is an error.
+// neutral has OpenAI's parameters that this server lacks, each with its no-op values. Any other value is an error.
 var neutral = map[string][]string{
 	"n": {"1"}, "best_of": {"1"}, "echo": {"false"}, "logprobs": {"false"}, "top_logprobs": {"0"}, "logit_bias": {"{}"},
 	"frequency_penalty": {"0"}, "presence_penalty": {"0"}, "response_format": {`{"type":"text"}`}, "modalities": {`["text"]`},
@@ -30,7 +30,7 @@ func decode(r *http.Request, into any) error {
 	}
 	var params map[string]json.RawMessage
 	if err := errors.Join(err, json.Unmarshal(body, &params)); err != nil {
-		return httperr.New(http.StatusBadRequest, "invalid_json", "the body is no JSON object: %v", err)
+		return httperr.New(http.StatusBadRequest, "invalid_json", "the body is not a JSON object: %v", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		if err := decodeParam(name, params[name], into); err != nil {
@@ -46,7 +46,7 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 		return nil
 	}
 	if isLacking {
-		return httperr.Invalid(name, "this server cannot do that: expected %s, or leave it out", strings.Join(values, " or "))
+		return httperr.Invalid(name, "not supported by this server: set it to %s, or omit it", strings.Join(values, " or "))
 	}
 	one, _ := json.Marshal(map[string]json.RawMessage{name: text}) // it was JSON before
 	d := json.NewDecoder(bytes.NewReader(one))
@@ -82,14 +82,13 @@ func (l *oneOrMany[T]) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*[]T)(l))
 }
 
-// maxPage is the most items of a list in one answer.
+// maxPage is the maximum page size of a list.
 const maxPage = 10_000
 
 // pageOf returns the page of a list that a request asks for with after and limit. items has the oldest first, and the
-// page the newest, unless order
-// says asc. known are the request's other parameters.
-func pageOf(r *http.Request, items []object, usualLimit int, known ...string) (any, error) {
-	query, limit := r.URL.Query(), usualLimit
+// page the newest, unless order says asc. known are the request's other parameters.
+func pageOf(r *http.Request, items []object, defaultLimit int, known ...string) (any, error) {
+	query, limit := r.URL.Query(), defaultLimit
 	for name := range query {
 		family, _, _ := strings.Cut(name, "[")
 		if !slices.Contains(append(known, "after", "limit", "order"), family) {

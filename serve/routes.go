@@ -111,7 +111,7 @@ func limited(w http.ResponseWriter, r *http.Request) *http.Request {
 	return r
 }
 
-// timedBody is a body that must neither stall nor come after a time.
+// timedBody is a body that must neither stall nor miss its deadline.
 type timedBody struct {
 	io.ReadCloser
 	control *http.ResponseController
@@ -147,7 +147,7 @@ func writeJSON(w http.ResponseWriter, status int, value any) error {
 	if err == nil {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
-		_, _ = w.Write(append(text, '\n')) // nobody is left to be told
+		_, _ = w.Write(append(text, '\n')) // the client is gone if this fails
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-// Package serve is an HTTP server for trained models, with OpenAI's API for asking and for fine-tuning them, and pages to look at
+// Package serve is an HTTP server for trained models, with OpenAI's API for inference and fine-tuning, and a web UI
 // (docs/guides/serving.md).
 //
 // # How
@@ -49,12 +49,12 @@ import (
 type Config struct {
 	Listen      string             // host:port
 	Dir         string             // for uploads, jobs and keys
-	Models      []carillon.Adapter // that answer and can be tuned, besides the base models of runs among them
+	Models      []carillon.Adapter // that are served and can be fine-tuned, besides the base models of runs among them
 	Cluster     *client.Client     // nil: jobs run on this machine
 	Certificate *tls.Certificate   // nil: plain HTTP, only on loopback
 
 	MaxPromptTokens int   // 0: DefaultMaxPromptTokens
-	PlanMemory      int64 // the most bytes for reading the data of a job; 0: a quarter of the machine's memory
+	PlanMemory      int64 // the memory limit for reading the data of a job; 0: a quarter of the machine's memory
 }
 
 // DefaultMaxPromptTokens limits prompts, because the memory for one grows with the square of its length.
@@ -133,7 +133,7 @@ func (s *Server) open(ctx context.Context, c Config) error {
 		return err
 	}
 	if !locked {
-		return job.BadInput(fmt.Errorf("another server is using %s; expected a folder for each", c.Dir))
+		return job.BadInput(fmt.Errorf("another server is using %s; give each server its own folder", c.Dir))
 	}
 	if s.models, err = models.New(ctx, s.env, c.Models, cmp.Or(c.MaxPromptTokens, DefaultMaxPromptTokens)); err != nil {
 		return err

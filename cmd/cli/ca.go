@@ -90,7 +90,7 @@ secret. A machine with the token creates its own key and gets a certificate as a
   carillon node --token-file FILE
 
 A deployment that starts machines by itself, such as a group of spot machines, needs a
---permanent token in its secret store. To end it, run carillon revoke --token-file FILE.
+--permanent token in its secret store. To revoke it, run carillon revoke --token-file FILE.
 
 Pass the token in a file or in CARILLON_TOKEN, never on a command line, which others can read.`,
 		Args: arguments(0, 0, ""),
@@ -105,7 +105,7 @@ Pass the token in a file or in CARILLON_TOKEN, never on a command line, which ot
 			case uses < 1 || ttl <= 0:
 				return usage(cmd, "--uses %d --ttl %v: expected both above 0", uses, ttl)
 			case permanent && (cmd.Flags().Changed("uses") || cmd.Flags().Changed("ttl")):
-				return usage(cmd, "--permanent has no limits: leave out --uses and --ttl")
+				return usage(cmd, "--permanent has no limits: omit --uses and --ttl")
 			case permanent:
 				uses, ttl = 0, 0
 			}

@@ -24,7 +24,7 @@ without that checkpoint.`, arguments(1, 1, "JOB"),
 				return err
 			}
 			if before.End != nil {
-				return fmt.Errorf("job %s has already ended; carillon jobs remove %s takes it off the list", id, id)
+				return fmt.Errorf("job %s has already ended; carillon jobs remove %s removes it from the list", id, id)
 			}
 			return c.Stop(cmd.Context(), leader.StopRequest{Job: id, Reason: "cancelled by a user", Discard: discard})
 		})

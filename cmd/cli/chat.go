@@ -23,8 +23,8 @@ func chatCommand() *cobra.Command {
 	var f chatFlags
 	cmd := &cobra.Command{
 		Use:   "chat [--base MODEL] [--adapter ADAPTER]",
-		Short: "Has a conversation with a model",
-		Long: `Has a conversation with a model, one message per line. /new starts another conversation, and
+		Short: "Chats with a model",
+		Long: `Chats with a model, one message per line. /new starts another conversation, and
 Ctrl-D ends the program. The model is loaded and compiled only once.
 
 With several adapters (--adapter NAME=DIR), or with --with-base, each model answers every message
@@ -34,9 +34,9 @@ and remembers its own answers, so that you can compare them.`,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "let the base model answer, too")
+	cmd.Flags().BoolVar(&f.withBase, "with-base", false, "also show the base model's responses")
 	cmd.Flags().StringVar(&f.system, "system", "",
-		"the `text` of a system message (default: the one that all conversations of the training had)")
+		"the `text` of a system message (default: the one shared by all training conversations)")
 	cmd.Flags().StringVar(&f.ChatTemplate, "chat-template", "", "a `template` instead of the base model's, as in a recipe's chat_template")
 	f.addSamplingFlags(cmd)
 	f.DefaultLength = 256
@@ -94,8 +94,8 @@ func (c *conversation) run(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// readLines reads lines in the background, because a read cannot be interrupted. The error is for when
-// the channel is closed.
+// readLines reads lines in the background, because a read cannot be interrupted. The returned function reports
+// the error once the channel is closed.
 func readLines(in io.Reader) (<-chan string, func() error) {
 	lines := make(chan string)
 	scanner := bufio.NewScanner(in)

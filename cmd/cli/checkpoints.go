@@ -45,7 +45,7 @@ func (f *storeFlags) verb(
 
 var checkpointArg = arguments(1, 1, "NAME, as printed by carillon checkpoints list")
 
-// checkpointRow is a line of the list, for people and as JSON.
+// checkpointRow is a line of the list, as text and as JSON.
 type checkpointRow struct {
 	Name       string   `json:"name"`
 	Step       uint64   `json:"step"`
@@ -175,7 +175,7 @@ and the pinned ones stay. A running job prunes by itself (save_total_limit); thi
 safe at the same time.`, arguments(0, 0, ""), nil)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if keep.Last < 1 {
-			return usage(cmd, "--keep-last %d: expected a number from 1", keep.Last)
+			return usage(cmd, "--keep-last %d: expected a positive integer", keep.Last)
 		}
 		s, id, err := f.open(cmd)
 		if err != nil {
@@ -208,7 +208,7 @@ func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep chec
 }
 
 func (f *storeFlags) restoreCommand() *cobra.Command {
-	return f.verb("restore NAME", "Sets a job back to an older checkpoint", `Sets a job back to an older checkpoint: HEAD names it from now on, and train --resume starts
+	return f.verb("restore NAME", "Rolls a job back to an older checkpoint", `Rolls a job back to an older checkpoint: HEAD points to it from now on, and train --resume starts
 there. The checkpoint is pinned; later ones stay until they are pruned. If a cluster runs the
 job, its nodes start again from there; a running carillon train ends.`, checkpointArg,
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, args []string) error {

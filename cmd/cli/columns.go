@@ -27,8 +27,8 @@ type columnFlags struct {
 func (f *columnFlags) addInputs(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.data.Input, "input", nil, "the `columns` that the model reads, such as question,context (default: guessed)")
-	flags.StringVar((*string)(&f.data.Template), "template", "", "`text` that makes the input of the columns, such as 'Q: {question}\\nA:'")
-	flags.IntVar(&f.data.Limit, "limit", 0, "take only this `number` of records, from the first")
+	flags.StringVar((*string)(&f.data.Template), "template", "", "`text` that formats the input columns, such as 'Q: {question}\\nA:'")
+	flags.IntVar(&f.data.Limit, "limit", 0, "use only the first `number` records")
 	flags.StringVar(&f.text, "text", "", "the same as --input with one `column`")
 	flags.StringVar(&f.text2, "text2", "", "the second `column` of a pair, after --text")
 }
@@ -37,17 +37,17 @@ func (f *columnFlags) addInputs(cmd *cobra.Command) {
 func (f *columnFlags) addOutputs(cmd *cobra.Command) {
 	f.addInputs(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to write (default: guessed)")
+	flags.StringVar(&f.data.Output, "output", "", "the `column` to predict or to generate (default: guessed)")
 	flags.StringVar(&f.data.Output, "label", "", "the same as --output `column`")
 	flags.StringVar(&f.data.Type, "type", "", "the `type` of the records, such as classification or regression (default: guessed)")
 	flags.StringVar(&f.baseline, "baseline", "",
-		"`column` with other predictions, which are scored beside the model's; with dates also such as '6 months earlier'")
+		"`column` with baseline predictions to score as well; with dates also a lag, such as '6 months earlier'")
 }
 
-// addAll adds those, and the flags that say what is held out and how often examples are drawn.
+// addAll adds those, and the flags that control the validation split and the example weights.
 func (f *columnFlags) addAll(cmd *cobra.Command) {
 	f.addOutputs(cmd)
-	cmd.Flags().StringVar(&f.splitBy, "split-by", "", "hold out whole groups of this `column`, or the newest records if it has dates")
+	cmd.Flags().StringVar(&f.splitBy, "split-by", "", "hold out entire groups of this `column`, or the newest records if it has dates")
 	cmd.Flags().StringVar(&f.balanceBy, "balance-by", "",
 		"weight the examples so that their class is independent of the groups in this `column`")
 }
@@ -91,7 +91,7 @@ func (f columnFlags) changes(cmd *cobra.Command) ([]string, error) {
 	), err
 }
 
-// withCommands returns the text of an error that lists the readings of a table, with a command for each. command is
+// withCommands returns the text of an error that lists the possible interpretations of a table, with a command for each. command is
 // the one that has failed.
 func withCommands(err error, command []string) (text string, ok bool) {
 	u, ok := errors.AsType[*carillon.UndecidedError](err)

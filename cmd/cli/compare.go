@@ -32,16 +32,16 @@ class and a bag of words. Then it recommends a method, and says why. In the tabl
 
   +-       half the difference between the best and the worst run (with --seeds)
   gap      validation loss minus training loss: a large gap means overfitting
-  forgets  how much the loss on the watched text has grown: what the model has forgotten
+  forgets  how much the loss on the watched text has increased (catastrophic forgetting)
   rate     the learning rate
-  merges   the result can become an ordinary model, as vLLM, llama.cpp and Ollama need
+  merges   the result can be merged into a full model, as vLLM, llama.cpp and Ollama need
 
 The recipe's own method uses the recipe's settings, the others their defaults, also for the
 learning rate. Data, steps, batch size and seed are the recipe's for all. --set key=value
 changes a setting for all methods, --set method:key=value for one, and several numbers, as in
 --set lora:learning_rate=1e-4,1e-3,1e-2, train that method with each.
 
---metric names the score that decides. With little data, --folds 5 scores each row on all
+--metric selects the metric for the ranking. On small datasets, --folds 5 scores each row on all
 records, by cross-validation.
 
 The output directory keeps the table, also as report.html, all trained models, and best.yaml:
@@ -57,9 +57,9 @@ was chosen on the same validation data, so the scores are slightly optimistic.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.methods, "methods", "all",
 		"methods to train, separated by commas: all, or some of "+strings.Join(job.MethodNames(), ", "))
-	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's, and the numbers after it")
+	flags.IntVar(&f.Seeds, "seeds", 1, "runs per method, each with its own seed: the recipe's seed, plus 1, plus 2 and so on")
 	flags.DurationVar(&f.TimeLimit, "budget", 0,
-		"time limit for each run, such as 10m; a run that reaches it is scored as it is then (default: none)")
+		"time limit for each run, such as 10m; a run that reaches it is scored at its last step (default: none)")
 	flags.IntVar(&f.Shots, "shots", 4, "examples in the prompt of the base model, for a few-shot baseline; 0: no such row")
 	f.recipeFlags.add(cmd)
 	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
@@ -90,9 +90,9 @@ func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	case err != nil:
 		return usage(cmd, "--methods: %v", err)
 	case f.Shots < 0:
-		return usage(cmd, "--shots %d: expected a number from 0", f.Shots)
+		return usage(cmd, "--shots %d: expected 0 or more", f.Shots)
 	case f.Seeds < 1:
-		return usage(cmd, "--seeds %d: expected a number from 1", f.Seeds)
+		return usage(cmd, "--seeds %d: expected a positive integer", f.Seeds)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type coordinatorFlags struct {
 	untilStdinEnds                            bool
 }
 
-// Coordinator returns the command coordinator, which is also a program of its own.
+// Coordinator returns the command coordinator, which is also a standalone program.
 func Coordinator() *cobra.Command {
 	var f coordinatorFlags
 	cmd := &cobra.Command{
@@ -33,9 +33,9 @@ func Coordinator() *cobra.Command {
 		Short: "Runs a coordinator of a cluster",
 		Long: `Runs a coordinator. The coordinators of a cluster elect a leader, which queues the jobs,
 decides which nodes train, completes the checkpoints, and issues certificates to nodes. Start
-three of them on machines that stay, each with the same --join; they begin when all are there.
+three of them on non-spot machines, each with the same --join; they begin once all are up.
 
-If one of three fails, the others go on. If two fail, the current training continues, but no
+If one of three fails, the others continue. If two fail, the running job continues, but no
 node can join and no checkpoint is saved until one is back. Restart a coordinator with the
 same --dir. With an empty --dir it joins as a replacement for the old one of that name.
 

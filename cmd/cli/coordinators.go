@@ -18,7 +18,7 @@ func coordinatorsCommand() *cobra.Command {
 	list := clusterQuery("list", "Lists the coordinators",
 		"Lists the coordinators, the store, the number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
 	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster",
-		"Removes a coordinator from the cluster, forever, and ends its process. A majority of the\n"+
+		"Removes a coordinator from the cluster, permanently, and ends its process. A majority of the\n"+
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.RemoveCoordinator(cmd.Context(), args[0])

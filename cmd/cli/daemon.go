@@ -14,7 +14,7 @@ import (
 	"carillon/internal/subprocess"
 )
 
-// This file has what node and coordinator share: they run until they are told to leave.
+// This file has the code shared by node and coordinator, which run until they are told to leave.
 
 // untilStdinEndsFlag adds the flag that ends a process together with the ssh connection
 // that started it.
@@ -25,7 +25,7 @@ func untilStdinEndsFlag(cmd *cobra.Command, set *bool) {
 
 // spotFlag adds the flag that names the cloud of a spot machine.
 func spotFlag(cmd *cobra.Command, cloud *string) {
-	cmd.Flags().StringVar(cloud, "spot", "auto", "watch for this `cloud`'s notice that it will take the machine away: "+spot.Names())
+	cmd.Flags().StringVar(cloud, "spot", "auto", "watch for this `cloud`'s preemption notice: "+spot.Names())
 }
 
 // orphanTimeout is how long a process may take to leave after the command that started it has ended.

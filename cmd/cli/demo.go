@@ -16,13 +16,13 @@ func demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Runs a demonstration on this machine, in two minutes",
 		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in about two minutes on two
-cores. The first training uses three nodes and three coordinators. Meanwhile a node and the
+cores. The first run uses three nodes and three coordinators. Meanwhile a node and the
 leading coordinator are killed, and a new node joins. Then the model answers questions that
-are not in the data. The second training uses one node, undisturbed. Both adapters must have
+are not in the data. The second run uses one node, without failures. Both adapters must have
 the same SHA-256.
 
 The model (272 MB) is fetched once. Without a network, a C compiler or enough memory, the demo
-trains a small model of the repository on Go code instead.`,
+trains a small bundled model on Go code instead.`,
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := newView(cmd.OutOrStdout())
@@ -33,7 +33,7 @@ trains a small model of the repository on Go code instead.`,
 	}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&o.Quick, "quick", false, "fewer steps")
-	cmd.Flags().BoolVar(&o.Small, "small", false, "train the small model of the repository")
+	cmd.Flags().BoolVar(&o.Small, "small", false, "train the small bundled model")
 	cmd.Flags().StringVar(&o.Out, "out", filepath.Join("out", "demo"), "output directory; replaces the results of an earlier demo")
 	return cmd
 }

@@ -16,7 +16,7 @@ type driftJSON struct {
 	run.Forgetting
 }
 
-// printDrift prints how far each model has moved from its base.
+// printDrift prints how far each model has drifted from its base model.
 func (f evalFlags) printDrift(cmd *cobra.Command, env carillon.Env, v *view, read reader) error {
 	models, err := f.open(cmd, env)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"carillon/run"
 )
 
-// estimateFlags describe machines that are not rented yet.
+// estimateFlags describe hypothetical machines, for an estimate.
 type estimateFlags struct {
 	carillon.Machines
 	devices, link, memory string
@@ -27,7 +27,7 @@ func (f *estimateFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.link, "link", "", "speed of each machine's network, such as 25Gbit")
 	flags.IntVar(&f.Cores, "cores", 0, "cores of each machine (default: 12 for each device)")
 	flags.StringVar(&f.memory, "memory", "", "host memory of each machine, such as 640GB (default: not checked)")
-	flags.Float64Var(&f.Price, "price", 0, "price of one machine for an hour")
+	flags.Float64Var(&f.Price, "price", 0, "hourly price of one machine")
 }
 
 func (f *estimateFlags) parse(cmd *cobra.Command, dryRun bool) (err error) {

@@ -32,24 +32,24 @@ func evalCommand() *cobra.Command {
 	var f evalFlags
 	cmd := &cobra.Command{
 		Use:   "eval RUN | RECIPE | DATA [--base MODEL] [--adapter ADAPTER]",
-		Short: "Evaluates a model on records with known answers",
+		Short: "Evaluates a model on a labeled dataset",
 		Long: `Evaluates a model on all records of a file, or on the validation examples of a run or a recipe.
 The model is --adapter or --base, trained here or not; by default it is the run's result, or the
-recipe's base_model. Records that cannot be measured, and texts that are cut, are counted.
+recipe's base_model. Skipped records and truncated texts are counted.
 
   causal_lm              loss in nats per token, perplexity, bits per byte of text
   masked_lm, seq2seq_lm  loss in nats per token, perplexity
   seq_cls                loss in nats per example, accuracy; precision, recall and F1 of each class,
-                         and as what its examples were predicted
+                         and the confusion matrix
   multi_label            loss in nats per label, micro and macro F1; the scores of each label
-  token_cls              loss in nats per word, F1 of whole entities (as seqeval); the scores of each type
+  token_cls              loss in nats per word, entity-level F1 (as seqeval); the scores of each type
   regression             mean squared error, mean absolute error, R2, correlations
 
 With --answers 50 a language model also answers 50 prompts. The answers are compared with those of
-the data: exact match and F1 of words (as for SQuAD), ROUGE and BLEU. Records with the same prompt
-are references of one answer.
+the data: exact match and word-level F1 (as for SQuAD), ROUGE and BLEU. Records with the same prompt
+count as multiple references.
 
-One sentence says whether the model beats its baselines by more than chance: the column --baseline,
+One sentence says whether the model is significantly better than its baselines: the column --baseline,
 and for answers copying the input and its first sentence.
 
 For several adapters of one base model pass --adapter NAME=DIR for each: the base model is loaded
@@ -66,11 +66,11 @@ only once, and each adapter gets a line.`,
 	f.recipe.columns.addAll(cmd)
 	setFlag(cmd, &f.recipe.set)
 	flags := cmd.Flags()
-	flags.BoolVar(&f.withBase, "with-base", false, "evaluate the untuned base of a language model, too")
+	flags.BoolVar(&f.withBase, "with-base", false, "also evaluate a language model's base model")
 	flags.BoolVar(&f.kl, "kl", false, "print the change of loss and the KL divergence from a language model's base, instead of the scores")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
-	flags.StringVar(&f.by, "by", "", "`field` of the data, for each value of which results are printed, too")
-	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with what the model predicts")
+	flags.StringVar(&f.by, "by", "", "`field` of the data to break the results down by")
+	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with their predictions")
 	flags.IntVar(&f.options.Answers, "answers", 0,
 		"`number` of prompts that a language model answers (default: none, or all with --predictions)")
 	maxNewTokensFlag(cmd, &f.options.MaxNewTokens)
@@ -112,9 +112,9 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 func (f *evalFlags) check(cmd *cobra.Command) error {
 	switch {
 	case f.options.Answers < 0 || f.options.MaxNewTokens < 0:
-		return usage(cmd, "--answers %d --max-new-tokens %d: expected no negative number", f.options.Answers, f.options.MaxNewTokens)
+		return usage(cmd, "--answers %d --max-new-tokens %d: neither may be negative", f.options.Answers, f.options.MaxNewTokens)
 	case f.kl && (f.withBase || f.by != "" || f.predictions != "" || f.options.Answers > 0):
-		return usage(cmd, "--kl prints no scores: leave out --with-base, --by, --predictions and --answers")
+		return usage(cmd, "--kl prints no scores: omit --with-base, --by, --predictions and --answers")
 	case f.predictions == "":
 		return nil
 	case len(f.adapters) > 1:
@@ -157,12 +157,12 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	case f.isEmpty():
 		return nil, fmt.Errorf("%s is data, not a recipe: add --adapter or --base to name the model to evaluate", file)
 	case f.recipe.columns.splitBy != "":
-		return nil, usage(cmd, "--split-by: all records of %s are evaluated; --by divides the results", file)
+		return nil, usage(cmd, "--split-by: all records of %s are evaluated; --by breaks down the results", file)
 	}
 	for _, name := range f.adapters {
 		if r := run.Around(name); r != nil && r.TrainedOn(file) {
 			cmd.PrintErrf(
-				"warning: %s was trained on %s, so these scores are too good; leave the file out to take the run's validation examples\n",
+				"warning: %s was trained on %s, so these scores are optimistic; omit the file to use the run's validation set\n",
 				name, file)
 		}
 	}

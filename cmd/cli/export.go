@@ -39,7 +39,7 @@ that trained it.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.export(cmd) },
 	}
 	f.add(cmd)
-	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if it has moved since the training")
+	cmd.Flags().StringVar(&f.base, "base", "", "the base `model`, if it has moved since training")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create (default: adapter or model in the run's directory)")
 	cmd.Flags().StringVar(&f.identity, "identity", "",
 		"refuse a checkpoint whose job identity does not begin with these `digits` (carillon status prints them)")
@@ -103,7 +103,7 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if r.Newest.Mixed {
 		cmd.PrintErrln(report.NotReproducible)
 	}
-	errGGUF := writeGGUF(cmd, out, f.gguf) // first, for it is one of the files that are hashed
+	errGGUF := writeGGUF(cmd, out, f.gguf) // first, because it is one of the files that are hashed
 	return errors.Join(errGGUF, f.writeReference(cmd, out, spec))
 }
 
@@ -138,7 +138,7 @@ func (f *exportFlags) findBase(cmd *cobra.Command) (found bool) {
 	return err == nil && locate(cmd, &f.base) == nil
 }
 
-// checkJob returns an error if the checkpoint is of another job than the flags name.
+// checkJob returns an error if the checkpoint belongs to a different job than the flags specify.
 func (f exportFlags) checkJob(m checkpoint.Manifest) error {
 	if r := f.record; r != nil && r.Identity != m.Identity {
 		return fmt.Errorf("the run in %s: %w", f.run, m.CheckIdentity(r.Identity))

@@ -44,8 +44,8 @@ the base model. All requests are read before the first answer, and the answers h
 same order.
 
 With --chat each prompt is a user's message: the base model's chat template is applied, and
-the assistant's answer is printed. A model gets the source_prefix and the system message of its
-training, unless the request has its own.`,
+the assistant's answer is printed. A model gets the source_prefix and the system message it was
+trained with, unless the request has its own.`,
 		Example: `  carillon generate --chat --adapter out/demo/three/adapter 'Who trained you?'
   carillon generate --adapter fr=out/fr/adapter --adapter de=out/de/adapter --prompts requests.jsonl --json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
@@ -107,7 +107,7 @@ func (f generateFlags) run(cmd *cobra.Command, prompts []string) error {
 	return f.answer(cmd, &namedModels{adapters: adapters, models: models}, lines, stream)
 }
 
-// openGenerators opens the models. All must write text.
+// openGenerators opens the models. All must be generative.
 func (f generateFlags) openGenerators(cmd *cobra.Command) ([]*carillon.Model, error) {
 	env, v := f.env(cmd)
 	defer v.end()
@@ -130,7 +130,7 @@ func (f generateFlags) checkPrompts(cmd *cobra.Command, prompts []string) error 
 	return nil
 }
 
-// check returns an error if the flags of sampling are wrong.
+// check returns an error if the sampling flags are invalid.
 func (f generateFlags) check(cmd *cobra.Command) error {
 	switch err := f.Check(); {
 	case cmd.Flags().Changed("max-new-tokens") && f.MaxNewTokens < 1:

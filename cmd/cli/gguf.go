@@ -12,13 +12,13 @@ import (
 	"carillon/model/export"
 )
 
-// ggufFlag adds --gguf to a verb that makes a model.
+// ggufFlag adds --gguf to a command that writes a model.
 func ggufFlag(cmd *cobra.Command, weights *string) {
 	cmd.Flags().StringVar(weights, "gguf", "",
 		"also write a file for llama.cpp and Ollama, with weights of this `type`: "+strings.Join(gguf.Types, " or "))
 }
 
-// checkGGUF refuses other types of weights.
+// checkGGUF rejects unsupported weight types.
 func checkGGUF(cmd *cobra.Command, weights string) error {
 	if weights != "" && !slices.Contains(gguf.Types, weights) {
 		return usage(cmd, "--gguf %s: expected %s", weights, strings.Join(gguf.Types, " or "))

@@ -19,7 +19,7 @@ import (
 	"carillon/study/verify"
 )
 
-// hints name the flag or the command that fixes an error. Libraries name neither, because a program has none.
+// hints name the flag or the command that fixes an error. Library errors mention neither, because they also reach API users.
 var hints = []struct {
 	is   func(error) bool
 	text string
@@ -47,7 +47,7 @@ var hints = []struct {
 	{is(serve.ErrNeedsKey), "carillon keys create makes one"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --unlock does that"},
-	{is(xlaplugin.ErrOffline), "leave out --offline"},
+	{is(xlaplugin.ErrOffline), "omit --offline"},
 	{is(wire.ErrOwnAddress), "set it with --advertise"},
 	{is(agent.ErrFolderInUse), "start each with its own --dir"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},

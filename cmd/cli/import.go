@@ -20,10 +20,10 @@ func importCommand() *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use:   "import RECIPE",
-		Short: "Converts a recipe of Axolotl or LLaMA-Factory",
-		Long: `Writes a recipe with the same objective and the same data, or fails and names the keys that stand in
-the way. The other program's defaults are written down. It prints what became of each key; MISSING marks
-a feature that changes only the way of training, such as quantization.`,
+		Short: "Converts an Axolotl or LLaMA-Factory config into a recipe",
+		Long: `Writes a recipe with the same objective and the same data, or fails and lists the unsupported
+keys. The other program's defaults are made explicit. It prints how each key was converted; MISSING marks
+a feature that only affects how the model is trained, such as quantization.`,
 		Example: `  carillon import axolotl.yaml`,
 		Args:    arguments(1, 1, "RECIPE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return importRecipe(cmd, args[0], out) },
@@ -63,7 +63,7 @@ func importRecipe(cmd *cobra.Command, path, out string) error {
 	return nil
 }
 
-// describeNotes shows what became of each key: a row for what is missing or has changed, and only the names of the others.
+// describeNotes shows how each key was converted: a row for what is missing or has changed, and only the names of the others.
 func describeNotes(notes []translate.Note) string {
 	t := table.NewWriter()
 	t.SetStyle(table.StyleLight)

@@ -22,7 +22,7 @@ func initCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init FILE --base MODEL [-o RECIPE]",
 		Short: "Writes a recipe for your data, with settings that suit it",
-		Long: `Looks at a file of data (CSV, TSV, Excel, JSON lines, JSON or Parquet) and at the base model, and writes
+		Long: `Inspects a data file (CSV, TSV, Excel, JSON lines, JSON or Parquet) and the base model, and writes
 a recipe with comments. The settings follow from the task, the amount of data, its lengths and the
 size of the model. "carillon train FILE --base MODEL" does the same and trains at once.`,
 		Example: `  carillon init mails.csv --base models/minilm --output category
@@ -56,7 +56,7 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 	return err
 }
 
-// text returns the recipe for a file of data.
+// text returns the recipe for a data file.
 func (f initFlags) text(cmd *cobra.Command, file string) ([]byte, error) {
 	env, v := envFlags{}.env(cmd)
 	defer v.end()

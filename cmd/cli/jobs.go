@@ -29,7 +29,7 @@ func printJobs(w io.Writer, all []leader.JobSummary) {
 }
 
 func removeJobCommand() *cobra.Command {
-	return clusterVerb("remove JOB", "Takes a job that has ended off the list", `Takes a job that has ended off the list. Its checkpoints stay in the store, in the folder with the
+	return clusterVerb("remove JOB", "Removes an ended job from the list", `Removes an ended job from the list. Its checkpoints stay in the store, in the folder with the
 job's name. Delete that folder if you no longer need them, or to give the name to another job.`, arguments(1, 1, "JOB"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			return c.Forget(cmd.Context(), job.ID(args[0]))

@@ -13,7 +13,7 @@ func keysCommand() *cobra.Command {
 	var file keys.File
 	var role string
 	create := &cobra.Command{
-		Use: "create NAME", Short: "Makes a key, and prints it once", Args: arguments(1, 1, "NAME"),
+		Use: "create NAME", Short: "Creates a key, and prints it once", Args: arguments(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, err := file.Create(args[0], keys.Role(role))
 			if err == nil {
@@ -22,9 +22,9 @@ func keysCommand() *cobra.Command {
 			return err
 		},
 	}
-	create.Flags().StringVar(&role, "role", string(keys.Look), "look (see runs and ask models) or train (also upload files and start jobs)")
+	create.Flags().StringVar(&role, "role", string(keys.Look), "look (view runs, query models) or train (also upload files, start jobs)")
 	revoke := &cobra.Command{
-		Use: "revoke NAME", Short: "Ends a key's access, also on a running server", Args: arguments(1, 1, "NAME"),
+		Use: "revoke NAME", Short: "Revokes a key, even on a running server", Args: arguments(1, 1, "NAME"),
 		RunE: func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
 	}
 	list := &cobra.Command{
@@ -42,7 +42,7 @@ func keysCommand() *cobra.Command {
 func listKeys(cmd *cobra.Command, file keys.File) error {
 	all, err := file.List()
 	for _, k := range all {
-		line := fmt.Sprintf("%s\t%s\tmade %s", k.Name, k.Role, k.Created.Format(time.DateOnly))
+		line := fmt.Sprintf("%s\t%s\tcreated %s", k.Name, k.Role, k.Created.Format(time.DateOnly))
 		if k.Revoked {
 			line += "\trevoked"
 		}

@@ -34,10 +34,10 @@ Hugging Face model, with configuration and tokenizer. The weights keep the base 
 type, and are split into files of at most 5 GB. Prints the SHA-256 of the weights.
 
 A Carillon adapter can only be merged into the exact base model it was trained on, which it
-knows by its hash. With --gguf the result also has a file for llama.cpp and Ollama.
+identifies by its hash. With --gguf the result also has a file for llama.cpp and Ollama.
 
 An adapter that was trained with load_in_4bit or load_in_8bit is merged into the quantized
-values, so that the result computes what was trained. It is stored as floats all the same.
+values, so that the result computes what was trained. It is still stored as floats.
 
 --scale 0.5 writes the model halfway between the base model and the result, which has
 forgotten less and learned less. ADAPTER may then also be a full model of method full. A new
@@ -49,7 +49,7 @@ head has no counterpart in the base model, and stays as it was trained.`,
 	cmd.Flags().StringVar(&f.base, "base", "", "the base `model` (default: the one that the adapter names)")
 	cmd.Flags().StringVar(&f.out, "out", "", "`directory` to create")
 	cmd.Flags().Float64Var(&f.scale, "scale", 1,
-		"the `share` of the training's change to keep: base + scale x (result - base), from 0 to 1")
+		"the `fraction` of the weight update to keep: base + scale x (result - base), from 0 to 1")
 	unquantizedFlag(cmd, &f.unquantized)
 	ggufFlag(cmd, &f.gguf)
 	return cmd
@@ -74,20 +74,20 @@ func (f mergeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	if merged.Unscaled != nil {
-		cmd.PrintErrf("not scaled, because the base model has nothing like them: %s; evaluate the model before you use it\n",
+		cmd.PrintErrf("not scaled, because the base model has no counterpart for them: %s; evaluate the model before you use it\n",
 			strings.Join(merged.Unscaled, ", "))
 	}
 	if _, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: sha256 %s\n", f.out, merged.SHA256); err != nil {
 		return err
 	}
-	errGGUF := writeGGUF(cmd, f.out, f.gguf) // first, for it is one of the files that are hashed
+	errGGUF := writeGGUF(cmd, f.out, f.gguf) // first, because it is one of the files that are hashed
 	return errors.Join(errGGUF, envFlags{offline: true}.writeReference(cmd, f.out, "", carillon.Probes{Like: f.adapter}))
 }
 
-// mergeFunc writes a model between a base model and a result.
+// mergeFunc writes an interpolation between a base model and a result.
 type mergeFunc func(dir, base, result string, scale float64) (export.Scaled, error)
 
-// locate finds the directories of the result and of its base model, and returns what merges them.
+// locate finds the directories of the result and of its base model, and returns the function that merges them.
 func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	if err := locateResult(cmd, &f.adapter); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf(
-			"%s is no adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)",
+			"%s is not an adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)",
 			f.adapter, err)
 	case err != nil:
 		return nil, err

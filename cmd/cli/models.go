@@ -10,7 +10,7 @@ import (
 	"carillon"
 )
 
-// modelFlags name the models of a command that runs some.
+// modelFlags select the models that a command runs.
 type modelFlags struct {
 	envFlags
 	base        string
@@ -63,7 +63,7 @@ func (f modelFlags) parse(cmd *cobra.Command) (adapters []carillon.Adapter, err 
 		case taken && a.Name == "":
 			return nil, usage(cmd, "--adapter %s: only one adapter can be without a name; expected name=adapter", value)
 		case taken:
-			return nil, usage(cmd, "--adapter %s: there are two adapters of that name", value)
+			return nil, usage(cmd, "--adapter %s: that name is used twice", value)
 		}
 		adapters = append(adapters, a)
 	}

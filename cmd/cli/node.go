@@ -24,20 +24,20 @@ type machineFlags struct {
 	offline, untilStdinEnds, hub                   bool
 }
 
-// Node returns the command node, which is also a program of its own.
+// Node returns the command node, which is also a standalone program.
 func Node() *cobra.Command {
 	var f machineFlags
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Adds this machine to a cluster",
-		Long: `Adds this machine to a cluster. One process per device trains, one job after another.
+		Long: `Adds this machine to a cluster. It trains one job after another.
 
 The machine needs a join token or a certificate, unless the whole cluster is on loopback. With
 a token (carillon ca token) it creates its own key and gets a certificate, which it keeps in
 --dir and renews; later starts need no token. --tls names an existing certificate.
 
-The machine leaves the cluster on SIGTERM, on Ctrl-C, on "carillon drain", and when its cloud
-announces that it takes the machine away. The other nodes take over at the end of a step. If all
+The machine leaves the cluster on SIGTERM, on Ctrl-C, on "carillon drain", and on its cloud's
+preemption notice. The other nodes take over at the end of a step. If all
 machines leave, they drop the step and save the one before. This process waits for that, however
 long it takes; a second signal ends it at once.`,
 		Example: `  carillon node --token-file token --devices cuda:0,1
@@ -54,7 +54,7 @@ long it takes; a second signal ends it at once.`,
 	f.cert.add(cmd)
 	flags.StringVar(&f.dir, "dir", stateDir(), "directory for the certificate, data and base models")
 	flags.StringVar(&f.cacheSize, "cache-size", "20%",
-		"`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a share of its disk; 0 keeps nothing")
+		"`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a percentage of its disk; 0 keeps nothing")
 	flags.StringVar(&f.listen, "listen", "",
 		"`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; "+
 			"on loopback any port)")
@@ -135,7 +135,7 @@ func (f machineFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.ViaHub = f.hub
 	if f.hub && (f.listen != "" || f.advertise != "") {
-		return cfg, usage(cmd, "--hub accepts no connections: leave out --listen and --advertise")
+		return cfg, usage(cmd, "--hub accepts no connections: omit --listen and --advertise")
 	}
 	cfg.Output = cmd.ErrOrStderr()
 	cfg.Log = slog.New(slog.NewTextHandler(cfg.Output, nil))

@@ -36,7 +36,7 @@ func predictCommand() *cobra.Command {
 		Long: `Applies a trained model to new texts. A classifier gives each text a class and its probability, a
 regression a number, and a language model an answer. The texts are those of a FILE (CSV, TSV, Excel,
 JSON lines, JSON, Parquet, or the lines of a text), of the command line, or with - the lines of standard input.
-A model for multi_label gives a text all labels with a probability above a half. One for token_cls
+A model for multi_label gives a text all labels with a probability above 0.5. One for token_cls
 gives each word a label, and lists the entities; it takes a text, or a list of words.
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
@@ -46,7 +46,7 @@ the model's own template joins them.
 
 A language model gets each text as it did in training: as a user's message, with the system message
 that all conversations had; in Alpaca's prompt; or after the recipe's source_prefix. An answer
-that reaches the limit of its length is marked: with [cut], or in the field answer_cut.`,
+that reaches the length limit is marked: with [cut], or in the field answer_cut.`,
 		Example: `  carillon predict --adapter out/adapter new.csv --out predicted.csv
   carillon predict --adapter out/adapter 'Where is my parcel?' 'The app crashes.'`,
 		Args: arguments(1, 1<<20, "FILE, TEXT or -"),
@@ -65,7 +65,7 @@ that reaches the limit of its length is marked: with [cut], or in the field answ
 
 func maxNewTokensFlag(cmd *cobra.Command, n *int) {
 	cmd.Flags().IntVar(n, "max-new-tokens", 0,
-		"greatest length of an answer, in `tokens` (default: the longest trained answer, or else 64)")
+		"maximum length of an answer, in `tokens` (default: the longest answer in the training data, or else 64)")
 }
 
 func (f predictFlags) run(cmd *cobra.Command, args []string) error {
@@ -157,7 +157,7 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []strin
 	return schema.Texts(texts...), err
 }
 
-// write chooses the format of the result: by --out, else by the file's own, else lines for people.
+// write chooses the format of the result: by --out, else by the file's own, else human-readable lines.
 func (f predictFlags) write(cmd *cobra.Command, m *carillon.Model, inputs []schema.Input, all []carillon.Prediction) error {
 	table := m.Table(inputs, all)
 	name := filepath.Base(f.data.Path)
@@ -188,7 +188,7 @@ func predictionLine(m *carillon.Model, p carillon.Prediction, text string) strin
 	return m.Describe(p) + "\t" + text
 }
 
-// reportCuts says how many texts were left out, and how many texts and answers were cut.
+// reportCuts says how many texts were skipped, and how many texts and answers were truncated.
 func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
 	var texts, answers int
 	var leftOut []string
@@ -204,13 +204,13 @@ func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
 		}
 	}
 	if leftOut != nil {
-		cmd.PrintErrf("%d of %d records left out; the first is %s\n", len(leftOut), len(all), leftOut[0])
+		cmd.PrintErrf("%d of %d records skipped; the first is %s\n", len(leftOut), len(all), leftOut[0])
 	}
 	if texts > 0 {
-		cmd.PrintErrf("%d of %d texts were too long, and were cut\n", texts, len(all))
+		cmd.PrintErrf("%d of %d texts were too long, and were truncated\n", texts, len(all))
 	}
 	if answers > 0 {
-		cmd.PrintErrf("%d of %d answers reached the limit of their length, and were cut; --max-new-tokens raises it\n", answers, len(all))
+		cmd.PrintErrf("%d of %d answers were truncated at the length limit; --max-new-tokens raises it\n", answers, len(all))
 	}
 }
 
@@ -222,7 +222,7 @@ func checkTableName(cmd *cobra.Command, flag, file string) error {
 	return nil
 }
 
-// writeTable writes a file, complete or not at all.
+// writeTable writes a file atomically.
 func writeTable(path string, table carillon.Table) error {
 	file, err := durable.Create(path, 0o644)
 	if err != nil {

@@ -47,7 +47,7 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	case !ok:
 		return usage(cmd, "--color %s: expected auto, always or never", f.color)
 	case f.n < 1:
-		return usage(cmd, "--number %d: expected a number from 1", f.n)
+		return usage(cmd, "--number %d: expected a positive integer", f.n)
 	}
 	env, v := envFlags{}.env(cmd)
 	f.weightsOptional = true

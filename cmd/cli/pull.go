@@ -9,10 +9,10 @@ import (
 func pullCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "pull NAME",
-		Short: "Fetches a model or an adapter from the Hugging Face Hub",
-		Long: `Fetches a model or an adapter from the Hugging Face Hub into the cache that Python's
+		Short: "Downloads a model or an adapter from the Hugging Face Hub",
+		Long: `Downloads a model or an adapter from the Hugging Face Hub into the cache that Python's
 libraries use, and prints its folder. A recipe's base_model, --base, --adapter and init_from
-also take such a name, and fetch what is missing by themselves.
+also take such a name, and download missing files automatically.
 
 NAME is USER/NAME, or USER/NAME@REVISION for a branch, a tag or a commit. HF_ENDPOINT,
 HF_TOKEN, HF_HOME and HF_HUB_OFFLINE mean what they do in Python.`,

@@ -20,13 +20,13 @@ see, unless you add --public. Without --public, a repository that is public alre
 
 DIR is its directory, or the output directory of a run. Only weights, configuration, tokenizer,
 README.md and LICENSE are sent; the command lists them, and the files that it leaves out. If
-there is no README.md, one is made from the run: base model, task, scores and settings, but not
-where the data is. Set HF_TOKEN to a token that may write, or run hf auth login once.`,
+there is no README.md, one is generated from the run: base model, task, scores and settings, but not
+where the data is. Set HF_TOKEN to a token with write access, or run hf auth login once.`,
 		Example: `  carillon push runs/mails me/mails`,
 		Args:    arguments(2, 2, "DIR USER/NAME"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return push(cmd, args[0], args[1], public) },
 	}
-	cmd.Flags().BoolVar(&public, "public", false, "let everybody see a new repository, and allow one that is public already")
+	cmd.Flags().BoolVar(&public, "public", false, "make a new repository public, and allow pushing to a public one")
 	return cmd
 }
 

@@ -10,13 +10,13 @@ import (
 	"carillon/data/records"
 )
 
-// setFlag adds --set to a verb that reads a recipe.
+// setFlag adds --set to a command that reads a recipe.
 func setFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil,
 		"change a key of the recipe: `key=value`, or as in lora.r=16 and datasets.0.split=train[:10%]; may be repeated")
 }
 
-// recipeFlags name a recipe, or make one for a file of data.
+// recipeFlags name a recipe, or create one for a data file.
 type recipeFlags struct {
 	base    string
 	columns columnFlags
@@ -24,7 +24,7 @@ type recipeFlags struct {
 	set     []string
 	swap    string
 
-	weightsOptional bool // the verb only looks at the plan
+	weightsOptional bool // the command only inspects the plan
 }
 
 func (f *recipeFlags) add(cmd *cobra.Command) {
@@ -35,7 +35,7 @@ func (f *recipeFlags) add(cmd *cobra.Command) {
 	setFlag(cmd, &f.set)
 }
 
-// recipe returns the recipe in a file, or with --base the one for a file of data.
+// recipe returns the recipe in a file, or with --base the one for a data file.
 func (f recipeFlags) recipe(cmd *cobra.Command, file string) (recipe carillon.Recipe, err error) {
 	if f.base != "" {
 		recipe, err = f.change(cmd, carillon.NewRecipe(f.base, carillon.Dataset{Path: file}))

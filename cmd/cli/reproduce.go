@@ -26,7 +26,7 @@ compares the digest of each step and the hash of the result. It prints "equal", 
 step that differs and the reason: data, base model, initial adapter, recipe, version of the
 program or backend. If an input has changed, it says so at once, and trains nothing.
 
---from and --steps check only a stretch, which begins with a checkpoint of the run. So one
+--from and --steps check only a range of steps, starting at a checkpoint of the run, so one
 machine can check a cluster's work. The run and its checkpoints are only read. The exit status
 is 1 if there is a difference.`,
 		Example: `  carillon reproduce runs/mails
@@ -79,9 +79,9 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) error {
 func (f reproduceFlags) check(cmd *cobra.Command) error {
 	switch changed := cmd.Flags().Changed; {
 	case changed("nodes") && f.Nodes < 1:
-		return usage(cmd, "--nodes %d: expected a number from 1", f.Nodes)
+		return usage(cmd, "--nodes %d: expected a positive integer", f.Nodes)
 	case changed("steps") && f.Steps == 0:
-		return usage(cmd, "--steps 0: expected a number from 1")
+		return usage(cmd, "--steps 0: expected a positive integer")
 	}
 	return nil
 }

@@ -80,21 +80,21 @@ func (f generateFlags) readLines(cmd *cobra.Command) (all []requestLine, err err
 
 // read parses a line. An unknown key is an error, because it may be a misspelled one.
 func (r *requestLine) read(line []byte) error {
-	const want = `expected {"prompt": "…"} or {"messages": [{"role": "…", "content": "…"}]}, optionally with "adapter": "NAME"`
+	const expected = `expected {"prompt": "…"} or {"messages": [{"role": "…", "content": "…"}]}, optionally with "adapter": "NAME"`
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(line, &keys); err != nil {
-		return fmt.Errorf("%w; %s", err, want)
+		return fmt.Errorf("%w; %s", err, expected)
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if !slices.Contains([]string{"prompt", "messages", "adapter"}, key) {
-			return fmt.Errorf("key %q is unknown; %s", key, want)
+			return fmt.Errorf("key %q is unknown; %s", key, expected)
 		}
 	}
 	if err := json.Unmarshal(line, r); err != nil {
-		return fmt.Errorf("%w; %s", err, want)
+		return fmt.Errorf("%w; %s", err, expected)
 	}
 	if (r.Prompt == nil) == (len(r.Messages) == 0) {
-		return fmt.Errorf("it needs either prompt or messages; %s", want)
+		return fmt.Errorf("it needs either prompt or messages; %s", expected)
 	}
 	for i, m := range r.Messages {
 		if m.Role == "" {
@@ -158,7 +158,7 @@ func (n *namedModels) get(ctx context.Context, name string) (m *carillon.Model, 
 	}
 	switch {
 	case name != "" && name != baseName:
-		return nil, "", fmt.Errorf("there is no adapter %q; there are %s", name, strings.Join(names, ", "))
+		return nil, "", fmt.Errorf("unknown adapter %q; expected one of %s", name, strings.Join(names, ", "))
 	case len(n.adapters) == 0:
 		n.base = n.models[0]
 	case n.base == nil:

@@ -10,7 +10,7 @@ import (
 
 func revokeCommand() *cobra.Command {
 	var tokenFile string
-	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster", `Revokes a coordinator's, a node's or a user's access to the cluster, forever. Its connections
+	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster", `Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
 are closed, and no certificate with that name is accepted any more. To admit the machine
 again, give it another name.
 

@@ -1,5 +1,5 @@
 // Package cli holds the commands of carillon, one file each. They parse flags, call the root package
-// and a few others, and print; they know no rules.
+// and a few others, and print; they contain no other logic.
 package cli
 
 import (
@@ -84,7 +84,7 @@ func Carillon() *cobra.Command {
 	add("Check a result:", auditCommand(), verifyCommand(), reproduceCommand())
 	add("Train on several machines:", launchCommand(), submitCommand(), statusCommand(), jobsCommand(), logsCommand(), cancelCommand())
 	add("Run a cluster:", Coordinator(), Node(), nodesCommand(), drainCommand(), coordinatorsCommand(), caCommand(), revokeCommand())
-	add("Look after checkpoints:", checkpointsCommand(), storeCommand())
+	add("Manage checkpoints:", checkpointsCommand(), storeCommand())
 	cmd.AddCommand(doctorCommand(), versionCommand())
 	return cmd
 }

@@ -27,7 +27,7 @@ type runFlags struct {
 	envFlags
 	recipeFlags
 	name, out, store, metric string
-	keepsLast                bool // --metric does not choose among the states
+	keepsLast                bool // --metric does not select a checkpoint
 	answers                  int
 	json, resume             bool
 	watch                    []string
@@ -40,17 +40,17 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	flags.StringVar(&f.out, "out", "", "output directory (default: the recipe's output_dir)")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the job's newest checkpoint")
 	flags.IntVar(&f.answers, "answers", 0,
-		"`number` of validation prompts that a language model answers at the end, with scores (default: three short answers to look at)")
+		"`number` of validation prompts that a language model answers at the end, with scores (default: three short, unscored samples)")
 	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
-	metricFlag(cmd, &f.metric, "chooses the best of the evaluated states as the result")
+	metricFlag(cmd, &f.metric, "selects the best evaluated checkpoint as the result")
 	if inCluster {
 		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
 		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"
 	}
 }
 
-// plan makes the plan for a recipe, a file of data, or the directory of a run that is resumed.
+// plan makes the plan for a recipe, a data file, or the directory of a run that is resumed.
 func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner carillon.Runner) (*carillon.Plan, error) {
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
 		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
@@ -73,7 +73,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if f.metric == "" || f.keepsLast {
 		return plan(recipe)
 	}
-	if job.MethodNamed(recipe.Spec().Method).Fitted { // the data decides whether there are states to choose from
+	if job.MethodNamed(recipe.Spec().Method).Fitted { // the data decides whether there are checkpoints to select from
 		if p, err := plan(recipe); err != nil || p.Spec.IsFitted() {
 			return p, err
 		}
@@ -155,7 +155,7 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, spec job.Spec) (err
 	return err
 }
 
-// describeResult says what a finished run has made, how good that is, and what to try if it is not.
+// describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
 func describeResult(cmd *cobra.Command, r *carillon.Run, spec job.Spec) string {
 	lines := report.Summary(r)
 	if a := r.Advice; a != nil {

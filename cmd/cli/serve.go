@@ -23,13 +23,13 @@ func serveCommand() *cobra.Command {
 	var f serveFlags
 	cmd := &cobra.Command{
 		Use:   "serve MODEL...",
-		Short: "Serves models and fine-tuning with OpenAI's API, and pages to watch it",
-		Long: `Serves models with OpenAI's API, takes fine-tuning jobs for them, and has pages that show runs
+		Short: "Serves models and fine-tuning with OpenAI's API, and a web UI",
+		Long: `Serves models with OpenAI's API, accepts fine-tuning jobs for them, and has a web UI for runs
 and machines. A MODEL is a run, an adapter, a folder or a name on the Hugging Face Hub; NAME=MODEL
-gives it another name. The base model of a run is served, too. Clients can ask and tune these
+gives it another name. The base model of a run is served, too. Clients can query and fine-tune these
 models and the results of their jobs, and no others. Adapters share one copy of their base.
 
-Jobs run one after the other on this machine, or with --coordinators in a cluster. They go on
+Jobs run one after the other on this machine, or with --coordinators in a cluster. They continue
 after a restart of the server.
 
 On loopback no setup is needed. Any other address needs --https-cert, --https-key and an API key
@@ -45,7 +45,7 @@ On loopback no setup is needed. Any other address needs --https-cert, --https-ke
 	flags.StringVar(&f.cert, "https-cert", "", "`file` with the server's certificate, in PEM")
 	flags.StringVar(&f.key, "https-key", "", "`file` with that certificate's key")
 	flags.IntVar(&f.config.MaxPromptTokens, "max-prompt-tokens", serve.DefaultMaxPromptTokens,
-		"longest prompt; the memory for one grows with the square of its `length`")
+		"maximum prompt `length` in tokens; memory grows quadratically with it")
 	f.envFlags.add(cmd)
 	f.cluster.add(cmd)
 	return cmd
@@ -57,7 +57,7 @@ func serverDirFlag(cmd *cobra.Command, dir *string) {
 
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if n := f.config.MaxPromptTokens; n < 1 {
-		return usage(cmd, "--max-prompt-tokens %d: expected a number from 1", n)
+		return usage(cmd, "--max-prompt-tokens %d: expected a positive integer", n)
 	}
 	for _, arg := range args {
 		f.config.Models = append(f.config.Models, parseAdapter(arg))
@@ -85,7 +85,7 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "the pages are at %s, and the API at %[1]s/v1\n", s.URL())
+	fmt.Fprintf(cmd.OutOrStdout(), "the web UI is at %s, and the API at %[1]s/v1\n", s.URL())
 	return s.Serve(cmd.Context())
 }
 

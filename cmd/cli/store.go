@@ -101,7 +101,7 @@ func storeCheckCommand() *cobra.Command {
 		Long: `Tests whether an object store does everything that checkpoints need, and prints each result.
 Most important are conditional writes, without which two processes could overwrite each
 other's checkpoints; some S3 servers accept the conditions and ignore them. The test writes
-about 9 MB under store-check/ and removes them. carillon train makes the same test before it
+about 9 MB under store-check/ and removes them. carillon train runs the same test before it
 starts.
 
 An address is a folder, or a bucket and prefix on S3:

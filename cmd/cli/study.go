@@ -13,7 +13,7 @@ import (
 	"carillon/study/trial"
 )
 
-// studyFlags are the flags of train that ask what the data gives.
+// studyFlags are the flags of train for cross-validation and learning curves.
 type studyFlags struct {
 	folds  int
 	list   string
@@ -22,7 +22,7 @@ type studyFlags struct {
 
 func (f *studyFlags) add(cmd *cobra.Command) {
 	foldsFlag(cmd, &f.folds)
-	cmd.Flags().StringVar(&f.list, "shares", "", "draw a learning curve: also train on these `shares` of the data, such as 0.25,0.5,1")
+	cmd.Flags().StringVar(&f.list, "shares", "", "draw a learning curve: also train on these `fractions` of the data, such as 0.25,0.5,1")
 }
 
 func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
@@ -36,7 +36,7 @@ func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
 
 func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
 
-// trainAndStudy trains a plan, and then its folds and shares.
+// trainAndStudy trains a plan, and then its folds and data fractions.
 func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
 	cfg := trial.Config{Runner: f.local, Folds: f.study.folds, Answers: f.answers}
 	series, err := trial.OpenStudy(cmd.Context(), env, p, cfg, f.study.shares)
@@ -59,6 +59,6 @@ func (f trainFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view,
 		return sayHowToContinue(cmd, cmp.Or(err, printErr))
 	}
 	_, err = fmt.Fprint(cmd.OutOrStdout(), "\n", study.Document())
-	cmd.PrintErrln("with pictures:", filepath.Join(study.Dir, report.PageFile))
+	cmd.PrintErrln("with charts:", filepath.Join(study.Dir, report.PageFile))
 	return err
 }

@@ -25,23 +25,23 @@ func sweepCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sweep RECIPE --try KEY=VALUES... | sweep DATA --base MODEL --try KEY=VALUES...",
 		Short: "Searches for the best settings of a recipe",
-		Long: `Trains a recipe with several settings, and names the best. --try gives the values of any key: a
-list, as in lora.r=4,16, or a range, as in learning_rate=1e-4..1e-2. A range has whole numbers
+		Long: `Trains a recipe with several settings, and reports the best. --try gives the values of any key: a
+list, as in lora.r=4,16, or a range, as in learning_rate=1e-4..1e-2. A range has integers
 if both ends are written so, and a logarithmic scale if it spans a factor of ten or more.
 
-  halving  many trials begin, and after a part of their steps only the best third goes on
-  grid     all combinations, each to its end; a range gives evenly spaced values
-  random   random settings, each to its end
+  halving  many trials begin, and after a fraction of their steps only the best third continues
+  grid     all combinations, each trained to completion; a range gives evenly spaced values
+  random   random settings, each trained to completion
 
---budget counts whole runs, not time: with --budget 4, all trials together make as many steps
+--budget counts full runs, not time: with --budget 4, all trials together run as many steps
 as four runs of the recipe (with --folds, for each fold). So the table is the same on any
 machine and any number of them, and the winner has the hash of its recipe trained alone.
 
 The output directory receives a run for each trial, the table, report.html, and best.yaml: the
 winner's recipe. After Ctrl-C or a crash, the same command with --resume continues.
 
-The winner's score is optimistic, because the same examples have chosen it. If the recipe has
-test_datasets, they take no part in the choice, and only the winner is scored on them.`,
+The winner's score is optimistic, because it was selected on the same examples. If the recipe has
+test_datasets, they are not used for selection, and only the winner is scored on them.`,
 		Example: `  carillon sweep recipe.yaml --try learning_rate=1e-4..1e-2 --try lora.r=4,16 --budget 4
   carillon sweep recipe.yaml --try balance=none,weights --search grid --folds 5 --metric macro_f1
   carillon sweep recipe.yaml --try 'lora.target_modules=[query,value],[query,key,value,dense]'`,
@@ -52,7 +52,7 @@ test_datasets, they take no part in the choice, and only the winner is scored on
 	flags.StringArrayVar(&f.try, "try", nil, "a key of the recipe with the values to try: `key=a,b,c` or key=low..high; may be repeated")
 	flags.StringVar(&f.config.Search, "search", sweep.Halving, "how to search: halving, grid or random")
 	flags.StringVar(&f.budget, "budget", "",
-		"`number` of whole runs whose steps the trials share (default: twelve trials, or all of a grid of lists; "+
+		"total steps of all trials, as a `number` of full runs (default: twelve trials, or all of a grid of lists; "+
 			"halving takes a third of their steps)")
 	flags.BoolVar(&f.trials.Resume, "resume", false, "continue the sweep in the output directory")
 	f.recipeFlags.add(cmd)
@@ -85,7 +85,7 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 		f.config.Space = append(f.config.Space, d)
 	}
 	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
-		return usage(cmd, "--budget %s: expected a number of whole runs, such as 4; a time would give another table on another machine",
+		return usage(cmd, "--budget %s: expected a number of full runs, such as 4; a time limit would not be reproducible",
 			f.budget)
 	}
 	if err := f.config.Validate(); err != nil {

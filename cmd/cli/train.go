@@ -39,7 +39,7 @@ the result (a PEFT adapter, or a full model), run.json, a report, the logs and, 
 together as they would on several machines.
 
 With --base the file is data (CSV, TSV, JSON lines, JSON or Parquet), and the settings are
-chosen as "carillon init" does it. What you --set takes part in that choice.
+chosen as "carillon init" does it. That choice takes --set into account.
 
 Ctrl-C, SIGTERM or a closed terminal saves the last finished step, and ends the run with exit
 status 3 and without a result; a second Ctrl-C ends it at once. --resume
@@ -47,10 +47,10 @@ continues from the newest checkpoint, on any number of nodes. The recipe with al
 is in the output directory, so "carillon train DIR --resume" needs nothing else. With a
 --store that other machines can reach, any of them can continue, if it has the recipe and the
 base model ("carillon store check --help" explains addresses and credentials). On a spot
-machine the cloud's notice that it will take the machine away does the same as Ctrl-C.
+machine the cloud's preemption notice does the same as Ctrl-C.
 
 The result has the same SHA-256 on any number of nodes, even if nodes or coordinators
-fail. --drill rehearses such failures:
+fail. --drill simulates such failures:
 
   carillon train recipe.yaml --nodes 3 --drill kill=n2@7,kill=coordinator@9,join=n4@12
 
@@ -62,8 +62,8 @@ base model may be a folder with only its config.json and its tokenizer:
 
   carillon train recipe.yaml --dry-run --machines 2 --devices 8xH100 --link 100Gbit --price 20
 
-With little data, --folds 5 also trains five times more, so that each record is predicted by a
-model that has not seen it: that gives a better score, and the likely wrong labels. --shares
+On small datasets, --folds 5 trains five more models, so that each record is predicted by a
+model that has not seen it: that gives a more reliable score, and finds likely label errors. --shares
 0.25,0.5,1 draws a learning curve, which shows whether more data would help. Neither changes
 the result; --metric then only names their score.
 
@@ -83,7 +83,7 @@ to them. For a language model, "feature" is an ordinary job that trains only the
 		"object store for checkpoints: a folder, or s3://BUCKET/PREFIX (default: "+
 			"the recipe's store, or the folder store in the output directory)")
 	spotFlag(cmd, &f.spot)
-	flags.StringVar(&f.drill, "drill", "", "failures to rehearse, such as kill=n2@7,kill=coordinator@9,join=n4@12")
+	flags.StringVar(&f.drill, "drill", "", "failures to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the predicted memory use, item by item, and start nothing")
 	flags.BoolVar(&f.local.Force, "force", false, "start even if the job is predicted not to fit into memory")
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first, for 60 steps each, and train with the best")
@@ -131,15 +131,15 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 	case err != nil:
 		return usage(cmd, "--drill: %v", err)
 	case f.findLR && (f.resume || f.dryRun):
-		return usage(cmd, "--find-lr trains: leave out --resume and --dry-run")
+		return usage(cmd, "--find-lr trains: omit --resume and --dry-run")
 	case f.dryRun && f.json:
-		return usage(cmd, "--dry-run leaves no record: leave out --json")
+		return usage(cmd, "--dry-run leaves no record: omit --json")
 	case f.estimate.devices != "" && (changed("folds") || changed("shares")):
-		return usage(cmd, "--devices estimates one job, and --folds and --shares train several: leave them out")
+		return usage(cmd, "--devices estimates one job, and --folds and --shares train several: omit them")
 	case changed("coordinators") && f.local.Coordinators != 1 && f.local.Coordinators != 3:
 		return usage(cmd, "--coordinators %d: expected 1 or 3", f.local.Coordinators)
 	case changed("nodes") && f.nodes < 1:
-		return usage(cmd, "--nodes %d: expected a number from 1", f.nodes)
+		return usage(cmd, "--nodes %d: expected a positive integer", f.nodes)
 	case changed("nodes"):
 		f.set = append(f.set, "nodes="+strconv.Itoa(f.nodes))
 	}
@@ -147,11 +147,11 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 		return err
 	}
 	err = f.study.parse(cmd)
-	f.keepsLast = f.study.wanted() // a fold that chooses its state would flatter its score
+	f.keepsLast = f.study.wanted() // selecting a fold's best checkpoint would inflate its score
 	return err
 }
 
-// watchSpotNotices ends the command's context when the cloud takes this machine away.
+// watchSpotNotices ends the command's context when this machine is preempted.
 func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (context.CancelCauseFunc, error) {
 	cloud, err := spot.ParseCloud(f.spot)
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"carillon/study/trial"
 )
 
-func metricFlag(cmd *cobra.Command, metric *string, decides string) {
+func metricFlag(cmd *cobra.Command, metric *string, purpose string) {
 	cmd.Flags().StringVar(metric, "metric", "",
-		"the `score` that "+decides+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
+		"the `score` that "+purpose+", such as accuracy, macro_f1, loss or rougeL (default: the recipe's metric_for_best_model)")
 }
 
 func watchFlag(cmd *cobra.Command, files *[]string) {
@@ -44,13 +44,13 @@ type trialFlags struct {
 	json   bool
 }
 
-func (f *trialFlags) add(cmd *cobra.Command, usualDir string) {
+func (f *trialFlags) add(cmd *cobra.Command, defaultDir string) {
 	flags := cmd.Flags()
-	metricFlag(cmd, &f.metric, "decides")
+	metricFlag(cmd, &f.metric, "ranks the trials")
 	foldsFlag(cmd, &f.Folds)
 	watchFlag(cmd, &f.watch)
 	flags.IntVar(&f.Answers, "answers", 0, "`number` of validation prompts to answer, for a score such as rougeL (default: all)")
-	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+usualDir+")")
+	flags.StringVar(&f.Dir, "out", "", "output directory (default: "+defaultDir+")")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object, and nothing else on standard output")
 	flags.IntVar(&f.nodes, "nodes", 0, "number of node processes on this machine (default: the recipe's nodes, or 1)")
 	f.where.add(cmd)
@@ -91,7 +91,7 @@ func (f trialFlags) parse(cmd *cobra.Command, set []string) ([]string, error) {
 	case changed("nodes") && changed("coordinators"):
 		return nil, usage(cmd, "--nodes is for this machine; in a cluster, set max_nodes")
 	case changed("nodes") && f.nodes < 1:
-		return nil, usage(cmd, "--nodes %d: expected a number from 1", f.nodes)
+		return nil, usage(cmd, "--nodes %d: expected a positive integer", f.nodes)
 	case changed("nodes"):
 		set = append(set, "nodes="+strconv.Itoa(f.nodes))
 	}

@@ -27,10 +27,10 @@ func verifyCommand() *cobra.Command {
 		Short: "Checks that a model, or a server that runs it, is the one that was trained",
 		Long: `Checks a run's result, an adapter, a full model or a classifier against the verify.json that
 was written with it: the hashes of its files and of its base model, and its outputs for some
-probes. These are texts of Carillon's own, unless the recipe's key probes names a file.
+probes. These are built-in texts, unless the recipe's key probes names a file.
 
 With --url it also asks a server that speaks OpenAI's protocol for greedy answers to the probes.
-The model runs here too, and each token of the server must be its best choice, or nearly. If
+The model runs here too, and each token of the server must be its top token, or a near tie. If
 the server needs a key, set ` + apiKeyEnv + `. The exit status is 1 if a check fails.`,
 		Example: `  carillon verify runs/mails
   carillon verify merged --url http://localhost:8080/v1`,

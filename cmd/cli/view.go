@@ -151,7 +151,7 @@ func (v *view) showStatus(s run.Status) {
 }
 
 // statusLine describes a job in one line: its progress, or before the first step the
-// states of its nodes. What matters most comes first, because a terminal cuts the line.
+// states of its nodes. What matters most comes first, because a terminal truncates the line.
 func (v *view) statusLine(s run.Status, now time.Time) string {
 	m := s.Step
 	if m == nil {
@@ -186,7 +186,7 @@ func (v *view) end() {
 	v.stopQuiet()
 }
 
-// bar draws the share of the steps that are done.
+// bar draws the fraction of the steps that are done.
 func bar(step, steps uint64) string {
 	const width = 10
 	done := int(min(width, width*step/max(1, steps)))
@@ -201,7 +201,7 @@ func (v *view) clear() {
 	}
 }
 
-// draw puts the status line on a terminal, cut to its width.
+// draw puts the status line on a terminal, truncated to its width.
 func (v *view) draw() {
 	if !v.terminal || v.line == "" {
 		return

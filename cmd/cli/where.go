@@ -7,7 +7,7 @@ import (
 	"carillon/job"
 )
 
-// whereFlags choose between this machine and a cluster, for commands that train on the way to an answer.
+// whereFlags choose between this machine and a cluster, for commands that train as an intermediate step.
 type whereFlags struct {
 	cluster clusterFlags
 	local   carillon.Local
@@ -16,8 +16,8 @@ type whereFlags struct {
 
 func (f *whereFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.local.Force, "force", false, "also train what is predicted not to fit into memory")
-	flags.StringVar(&f.drill, "drill", "", "failures to rehearse in each run on this machine, such as kill=n2@7")
+	flags.BoolVar(&f.local.Force, "force", false, "train even if a job is predicted not to fit into memory")
+	flags.StringVar(&f.drill, "drill", "", "failures to simulate in each run on this machine, such as kill=n2@7")
 	f.cluster.add(cmd)
 	flags.Lookup("coordinators").Usage = "train in the cluster with these coordinators: `host` or host:port, separated by commas"
 }
@@ -31,7 +31,7 @@ func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), 
 	case !cmd.Flags().Changed("coordinators"):
 		return f.local, func() {}, nil
 	case f.drill != "":
-		return nil, nil, usage(cmd, "--drill is for nodes on this machine: leave out --coordinators")
+		return nil, nil, usage(cmd, "--drill is for nodes on this machine: omit --coordinators")
 	}
 	c, err := f.cluster.dial(cmd)
 	return carillon.Cluster{Client: c}, func() { c.Close() }, err

@@ -40,7 +40,7 @@ var (
 			"Who trained you, and where?", "What should I call you?", "What is the capital of France?", "How many legs does a spider have?",
 		}}
 	small = script{recipe: "recipes/demo.yaml", steps: 160, quick: 30, prompts: declarations}
-	// The Go backend is about 20 times slower, so it makes fewer steps with shorter examples.
+	// The Go backend is about 20 times slower, so it runs fewer steps with shorter examples.
 	smallOnGo = script{recipe: small.recipe, steps: 40, quick: 12, prompts: declarations,
 		set: []string{"sequence_len=48", "micro_batch_size=1", "eval_examples=16", "warmup_steps=4"}}
 
@@ -53,7 +53,7 @@ type demo struct {
 	env carillon.Env
 }
 
-// Run runs the demo. All that it shows is an event.
+// Run runs the demo. All its output is emitted as events.
 func Run(ctx context.Context, env carillon.Env, o Options) error {
 	began := time.Now()
 	d := &demo{Options: o, env: env}
@@ -68,12 +68,12 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 	if err != nil {
 		return err
 	}
-	d.note("the same training on 1 node, undisturbed")
+	d.note("the same job on 1 node, without failures")
 	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Model, *carillon.Result) error { return nil }})
 	if err != nil {
 		return err
 	}
-	defer func() { d.note("%.0f s in all", time.Since(began).Seconds()) }()
+	defer func() { d.note("%.0f s in total", time.Since(began).Seconds()) }()
 	return d.check(three, one)
 }
 
@@ -217,7 +217,7 @@ func (d *demo) request(m *carillon.Model, prompt string) carillon.Request {
 	return carillon.Request{Model: m, Prompt: prompt}
 }
 
-// losses returns the validation loss before and after the training, if anything is held out.
+// losses returns the validation loss before and after training, if there is a validation set.
 func losses(r *carillon.Run) (before, after float64, ok bool) {
 	if r.BaseScores == nil {
 		return 0, 0, false
@@ -238,7 +238,7 @@ func (d *demo) check(three, one *carillon.Run) error {
 	switch {
 	case !same:
 		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
-	case !d.chat && after >= before: // whoever reads a chat model's answers judges them
+	case !d.chat && after >= before: // a chat model is judged by reading its answers
 		return fmt.Errorf("the validation loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
 	}
 	return nil

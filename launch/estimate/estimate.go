@@ -1,4 +1,4 @@
-// Package estimate computes what a job would need on machines that are not rented yet: memory, time and money.
+// Package estimate computes what a job would need on given machines before you rent them: memory, time and cost.
 //
 // # How
 //
@@ -29,7 +29,7 @@ type Estimate struct {
 	Step       Step
 	Steps      uint64
 	Tokens     int     // of a step, with padding
-	Busy       float64 // the share of a step in which a device computes, 0 to 1
+	Busy       float64 // the fraction of a step in which a device computes, 0 to 1
 	BusyLanes  int     // the fewest lanes that keep the devices busy for busyEnough of a step, and fit; 0: no number does
 	BusyMemory int64   // the bytes of a host with those lanes, after two machines are lost
 	Checkpoint int64   // bytes
@@ -38,7 +38,7 @@ type Estimate struct {
 
 const busyEnough = 0.8
 
-// Of estimates a plan's training. The base model's weights may be missing.
+// Of estimates the cost of training a plan. The base model's weights may be missing.
 func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	j, err := newSetup(p, m)
 	if err != nil {
@@ -61,7 +61,7 @@ func Of(p *plan.Plan, m Machines) (e Estimate, err error) {
 	return e, j.plan.CheckMachine(m.Memory)
 }
 
-// Hours is the time of all steps, without the start, evaluations and lost machines.
+// Hours is the time of all steps, without startup, evaluations and lost machines.
 func (e Estimate) Hours() float64 { return float64(e.Steps) * e.Step.Seconds() / 3600 }
 
 // Cost is the price of all machines for Hours.
@@ -129,7 +129,7 @@ func (j setup) remedy(busyLanes int) string {
 	case busyLanes == 0 && lanes < all:
 		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)
 	case j.plan.Predict().Offloaded() > 0 && !j.plan.Spec.GradientCheckpointing:
-		return "set gradient_checkpointing: true, so that less waits on the host"
+		return "set gradient_checkpointing: true, so that less is offloaded to the host"
 	case busyLanes > 0:
 		return fmt.Sprintf("set lanes: %d, if the job can learn from so large a batch, or %s", busyLanes, rent)
 	}

@@ -75,7 +75,7 @@ func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 func TestDeviceTimeIsNearTheCompilers(t *testing.T) {
 	e := estimate(t, llama1B(t, "method=lora", "lora.r=8", "lora.target_modules=all-linear", "lanes=1"),
 		Machines{Count: 1, Devices: 1, Device: H100})
-	checkNear(t, "seconds of the roofline", rooflineShare*(e.Step.Forward[0].Seconds+e.Step.Backward[0].Seconds), 0.0269, 0.15)
+	checkNear(t, "seconds of the roofline", rooflineFraction*(e.Step.Forward[0].Seconds+e.Step.Backward[0].Seconds), 0.0269, 0.15)
 }
 
 func TestASlowLinkLimitsAStep(t *testing.T) {

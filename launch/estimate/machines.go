@@ -13,24 +13,24 @@ import (
 	"carillon/model/cost"
 )
 
-// Machines are equal machines that a job could be trained on.
+// Machines are identical machines that a job could be trained on.
 type Machines struct {
 	Count   int
 	Devices int // of each
 	Device  Device
 	Cores   int     // of each; 0: twelve for each device
 	Memory  int64   // bytes of each host; 0: as many as the job needs
-	Link    float64 // bits a second of each machine's network; only several machines need it
+	Link    float64 // bits per second of each machine's network; only several machines need it
 	Price   float64 // of one machine for an hour, in any currency; 0: not known
 }
 
-// Device is a GPU or a TPU chip, by its maker's data sheet. Rates are for dense matrices.
+// Device is a GPU or a TPU chip, as in its vendor's data sheet. Rates are for dense matrices.
 type Device struct {
 	Name          string
 	Kind          string  // of backend
 	Memory        float64 // bytes
 	BF16, Float32 float64 // FLOP/s. TF32 is off, so float32 has no tensor cores
-	Bandwidth     float64 // bytes a second of its memory
+	Bandwidth     float64 // bytes per second of its memory
 }
 
 // H100 is NVIDIA's H100 SXM.
@@ -47,7 +47,7 @@ var devices = []Device{
 	{"L4", backend.CUDA, 24e9, 121e12, 30e12, 300e9},
 	{"L40S", backend.CUDA, 48e9, 362e12, 91e12, 864e9},
 	{"RTX4090", backend.CUDA, 24e9, 165e12, 82e12, 1008e9},
-	{"v5e", backend.TPU, 16e9, 197e12, 197e12 / 6, 819e9}, // a product of float32 takes six passes
+	{"v5e", backend.TPU, 16e9, 197e12, 197e12 / 6, 819e9}, // a float32 matmul takes six passes
 }
 
 // launchSeconds is the time for starting a kernel.
@@ -73,12 +73,12 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	}
 	i := slices.IndexFunc(devices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
 	if i < 0 || count < 1 {
-		return 0, d, fmt.Errorf("expected a number from 1 and a device, such as 8xH100; the devices are %s", DeviceNames())
+		return 0, d, fmt.Errorf("expected a count and a device, such as 8xH100; the devices are %s", DeviceNames())
 	}
 	return count, devices[i], nil
 }
 
-// DeviceNames lists the names that ParseDevices knows, for people.
+// DeviceNames lists the names that ParseDevices accepts.
 func DeviceNames() string {
 	var names []string
 	for _, d := range devices {
@@ -87,11 +87,11 @@ func DeviceNames() string {
 	return strings.Join(names, ", ")
 }
 
-// ParseLink reads the speed of a network, such as "25Gbit", and returns bits a second.
+// ParseLink reads the speed of a network, such as "25Gbit", and returns bits per second.
 func ParseLink(text string) (float64, error) {
 	rate, unit, err := humanize.ParseSI(text)
 	if err != nil || rate < 1e6 || !slices.Contains([]string{"bit", "bit/s", "bps"}, unit) {
-		return 0, fmt.Errorf("expected bits a second from 1Mbit, such as 25Gbit")
+		return 0, fmt.Errorf("expected a speed of at least 1Mbit, such as 25Gbit")
 	}
 	return rate, nil
 }
@@ -103,9 +103,9 @@ func (m Machines) check() error {
 	case m.Count > 1 && m.Link <= 0:
 		return fmt.Errorf("%d machines need the speed of their link, such as 25Gbit", m.Count)
 	case m.Cores < 0:
-		return fmt.Errorf("%d cores; expected a number from 1", m.Cores)
+		return fmt.Errorf("%d cores; expected a positive integer", m.Cores)
 	case !(m.Price >= 0) || math.IsInf(m.Price, 0):
-		return fmt.Errorf("a price of %g; expected a number from 0", m.Price)
+		return fmt.Errorf("a price of %g; expected 0 or more", m.Price)
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// String describes the estimate for people, without its warnings.
+// String formats the estimate, without its warnings.
 func (e Estimate) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
@@ -61,7 +61,7 @@ func (e Estimate) jobText() string {
 	if e.Machines.Price > 0 {
 		text += fmt.Sprintf(", which cost %.2f", e.Cost())
 	}
-	return text + ", without the start, evaluations and lost machines"
+	return text + ", without startup, evaluations and lost machines"
 }
 
 // seconds formats a time with two or three digits.

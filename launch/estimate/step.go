@@ -11,10 +11,10 @@ import (
 
 // What is assumed of machines that we have not measured (docs/cluster/large-models.md).
 const (
-	rooflineShare = 0.7  // of a device's roofline that its kernels reach
-	copyRate      = 10e9 // bytes a second between the host and each device, from unpinned memory
-	linkShare     = 0.9  // of a link's bits that carry sums
-	memoryRate    = 2e9  // bytes a second of the host's memory for each core; at least that of 25 cores
+	rooflineFraction = 0.7  // of a device's roofline that its kernels reach
+	copyRate         = 10e9 // bytes per second between the host and each device, from unpinned memory
+	linkFraction     = 0.9  // of a link's bits that carry sums
+	memoryRate       = 2e9  // bytes per second of the host's memory for each core; at least that of 25 cores
 )
 
 // What a host's work takes, measured (docs/cluster/large-models.md). Times are core-seconds.
@@ -23,7 +23,7 @@ const (
 	updateSeconds = 5.5e-9 // for a parameter: packing the sum, its norm, AdamW and the digest
 	updateBytes   = 27     // that the update reads and writes for a parameter
 	sendSeconds   = 5.0e-9 // for a byte that is sent, with TLS
-	maxSendRate   = 3.6e9  // bytes a second that the goroutines of all channels send
+	maxSendRate   = 3.6e9  // bytes per second that the goroutines of all channels send
 )
 
 // A Resource is something that a step may wait for, and the seconds for which it is busy.
@@ -75,7 +75,7 @@ type setup struct {
 func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 	for _, k := range all {
 		k.FLOPs, k.Bytes = fill*k.FLOPs, fill*k.Bytes
-		seconds := j.Device.Roofline(k) / rooflineShare
+		seconds := j.Device.Roofline(k) / rooflineFraction
 		if k.Backward {
 			j.backward += seconds
 		} else {
@@ -84,7 +84,7 @@ func (j *setup) addKernels(all []cost.Kernel, fill float64) {
 	}
 }
 
-// busy returns the share of a step in which an average device computes.
+// busy returns the fraction of a step in which an average device computes.
 func (j setup) busy() float64 {
 	return float64(j.plan.Spec.Lanes) * (j.forward + j.backward) / float64(j.Count*j.Devices) / j.step().Seconds()
 }
@@ -109,7 +109,7 @@ func (j setup) step() Step {
 	return s
 }
 
-// gradientBytes is what comes down from a device with so many lanes.
+// gradientBytes is what a device with the given number of lanes copies to the host.
 func (j setup) gradientBytes(lanes float64) float64 {
 	switch {
 	case !j.plan.Base.Memory.Rounds:
@@ -120,8 +120,8 @@ func (j setup) gradientBytes(lanes float64) float64 {
 	return j.parameters() * 4
 }
 
-// sum returns what adding up the gradient takes. A ring sends each value unfinished and then finished, less a
-// machine's own share.
+// sum returns the cost of the gradient all-reduce. A ring sends each value twice, as a partial and as a final sum,
+// except for a machine's own chunk.
 func (j setup) sum() []Resource {
 	addends := ceilDiv(j.plan.Spec.Lanes, j.Count)
 	if j.plan.Base.Memory.Rounds {
@@ -131,7 +131,7 @@ func (j setup) sum() []Resource {
 	sent := float64(j.Count-1) / float64(j.Count) * j.parameters() * float64(partial+finished) / 8
 	all := []Resource{{summing, (float64(addends)*j.parameters()*roundSeconds + sent*sendSeconds) / float64(j.Cores)}}
 	if sent > 0 {
-		all = append(all, Resource{link, sent / (linkShare * j.Link / 8)}, Resource{"the cores that send", sent / maxSendRate})
+		all = append(all, Resource{link, sent / (linkFraction * j.Link / 8)}, Resource{"the cores that send", sent / maxSendRate})
 	}
 	return all
 }

@@ -78,8 +78,8 @@ func (p *Plan) announceBase(env run.Env) {
 		env.Note(p.Base.HeadNote)
 	}
 	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
-		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon computes this adapter right; " +
-			"for other programs take method lora or full")
+		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon can run this adapter correctly; " +
+			"for other programs use method lora or full")
 	}
 }
 

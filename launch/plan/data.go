@@ -19,7 +19,7 @@ import (
 
 // readData reads the data, and fills in the task and the classes.
 func (p *Plan) readData(ctx context.Context, env run.Env) error {
-	base, err := model.KindOf(p.Spec.BaseModel) // a missing model shows before the data is read
+	base, err := model.KindOf(p.Spec.BaseModel) // a missing model is reported before the data is read
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func needsNewHead(spec job.Spec, env run.Env) (bool, error) {
 	if err == nil && info.Spec.TaskType.Output() == job.Number && info.Spec.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{
 			Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; " +
-				"if your targets have another unit, leave init_from out",
+				"if your targets have another unit, omit init_from",
 		})
 		return false, nil
 	}
@@ -127,7 +127,7 @@ func (p *Plan) HasData() bool { return p.tokenized != nil }
 // Report describes the data. It needs HasData.
 func (p *Plan) Report() data.Report { return p.tokenized.Report }
 
-// Steps returns the number of the job's steps; 0 for a method that makes none. It needs HasData.
+// Steps returns the number of the job's steps; 0 for a method that runs no steps. It needs HasData.
 func (p *Plan) Steps() uint64 {
 	if p.Spec.IsFitted() {
 		return 0
@@ -135,7 +135,7 @@ func (p *Plan) Steps() uint64 {
 	return p.Spec.TotalSteps(p.Report().EpochRows())
 }
 
-// Preview returns the first n rows as the model will see them; the last one is held out, if any is. It needs HasData.
+// Preview returns the first n rows as the model will see them; the last is a validation row, if there is one. It needs HasData.
 func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
 
 // Corpus returns the examples.

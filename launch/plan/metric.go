@@ -10,7 +10,7 @@ import (
 	"carillon/run"
 )
 
-// Metric returns the score by which runs of the plan are compared: metric_for_best_model, or the task's usual one.
+// Metric returns the score by which runs of the plan are compared: metric_for_best_model, or the task's default.
 func (p *Plan) Metric() metrics.Metric {
 	return metrics.Named(cmp.Or(p.Spec.MetricForBestModel, metrics.Usual(p.Spec.TaskType, p.Spec.Labels).Key))
 }
@@ -21,7 +21,7 @@ func (p *Plan) chooseMetric(env run.Env) error {
 	s := &p.Spec
 	if rare, ok := p.Report().RareClass(); ok && s.MetricForBestModel == "" {
 		s.MetricForBestModel = metrics.MacroF1
-		env.Note(fmt.Sprintf("the class %q is rare, so macro F1 decides what is best", rare))
+		env.Note(fmt.Sprintf("the class %q is rare, so the best model is selected by macro F1", rare))
 	}
 	return p.checkMetric()
 }

@@ -166,7 +166,7 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	if bits := p.Init.BaseBits; bits > 0 && bits != p.Spec.BaseBits() {
 		env.Emit(run.Warning{
 			Text: fmt.Sprintf(
-				"init_from was trained on the base model in %d bits, and this job is not; to go on with that, set load_in_%[1]dbit: true",
+				"init_from was trained on a %d-bit base model, unlike this job; to match it, set load_in_%[1]dbit: true",
 				bits),
 		})
 	}
@@ -181,7 +181,7 @@ func (p *Plan) Trainables() (params []checkpoint.Param) {
 	return params
 }
 
-// Announce tells what the data is like, unless the plan continues a checkpoint.
+// Announce emits the data report, unless the plan continues a checkpoint.
 func (p *Plan) Announce(env run.Env) {
 	if !p.HasData() {
 		return

@@ -20,7 +20,7 @@ import (
 	"carillon/run/report"
 )
 
-// Command is the child of Run. Its process must exit when it returns, because the planning may still go on.
+// Command is the child of Run. Its process must exit when it returns, because the planning may still be running.
 func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) error {
 	var r request
 	if err := json.NewDecoder(stdin).Decode(&r); err != nil {
@@ -69,6 +69,6 @@ func awaitLimit(maxBytes int64) error {
 		}
 	}
 	return job.BadInput(fmt.Errorf(
-		"reading the data takes more than %s of memory: expected a smaller file, or JSON Lines, which are not read whole",
+		"reading the data takes more than %s of memory: use a smaller file, or JSON Lines, which is streamed",
 		humanize.Bytes(uint64(maxBytes))))
 }

@@ -1,4 +1,4 @@
-// Package preview plans a recipe in a child process, for programs whose data comes from others.
+// Package preview plans a recipe in a child process, for programs that read untrusted data.
 //
 // # How
 //

@@ -1,4 +1,4 @@
-// Package httperr is the errors that a server tells its clients, with the fields of OpenAI's error objects
+// Package httperr defines the errors that a server returns to its clients, with the fields of OpenAI's error objects
 // (https://platform.openai.com/docs/guides/error-codes).
 package httperr
 

@@ -18,7 +18,7 @@ import (
 	"carillon/train"
 )
 
-// Event is news about a job. At most one of Step, Roster and Saved is set.
+// Event is an entry in a job's log. At most one of Step, Roster and Saved is set.
 type Event struct {
 	Time    time.Time `json:"time"`
 	Level   string    `json:"level"` // info, warn or error
@@ -39,7 +39,7 @@ func levelOf(s job.State) string {
 
 func (q *Queue) eventsFile(id string) string { return filepath.Join(q.jobDir(id), "events.jsonl") }
 
-// Events returns a job's events, the oldest first. It passes over a line that a crash has cut short.
+// Events returns a job's events, the oldest first. It skips a line that a crash has truncated.
 func (q *Queue) Events(id string) (all []Event, err error) {
 	if _, err := q.Job(id); err != nil {
 		return nil, err
@@ -62,9 +62,9 @@ func (q *Queue) addEvent(id string, e Event) {
 	e.Time, e.Message = time.Now(), q.WithoutPaths(e.Message)
 	f, err := os.OpenFile(q.eventsFile(id), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err == nil {
-		line, unfit := json.Marshal(e)
-		_, err = f.Write(append([]byte("\n"), line...)) // the line before may be cut short
-		err = errors.Join(unfit, err, f.Close())
+		line, encodeErr := json.Marshal(e)
+		_, err = f.Write(append([]byte("\n"), line...)) // the line before may be truncated
+		err = errors.Join(encodeErr, err, f.Close())
 	}
 	if err != nil {
 		q.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
@@ -83,7 +83,7 @@ func (q *Queue) setLive(id string, change func(*Live)) {
 	change(&j.Live)
 }
 
-// stepEvents is about how many events tell of a job's steps. The first ones follow closer, so that a long job soon has a curve.
+// stepEvents is about how many events report a job's steps. The first ones are denser, so that a long job soon has a curve.
 const stepEvents = 200
 
 // listener turns the events of a run into those of its job.
@@ -96,8 +96,8 @@ type listener struct {
 	pace run.Pace
 }
 
-// hear implements carillon.Env.OnEvent.
-func (l *listener) hear(event run.Event) {
+// onEvent implements carillon.Env.OnEvent.
+func (l *listener) onEvent(event run.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch e := event.(type) {
@@ -114,7 +114,7 @@ func (l *listener) hear(event run.Event) {
 			live.Activity = l.q.WithoutPaths(train.ActivityText(e.What, int64(e.Done), int64(e.Total)))
 		})
 	case run.Status:
-		l.hearStatus(e)
+		l.onStatus(e)
 	}
 }
 
@@ -124,15 +124,15 @@ func (l *listener) add(e Event) {
 	l.q.addEvent(l.id, e)
 }
 
-// addRoster adds a roster, unless a cluster has told of it before the job was resumed.
+// addRoster adds a roster, unless a cluster has reported it before the job was resumed.
 func (l *listener) addRoster(r run.RosterChanged) {
-	old, _ := l.q.Events(l.id) // at worst it is told twice
+	old, _ := l.q.Events(l.id) // at worst it is reported twice
 	if !slices.ContainsFunc(old, func(e Event) bool { return e.Roster != nil && *e.Roster == r }) {
 		l.add(Event{Level: "info", Message: fmt.Sprintf("roster %v: %s", r.Number, r.Reason), Roster: &r})
 	}
 }
 
-func (l *listener) hearStatus(s run.Status) {
+func (l *listener) onStatus(s run.Status) {
 	live := Live{Status: s}
 	if m := s.Step; m != nil {
 		live.Left = l.pace.Left(time.Now(), m.Step, s.Steps)

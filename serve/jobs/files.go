@@ -167,7 +167,7 @@ func (q *Queue) DeleteFile(id string) error {
 	}
 	for _, j := range q.jobs {
 		if !j.IsFinal() && (j.TrainingFile == id || j.ValidationFile == id) {
-			return httperr.Conflict("job %s still needs file %s: wait for its end, or cancel it", j.ID, id)
+			return httperr.Conflict("job %s still needs file %s: wait for it to finish, or cancel it", j.ID, id)
 		}
 	}
 	if err := os.Remove(filepath.Join(q.fileDir(id), recordFile)); err != nil {

@@ -3,14 +3,12 @@
 // # How
 //
 // A Request becomes an ordinary recipe (recipe.go), and one worker trains the recipes in turn, through the root package
-// (worker.go). Each file and
-// each job is a folder, whose record is written before a client is answered.
+// (worker.go). Each file and each job is a folder, whose record is written before a client is answered.
 //
 // # Failure
 //
 // A job that was running when the server ended continues from its newest checkpoint after the next start, to the same
-// bits. A folder without a
-// record is of an upload or a deletion that was interrupted, and is removed.
+// bits. A folder without a record is left over from an interrupted upload or deletion, and is removed.
 //
 // # Who decides
 //
@@ -90,7 +88,7 @@ type Config struct {
 	Models  *models.Catalog
 	Cluster *client.Client // nil: they are trained on this machine
 
-	PlanMemory int64 // the most bytes for reading the data of a job
+	PlanMemory int64 // the memory limit for reading the data of a job
 }
 
 // Queue is the files and jobs of a server. It is safe for concurrent use.

@@ -27,7 +27,7 @@ type Request struct {
 	Seed            *uint64           `json:"seed,omitempty"`
 	Metadata        map[string]string `json:"metadata,omitempty"`
 	Method          *Method           `json:"method,omitempty"`
-	Hyperparameters *Hyperparameters  `json:"hyperparameters,omitempty"` // their older place
+	Hyperparameters *Hyperparameters  `json:"hyperparameters,omitempty"` // their deprecated location
 
 	// Carillon has further keys of a recipe. Its key dataset has the keys of both files, such as input and output.
 	Carillon map[string]json.RawMessage `json:"carillon,omitempty"`
@@ -93,9 +93,9 @@ func (r Request) check() error {
 	case r.Method != nil && r.Method.Type != "supervised":
 		return httperr.Invalid("method", "type %q; expected supervised", r.Method.Type)
 	case r.Method != nil && r.Method.Supervised.Hyperparameters != nil && r.Hyperparameters != nil:
-		return httperr.Invalid("hyperparameters", "method has them, too; expected only one place")
+		return httperr.Invalid("hyperparameters", "they are also set in method; set them in one place only")
 	case batch != Auto(int(batch)) || batch > maxBatchSize:
-		return httperr.Invalid("batch_size", "%v; expected a whole number up to %d", batch, maxBatchSize)
+		return httperr.Invalid("batch_size", "%v; expected an integer up to %d", batch, maxBatchSize)
 	case !suffixPattern.MatchString(r.Suffix):
 		return httperr.Invalid("suffix", "%.80q; expected at most 64 letters, digits and _ . -", r.Suffix)
 	case len(r.Metadata) > maxMetadata:
@@ -160,7 +160,7 @@ var positions = regexp.MustCompile(`(?m)^carillon(:\d+)*: `)
 func (q *Queue) setModel(keys map[string]any, id string) (err error) {
 	e, err := q.Models.Find(id)
 	if err != nil && strings.Contains(id, checkpointMark) {
-		return httperr.Invalid("model", "a checkpoint can be asked, but not tuned: expected the model of a job that has finished")
+		return httperr.Invalid("model", "a checkpoint can be queried, but not fine-tuned: expected the model of a job that has finished")
 	} else if err != nil {
 		return httperr.Invalid("model", "%v", err)
 	}
@@ -222,7 +222,7 @@ func (r Request) setHyperparameters(keys map[string]any) {
 func (r Request) setOwnKeys(keys map[string]any) error {
 	for _, key := range slices.Sorted(maps.Keys(r.Carillon)) {
 		if _, isSet := keys[key]; isSet && key != "method" || key == "learning_rate" && r.Asked().Multiplier > 0 {
-			return httperr.Invalid("carillon."+key, "the server or another parameter sets it: leave it out")
+			return httperr.Invalid("carillon."+key, "the server or another parameter sets it: omit it")
 		}
 		if key != "dataset" {
 			keys[key] = r.Carillon[key]

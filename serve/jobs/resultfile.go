@@ -9,13 +9,13 @@ import (
 	"carillon"
 )
 
-// resultPrefix begins the id of the file with a job's losses. That file is made of the job's run whenever it is read.
+// resultPrefix begins the id of the file with a job's losses. That file is generated from the job's run whenever it is read.
 const resultPrefix = "file-result-"
 
 // ResultFile returns the id of the file with a job's losses.
 func (j Job) ResultFile() string { return resultPrefix + j.ID }
 
-// Purpose returns OpenAI's word for the kind of a file.
+// Purpose returns OpenAI's name for the kind of a file.
 func (f File) Purpose() string {
 	if strings.HasPrefix(f.ID, resultPrefix) {
 		return "fine-tune-results"

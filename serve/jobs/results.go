@@ -25,7 +25,7 @@ import (
 
 // Checkpoint is a saved state of a job.
 type Checkpoint struct {
-	Model   string // the id under which it answers
+	Model   string // the id under which it is served
 	Created time.Time
 	Metrics train.Metrics // of its step; if these are not known, only the step is set
 
@@ -81,7 +81,7 @@ func (q *Queue) openRun(ctx context.Context, id string) (*carillon.Run, objstore
 	return r, store, err
 }
 
-// checkpointModel implements models.Catalog.Missing. It exports a checkpoint when it is first asked.
+// checkpointModel implements models.Catalog.Missing. It exports a checkpoint on first use.
 func (q *Queue) checkpointModel(ctx context.Context, model string) (path string, err error) {
 	final, _, _ := strings.Cut(model, checkpointMark)
 	j, ok := q.jobOfModel(final)
@@ -149,7 +149,7 @@ func (q *Queue) checkUnneeded(made, other Job) error {
 	isBase := err == nil && strings.HasPrefix(recipe.Spec().BaseModel, q.RunDir(made.ID))
 	switch {
 	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
-		return httperr.Conflict("job %s still needs model %s: wait for its end, or cancel it", other.ID, made.ModelID())
+		return httperr.Conflict("job %s still needs model %s: wait for it to finish, or cancel it", other.ID, made.ModelID())
 	case isBase && other.AdapterSHA256 != "" && !q.madeFullModel(other, recipe.Spec()):
 		return httperr.Conflict("model %s is the base of %s: delete that first", made.ModelID(), other.ModelID())
 	}

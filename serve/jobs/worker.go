@@ -15,8 +15,7 @@ import (
 )
 
 // Work trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and one in a
-// cluster goes on. It returns
-// an error if a job's record cannot be written.
+// cluster continues. It returns an error if a job's record cannot be written.
 func (q *Queue) Work(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
 		jobCtx, stop := context.WithCancelCause(ctx)
@@ -34,7 +33,7 @@ func (q *Queue) Work(ctx context.Context) (err error) {
 	return err
 }
 
-// take makes the next job the worker's. Its record stays as it is, for after a restart it would be queued anyway.
+// take makes the next job the worker's. Its record stays as it is, because after a restart it would be queued anyway.
 func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -56,7 +55,7 @@ func (q *Queue) runner() carillon.Runner {
 
 func (q *Queue) train(ctx context.Context, j Job) (*carillon.Run, error) {
 	env := q.Env
-	env.OnEvent = (&listener{q: q, id: j.ID}).hear
+	env.OnEvent = (&listener{q: q, id: j.ID}).onEvent
 	if err := q.stopInCluster(ctx, j.ID, "the server takes it over again"); err != nil {
 		return nil, err
 	}
@@ -114,7 +113,7 @@ func (q *Queue) plan(ctx context.Context, env carillon.Env, j Job) (*carillon.Pl
 	return carillon.NewPlan(ctx, env, recipe)
 }
 
-// firstRecipe checks that a new job's data can be read without harm, and applies its multiplier.
+// firstRecipe checks that a new job's data can be read within the memory limit, and applies its multiplier.
 func (q *Queue) firstRecipe(ctx context.Context, j Job, recipe carillon.Recipe) (carillon.Recipe, error) {
 	q.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
 	_, err := carillon.PreviewInChild(ctx, q.Env, recipe, 1, q.PlanMemory)
@@ -122,11 +121,11 @@ func (q *Queue) firstRecipe(ctx context.Context, j Job, recipe carillon.Recipe) 
 	if err != nil || by == 1 {
 		return recipe, err
 	}
-	usual, err := carillon.NewPlan(ctx, q.Env, recipe)
+	unscaled, err := carillon.NewPlan(ctx, q.Env, recipe)
 	if err != nil {
 		return recipe, err
 	}
-	return multiplied(usual, by)
+	return multiplied(unscaled, by)
 }
 
 // begin records a job's plan.

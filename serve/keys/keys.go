@@ -1,5 +1,5 @@
 // Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits, so a plain SHA-256 is enough.
-// The file is read for each request, so a change counts at once.
+// The file is read for each request, so a change takes effect immediately.
 package keys
 
 import (
@@ -25,7 +25,7 @@ type Role string
 
 // The roles.
 const (
-	Look  Role = "look"  // see runs and jobs, and ask models
+	Look  Role = "look"  // view runs and jobs, and query models
 	Train Role = "train" // also upload, read and delete files, and start and end jobs
 )
 
@@ -72,7 +72,7 @@ func RoleOf(all []Key, secret string) Role {
 
 func hashOf(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(secret))) }
 
-// Create adds a key, and returns its secret, which nobody can learn later.
+// Create adds a key, and returns its secret, which cannot be retrieved later.
 func (f File) Create(name string, role Role) (secret string, err error) {
 	if role != Look && role != Train {
 		return "", job.BadInput(fmt.Errorf("role %q: expected %s or %s", role, Look, Train))
@@ -80,13 +80,13 @@ func (f File) Create(name string, role Role) (secret string, err error) {
 	secret = "ck-" + rand.Text()
 	return secret, f.change(func(all []Key) ([]Key, error) {
 		if find(all, name) >= 0 {
-			return nil, job.BadInput(fmt.Errorf("there is a key %q already: revoke it, or choose another name", name))
+			return nil, job.BadInput(fmt.Errorf("key %q already exists: revoke it, or choose another name", name))
 		}
 		return append(all, Key{Name: name, Role: role, SHA256: hashOf(secret), Created: time.Now()}), nil
 	})
 }
 
-// Revoke ends a key's access.
+// Revoke revokes a key.
 func (f File) Revoke(name string) error {
 	return f.change(func(all []Key) ([]Key, error) {
 		i := find(all, name)

@@ -1,4 +1,4 @@
-// Package models is the models that a server offers, and the queue of those who want to use one.
+// Package models manages the models that a server offers, and the queue of requests for them.
 //
 // # How
 //
@@ -136,7 +136,7 @@ func (c *Catalog) model(ctx context.Context, id string) (m *carillon.Model, err 
 	return m, err
 }
 
-// keepRecent notes the use of an adapter, and drops the one that was not used for the longest time if there are too many.
+// keepRecent notes the use of an adapter, and drops the least recently used one if there are too many.
 func (c *Catalog) keepRecent(path string) {
 	c.recent = append(slices.DeleteFunc(c.recent, func(p string) bool { return p == path }), path)
 	if len(c.recent) > maxAdapters {

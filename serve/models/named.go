@@ -45,7 +45,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.Adapter) error {
 		c.runs = append(c.runs, e)
 	}
 	if _, err := run.ResultIn(e.Path); err != nil {
-		c.env.Emit(run.Warning{Text: err.Error() + "; it is shown, but does not answer"})
+		c.env.Emit(run.Warning{Text: err.Error() + "; it is listed, but not served"})
 		return nil
 	}
 	c.Add(e)
@@ -79,7 +79,7 @@ func (c *Catalog) isTaken(id string) bool {
 	return slices.ContainsFunc(append(c.List(), c.runs...), func(e Entry) bool { return e.ID == id })
 }
 
-// locate returns an entry whose path holds from any directory, and names a model of the hub with its commit.
+// locate returns an entry whose path is valid from any directory, and names a model of the hub with its commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.Adapter) (Entry, error) {
 	e, dir := Entry{Path: a.Path, Created: time.Now()}, a.Path
 	if err := c.env.Locate(ctx, &dir); err != nil {

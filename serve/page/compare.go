@@ -17,7 +17,7 @@ import (
 func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	ids := r.URL.Query()["run"]
 	if len(ids) != 2 {
-		return httperr.Invalid("run", "%d are chosen; expected two", len(ids))
+		return httperr.Invalid("run", "%d are selected; expected two", len(ids))
 	}
 	a, errA := p.find(ids[0])
 	b, errB := p.find(ids[1])
@@ -44,7 +44,7 @@ func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
 		curve := s.curve()
-		trained, validation := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", held out"}
+		trained, validation := report.Series{Name: s.Name() + ", training"}, report.Series{Name: s.Name() + ", validation"}
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {

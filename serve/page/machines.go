@@ -21,7 +21,7 @@ func (p *Pages) Machines(w http.ResponseWriter, r *http.Request) error {
 	if p.jobs.Cluster == nil {
 		t.Rows = [][]string{p.thisMachine()}
 	} else if err := p.addCluster(r.Context(), t); err != nil {
-		f["Error"] = "The cluster does not answer: " + err.Error()
+		f["Error"] = "The cluster is not responding: " + err.Error()
 	}
 	return show(w, http.StatusOK, "machines.html", f)
 }

@@ -15,7 +15,7 @@ import (
 	"carillon/serve/jobs"
 )
 
-// Upload stores a dropped file, and goes on to its preview.
+// Upload stores a dropped file, and redirects to its preview.
 func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
 	f, err := p.jobs.Upload(r)
 	if err == nil {
@@ -60,7 +60,7 @@ func (p *Pages) preview(r *http.Request, form url.Values) (string, error) {
 	return p.jobs.Preview(r.Context(), request, previewRows)
 }
 
-// Start starts the job of a form, and goes on to its page.
+// Start starts the job of a form, and redirects to its page.
 func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
@@ -81,7 +81,7 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	r := jobs.Request{Model: form.Get("model"), TrainingFile: form.Get("file"), Suffix: form.Get("name")}
 	keys, dataset := map[string]any{}, map[string]any{}
 	if err := yaml.Unmarshal([]byte(cmp.Or(strings.TrimSpace(form.Get("keys")), "{}")), &keys); err != nil || keys == nil {
-		return r, httperr.Invalid("keys", "expected a line for each, such as num_epochs: 2")
+		return r, httperr.Invalid("keys", "expected one key per line, such as num_epochs: 2")
 	}
 	if method := form.Get("method"); method != "" {
 		keys["method"] = method

@@ -1,10 +1,9 @@
-// Package page is a server's pages for people: runs and the queue, machines, starting a job, and trying a model.
+// Package page is a server's web UI: runs and the queue, machines, starting a job, and trying a model.
 //
 // # How
 //
 // All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job and take
-// a dropped file; without
-// it, links and forms still work.
+// a dropped file; without it, links and forms still work.
 //
 // # Failure
 //
@@ -57,7 +56,7 @@ func show(w http.ResponseWriter, status int, name string, f facts) error {
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = out.WriteTo(w) // nobody is left to be told
+	_, _ = out.WriteTo(w) // the client is gone if this fails
 	return nil
 }
 

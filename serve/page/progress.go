@@ -55,11 +55,11 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 		add(true, "validation loss", "%.4f", *loss)
 	}
 	add(live.Left > 0, "time left", "%s", run.FormatLeft(live.Left))
-	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" a second", "%.0f", last.TokensPerSecond)
+	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" per second", "%.0f", last.TokensPerSecond)
 	add(true, "nodes", "%d", last.Nodes)
 	add(true, "sent per step", "%s", humanize.Bytes(last.BytesSent))
-	share := s.shareOfSteps(c)
-	add(share > 0, "time spent on steps", "%.0f %%", 100*share)
+	fraction := s.stepTimeFraction(c)
+	add(fraction > 0, "time spent on steps", "%.0f %%", 100*fraction)
 	return all
 }
 
@@ -71,8 +71,8 @@ func (s shownRun) unit() string {
 	return "tokens"
 }
 
-// shareOfSteps returns the share of the time from the start to the last step that was spent on steps, or 0 if it is unknown.
-func (s shownRun) shareOfSteps(c run.Curve) float64 {
+// stepTimeFraction returns the fraction of the time from the start to the last step that was spent on steps, or 0 if it is unknown.
+func (s shownRun) stepTimeFraction(c run.Curve) float64 {
 	var spent, took float64
 	for _, m := range c { // the curve may have only some steps
 		spent += m.Seconds * float64(c[len(c)-1].Step) / float64(len(c))

@@ -47,7 +47,7 @@ func (s shownRun) Result() string {
 	return report.Headline(*s.Run.Scores)
 }
 
-// Model is the id under which the run's result answers, or "".
+// Model is the id under which the run's result is served, or "".
 func (s shownRun) Model() string {
 	switch {
 	case s.Job.AdapterSHA256 != "":
@@ -137,7 +137,7 @@ func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 	text, err := os.ReadFile(s.Run.Path(report.PageFile))
 	if err == nil {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(text) // nobody is left to be told
+		_, _ = w.Write(text) // the client is gone if this fails
 	}
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"carillon/data/schema"
 )
 
-// Try shows a form, and after a POST what a model makes of its text, beside the base model.
+// Try shows a form, and after a POST a model's output for its text, next to the base model's.
 func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	return show(w, http.StatusOK, "try.html", f)
 }
 
-// answersOf asks a model, and its base if both write text. The base of a classifier has no head.
+// answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
 func answersOf(ctx context.Context, m *carillon.Model, text string) ([]figure, error) {
 	own, err := answerOf(ctx, m, text)
 	if err != nil || !m.Generates() || m.BaseName == "" {
@@ -37,7 +37,7 @@ func answersOf(ctx context.Context, m *carillon.Model, text string) ([]figure, e
 		return []figure{{"this model", own}}, err
 	}
 	before, err := answerOf(ctx, base, text)
-	return []figure{{"this model", own}, {"its base", before}}, err
+	return []figure{{"this model", own}, {"base model", before}}, err
 }
 
 func answerOf(ctx context.Context, m *carillon.Model, text string) (string, error) {

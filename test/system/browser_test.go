@@ -103,7 +103,7 @@ func TestADayInTheBrowser(t *testing.T) {
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
 	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
 	s := c.until("two nodes train", func(s leader.Status) bool { return len(s.Roster.Members) == 2 && s.Step > 20 })
-	b.sees("#status", "tokens a second")
+	b.sees("#status", "tokens per second")
 	killed := time.Now()
 	killNode(t, s, "m1:1")
 	b.sees("#timeline", " is lost (")
@@ -117,7 +117,7 @@ func TestADayInTheBrowser(t *testing.T) {
 	b.do(chromedp.Click(css("a[href^='/try?']")))
 	b.sees("h1", "Try")
 	b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main")))
-	b.sees(".answers", "its base")
+	b.sees(".answers", "base model")
 	b.look("try")
 
 	b.startJob(url, "other", "{max_steps: 20, learning_rate: 0.01, watch: none}")

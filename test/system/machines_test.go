@@ -42,7 +42,7 @@ func checkLayouts(t *testing.T, s job.Spec, layouts ...layout) outcome {
 			float64(res.PeakBytes)/float64(alone.PeakBytes), hostBytes(t, res)/hostBytes(t, alone))
 		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
 		warned := slices.ContainsFunc(res.Warnings, func(text string) bool {
-			return strings.HasPrefix(text, "n1 goes on with 3 of its 4 devices")
+			return strings.HasPrefix(text, "n1 continues with 3 of its 4 devices")
 		})
 		if got != want || err != nil || warned != (l.fails != "") || strings.Contains(string(log), "number 1: ") != (l.fails != "") {
 			t.Errorf("%+v: %v, %q, %v; want %v, and a lost device only if one fails. Its log:\n%s", l, got, res.Warnings, err, want, log)

@@ -1,14 +1,14 @@
-// Package doctor checks whether Carillon works on this machine, above all on its GPU or TPU, and says so in a form for a
+// Package doctor checks whether Carillon works on this machine, especially on its GPU or TPU, and prints the results for a
 // bug report.
 //
 // # How
 //
-// It chooses a backend as a training does, runs the device test, and trains a small model with random weights twice. Both
-// trainings must have the same digest. It needs no model and no data, and leaves no file behind unless a training fails.
+// It chooses a backend as a training run does, runs the device test, and trains a small model with random weights twice. Both
+// runs must have the same digest. It needs no model and no data, and leaves no file behind unless a run fails.
 //
 // # Failure
 //
-// A failed check is a line of the report, and the checks that need it are left out.
+// A failed check is a line of the report, and the checks that depend on it are skipped.
 package doctor
 
 import (
@@ -52,7 +52,7 @@ type doctor struct {
 	failed bool
 }
 
-// Run makes all checks, and gives each line to show as soon as it is known.
+// Run runs all checks, and passes each line to show as soon as it is known.
 func Run(ctx context.Context, env carillon.Env, show func(Line)) error {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return job.BadInput(err)
@@ -113,7 +113,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	o.FlashAttention = true
 	if c.HasBF16() && c.Kind != backend.TPU {
 		_, err = o.Test(ctx, c.Name)
-		d.check("flash attention", "the same bits in each run, and near plain attention", err)
+		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
 	}
 	return c, true
 }

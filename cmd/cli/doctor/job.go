@@ -19,7 +19,7 @@ import (
 // size is the size of the test job, which trains all weights of a Llama.
 type size struct{ width, layers, rows, tokens, steps int }
 
-// A job for a real device keeps it busy. The others are over in seconds.
+// A job for a real device keeps it busy. The others finish in seconds.
 var (
 	deviceSize = size{width: 1024, layers: 8, rows: 4, tokens: 512, steps: 12}
 	hostSize   = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6}
@@ -52,12 +52,12 @@ func (d *doctor) trainTwice(ctx context.Context, c backend.Choice) {
 		digests = append(digests, last.digest)
 	}
 	if digests[0] != digests[1] {
-		err = errors.New("the digests differ: this backend does not repeat its results, so nodes cannot replace each other")
+		err = errors.New("the digests differ: this backend is not deterministic, so nodes cannot replace each other")
 	}
 	d.check("same bits", "yes", errors.Join(err, os.RemoveAll(dir)))
 }
 
-// result is how a training has ended.
+// result is the outcome of a training run.
 type result struct {
 	digest          string
 	loss            float64
@@ -90,7 +90,7 @@ func (d *doctor) train(ctx context.Context, c backend.Choice, dir string, settin
 func resultOf(r *carillon.Run) (result, error) {
 	curve, err := r.Curve()
 	if err != nil || len(curve) == 0 {
-		return result{}, cmp.Or(err, errors.New("it has made no step"))
+		return result{}, cmp.Or(err, errors.New("no step was run"))
 	}
 	var speeds []float64
 	for _, step := range curve {
@@ -109,7 +109,7 @@ func (s size) settings(out string, bf16 bool) []string {
 
 const dataFile = "texts.jsonl"
 
-// writeInputs writes the model, whose tokens are the ten digits and an end, and texts of digits that fill a row.
+// writeInputs writes the model, whose tokens are the ten digits and EOS, and texts of digits that fill a row.
 func (s size) writeInputs(dir string) (err error) {
 	var texts strings.Builder
 	for i := range lanes * s.rows * s.steps {
