@@ -21,8 +21,8 @@ import (
 // RecomputeFlag is the name of the flag for Config.Recompute.
 const RecomputeFlag = "recompute"
 
-// Command runs a node with the given flags until the job has ended, ctx ends, or stdin
-// closes, because then the parent process has died. It logs to stderr.
+// Command runs a node with the given flags until the job has ended, or stdin closes, because then the
+// parent process has died. When ctx ends, the node leaves. It logs to stderr.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("node", flag.ContinueOnError)
@@ -77,17 +77,17 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	if exe, err := os.Executable(); err == nil {
 		cfg.Backend.Prober = []string{exe, "probe"} // a command of the same program
 	}
+	// The caller ends ctx at the first signal, which may have come already. A signal to all processes of a machine
+	// comes twice, because the parent passes it on. To end this one at once, the parent kills it.
+	leave := make(chan string, 1)
+	cfg.Leave = leave
+	defer context.AfterFunc(ctx, func() { leave <- "signal" })()
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(GCPercent(0)) // until the number of parameters is known
 		go collectEverySecond(ctx)
 	}
-	leave := make(chan string, 1)
-	cfg.Leave = leave
-	// A signal to all processes of a machine comes twice, because the parent passes it on. To end
-	// this one at once, the parent kills it.
-	subprocess.OnStop(func(s os.Signal) { leave <- s.String() }, nil)
 	err := Run(ctx, cfg)
 	if errors.Is(err, ErrBusy) {
 		os.Exit(0) // the coordinators know that it leaves
