@@ -21,7 +21,7 @@ func (b BestSoFar) After(e Eval) BestSoFar {
 	return BestSoFar{Step: e.Step, Best: e}
 }
 
-// better says whether e has a lower loss. All evaluations of a job use the same examples,
+// better reports whether e has a lower loss. All evaluations of a job use the same examples,
 // so their sums can be compared. More lanes with a loss that is not finite are worse than
 // any loss.
 func (e Eval) better(than Eval) bool {

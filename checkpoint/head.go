@@ -179,7 +179,7 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	return moved, err
 }
 
-// alreadySaved says whether HEAD names m already, or the same state in another manifest
+// alreadySaved reports whether HEAD names m already, or the same state in another manifest
 // (saved before a ledger was lost), unless only m has the evaluation. Another state of the same step is an error, because the
 // same job gives the same bits.
 func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now Head, key string) (bool, error) {
