@@ -77,11 +77,23 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		if p, err := plan(recipe); err != nil || p.Spec.IsFitted() {
 			return p, err
 		}
+		env = progressOnly(env) // the second plan has the same notes and warnings
 	}
 	if recipe, err = recipe.With("load_best_model_at_end=true"); err != nil {
 		return nil, err
 	}
 	return plan(recipe)
+}
+
+// progressOnly returns env without any events but Progress.
+func progressOnly(env carillon.Env) carillon.Env {
+	quiet := env
+	quiet.OnEvent = func(e run.Event) {
+		if _, ok := e.(run.Progress); ok {
+			env.Emit(e)
+		}
+	}
+	return quiet
 }
 
 func (f runFlags) recipeOf(cmd *cobra.Command, arg string) (recipe carillon.Recipe, err error) {
