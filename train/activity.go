@@ -27,7 +27,7 @@ func (a *Activity) Add(n int64) {
 	a.done += n
 }
 
-// String returns a text such as "evaluating: 40 %", or "" if there means no activity.
+// String returns a text such as "evaluating: 40 %", or "" if there is no activity.
 func (a *Activity) String() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -62,7 +62,7 @@ func (f estimateFlags) print(cmd *cobra.Command, env carillon.Env, v *view, p *c
 	p.Announce(env)
 	e, err := carillon.EstimateOn(p, f.Machines)
 	for _, text := range e.Warnings {
-		env.OnEvent(run.Warning{Text: text})
+		env.Emit(run.Warning{Text: text})
 	}
 	v.end()
 	if e.Steps > 0 {

@@ -163,7 +163,7 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 		if n.Leave {
 			leave(errors.New(n.String()))
 		} else {
-			env.OnEvent(run.Note{Text: n.String()})
+			env.Note(n.String())
 		}
 	})
 	return leave, nil

@@ -72,7 +72,7 @@ func (q *Queue) train(ctx context.Context, j Job) (*carillon.Run, error) {
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
 		if err := q.stopInCluster(stopping, j.ID, cause.Error()); err != nil {
-			env.OnEvent(run.Warning{Text: "the job may still be running in the cluster: " + err.Error()})
+			env.Emit(run.Warning{Text: "the job may still be running in the cluster: " + err.Error()})
 		}
 	}
 	return r, err
