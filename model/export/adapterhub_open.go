@@ -87,7 +87,7 @@ func taskFromClass(class string) job.Task {
 func renamed(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tensor, err error) {
 	family, ok := families.ByModelType[c.ModelType]
 	if !ok {
-		return nil, fmt.Errorf("model_type is %q; supported are %q", c.ModelType, slices.Sorted(maps.Keys(families.ByModelType)))
+		return nil, fmt.Errorf("model_type is %q; expected one of %q", c.ModelType, slices.Sorted(maps.Keys(families.ByModelType)))
 	}
 	infix := ".adapters." + *c.Name + "."
 	for _, t := range tensors {

@@ -43,10 +43,13 @@ var (
 	readers = map[string]reader{} // by peft_type
 )
 
-// addFormat sets how a method's adapters are written and read. Each format's file calls it,
-// so there is no list of formats. It returns a value so that a variable can call it.
+// addFormat sets how a method's adapters are written and read. peftType is "" if PEFT does not have the method.
+// Each format's file calls it, so there is no list of formats. It returns a value so that a variable can call it.
 func addFormat(method, peftType string, write writer, read reader) struct{} {
-	writers[method], readers[peftType] = write, read
+	writers[method] = write
+	if peftType != "" {
+		readers[peftType] = read
+	}
 	return struct{}{}
 }
 
@@ -112,8 +115,8 @@ func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error
 		return openHub(dir, config)
 	}
 	read, ok := readers[keys.PEFTType]
-	if !ok || keys.PEFTType == "" {
-		return AdapterInfo{}, nil, fmt.Errorf("%s: peft_type is %q; supported are %q",
+	if !ok {
+		return AdapterInfo{}, nil, fmt.Errorf("%s: peft_type is %q; expected one of %q",
 			adapterConfigFile, keys.PEFTType, slices.Sorted(maps.Keys(readers)))
 	}
 	return read.open(dir, config)
@@ -128,8 +131,8 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	var base struct {
 		Revision string `json:"revision"`
 	}
-	_ = json.Unmarshal(config, &base)
-	if base.Revision != "" && info.Base != "" { // parse has checked the JSON
+	_ = json.Unmarshal(config, &base) // parse has checked the JSON
+	if base.Revision != "" && info.Base != "" {
 		info.Base += "@" + base.Revision
 		info.Spec.BaseModel = info.Base
 	}

@@ -230,7 +230,8 @@ func change(t *testing.T, dir, old, new string) string {
 
 func TestUnsupportedSoftAdaptersAreRefusedByKey(t *testing.T) {
 	for _, tt := range []struct{ dir, old, new, want string }{
-		{"prompt-gpt2", `"PROMPT_TUNING"`, `"P_TUNING"`, "peft_type"},
+		{"prompt-gpt2", `"PROMPT_TUNING"`, `"P_TUNING"`, `peft_type is "P_TUNING"; expected one of ["IA3" "LORA" `},
+		{"prompt-gpt2", `"PROMPT_TUNING"`, `""`, `peft_type is ""; expected one of ["IA3" "LORA" `},
 		{"prompt-gpt2", `"CAUSAL_LM"`, `"QUESTION_ANS"`, "task_type"},
 		{"prompt-gpt2", `"num_virtual_tokens": 5`, `"num_virtual_tokens": 0`, "num_virtual_tokens"},
 		{"prompt-gpt2", `"num_virtual_tokens": 5`, `"num_virtual_tokens": 4`, "5 rows; the configuration says 4"},
