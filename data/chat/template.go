@@ -59,13 +59,19 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 }
 
 // mergeSystem puts a system message before the text of the first user message if the template refuses it,
-// as Gemma's does.
+// as Gemma's does. The parts of both that have no loss still have none.
 func (c *Template) mergeSystem(messages []Message) []Message {
 	if !c.refusesSystem || len(messages) < 2 || messages[0].Role != "system" || messages[1].Role != "user" {
 		return messages
 	}
 	merged := slices.Clone(messages[1:])
-	merged[0].Content = messages[0].Content + "\n\n" + merged[0].Content
+	system, user := messages[0], messages[1]
+	prefix := system.Content + "\n\n"
+	merged[0].Content = prefix + user.Content
+	merged[0].NoLoss = slices.Clone(system.NoLoss)
+	for _, part := range user.NoLoss {
+		merged[0].NoLoss = append(merged[0].NoLoss, TextRange{From: len(prefix) + part.From, To: len(prefix) + part.To})
+	}
 	return merged
 }
 

@@ -338,6 +338,17 @@ func TestTemplateWithoutSystem(t *testing.T) {
 	if ids, err := c.Prompt(Conversation{Messages: talk[:2]}); err != nil || tok.Decode(ids) != "<user>S\n\na</s><assistant>" {
 		t.Errorf("the prompt is %q, %v", tok.Decode(ids), err)
 	}
+
+	talk[0] = Message{Role: "system", Content: "S T", NoLoss: []TextRange{{From: 1, To: 3}}}
+	talk[1] = Message{Role: "user", Content: "a secret", Loss: LossOn, NoLoss: []TextRange{{From: 1, To: 8}}}
+	merged := c.mergeSystem(talk)[0]
+	var excluded []string
+	for _, part := range merged.NoLoss {
+		excluded = append(excluded, merged.Content[part.From:part.To])
+	}
+	if want := []string{" T", " secret"}; !slices.Equal(excluded, want) {
+		t.Errorf("the parts without a loss are %q, want %q", excluded, want)
+	}
 }
 
 func TestNewChatTemplateRefuses(t *testing.T) {
