@@ -115,7 +115,8 @@ func meanF1(classes int, scoreOf func(class int) Score) float64 {
 func (c Confusion) Matthews() float64 {
 	n, agreed, truths, answers := float64(c.Examples()), 0.0, 0.0, 0.0
 	for i := range c {
-		t, p := float64(c.Tally(i).Support), float64(c.Tally(i).Predicted)
+		tally := c.Tally(i)
+		t, p := float64(tally.Support), float64(tally.Predicted)
 		agreed += t * p
 		truths += t * t
 		answers += p * p
@@ -160,7 +161,7 @@ func ranksOf(x []float64) []float64 {
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(x[a], x[b]) })
 	ranks := make([]float64, len(x))
 	for from := 0; from < len(order); {
-		to := from
+		to := from + 1 // NaN is not equal to itself
 		for to < len(order) && x[order[to]] == x[order[from]] {
 			to++
 		}

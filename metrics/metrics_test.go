@@ -197,6 +197,12 @@ func TestAUC(t *testing.T) {
 	}
 }
 
+func TestRanksOfNaN(t *testing.T) {
+	if got, want := ranksOf([]float64{2, math.NaN(), 2}), []float64{2.5, 1, 2.5}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // The value is that of scipy.stats.t.interval.
 func TestMargin(t *testing.T) {
 	if got := Margin([]float64{1, 2, 3, 4, 5}); math.Abs(got-1.963243) > 1e-6 {
