@@ -80,7 +80,7 @@ type crossTable struct {
 func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 	t := crossTable{set: set, cells: map[cell]float64{}, groups: map[string]float64{}, classes: map[int32]float64{}}
 	for c, rows := range members {
-		n := float64(len(rows)) // whole numbers, so the order of the sums does not matter
+		n := float64(len(rows)) // integers, so the order of the sums does not matter
 		if c.set != set {
 			continue
 		}

@@ -69,7 +69,7 @@ func TestChosen(t *testing.T) {
 func TestBestModelNeedsAChosenSplit(t *testing.T) {
 	s := parsed(t, small+"\nload_best_model_at_end: true")
 	if err := s.Choose(Facts{Examples: 10}).CheckChosen(); err == nil {
-		t.Error("nothing is held out, and there is no error")
+		t.Error("there is no validation set, and no error")
 	}
 	s.ValSetSize = 0.2
 	if err := s.Choose(Facts{Examples: 80, Validation: 20}).CheckChosen(); err != nil {

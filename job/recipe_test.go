@@ -71,7 +71,7 @@ func TestWithChangesACopy(t *testing.T) {
 
 func TestWithRefuses(t *testing.T) {
 	for change, want := range map[string]string{
-		"lanes": "lanes: expected key=value", "lane=2": "the nearest key is lanes", "lanes=many": "expected a whole number",
+		"lanes": "lanes: expected key=value", "lane=2": "the nearest key is lanes", "lanes=many": "expected an integer",
 	} {
 		_, err := Recipe{}.With(change)
 		if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), want) {

@@ -220,7 +220,7 @@ func (s Spec) checkTogether() *keyError {
 			fmt.Sprintf("%d with max_steps %d; the warmup must end before the last step", s.WarmupSteps, s.MaxSteps),
 		}
 	case s.ValSetSize >= 1 && s.ValSetSize != math.Trunc(s.ValSetSize):
-		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a fraction below 1 or a whole number of examples", s.ValSetSize)}
+		return &keyError{"val_set_size", fmt.Sprintf("%v; expected a fraction below 1 or an integer number of examples", s.ValSetSize)}
 	case s.NumFolds == 1 || s.Fold > s.NumFolds || s.NumFolds > 0 && s.Fold == 0:
 		return &keyError{
 			"fold", fmt.Sprintf("%d with num_folds %d; expected two folds or more, and the number of one of them, from 1",

@@ -53,9 +53,9 @@ func describeKind(k reflect.Kind) string {
 	case reflect.Bool:
 		return "true or false"
 	case reflect.Int:
-		return "a whole number below 2147483648, such as 8"
+		return "an integer below 2147483648, such as 8"
 	case reflect.Uint64:
-		return "a whole number from 0, such as 42"
+		return "a non-negative integer, such as 42"
 	case reflect.Float64:
 		return "a number, such as 0.5 or 2e-4"
 	case reflect.Struct, reflect.Pointer:

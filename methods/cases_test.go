@@ -177,7 +177,7 @@ func checkDifferences(t *testing.T, s *model.Session, in shard.Batch, along func
 }
 
 // difference returns how far the gradient is from the difference of the loss at a place,
-// as a share of the gradient's norm.
+// as a fraction of the gradient's norm.
 func difference(t *testing.T, s *model.Session, in shard.Batch, along func(string) bool, place uint64) float64 {
 	t.Helper()
 	flat, shake := s.Initial(), job.NewRandomKey(1, job.ForFingerprint, place)

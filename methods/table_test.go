@@ -178,7 +178,7 @@ func (r row) baseOutputs(t *testing.T) []float32 {
 	return r.outputs(t, start(t, r.model, job.Spec{Method: "full"}))
 }
 
-// compare checks that two outputs differ by at most within, as a share of the largest.
+// compare checks that two outputs differ by at most within, as a fraction of the largest.
 func compare(t *testing.T, what string, got, want []float32, within float64) {
 	t.Helper()
 	if d := furthest(got, want) / largest(want); d > within {

@@ -49,7 +49,7 @@ var stepShapes = map[string]map[string]any{
 
 // BenchmarkStep measures a training step of one node: upload the trainable parameters,
 // fetch the gradient, update with AdamW. It reports tokens per second, the memory taken,
-// and the share of the step in which the device does not compute. That share comes from a
+// and the fraction of the step in which the device does not compute. That fraction comes from a
 // run of the same program that fetches only the loss.
 func BenchmarkStep(b *testing.B) {
 	if *stepShape == "" {

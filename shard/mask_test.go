@@ -80,7 +80,7 @@ func (c *counts) count(t *testing.T, b *Batch, x Example) {
 func near(t *testing.T, what string, got, of, want float64) {
 	t.Helper()
 	if d := math.Abs(got/of - want); d > 4*math.Sqrt(want*(1-want)/of) {
-		t.Errorf("%s: a share of %.4f, want %.4f", what, got/of, want)
+		t.Errorf("%s: a fraction of %.4f, want %.4f", what, got/of, want)
 	}
 }
 

@@ -261,7 +261,7 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 			}
 		}
 		if got := float64(blanks) / (10 * 996); math.Abs(got-share) > 0.02 {
-			t.Errorf("a share of %v is blank, want %v", got, share)
+			t.Errorf("a fraction of %v is blank, want %v", got, share)
 		}
 	}
 	s.EvalBatch(&b, p, 0)

@@ -162,7 +162,7 @@ func (c *Column) kindOfNumbers() Kind {
 	return Number
 }
 
-// areFarApart reports whether whole numbers are amounts, however few they are: they have wide gaps, and are called an
+// areFarApart reports whether integers are amounts, however few they are: they have wide gaps, and are called an
 // amount, or are large and round. The codes of categories may be so too.
 func (c *Column) areFarApart() bool {
 	low, high, _ := c.span()

@@ -10,7 +10,7 @@ import (
 
 // Labels returns the labels in a cell, sorted and each once. The cell is a list (see ListIn), a text with
 // s between the labels, or a single label. An empty cell, or null, has none. ok is false for anything else: an object,
-// a list of lists, or a list of quoted labels that is cut short.
+// a list of lists, or a truncated list of quoted labels.
 func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	items, isList := ListIn(cell)
 	switch text, isText := cell.(string); {

@@ -178,5 +178,5 @@ func plainLabel(text string) string {
 	return wholeFloat.ReplaceAllString(text, "$1")
 }
 
-// wholeFloat is a whole number as pandas writes a column with gaps.
+// wholeFloat is an integer as pandas writes a column with gaps.
 var wholeFloat = regexp.MustCompile(`^(-?\d+)\.0+$`)

@@ -124,7 +124,7 @@ func normalized(x []float64, gain, bias []float32, epsilon float64) []float32 {
 	return y
 }
 
-// near compares got with want; tolerance is a share of want's largest magnitude.
+// near compares got with want; tolerance is a fraction of want's largest magnitude.
 func near(t *testing.T, what string, got, want []float32, tolerance float64) {
 	t.Helper()
 	if len(got) != len(want) {

@@ -22,7 +22,7 @@ func (r *recipe) write() ([]byte, error) {
 		}
 		if i := slices.IndexFunc(r.notes, func(n Note) bool { return n.Fate == Assumed && n.Here == here }); i >= 0 {
 			value.LineComment = r.notes[i].Why
-			value.Style = value.Style | yaml.FlowStyle
+			value.Style |= yaml.FlowStyle
 		}
 		add(root, here, &value)
 	}

@@ -117,7 +117,8 @@ func (t *training) labelled(x shard.Example) (positions []int, labels [][]int32)
 	}
 	for i, label := range x.Labels {
 		if label >= 0 {
-			positions, labels = append(positions, i), append(labels, []int32{label})
+			positions = append(positions, i)
+			labels = append(labels, []int32{label})
 		}
 	}
 	return positions, labels

@@ -9,8 +9,8 @@
 // and backend. So a second run, with another seed or other class weights, reads no text again.
 //
 // Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence,
-// and cross-validation
-// chooses the regularization strength. The validation examples are never read, so their score is not optimistic.
+// and cross-validation chooses the regularization strength. The validation examples are never read, so their score is not
+// optimistic.
 //
 // The same shard, base, backend and seed give the same bits.
 //
@@ -50,7 +50,7 @@ type Job struct {
 type Result struct {
 	SHA256    string  // the weights file's hash
 	Trainable int     // number of parameters
-	Loss      float64 // on the training examples: nats per example or token, or the mean squared error
+	Loss      float64 // on the training examples: nats per example or word, or the mean squared error
 	Speed     float64 // vectors computed in a second; 0 if they were in the cache
 	Summary   string  // for the user
 }

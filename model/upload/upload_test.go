@@ -119,7 +119,7 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 	}
 }
 
-// A copy can be cut short or damaged on the disk. It must not stay so forever.
+// A copy can be truncated or damaged on the disk. It must not stay so forever.
 func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	dir, names := aModel(t)
 	store, cache := &objstore.Mem{}, t.TempDir()
@@ -143,7 +143,7 @@ func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	if err := os.Truncate(weights, 0); err != nil {
 		t.Fatal(err)
 	}
-	get("cut short")
+	get("truncated")
 	if err := Recheck(t.Context(), store, hash, cache); err != nil {
 		t.Errorf("a good copy is refused: %v", err)
 	}

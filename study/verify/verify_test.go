@@ -62,7 +62,7 @@ func TestOutputsHaveATolerance(t *testing.T) {
 	}
 }
 
-// serve answers every completion with a model's greedy answer to the probe, cut to a share of its length.
+// serve answers every completion with a model's greedy answer to the probe, cut to a fraction of its length.
 // test/system has the test with a real server.
 func serve(t *testing.T, dir string, share float64) Options {
 	m := must(carillon.Open(t.Context(), env, dir))

@@ -160,7 +160,7 @@ func (m *Model) Predict(rows Rows, i int) int {
 	return slices.Index(p, slices.Max(p))
 }
 
-// Accuracy returns the share of rows whose likeliest class is their label.
+// Accuracy returns the fraction of rows whose likeliest class is their label.
 func (m *Model) Accuracy(rows Rows, labels []int) float64 {
 	right := 0
 	for i, label := range labels {
