@@ -15,7 +15,7 @@
 # make lives             simulates LIVES lives of a cluster, in virtual time (5,000 take ten minutes on two cores)
 # make mutants           switches off one rule of docs/internals/protocol.md at a time, and checks that a test notices it (five to ten minutes)
 # make newcomer          a first day, and the commands of the docs, with real models; CARILLON_PYTHON needs torch and peft
-# make pins              trains a tiny job of each task and method, and compares its hashes with testdata/pins.tsv; UPDATE=1 rewrites them
+# make pins              trains a tiny job of each task and method, and compares its hashes with test/pins.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)

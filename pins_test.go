@@ -19,7 +19,7 @@ import (
 var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")
 
 // pinsFile has a line for each of pinnedJobs. Its hashes hold on every x86-64 processor with AVX2 and FMA.
-const pinsFile = "testdata/pins.tsv"
+const pinsFile = "test/pins.tsv"
 
 const llama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 64, "intermediate_size": 64,
 "num_hidden_layers": 1, "num_attention_heads": 2, "num_key_value_heads": 1, "max_position_embeddings": 64, "eos_token_id": 259}`

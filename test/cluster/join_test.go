@@ -100,7 +100,8 @@ func (c *chaos) watchSteps(what string, done func(leader.Status, []time.Duration
 		if s.Record == nil {
 			return false
 		}
-		if now := time.Now(); s.Record.Step > last {
+		if s.Record.Step > last {
+			now := time.Now()
 			if last > 0 {
 				steps = append(steps, (now.Sub(since) / time.Duration(s.Record.Step-last)).Round(time.Millisecond))
 			}
