@@ -186,6 +186,16 @@ func (p *process) ended(timeout time.Duration) bool {
 	}
 }
 
+// diagnose describes a process that hangs, in one line. It ends the process and its children with
+// SIGQUIT, so that their log has the stacks of all goroutines.
+func (p *process) diagnose() string {
+	text, _ := os.ReadFile(p.log)
+	count := len(children(p.cmd.Process.Pid))
+	p.signalAll(syscall.SIGQUIT)
+	p.ended(5 * time.Second)
+	return fmt.Sprintf("it has %d child processes, and its log ends with %q", count, lastLines(string(text), 8))
+}
+
 func lastLines(text string, n int) string {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")

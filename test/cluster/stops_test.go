@@ -23,8 +23,8 @@ func takeAway(c *chaos, machines []string) func() {
 			c.running[name].signal(syscall.SIGTERM)
 		}
 		for _, name := range machines {
-			if !c.running[name].ended(stopTime) {
-				c.t.Errorf("%s has not left within %v of SIGTERM", name, stopTime)
+			if p := c.running[name]; !p.ended(stopTime) {
+				c.t.Errorf("%s has not left within %v of SIGTERM; %s; the leader reports %+v", name, stopTime, p.diagnose(), c.cluster.status())
 			}
 		}
 	})
