@@ -36,7 +36,7 @@ func (l *life) cancelAndWait() job.ID {
 	return j.ID
 }
 
-// takeAllMachines gives all machines a notice of 30 seconds, and waits until they are gone.
+// takeAllMachines gives all machines a notice of 30 seconds. They must exit by themselves.
 func (w *world) takeAllMachines() {
 	w.checkSaved(func() {
 		w.mu.Lock()
@@ -44,8 +44,9 @@ func (w *world) takeAllMachines() {
 		w.mu.Unlock()
 		for _, m := range all {
 			m.notice(30 * time.Second)
+			sleep(w.ctx, w.pace/2) // notices do not arrive at the same instant
 		}
-		w.until("all machines are gone", time.Minute, func() bool {
+		w.until("all machines have left before their notice ends", 25*time.Second, func() bool {
 			return !slices.ContainsFunc(all, func(m *machine) bool { return !m.hasLeft() })
 		})
 		sleep(w.ctx, time.Second)
