@@ -96,7 +96,7 @@ var Methods = []Method{
 		Name: "feature", Use: "quick tasks, few resources",
 		Summary: "the model stays frozen; a small classifier is fitted to its embeddings, " +
 			"or a language model's output layer is trained",
-		LearningRate: 1e-3, MaxRate: 3e-3, Fitted: true, fullModel: true,
+		LearningRate: 3e-4, MaxRate: 1e-3, Fitted: true, fullModel: true,
 		otherRate: &otherRate{rate: 1, applies: func(s Spec) bool { return s.TaskType.HasHead() }}, // not used, but part of the identity
 		section:   "feature", settings: &Feature{},
 	},

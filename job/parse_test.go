@@ -103,9 +103,9 @@ func TestParseMethodSections(t *testing.T) {
 		},
 		{"method: ia3", Spec{IA3: &IA3{}, LearningRate: 1e-3}},
 		{"method: bitfit", Spec{LearningRate: 5e-4}},
-		{"method: feature", Spec{Feature: &Feature{}, LearningRate: 1e-3}},
+		{"method: feature", Spec{Feature: &Feature{}, LearningRate: 3e-4}},
 		{"method: feature\ntask_type: seq_cls", Spec{Feature: &Feature{}, LearningRate: 1}},
-		{"method: feature\nfeature: {pooling: cls}", Spec{Feature: &Feature{Pooling: "cls"}, LearningRate: 1e-3}},
+		{"method: feature\nfeature: {pooling: cls}", Spec{Feature: &Feature{Pooling: "cls"}, LearningRate: 3e-4}},
 	} {
 		s, err := Parse("r.yaml", []byte("base_model: b\ndatasets: {path: x}\n"+tt.text+"\n"))
 		if err != nil {
