@@ -41,7 +41,7 @@ const (
 )
 
 // version is the version of run.json.
-const version = 1
+const version = 2
 
 // Run is a run and its directory.
 type Run struct {
