@@ -102,15 +102,17 @@ func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus,
 
 // kind returns what the model can do, now that it has its task.
 func (r reader) kind() guess.Base {
-	switch {
-	case r.task.Output() == job.TargetTokens:
+	switch r.task.Output() {
+	case job.TargetTokens:
 		return guess.EncoderDecoder
-	case !r.task.Generates():
-		return guess.Encoder
-	case r.input.IsChat() || r.input.Dataset == nil && r.hasChatTemplate:
-		return guess.ChatModel
+	case job.NextTokens:
+		if r.input.IsChat() || r.input.Dataset == nil && r.hasChatTemplate {
+			return guess.ChatModel
+		}
+		return guess.Decoder
+	case job.MaskedTokens, job.OneClass, job.ClassSet, job.TokenClasses, job.Number:
 	}
-	return guess.Decoder
+	return guess.Encoder
 }
 
 // taskOf returns the task of the data, and an error if that is not the model's.

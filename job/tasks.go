@@ -63,8 +63,10 @@ type taskRow struct {
 	// keys are those of taskKeys that a recipe for the task may set.
 	keys []string
 	// excessLength is the default of excess_length_strategy. The start of a long text is enough to predict its class,
-	// but half an answer would teach the model to stop half way. "": a long text is split into several examples.
+	// but half an answer would teach the model to stop half way.
 	excessLength string
+	// splits means that a long text is split into several examples by default. Then excessLength is "".
+	splits bool
 	// metrics are the keys of its scores in package metrics. Models are usually compared by the first.
 	metrics []string
 	hf      HFNames
@@ -88,6 +90,7 @@ var tasks = []taskRow{
 		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
 		output:  MaskedTokens,
 		keys:    []string{"mlm_probability", "excess_length_strategy"},
+		splits:  true,
 		metrics: []string{"loss", "perplexity"},
 		hf:      HFNames{Class: "ForMaskedLM", Pipeline: "fill-mask"},
 	},
@@ -121,6 +124,7 @@ var tasks = []taskRow{
 		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
 		output:  TokenClasses,
 		keys:    []string{"labels", "token_dropout"},
+		splits:  true,
 		metrics: []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
 		hf:      HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
 		linear:  Logistic,
@@ -193,7 +197,7 @@ func (t Task) Code() uint32 { return t.row().code }
 func (t Task) Accepts(key string) bool { return slices.Contains(t.row().keys, key) }
 
 // SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.
-func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.row().excessLength == "" }
+func (t Task) SplitsLongTexts() bool { return t.row().splits }
 
 // Metrics returns the keys of the scores that the task can have, the usual one first.
 func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
@@ -205,7 +209,7 @@ func (t Task) HF() HFNames { return t.row().hf }
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
 // traits are what several outputs have in common.
-type traits struct{ generates, hasHead, hasClasses, perText bool }
+type traits struct{ generates, hasHead, hasClasses, hasLabelLists, perText bool }
 
 func (o Output) traits() traits {
 	switch o {
@@ -213,10 +217,12 @@ func (o Output) traits() traits {
 		return traits{generates: true}
 	case MaskedTokens:
 		return traits{}
-	case OneClass, ClassSet:
+	case OneClass:
 		return traits{hasHead: true, hasClasses: true, perText: true}
+	case ClassSet:
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, perText: true}
 	case TokenClasses:
-		return traits{hasHead: true, hasClasses: true}
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true}
 	case Number:
 		return traits{hasHead: true, perText: true}
 	}
@@ -233,7 +239,7 @@ func (t Task) HasHead() bool { return t.Output().traits().hasHead }
 func (t Task) HasClasses() bool { return t.Output().traits().hasClasses }
 
 // HasLabelLists reports whether an example has a list of classes: for the text, or one for each word.
-func (t Task) HasLabelLists() bool { return t.HasClasses() && t.Output() != OneClass }
+func (t Task) HasLabelLists() bool { return t.Output().traits().hasLabelLists }
 
 // PerText reports whether the model makes one prediction for a whole text, so that the loss is a mean over examples.
 // Otherwise it is a mean over tokens.

@@ -114,12 +114,20 @@ func (t task) checkTargets(in shard.Batch) error {
 		return fmt.Errorf("a batch of %d rows has %d targets", in.Rows, len(in.Targets))
 	}
 	for r, target := range in.Targets {
-		switch value := math.Float32frombits(uint32(target)); {
-		case target == nn.IgnoreIndex:
-		case t.name.Output() == job.Number && value-value != 0:
-			return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
-		case t.name.Output() == job.OneClass && (target < 0 || int(target) >= t.outputs):
-			return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
+		if target == nn.IgnoreIndex {
+			continue
+		}
+		switch t.name.Output() {
+		case job.Number:
+			value := math.Float32frombits(uint32(target))
+			if value-value != 0 {
+				return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
+			}
+		case job.OneClass:
+			if target < 0 || int(target) >= t.outputs {
+				return fmt.Errorf("the target of row %d is class %d; there are %d classes", r, target, t.outputs)
+			}
+		case job.ClassSet, job.TokenClasses, job.NextTokens, job.MaskedTokens, job.TargetTokens: // they have no single target for a row
 		}
 	}
 	return nil

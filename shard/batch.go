@@ -121,12 +121,17 @@ func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 // Predicted returns the number of predictions that have a loss: tokens, or rows for a task that is PerText. A row's first
 // token is not predicted as a next token, because there is none before it.
 func (b *Batch) Predicted() int64 {
-	if b.Task.Output() == job.ClassSet {
+	predictsFirst := true
+	switch b.Task.Output() {
+	case job.ClassSet:
 		return int64(b.Real)
+	case job.NextTokens:
+		predictsFirst = false
+	case job.MaskedTokens, job.TargetTokens, job.OneClass, job.TokenClasses, job.Number:
 	}
 	var n int64
 	for i, label := range b.Labels {
-		if label != Ignore && (b.Task.Output() != job.NextTokens || i%b.Len != 0) {
+		if label != Ignore && (predictsFirst || i%b.Len != 0) {
 			n++
 		}
 	}

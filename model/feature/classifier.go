@@ -304,14 +304,20 @@ func Load(dir string) (*Classifier, error) {
 
 // read reads the weights.
 func (c *Classifier) read(files *safetensors.Dir) error {
-	shapes, outputs := map[string][]int{}, 1
+	shapes := map[string][]int{}
 	for _, t := range files.Tensors() {
 		shapes[t.Name] = t.Shape
 	}
-	if c.Task.Output() == job.ClassSet {
+	outputs := 0
+	switch c.Task.Output() {
+	case job.Number:
+		outputs = 1
+	case job.ClassSet:
 		outputs = len(c.Labels)
-	} else if c.Task.Output() != job.Number {
+	case job.OneClass, job.TokenClasses:
 		outputs = linear.Outputs(len(c.Labels))
+	case job.NextTokens, job.MaskedTokens, job.TargetTokens:
+		return fmt.Errorf("task %s has no linear classifier", c.Task)
 	}
 	shape := shapes["output.weight"]
 	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
