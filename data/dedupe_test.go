@@ -98,7 +98,7 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 // The split never holds out the last example of a class.
 func TestSplitKeepsAllClasses(t *testing.T) {
 	for seed := range uint64(50) {
-		examples := labelled("a", "a", "a", "a", "b", "c", "c")
+		examples := labeled("a", "a", "a", "a", "b", "c", "c")
 		for i := range examples {
 			examples[i].Group = string(rune('a' + i))
 		}
@@ -115,7 +115,7 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 			t.Errorf("seed %d: %v left, %d held out", seed, left, countValidation(examples))
 		}
 	}
-	examples := labelled("a", "b")
+	examples := labeled("a", "b")
 	examples[1].Group = "other"
 	if err := Split(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
 		t.Errorf("err = %v; want one about classes", err)

@@ -49,7 +49,7 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 	}
 	var got []string
 	for _, row := range rows[:report.Train] {
-		got = append(got, textOf(labelledWords(tok, row, []string{"O", "B", "I"})))
+		got = append(got, textOf(labeledWords(tok, row, []string{"O", "B", "I"})))
 	}
 	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 ||
 		report.Labels[1] != (LabelCount{"B-X", 2, 2}) {

@@ -13,25 +13,25 @@ import (
 	"carillon/shard"
 )
 
-// unlabelled is the number with which many datasets, such as SNLI, mark examples without a label.
-const unlabelled = "-1"
+// unlabeled is the number with which many datasets, such as SNLI, mark examples without a label.
+const unlabeled = "-1"
 
-// dropUnlabelled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
+// dropUnlabeled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
 // are the numbers 0, 1, 2 and so on. With 0 and 1 alone, -1 may as well be a class, such as a negative opinion.
 // It returns how many it has removed, and whether -1 stays because of that doubt.
-func (s *exampleSet) dropUnlabelled(labels []string) (removed int, inDoubt bool) {
+func (s *exampleSet) dropUnlabeled(labels []string) (removed int, inDoubt bool) {
 	found := s.classes()
-	if !found[unlabelled] || slices.Contains(labels, unlabelled) {
+	if !found[unlabeled] || slices.Contains(labels, unlabeled) {
 		return 0, false
 	}
-	delete(found, unlabelled)
+	delete(found, unlabeled)
 	switch numbered := areNumbered(found, len(found)); {
 	case len(labels) == 0 && numbered && len(found) == 2:
 		return 0, true
 	case len(labels) == 0 && (!numbered || len(found) < 3):
 		return 0, false
 	}
-	return s.countAndDrop(true, func(x schema.Example) bool { return x.Label == unlabelled }), false
+	return s.countAndDrop(true, func(x schema.Example) bool { return x.Label == unlabeled }), false
 }
 
 // classes returns the set of the examples' Label.

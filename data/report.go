@@ -49,8 +49,8 @@ type Report struct {
 	SplitChats         int    // conversations that became several examples
 	Divided            int    // lists of words longer than sequence_len, which became several examples
 	WithoutLabels      int    // training examples that have none of the labels
-	Unlabelled         int    // examples with the label -1, dropped
-	MaybeUnlabelled    bool   // the labels are -1, 0 and 1
+	Unlabeled          int    // examples with the label -1, dropped
+	MaybeUnlabeled     bool   // the labels are -1, 0 and 1
 
 	Swapped Swapped
 
@@ -149,7 +149,7 @@ func (r Report) lines() [][2]string {
 	changes := [][2]string{
 		{"balance_by", r.Reweighed},
 		{"too long", r.tooLongLine()},
-		{"no label", countedIfAny(r.Unlabelled, "example", "with the label -1 dropped")},
+		{"no label", countedIfAny(r.Unlabeled, "example", "with the label -1 dropped")},
 		{"split", countedIfAny(r.SplitChats, "conversation",
 			"became several examples, because the chat template changes an answer once others follow")},
 		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
@@ -298,7 +298,7 @@ func percent(n, of int) string {
 
 // Removed returns the number of records and examples that are used for neither training nor validation, for whatever reason.
 func (r Report) Removed() int {
-	n := r.Dropped + r.Unusable + r.Unlabelled
+	n := r.Dropped + r.Unusable + r.Unlabeled
 	for _, s := range r.Sources {
 		n += s.BadRows + len(s.Incomplete)
 	}

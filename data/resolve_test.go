@@ -11,8 +11,8 @@ import (
 	"carillon/job"
 )
 
-// labelled returns one example for each label. Those after "|" are held out.
-func labelled(labels ...string) []schema.Example {
+// labeled returns one example for each label. Those after "|" are held out.
+func labeled(labels ...string) []schema.Example {
 	var out []schema.Example
 	held := false
 	for _, l := range labels {
@@ -55,18 +55,18 @@ func TestResolve(t *testing.T) {
 		},
 		{"numbers", []schema.Example{{Type: schema.TypeRegression, Value: 2}}, job.Spec{}, false,
 			job.Spec{TaskType: job.Regression, ExcessLengthStrategy: "truncate"}},
-		{"names are sorted", labelled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
+		{"names are sorted", labeled("pos", "neg", "10", "9", "pos"), job.Spec{ExcessLengthStrategy: "drop"}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"10", "9", "neg", "pos"}, ExcessLengthStrategy: "drop"}},
-		{"numbers are sorted by size", labelled("10", "9", "-1", "|", "9"), job.Spec{}, false,
+		{"numbers are sorted by size", labeled("10", "9", "-1", "|", "9"), job.Spec{}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"-1", "9", "10"}, ExcessLengthStrategy: "truncate"}},
-		{"labels of the recipe keep their order, and may be more", labelled("a", "b"), job.Spec{Labels: []string{"c", "b", "a"}}, false,
+		{"labels of the recipe keep their order, and may be more", labeled("a", "b"), job.Spec{Labels: []string{"c", "b", "a"}}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"c", "b", "a"}, ExcessLengthStrategy: "truncate"}},
-		{"weights", labelled("a", "a", "a", "b", "|", "b"), job.Spec{Balance: "weights"}, false,
+		{"weights", labeled("a", "a", "a", "b", "|", "b"), job.Spec{Balance: "weights"}, false,
 			job.Spec{
 				TaskType: job.SeqCls, Balance: "weights", Labels: []string{"a", "b"}, ClassWeights: []float64{4. / 6, 2},
 				ExcessLengthStrategy: "truncate",
 			}},
-		{"weights of the recipe", labelled("a", "b"), job.Spec{ClassWeights: []float64{1, 3}}, false,
+		{"weights of the recipe", labeled("a", "b"), job.Spec{ClassWeights: []float64{1, 3}}, false,
 			job.Spec{TaskType: job.SeqCls, Labels: []string{"a", "b"}, ClassWeights: []float64{1, 3}, ExcessLengthStrategy: "truncate"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -93,8 +93,8 @@ func TestResolveRefuses(t *testing.T) {
 		encoderDecoder bool
 		want           string
 	}{
-		{append(labelled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
-		{labelled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
+		{append(labeled("a", "b"), completion("a", "b")), job.Spec{}, false, "two tasks: seq_cls at x.csv:a, causal_lm at x.jsonl:7"},
+		{labeled("a", "b"), job.Spec{}, true, "x.csv:a is of type classification"},
 		{[]schema.Example{completion("a", "b")}, job.Spec{TaskType: job.SeqCls}, false, "task_type: seq_cls; the data is for causal_lm"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false,
@@ -105,7 +105,7 @@ func TestResolveRefuses(t *testing.T) {
 			"labels: [a] is not supported with task_type causal_lm",
 		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{MaxTargetLength: 4}, false, "max_target_length: 4"},
-		{labelled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
+		{labeled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{ChatTemplate: "chatml"}, false,
 			"chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none",
@@ -115,7 +115,7 @@ func TestResolveRefuses(t *testing.T) {
 			[]schema.Example{completion("a", "b")}, job.Spec{SourcePrefix: "sum: "}, false,
 			`source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`,
 		},
-		{labelled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
+		{labeled("a", "b"), job.Spec{TrainOnInputs: true}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
 		{
 			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: job.MaskedLM}, false,
 			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
@@ -130,17 +130,17 @@ func TestResolveRefuses(t *testing.T) {
 		},
 		{[]schema.Example{text("a")}, job.Spec{SplitBy: "author"}, false, "split_by: author; it only matters for val_set_size, which is 0"},
 		{[]schema.Example{text("a")}, job.Spec{RemoveOverlap: true}, false, "remove_overlap: true; there is no validation set"},
-		{labelled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
+		{labeled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
 		{
-			labelled("a", "b", "|", "c"), job.Spec{}, false,
+			labeled("a", "b", "|", "c"), job.Spec{}, false,
 			`x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`,
 		},
 		{
-			labelled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false,
+			labeled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false,
 			`labels: ["a" "c"]; expected "b" too, the label of 2 training examples`,
 		},
-		{labelled("a", "b"), job.Spec{Labels: []string{"a", "b", "c"}, Balance: "weights"}, false, `no training example has the label "c"`},
-		{labelled("a", "b"), job.Spec{ClassWeights: []float64{1}}, false, `1 weights for the 2 labels ["a" "b"]`},
+		{labeled("a", "b"), job.Spec{Labels: []string{"a", "b", "c"}, Balance: "weights"}, false, `no training example has the label "c"`},
+		{labeled("a", "b"), job.Spec{ClassWeights: []float64{1}}, false, `1 weights for the 2 labels ["a" "b"]`},
 	} {
 		_, err := (&Corpus{examples: tt.examples}).Resolve(tt.spec, tt.encoderDecoder)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -23,7 +23,7 @@ func encodeLabelSet(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExa
 		return tokenizedExample{}, err
 	}
 	slices.Sort(ids)
-	return t.tokenizeLabelled(x, ids)
+	return t.tokenizeLabeled(x, ids)
 }
 
 func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {

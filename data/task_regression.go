@@ -21,7 +21,7 @@ var numberEncoder = encoder{
 }
 
 func encodeNumber(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	return t.tokenizeLabelled(x, []int32{int32(math.Float32bits(float32(x.Value)))})
+	return t.tokenizeLabeled(x, []int32{int32(math.Float32bits(float32(x.Value)))})
 }
 
 func countNumber(r *Report, x schema.Example, _ tokenizedExample) {

@@ -21,10 +21,10 @@ var _ = addEncoder(job.SeqCls, encoder{
 
 // resolveClasses fills in labels and class_weights.
 func resolveClasses(c *Corpus, spec job.Spec) (job.Spec, error) {
-	removed, inDoubt := c.examples.dropUnlabelled(spec.Labels)
-	removedReplayed, _ := c.replayed.dropUnlabelled(spec.Labels)
-	c.report.Unlabelled += removed + removedReplayed
-	c.report.MaybeUnlabelled = c.report.MaybeUnlabelled || inDoubt
+	removed, inDoubt := c.examples.dropUnlabeled(spec.Labels)
+	removedReplayed, _ := c.replayed.dropUnlabeled(spec.Labels)
+	c.report.Unlabeled += removed + removedReplayed
+	c.report.MaybeUnlabeled = c.report.MaybeUnlabeled || inDoubt
 	c.NameClasses(spec.Labels)
 	c.replayed.nameClasses(spec.Labels)
 	counts := c.replayedClasses(spec)
@@ -117,7 +117,7 @@ func encodeClass(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExampl
 	if err != nil {
 		return tokenizedExample{}, err
 	}
-	return t.tokenizeLabelled(x, ids)
+	return t.tokenizeLabeled(x, ids)
 }
 
 func describeClasses(r Report) description {
@@ -129,7 +129,7 @@ func describeClasses(r Report) description {
 	if few, many := r.extremes(); many.Train > 10*few.Train && r.Balance == "none" {
 		d.warn("class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	}
-	if r.MaybeUnlabelled {
+	if r.MaybeUnlabeled {
 		d.warn(`the label -1 counts as a class; if it means that there is no label, set labels: ["0", "1"]`)
 	}
 	return d

@@ -17,7 +17,7 @@ var _ = addEncoder(job.TokenCls, encoder{
 	resolve:  resolveLabelLists,
 	encode:   encodeWords,
 	count:    countWords,
-	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labelledWords(t.tok, p.Example, t.spec.Labels) },
+	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labeledWords(t.tok, p.Example, t.spec.Labels) },
 	describe: describeWords,
 })
 
@@ -99,8 +99,8 @@ func countWords(r *Report, x schema.Example, tokenized tokenizedExample) {
 	countClasses(r, x, tokenized)
 }
 
-// labelledWords returns the words of a row for token_cls, each followed by a slash and its label.
-func labelledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
+// labeledWords returns the words of a row for token_cls, each followed by a slash and its label.
+func labeledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
 	starts := WordStarts(x)
 	for i, from := range starts {
 		to := len(x.Tokens)

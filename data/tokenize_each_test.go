@@ -35,7 +35,7 @@ func TestTokenizeEachSplitsLongTexts(t *testing.T) {
 }
 
 func TestTokenizeEachRefusesRecordsOfAnotherTask(t *testing.T) {
-	_, err := TokenizeEach(t.Context(), labelled("a"), job.Spec{TaskType: job.CausalLM}, byteTokenizer(t, end), 8)
+	_, err := TokenizeEach(t.Context(), labeled("a"), job.Spec{TaskType: job.CausalLM}, byteTokenizer(t, end), 8)
 	if want := "x.csv:a: task_type causal_lm cannot use a record of type classification"; err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %q", err, want)
 	}

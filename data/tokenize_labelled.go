@@ -9,8 +9,8 @@ import (
 	"carillon/shard"
 )
 
-// tokenizeLabelled tokenizes one or two texts that have labels as a whole. Of two long texts the longer one is truncated first.
-func (t *exampleTokenizer) tokenizeLabelled(x schema.Example, labels []int32) (tokenizedExample, error) {
+// tokenizeLabeled tokenizes one or two texts that have labels as a whole. Of two long texts the longer one is truncated first.
+func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (tokenizedExample, error) {
 	texts := t.encodeTexts(x.Text, x.Text2)
 	out := tokenizedExample{fullLen: texts.len()}
 	var err error

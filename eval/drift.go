@@ -102,7 +102,7 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 			o.Tokens += len(row.labels)
 			o.Bytes += len(l.network.Tokenizer().DecodeText(row.labels))
 		}
-		o.Prediction.TextCut = tokens[i].Cut || len(rows) > 0
+		o.Prediction.TextTruncated = tokens[i].Cut || len(rows) > 0
 	}
 }
 

@@ -92,7 +92,7 @@ func newOutcomes(d *Data) []Outcome {
 // measured them either.
 func (d *Data) dropTruncated(r *Result) {
 	for _, o := range r.measured() {
-		if o.Prediction.TextCut && d.spec.ExcessLengthStrategy == "drop" && d.spec.TaskType != "" {
+		if o.Prediction.TextTruncated && d.spec.ExcessLengthStrategy == "drop" && d.spec.TaskType != "" {
 			*o = Outcome{Example: o.Example, LeftOut: "too long, and excess_length_strategy is drop"}
 		}
 	}
@@ -106,7 +106,7 @@ func (m *Model) forData(d *Data) (*Model, error) {
 	asked := *m
 	task, otherTask := m.reader().taskOf(d)
 	switch {
-	case task != m.Task && m.Whole && d.spec.TaskType != "": // a recipe's base model, before its training
+	case task != m.Task && m.IsFull && d.spec.TaskType != "": // a recipe's base model, before its training
 		untrained, err := m.network.Alone(task, d.spec.Labels)
 		if err != nil {
 			return nil, err

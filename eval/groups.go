@@ -97,7 +97,7 @@ const CutMark = " [cut]"
 
 // MarkedAnswer returns the answer for display.
 func (p Prediction) MarkedAnswer() string {
-	if p.AnswerCut {
+	if p.AnswerTruncated {
 		return p.Answer + CutMark
 	}
 	return p.Answer

@@ -64,7 +64,7 @@ func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ 
 			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
 		}
 		all[i] = headScorerOf(m.Task).decode(inputs[i], row, m.Labels)
-		all[i].TextCut = cut[i]
+		all[i].TextTruncated = cut[i]
 	}
 	return all, err
 }

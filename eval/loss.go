@@ -99,7 +99,7 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
 	for i, o := range outcomes {
 		l.env.Progress("evaluating", i, len(outcomes))
-		o.LeftOut, o.Prediction.TextCut = tokens[i].LeftOut, tokens[i].Cut
+		o.LeftOut, o.Prediction.TextTruncated = tokens[i].LeftOut, tokens[i].Cut
 		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, target) })
 	}
 	return g.Wait()

@@ -21,7 +21,7 @@ import (
 type Model struct {
 	Name     string          // as the user has named it
 	Dir      string          // its files
-	Whole    bool            // it is a full model, not an adapter or a classifier
+	IsFull   bool            // it is a full model, not an adapter or a classifier
 	BaseName string          // the model that it was trained from; "": none, or unknown
 	BaseBits int             // the bits to which that model is quantized here; 0: it is not
 	Task     job.Task        // a recipe's task_type
@@ -56,7 +56,7 @@ func (m *Model) use(network *infer.Model) {
 }
 
 // IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
-func (m *Model) IsAdapter() bool { return m.network != nil && !m.Whole }
+func (m *Model) IsAdapter() bool { return m.network != nil && !m.IsFull }
 
 // Close frees the model, and all that were opened with it.
 func (m *Model) Close() error { return m.loader.close() }
@@ -98,7 +98,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	base := &Model{Name: infer.BaseName, Whole: true, loader: m.loader}
+	base := &Model{Name: infer.BaseName, IsFull: true, loader: m.loader}
 	base.use(alone)
 	return base, nil
 }

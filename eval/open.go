@@ -206,7 +206,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	}
 	m.use(alone)
 	name, bits, err := export.ReadBase(m.Dir)
-	m.Whole, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
+	m.IsFull, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
 	if bits > 0 {
 		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
 	}

@@ -22,9 +22,9 @@ type Prediction struct {
 	Value         float64   // a regression's number
 	Answer        string    // a language model's text
 
-	LeftOut   string // why there is no prediction: the text is empty, for instance; the other fields are empty then
-	TextCut   bool   // the text was too long, and was truncated
-	AnswerCut bool   // the answer has reached the length limit
+	LeftOut         string // why there is no prediction: the text is empty, for instance; the other fields are empty then
+	TextTruncated   bool   // the text was too long, and was truncated
+	AnswerTruncated bool   // the answer has reached the length limit
 
 	outputs []float64
 }
@@ -105,7 +105,7 @@ func (m *Model) answer(ctx context.Context, requests []infer.Request, config inf
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
 	for i, a := range answers {
-		all[i] = Prediction{Answer: m.trimAnswer(a.Text), TextCut: a.PromptCut, AnswerCut: a.Cut}
+		all[i] = Prediction{Answer: m.trimAnswer(a.Text), TextTruncated: a.PromptCut, AnswerTruncated: a.Cut}
 	}
 	return all, err
 }

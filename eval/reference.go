@@ -138,7 +138,7 @@ func (m *Model) Backend() string {
 // BaseSHA256 returns the base hash of the model that an adapter or a classifier runs on; "" if it needs none.
 func (m *Model) BaseSHA256() (string, error) {
 	bases := slices.Collect(maps.Values(m.loader.bases))
-	if m.Whole || len(bases) == 0 {
+	if m.IsFull || len(bases) == 0 {
 		return "", nil
 	}
 	sum, err := bases[0].Weights().Hash() // adapters that are opened together have one

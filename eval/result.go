@@ -81,7 +81,7 @@ func (r *Result) count(s *metrics.Scores) {
 			continue
 		}
 		s.Examples++
-		if o.Prediction.TextCut {
+		if o.Prediction.TextTruncated {
 			s.Cut++
 		}
 	}

@@ -40,7 +40,7 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 			_, _, reference, _ := o.Example.Question()
 			references[i] = append(references[i], reference)
 		}
-		if first.Prediction.AnswerCut {
+		if first.Prediction.AnswerTruncated {
 			s.CutAnswers++
 		}
 	}
@@ -92,7 +92,7 @@ func evaluateAnswers(ctx context.Context, m *Model, r *Result, o Options) error 
 	}
 	for i, p := range predictions {
 		for _, out := range askers[i] {
-			out.Answered, out.Prediction.Answer, out.Prediction.AnswerCut = true, p.Answer, p.AnswerCut
+			out.Answered, out.Prediction.Answer, out.Prediction.AnswerTruncated = true, p.Answer, p.AnswerTruncated
 		}
 	}
 	return err

@@ -66,10 +66,10 @@ func (p Prediction) fields(task job.Task, labels []string) (all []newField) {
 		return []newField{{"left_out", p.LeftOut}}
 	}
 	all = scorerOf(task).fields(p, labels)
-	if p.TextCut {
+	if p.TextTruncated {
 		all = append(all, newField{"text_cut", true})
 	}
-	if p.AnswerCut {
+	if p.AnswerTruncated {
 		all = append(all, newField{"answer_cut", true})
 	}
 	return all

@@ -34,7 +34,7 @@ type Family struct {
 	parse func(config []byte) (Architecture, error)
 }
 
-// ByModelType is the only list of model families. The keys are the model_type of config.json.
+// ByModelType lists the model families. The keys are the model_type of config.json.
 var ByModelType = map[string]Family{
 	"bert":        {"Bert", append(encoders, "ForPreTraining"), "bert.", "BertTokenizer", parser(bert.ParseConfig)},
 	"roberta":     {"Roberta", encoders, "roberta.", "RobertaTokenizer", parser(bert.ParseConfig)},

@@ -82,7 +82,7 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
 
 // openStart opens the model that training started from. It is nil if that had no head for the task.
 func (e *evaluator) openStart(ctx context.Context, m *eval.Model) (start *eval.Model, err error) {
-	if m.Whole {
+	if m.IsFull {
 		if err := e.checkRoom(2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
 		}
@@ -146,7 +146,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *eval.Model, watches []*eva
 	if err != nil || len(states) == 0 {
 		return err
 	}
-	if err := e.checkRoom(3); err != nil && m.Whole {
+	if err := e.checkRoom(3); err != nil && m.IsFull {
 		return fmt.Errorf("with its base and an earlier state %w", err)
 	}
 	curves := make([][]run.Drift, len(watches))

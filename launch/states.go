@@ -39,7 +39,7 @@ func (t *training) withState(ctx context.Context, state checkpoint.Manifest, bes
 	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
 		return err
 	}
-	if beside != nil && !beside.Whole {
+	if beside != nil && !beside.IsFull {
 		m, err := beside.OpenBeside(ctx, dir)
 		if err != nil {
 			return err

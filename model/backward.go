@@ -73,7 +73,7 @@ func (b *Backward) runForward() (err error) {
 
 // Next computes the gradient of the next part. It is the sum of the pieces that add gets, each with its index in
 // the part. Pieces lie in the engine's memory, so add may not keep them. Next returns the loss of the
-// batch, summed over its labelled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
+// batch, summed over its labeled tokens (for a classifier, over its rows). The loss terms add to the gradient only.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
 	from := b.session.trainables.parts[b.parts-1].from
 	return b.nextOfAll(b.session.toHost(func(at int, piece []float32) { add(at-from, piece) }))

@@ -68,7 +68,7 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 func driftNode(logits *Node, in runNodes) *Node {
 	sums := []*Node{
 		objectives.CrossEntropy(logits, in.labels, nil), objectives.CrossEntropy(in.baseLogits, in.labels, nil),
-		objectives.SumLabelled(objectives.KL(logits, in.baseLogits), in.labels),
+		objectives.SumLabeled(objectives.KL(logits, in.baseLogits), in.labels),
 	}
 	return Stack(sums, 0)
 }

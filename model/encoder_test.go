@@ -76,7 +76,7 @@ var maskedBatch = shard.Batch{
 	Labels: []int32{-100, -100, 7, -100, 5, -100, -100, 8, 19, -100, -100, -100},
 }
 
-// A masked LM's loss is that of each labelled token itself, given all the others.
+// A masked LM's loss is that of each labeled token itself, given all the others.
 func TestMaskedLMLoss(t *testing.T) {
 	for name, config := range maskedConfigs {
 		s := newMaskedLM(t, config)

@@ -21,21 +21,21 @@ func classLoss(in Inputs) *Node { return CrossEntropy(in.Outputs, in.Targets, in
 // CrossEntropy returns the summed cross-entropy, each term times the weight of its class:
 // logits [..., C], target int32 [...], weights [C] or nil for none.
 func CrossEntropy(logits, target *Node, weights []float32) *Node {
-	nll, labelled := negativeLogLikelihood(logits, target)
+	nll, labeled := negativeLogLikelihood(logits, target)
 	if weights != nil {
 		nll = Mul(nll, Gather(Const(logits.Graph(), weights), ExpandDims(Max(target, ZerosLike(target)), -1)))
 	}
-	return ReduceAllSum(Where(labelled, nll, ZerosLike(nll)))
+	return ReduceAllSum(Where(labeled, nll, ZerosLike(nll)))
 }
 
 // negativeLogLikelihood returns the negative log-likelihood [...] of each class under logits [...,
 // C], and which classes are labels (not IgnoreIndex).
-func negativeLogLikelihood(logits, class *Node) (nll, labelled *Node) {
+func negativeLogLikelihood(logits, class *Node) (nll, labeled *Node) {
 	g, dims := logits.Graph(), logits.Shape().Dimensions
 	z := Sub(logits, StopGradient(ReduceAndKeep(logits, ReduceMax, -1)))
 	lse := Log(ReduceSum(Exp(z), -1))
 	classes := Iota(g, shapes.Make(dtypes.Int32, dims...), len(dims)-1)
 	picked := ReduceSum(Where(Equal(classes, ExpandDims(class, -1)), z, ZerosLike(z)), -1)
-	labelled = GreaterOrEqual(class, ScalarZero(g, dtypes.Int32))
-	return Sub(lse, picked), labelled
+	labeled = GreaterOrEqual(class, ScalarZero(g, dtypes.Int32))
+	return Sub(lse, picked), labeled
 }

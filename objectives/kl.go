@@ -17,7 +17,7 @@ func logProbabilities(logits *Node) *Node {
 	return Sub(z, Log(ReduceAndKeep(Exp(z), ReduceSum, -1)))
 }
 
-// SumLabelled returns the sum of the losses [...] whose label, int32 [...], is not IgnoreIndex.
-func SumLabelled(losses, labels *Node) *Node {
+// SumLabeled returns the sum of the losses [...] whose label, int32 [...], is not IgnoreIndex.
+func SumLabeled(losses, labels *Node) *Node {
 	return ReduceAllSum(Where(GreaterOrEqual(labels, ZerosLike(labels)), losses, ZerosLike(losses)))
 }

@@ -41,7 +41,7 @@ of the base model, if it is statistically significant. Findings do not change th
 change. The file of --swap has a list on each line, of interchangeable words or phrases,
 such as "he, she". "carillon train --swap" trains on copies with the same lists.`,
 		Example: `  carillon audit runs/tickets --by town --report audit.html
-  carillon audit runs/tickets labelled.csv --swap towns.txt
+  carillon audit runs/tickets labeled.csv --swap towns.txt
   carillon audit runs/hiring sentences.csv --by gender --pairs sentence_id --positive hire`,
 		Args: arguments(1, 2, "MODEL"),
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },

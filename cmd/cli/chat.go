@@ -147,6 +147,6 @@ func (c *conversation) answerWith(ctx context.Context, i int, said []carillon.Me
 		return err
 	}
 	c.said[i] = append(said, carillon.Message{Role: "assistant", Content: answers[0].Text})
-	_, err = fmt.Fprintln(c.out, carillon.Prediction{AnswerCut: answers[0].Cut}.MarkedAnswer())
+	_, err = fmt.Fprintln(c.out, carillon.Prediction{AnswerTruncated: answers[0].Cut}.MarkedAnswer())
 	return err
 }

@@ -55,7 +55,7 @@ and for answers copying the input and its first sentence.
 For several adapters of one base model pass --adapter NAME=DIR for each: the base model is loaded
 only once, and each adapter gets a line.`,
 		Example: `  carillon eval runs/mails --by country
-  carillon eval labelled.csv --adapter runs/mails --predictions predicted.csv
+  carillon eval labeled.csv --adapter runs/mails --predictions predicted.csv
   carillon eval general.txt --adapter runs/chats --with-base
   carillon eval general.txt --adapter runs/chats --kl
   carillon eval recipe.yaml --adapter lora=out/lora --adapter prefix=out/prefix`,

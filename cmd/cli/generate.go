@@ -178,7 +178,7 @@ func (f generateFlags) answer(cmd *cobra.Command, models *namedModels, lines []r
 	}
 	var all []carillon.Prediction
 	for i, a := range answers {
-		all = append(all, carillon.Prediction{TextCut: a.PromptCut, AnswerCut: a.Cut && f.MaxNewTokens == 0})
+		all = append(all, carillon.Prediction{TextTruncated: a.PromptCut, AnswerTruncated: a.Cut && f.MaxNewTokens == 0})
 		if stream {
 			a.Text = ""
 		}

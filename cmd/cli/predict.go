@@ -196,10 +196,10 @@ func reportCuts(cmd *cobra.Command, all []carillon.Prediction) {
 		if p.LeftOut != "" {
 			leftOut = append(leftOut, fmt.Sprintf("number %d: %s", i+1, p.LeftOut))
 		}
-		if p.TextCut {
+		if p.TextTruncated {
 			texts++
 		}
-		if p.AnswerCut {
+		if p.AnswerTruncated {
 			answers++
 		}
 	}

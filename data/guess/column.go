@@ -32,13 +32,13 @@ type Column struct {
 	values  map[float64]int // how often each number occurs
 	hasUnit bool            // they are amounts of money, or percentages
 
-	minusOnes  []int // the records with -1
-	unlabelled bool  // the column has 0 and 1, and -1 for the records without labels
+	minusOnes []int // the records with -1
+	unlabeled bool  // the column has 0 and 1, and -1 for the records without labels
 
 	items    map[string]int // of each item of the lists
 	lengths  []int          // of each record's list; 0 if it has none
 	whole    map[string]int // of each list, by its joined items
-	spans    bool           // an item is a labelled part of a text
+	spans    bool           // an item is a labeled part of a text
 	tagged   bool           // another column has a label for each word
 	nested   bool           // a value is binary, or a list of lists or objects
 	dayFirst bool           // 01/02/2024 is in February
@@ -193,7 +193,7 @@ func (c *Column) suits(typ string) bool {
 
 // isFlag reports whether the column has only 0 and 1, or false and true.
 func (c *Column) isFlag() bool {
-	return c.unlabelled || c.Kind == Class && c.fraction(func(cell string) bool {
+	return c.unlabeled || c.Kind == Class && c.fraction(func(cell string) bool {
 		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
 	}) == 1
 }

@@ -13,7 +13,7 @@ func (all columns) findFlags(rows int) {
 	}
 	signed := all.where(func(c *Column) bool { return c.hasOnly(-1, 0, 1) && c.values[0] > 0 && c.minusOnes != nil })
 	for _, c := range signed {
-		c.unlabelled = len(signed) > 1 &&
+		c.unlabeled = len(signed) > 1 &&
 			!slices.ContainsFunc(signed, func(other *Column) bool { return !slices.Equal(c.minusOnes, other.minusOnes) })
 	}
 }

@@ -103,7 +103,7 @@ func (c *Column) hasEntityTags() bool {
 	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(records.IsEntityTag) >= mostly
 }
 
-// isSpan reports whether an item is a labelled part of a text: [0, 6, "PER"], or an object with these.
+// isSpan reports whether an item is a labeled part of a text: [0, 6, "PER"], or an object with these.
 func isSpan(item any) bool {
 	if object, ok := item.(jinja.Dict); ok {
 		fields := object.Map()

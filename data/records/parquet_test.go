@@ -199,14 +199,14 @@ func TestParquetTimes(t *testing.T) {
 }
 
 func TestParquetNamesOfClasses(t *testing.T) {
-	type labelled struct {
+	type labeled struct {
 		Label int   `parquet:"label"`
 		Tags  []int `parquet:"tags,list"`
 		Old   []int `parquet:"old,list"`
 		Index int   `parquet:"__index_level_0__"`
 	}
 	const tags = `{"_type": "ClassLabel", "names": ["O", "B-PER"]}`
-	got, errs := fromParquet(t, []labelled{{1, []int{1, 0}, []int{1}, 7}, {-1, nil, nil, 9}}, parquet.KeyValueMetadata("huggingface",
+	got, errs := fromParquet(t, []labeled{{1, []int{1, 0}, []int{1}, 7}, {-1, nil, nil, 9}}, parquet.KeyValueMetadata("huggingface",
 		`{"info": {"features": {"label": {"_type": "ClassLabel", "names": ["pos", "neg"]}, "tags": {"_type": "List", "feature": `+tags+
 			`}, "old": [`+tags+`]}}}`))
 	want := []map[string]any{

@@ -75,8 +75,8 @@ func tickedColumns(columns []string, all []records.Record) []string {
 	return slices.DeleteFunc(ticked, func(column string) bool { return !has(column, true) })
 }
 
-// areUnlabelled reports whether all flags of a record are -1, as in the test data of Kaggle's toxic comments.
-func areUnlabelled(flags []any) bool {
+// areUnlabeled reports whether all flags of a record are -1, as in the test data of Kaggle's toxic comments.
+func areUnlabeled(flags []any) bool {
 	return len(flags) > 0 && !slices.ContainsFunc(flags, func(value any) bool { name, _ := className(value); return name != "-1" })
 }
 
@@ -140,7 +140,7 @@ func (p *rowParser) cell(name string) any {
 // flaggedLabels returns the labels that the record marks with 1, sorted, and those with 0.
 func (p *rowParser) flaggedLabels() (present, absent []string) {
 	values := p.flagValues()
-	if areUnlabelled(values) {
+	if areUnlabeled(values) {
 		p.lack("all labels are -1, expected 0 or 1")
 	}
 	for i, value := range values {

@@ -99,7 +99,7 @@ func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to 
 		}
 		for r, i := range batch {
 			row := vectors[r*len(vectors)/in.Rows:]
-			positions, _ := t.labelled(examples[i])
+			positions, _ := t.labeled(examples[i])
 			for _, at := range positions {
 				byExample[i] = append(byExample[i], row[at*width:][:width]...)
 			}
@@ -109,9 +109,9 @@ func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to 
 	return slices.Concat(byExample...), nil
 }
 
-// labelled returns which of an example's vectors have labels, and those labels: the text's only
+// labeled returns which of an example's vectors have labels, and those labels: the text's only
 // vector, or that of each word's first token.
-func (t *training) labelled(x shard.Example) (positions []int, labels [][]int32) {
+func (t *training) labeled(x shard.Example) (positions []int, labels [][]int32) {
 	if t.Spec.TaskType.PerText() {
 		return []int{0}, [][]int32{slices.Clone(x.Labels)}
 	}
@@ -127,7 +127,7 @@ func (t *training) labelled(x shard.Example) (positions []int, labels [][]int32)
 // targets returns the labels of each vector, as the shard has them.
 func (t *training) targets() (all [][]int32) {
 	for i := range t.Data.Len() {
-		_, labels := t.labelled(t.Data.Example(i))
+		_, labels := t.labeled(t.Data.Example(i))
 		all = append(all, labels...)
 	}
 	return all

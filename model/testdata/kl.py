@@ -1,7 +1,7 @@
 """Writes kl.json: PyTorch's loss and gradients of a task with the KL term, in float64.
 
 The tuned model is the base with sin(1), sin(2), ... / 10 added to each trained tensor. A gradient is stored as its
-length and its dot product with the same numbers. The objective is that of model/terms.go, times the task's tokens."""
+length and its dot product with the same numbers. The objective is that of model/auxloss.go, times the task's tokens."""
 import copy, json, os
 
 import peft, torch, transformers

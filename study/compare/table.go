@@ -93,8 +93,8 @@ type Table struct {
 	Advice         Advice   `json:"advice"`
 	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 
-	metric   metrics.Metric
-	labelled bool // an example has one label, so training counts examples and not tokens
+	metric  metrics.Metric
+	labeled bool // an example has one label, so training counts examples and not tokens
 }
 
 // Best returns the trained row with the best quality, if there is one.
@@ -109,13 +109,13 @@ func (t Table) Best() (best Row, ok bool) {
 func newTable(task job.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
 		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: task.Generates(), Warnings: warnings,
-		metric: m, labelled: task.PerText(),
+		metric: m, labeled: task.PerText(),
 	}
 }
 
 // speedUnit returns the unit of Row.TokensPerSecond.
 func (t Table) speedUnit() string {
-	if t.labelled {
+	if t.labeled {
 		return "examples/s"
 	}
 	return "tokens/s"

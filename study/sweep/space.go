@@ -16,7 +16,7 @@ type Dimension struct {
 	Key       string
 	Values    []string // nil: the range
 	Low, High float64
-	Whole     bool // the range has only integers
+	IsInteger bool // the range has only integers
 }
 
 // ParseDimension reads key=a,b,c or key=low..high. A value that is a list itself stands in brackets. A range has
@@ -42,7 +42,7 @@ func (d *Dimension) parseRange(low, high string) error {
 	var err1, err2 error
 	d.Low, err1 = strconv.ParseFloat(low, 64)
 	d.High, err2 = strconv.ParseFloat(high, 64)
-	d.Whole = strings.Trim(low+high, "0123456789") == ""
+	d.IsInteger = strings.Trim(low+high, "0123456789") == ""
 	if err1 != nil || err2 != nil || !(0 <= d.Low && d.Low < d.High && d.High < 1e15) {
 		return fmt.Errorf("%s=%s..%s: expected two numbers from 0, the lower one first, as in 1e-4..1e-2", d.Key, low, high)
 	}
@@ -84,7 +84,7 @@ func (d Dimension) at(place float64) string {
 		x, digits = d.Low*math.Pow(d.High/d.Low, place), 2
 	}
 	switch {
-	case d.Whole:
+	case d.IsInteger:
 		return strconv.FormatFloat(math.Round(x), 'f', 0, 64)
 	case place == 0:
 		x, digits = d.Low, -1
