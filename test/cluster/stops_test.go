@@ -24,7 +24,8 @@ func takeAway(c *chaos, machines []string) func() {
 		}
 		for _, name := range machines {
 			if p := c.running[name]; !p.ended(stopTime) {
-				c.t.Errorf("%s has not left within %v of SIGTERM; %s; the leader reports %+v", name, stopTime, p.diagnose(), c.cluster.status())
+				c.t.Errorf("%s has not left within %v of SIGTERM; %s; the leader reports %+v",
+					name, stopTime, p.diagnose(), c.cluster.status())
 			}
 		}
 	})
