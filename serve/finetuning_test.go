@@ -169,7 +169,7 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 		`"hyperparameters": {"n_epochs": 1}, "carillon": {"num_epochs": 2}`: "another parameter sets it",
 		`"suffix": "../x"`:                                                  "suffix",
 		`"model": "openai-community/gpt2"`:                                  "there is no model",
-		`"model": "ft:tiny:carillon::x:ckpt-step-2"`:                        "not tuned",
+		`"model": "ft:tiny:carillon::x:ckpt-step-2"`:                        "not fine-tuned",
 		`"carillon": {"lora_rank": 4}`:                                      "lora_rank",
 		`"carillon": {"nodes": 100}`:                                        "expected at most",
 		`"carillon": {"base_model": "/etc"}`:                                "carillon.base_model",

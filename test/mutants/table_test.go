@@ -77,7 +77,7 @@ var mutants = []mutant{
 		"cmp.Compare(h.Term, now.Term)) < 0", "0) < 0",
 		[]string{"checkpoint TestAPausedLeaderIsDeposed"}},
 	{"a-restore-starts-a-new-generation", "the generation stays", "checkpoint/recover.go",
-		"Generation: now.Generation + 1", "Generation: now.Generation",
+		"now.Generation + 1,", "now.Generation,",
 		[]string{"checkpoint TestNothingOlderFollowsARestore", lives}},
 	{"the-ledger-follows-head", "the leader ignores a restore", "cluster/leader/head.go",
 		"return head.Incarnation > uint64(j.Incarnation) || ", "return ",
