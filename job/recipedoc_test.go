@@ -67,7 +67,8 @@ func keyTables(t *testing.T) map[string]string {
 		alias += fmt.Sprintf("| `%s` | `%s` |\n", name, aliases[name])
 	}
 	tables["aliases"] = alias
-	tables["free"] = "`" + strings.Join(keysOutsideIdentity, "`, `") + "`\n"
+	free := slices.DeleteFunc(slices.Clone(keysOutsideIdentity), func(key string) bool { return key == "pause_after" }) // not a recipe key
+	tables["free"] = "`" + strings.Join(free, "`, `") + "`\n"
 	return tables
 }
 
