@@ -95,6 +95,7 @@ func (f evalFlags) run(cmd *cobra.Command, arg string) error {
 	if err != nil {
 		return err
 	}
+	warnOfGenerationFlags(cmd, env, results[0].Task)
 	for _, r := range results {
 		if err := f.print(cmd.OutOrStdout(), r, results); err != nil {
 			return err

@@ -34,7 +34,7 @@ var hints = []struct {
 	{is(carillon.ErrNoStore), "name it with --store"},
 	{is(carillon.ErrBadStore), "carillon store check says more"},
 	{is(carillon.ErrNoBase), "name it with --base"},
-	{is(carillon.ErrNoText), "use carillon predict"},
+	{is(carillon.ErrNoText), "use carillon predict or carillon eval"},
 	{is(export.ErrBaseMoved), "name it with --base"},
 	{is(run.ErrNoResult), "carillon train DIR --resume finishes it, and carillon export --run DIR writes its last checkpoint"},
 	{is(schema.ErrNoText), "name the column with --input"},

@@ -97,10 +97,10 @@ func (f *mergeFlags) locate(cmd *cobra.Command) (mergeFunc, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && noModel == nil && f.scale < 1:
 		return export.ScaleModel, f.locateBaseOfModel(cmd)
+	case errors.Is(err, fs.ErrNotExist) && noModel == nil:
+		return nil, fmt.Errorf("%s is not an adapter but a full model, which needs no merging without --scale", f.adapter)
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf(
-			"%s is not an adapter: a full model needs no merging without --scale, and a classifier of method feature cannot be merged (%w)",
-			f.adapter, err)
+		return nil, fmt.Errorf("%s is not an adapter; a classifier of method feature cannot be merged (%w)", f.adapter, err)
 	case err != nil:
 		return nil, err
 	}

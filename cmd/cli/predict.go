@@ -16,6 +16,8 @@ import (
 	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/internal/durable"
+	"carillon/job"
+	"carillon/run"
 )
 
 // predictFlags are the flags of predict.
@@ -86,6 +88,7 @@ func (f predictFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	m := models[0]
 	defer m.Close()
+	warnOfGenerationFlags(cmd, env, m.Task)
 	inputs, err := f.inputs(cmd, m, args)
 	if err != nil {
 		return err
@@ -237,4 +240,17 @@ func writeTable(path string, table carillon.Table) error {
 		return err
 	}
 	return file.Replace()
+}
+
+// warnOfGenerationFlags warns of flags that have no effect, because the task does not generate text.
+func warnOfGenerationFlags(cmd *cobra.Command, env carillon.Env, task job.Task) {
+	if task == "" || task.Generates() {
+		return
+	}
+	for _, name := range []string{"answers", "chat", "max-new-tokens"} {
+		flag := cmd.Flags().Lookup(name)
+		if flag != nil && flag.Value.String() != flag.DefValue {
+			env.Emit(run.Warning{Text: fmt.Sprintf("--%s is ignored: task_type %s does not generate text", name, task)})
+		}
+	}
 }

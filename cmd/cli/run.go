@@ -127,6 +127,7 @@ func (f runFlags) trainOnly(
 		o.Answers = -1
 	}
 	p.Announce(env)
+	warnOfGenerationFlags(cmd, env, p.Spec.TaskType)
 	v.every = uint64(p.Spec.LoggingSteps)
 	defer v.end()
 	return carillon.Train(cmd.Context(), env, p, o)
