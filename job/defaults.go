@@ -120,6 +120,7 @@ func (s Spec) WithResolved(saved Spec) Spec {
 	s.MetricForBestModel = cmp.Or(s.MetricForBestModel, saved.MetricForBestModel)
 	s = s.withChosen(saved)
 	s.Input, s.TargetScale, s.NewHead = saved.Input, saved.TargetScale, saved.NewHead
+	s.HeadBias = saved.HeadBias
 	s.Datasets, s.TestDatasets = withGuessed(s.Datasets, saved.Datasets), withGuessed(s.TestDatasets, saved.TestDatasets)
 	if s.Labels == nil {
 		s.Labels = saved.Labels

@@ -13,6 +13,8 @@ type Spec struct {
 	TargetScale Scale `json:"target_scale,omitzero" yaml:"-"`
 	// NewHead is derived too: the regression head of BaseModel or InitFrom does not fit the targets' unit, and is replaced.
 	NewHead bool `json:"new_head,omitempty" yaml:"-"`
+	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil: 0.
+	HeadBias []float32 `json:"head_bias,omitempty" yaml:"-"`
 	// PauseAfter is no recipe key: it ends the job for now after this step. The job can be resumed. 0: no pause.
 	PauseAfter uint64 `json:"pause_after,omitempty" yaml:"-"`
 

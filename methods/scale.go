@@ -18,6 +18,9 @@ func InOutputLayer(name string) bool {
 	})
 }
 
+// IsOutputBias reports whether a parameter is the bias of a head's last layer.
+func IsOutputBias(name string) bool { return InOutputLayer(name) && strings.HasSuffix(name, ".bias") }
+
 // FoldScale changes a parameter of a model that predicts standardized targets, so that the model predicts them in
 // their unit: Std·(w·x + b) + Mean = (Std·w)·x + (Std·b + Mean). Only the output layer changes.
 func FoldScale(name string, values []float32, s job.Scale) {
@@ -33,7 +36,7 @@ func rescale(name string, values []float32, s job.Scale, convert func(job.Scale,
 	if s == (job.Scale{}) || !InOutputLayer(name) {
 		return
 	}
-	if !strings.HasSuffix(name, ".bias") {
+	if !IsOutputBias(name) {
 		s.Mean = 0
 	}
 	for i, x := range values {

@@ -96,7 +96,7 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		if err != nil || !strings.Contains(f.HeadNote, tt.note) {
 			t.Fatalf("%q: %q, %v; want %q", tt.labels, f.HeadNote, err, tt.note)
 		}
-		head := initialHead(t, spec)
+		head := initialValues(t, spec, "score.weight")
 		var want []float32
 		for _, x := range tt.rows {
 			want = append(want, slices.Repeat([]float32{x}, 32)...)
@@ -107,8 +107,29 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 	}
 }
 
-// initialHead returns the initial values of a GPT-2's score.weight.
-func initialHead(t *testing.T, spec job.Spec) []float32 {
+func TestOnlyANewHeadStartsAtTheJobsBias(t *testing.T) {
+	bias := []float32{-1, -2, -3}
+	for _, tt := range []struct {
+		dir, name string
+		task      job.Task
+		labels    string
+		isNew     bool
+	}{
+		{"bert-cls", "classifier.bias", job.SeqCls, "negative neutral positive", false},
+		{"bert-cls", "classifier.bias", job.SeqCls, "x y z", true},
+		{"roberta-cls", "classifier.out_proj.bias", job.MultiLabel, "x y z", true},
+		{"gpt2-cls", "classifier.bias", job.TokenCls, "x y z", true},
+	} {
+		dir := filepath.Join("testdata", tt.dir)
+		spec := job.Spec{Method: "bitfit", BaseModel: dir, TaskType: tt.task, Labels: strings.Fields(tt.labels), HeadBias: bias}
+		if got := initialValues(t, spec, tt.name); slices.Equal(got, bias) != tt.isNew || !HeadHasBias(dir, tt.task) {
+			t.Errorf("%+v: the bias starts as %v", tt, got)
+		}
+	}
+}
+
+// initialValues returns the initial values of a trainable parameter.
+func initialValues(t *testing.T, spec job.Spec, name string) []float32 {
 	t.Helper()
 	m, err := Load(backendtest.Go(t), spec.BaseModel, Options{})
 	if err != nil {
@@ -120,6 +141,6 @@ func initialHead(t *testing.T, spec job.Spec) []float32 {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	p := s.Params()[slices.IndexFunc(s.Params(), func(p Param) bool { return p.Name == "score.weight" })]
+	p := s.Params()[slices.IndexFunc(s.Params(), func(p Param) bool { return p.Name == name })]
 	return s.Initial()[p.Offset:][:elements(p.Shape)]
 }

@@ -101,11 +101,11 @@ func IsTuned(dir string) bool {
 	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")
 }
 
-// HeadHasBias reports whether the classification head of the model in dir adds a bias. In transformers the heads of
-// encoders do, and those of decoders do not.
-func HeadHasBias(dir string) bool {
+// HeadHasBias reports whether the head that the model in dir has for a task adds a bias. In transformers the heads of
+// encoders do, and those of decoders only if they classify tokens.
+func HeadHasBias(dir string, task job.Task) bool {
 	arch, _ := architectureIn(dir)
-	return arch != nil && !arch.Describe().Causal
+	return arch != nil && (!arch.Describe().Causal || !task.PerText())
 }
 
 // Inspect reads the facts of a spec's base model and its method, if it has one, and checks that the

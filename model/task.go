@@ -20,6 +20,7 @@ type task struct {
 	weights    []float32 // factor of each class's loss; nil: 1
 	scale      job.Scale // the head of a regression predicts standardized targets
 	newHead    bool      // the base model's head is not known to have the targets' unit
+	bias       []float32 // the initial bias of a new head; nil: 0
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
@@ -74,7 +75,7 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 		if err := spec.TaskType.Check(); err != nil {
 			return t, err
 		}
-		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels)}
+		t = task{name: spec.TaskType, labels: spec.Labels, outputs: len(spec.Labels), bias: spec.HeadBias}
 	}
 	switch {
 	case t.name.Output() == job.Number:

@@ -108,6 +108,8 @@ func (t *trainables) readInitial(flat []float32) error {
 				if err := d.InitFromBase(baseValues{t.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
 				}
+			case kept == nil && methods.IsOutputBias(d.Name):
+				copy(dst, t.task.bias)
 			case kept == nil:
 				d.Init(key, dst)
 			default:

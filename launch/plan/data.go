@@ -33,7 +33,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		return err
 	}
 	if p.Spec.TaskType.Output() == job.Number {
-		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel))
+		p.Spec.TargetScale = p.corpus.TargetScale(model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType))
 		p.Spec.Input.Unit = p.Spec.TargetScale
 		if p.Spec.NewHead, err = needsNewHead(p.Spec, env); err != nil {
 			return err

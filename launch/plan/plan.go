@@ -68,6 +68,9 @@ func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptiona
 		}
 	}
 	p.Spec.Input.AnswerLength = p.Report().LongestAnswer
+	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
+		p.Spec.HeadBias = p.tokenized.HeadBias()
+	}
 	if err := p.chooseMetric(env); err != nil {
 		return nil, job.BadInput(err)
 	}

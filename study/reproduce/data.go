@@ -137,7 +137,7 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 	if step == 0 {
 		return "; no step of the run gets a different batch"
 	}
-	if x.plan.Spec.TargetScale == x.recorded.TargetScale {
+	if x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias) {
 		x.result.differsAt(step)
 	}
 	return fmt.Sprintf("; step %d is the first with a different batch", step)

@@ -1,0 +1,86 @@
+package data
+
+import (
+	"math"
+	"slices"
+
+	"carillon/job"
+	"carillon/shard"
+)
+
+// HeadBias returns the bias with which a new classification head predicts the labels' frequencies in the training set,
+// with add-one smoothing. Otherwise training spends its first steps on learning them, and with many rare labels it may
+// learn nothing else (Lin et al. 2017, "Focal Loss for Dense Object Detection", section 3.3). It returns nil for a bias of 0.
+func (t *Tokenized) HeadBias() []float32 {
+	counts, rows := t.labelCounts()
+	var odds []float64
+	if t.spec.TaskType.Output() == job.ClassSet {
+		for _, k := range counts {
+			odds = append(odds, (k+1)/(max(0, rows-k)+1))
+		}
+	} else {
+		odds = relativeFrequencies(counts, t.spec.ClassWeights)
+	}
+	bias := make([]float32, len(odds))
+	for i, x := range odds {
+		bias[i] = float32(int(math.Round(1000*portableLog(x)))) / 1000 // so that balanced classes get exactly 0
+	}
+	if !slices.ContainsFunc(bias, func(b float32) bool { return b != 0 }) {
+		return nil
+	}
+	return bias
+}
+
+// labelCounts returns how often an epoch has each label, and how many rows it has.
+func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
+	counts = make([]float64, len(t.spec.Labels))
+	for _, row := range t.rows {
+		if row.Validation {
+			continue
+		}
+		draws := 1.0
+		if t.pools != nil {
+			draws = float64(t.pools[row.Pool].Draws) / float64(t.pools[row.Pool].Examples)
+		}
+		rows += draws
+		for _, class := range row.Labels {
+			if class != shard.Ignore {
+				counts[class] += draws
+			}
+		}
+	}
+	return counts, rows
+}
+
+// relativeFrequencies returns each class's smoothed fraction of the weighted examples, relative to that of balanced classes.
+func relativeFrequencies(counts, weights []float64) []float64 {
+	weighted := slices.Clone(counts)
+	for i, w := range weights {
+		weighted[i] = float64(counts[i] * w)
+	}
+	var n, total float64
+	for i := range counts {
+		n += counts[i]
+		total += weighted[i]
+	}
+	for i, k := range weighted {
+		if total > 0 {
+			k = k * n / total
+		}
+		weighted[i] = (k + 1) / (n/float64(len(counts)) + 1)
+	}
+	return weighted
+}
+
+// portableLog returns the natural logarithm of x > 0. Unlike math.Log it gives the same bits on every processor.
+// For x = m·2^e it is e·ln 2 + 2·(z + z³/3 + z⁵/5 + …), with z = (m-1)/(m+1).
+func portableLog(x float64) float64 {
+	m, e := math.Frexp(x)
+	z := (m - 1) / (m + 1) // from -1/3 to 0
+	sum, power := 0.0, z
+	for k := 1.0; k < 36; k += 2 {
+		sum += power / k
+		power *= z * z
+	}
+	return float64(float64(e)*math.Ln2) + float64(2*sum)
+}
