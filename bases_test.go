@@ -33,6 +33,7 @@ func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string)
 		}
 	}
 	p := must(carillon.NewPlan(t.Context(), listening, recipe))
+	p.AnnounceSettings(listening)
 	return p, strings.Join(slices.Concat(notes, p.Report().Warnings()), "\n")
 }
 

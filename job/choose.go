@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 )
 
 // Auto marks the unset keys of a recipe that Choose decides.
@@ -140,27 +139,30 @@ func ChooseValidation(examples int) float64 {
 // IsRare reports whether a class of n examples is rare compared with the most common class.
 func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }
 
-// Chosen lists what Choose has decided and why, for display.
-func (s Spec) Chosen() string {
-	var all []string
-	add := func(open bool, format string, values ...any) {
-		if open {
-			all = append(all, fmt.Sprintf(format, values...))
+// Choice is an automatic setting, for display.
+type Choice struct{ Key, Value, Reason string }
+
+// Chosen lists what Choose has decided, and why.
+func (s Spec) Chosen() (all []Choice) {
+	add := func(chosen bool, key string, value any, reason string) {
+		if chosen {
+			all = append(all, Choice{key, fmt.Sprint(value), reason})
 		}
 	}
 	trains := !s.IsFitted()
-	add(s.Auto.Rate && trains, "learning_rate %.2g (for method %s and this size of model and data)", s.LearningRate, s.Method)
-	add(s.Auto.Warmup && trains, "warmup_ratio %g", s.WarmupRatio)
+	add(s.Auto.Rate && trains, "learning_rate", fmt.Sprintf("%.2g", s.LearningRate),
+		"for method "+s.Method+" and this size of model and data")
+	add(s.Auto.Warmup && trains, "warmup_ratio", s.WarmupRatio, "")
 	why := map[float64]string{usualEpochs: "as usual", maxEpochs: "the data is small"}[s.NumEpochs]
-	add(s.Auto.Epochs && trains, "num_epochs %g (%s)", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", MinSteps, " steps or more")))
-	add(s.Auto.Batch && trains, "micro_batch_size %d (in each of %d lanes: batches of %d suit this much data)",
-		s.MicroBatchSize, s.Lanes, s.Lanes*s.MicroBatchSize)
-	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size %g (to measure the result; 0 trains on all)", s.ValSetSize)
-	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps %d (to notice overfitting)", s.EvalSteps)
-	add(s.Auto.Balance && s.Balance != "none", "balance %s (a class is rare; none turns it off)", s.Balance)
-	add(s.Auto.Lengths, "length_buckets %v (the lengths of the data, in tokens)", s.LengthBuckets)
-	add(s.Auto.Target, "max_target_length %d (for the longest target)", s.MaxTargetLength)
-	return strings.Join(all, ", ")
+	add(s.Auto.Epochs && trains, "num_epochs", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", MinSteps, " steps or more")))
+	add(s.Auto.Batch && trains, "micro_batch_size", s.MicroBatchSize,
+		fmt.Sprintf("in each of %d lanes: batches of %d suit this much data", s.Lanes, s.Lanes*s.MicroBatchSize))
+	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size", s.ValSetSize, "to measure the result; 0 trains on all")
+	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps", s.EvalSteps, "to notice overfitting")
+	add(s.Auto.Balance && s.Balance != "none", "balance", s.Balance, "a class is rare; none turns it off")
+	add(s.Auto.Lengths, "length_buckets", s.LengthBuckets, "the lengths of the data, in tokens")
+	add(s.Auto.Target, "max_target_length", s.MaxTargetLength, "for the longest target")
+	return all
 }
 
 // VirtualTokens returns how many tokens the method adds to each example.

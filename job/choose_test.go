@@ -53,15 +53,21 @@ func TestChoose(t *testing.T) {
 }
 
 func TestChosen(t *testing.T) {
-	for method, want := range map[string]string{
-		"feature\ntask_type: seq_cls": "",
-		"full": "learning_rate 0.0001 (for method full and this size of model and data), warmup_ratio 0.1, " +
-			"num_epochs 4 (for 100 steps or more), " +
-			"micro_batch_size 1 (in each of 8 lanes: batches of 8 suit this much data), eval_steps 30 (to notice overfitting), ",
+	lengths := Choice{"length_buckets", "[24]", "the lengths of the data, in tokens"}
+	for method, want := range map[string][]Choice{
+		"feature\ntask_type: seq_cls": {lengths},
+		"full": {
+			{"learning_rate", "0.0001", "for method full and this size of model and data"},
+			{"warmup_ratio", "0.1", ""},
+			{"num_epochs", "4", "for 100 steps or more"},
+			{"micro_batch_size", "1", "in each of 8 lanes: batches of 8 suit this much data"},
+			{"eval_steps", "30", "to notice overfitting"},
+			lengths,
+		},
 	} {
-		want += "length_buckets [24] (the lengths of the data, in tokens)"
-		if got := parsed(t, strings.Replace(small, "lora", method, 1)).Choose(Facts{384, 240, []int{20}, 60, 0}).Chosen(); got != want {
-			t.Errorf("%s\nwant %s", got, want)
+		got := parsed(t, strings.Replace(small, "lora", method, 1)).Choose(Facts{384, 240, []int{20}, 60, 0}).Chosen()
+		if !slices.Equal(got, want) {
+			t.Errorf("%v\nwant %v", got, want)
 		}
 	}
 }
@@ -87,7 +93,7 @@ func TestChooseKeepsWhatIsGiven(t *testing.T) {
 	if err := s.Set("warmup_ratio", "0"); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Choose(Facts{384, 240, []int{20}, 60, 0}); got.Chosen() != "" || got.LearningRate != 1e-5 || got.MaxSteps != 7 ||
+	if got := s.Choose(Facts{384, 240, []int{20}, 60, 0}); got.Chosen() != nil || got.LearningRate != 1e-5 || got.MaxSteps != 7 ||
 		got.SequenceLen != 512 || got.WarmupRatio != 0 {
 		t.Errorf("%+v", got)
 	}
@@ -109,7 +115,7 @@ func TestPaddedLengthsComeFromOneList(t *testing.T) {
 func TestChosenTargetLengthIsKept(t *testing.T) {
 	recipe := parsed(t, small)
 	chosen := recipe.Choose(Facts{Examples: 100, Lengths: []int{50}, Target: 11})
-	if !strings.Contains(chosen.Chosen(), "max_target_length 16 ") {
+	if !slices.Contains(chosen.Chosen(), Choice{"max_target_length", "16", "for the longest target"}) {
 		t.Error(chosen.Chosen())
 	}
 	for _, s := range []Spec{chosen, recipe.WithResolved(chosen)} {

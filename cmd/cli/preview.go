@@ -50,12 +50,14 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return usage(cmd, "--number %d: expected a positive integer", f.n)
 	}
 	env, v := envFlags{}.env(cmd)
+	defer v.end()
 	f.weightsOptional = true
 	p, err := f.newPlan(cmd, env, file)
 	v.end()
 	if err != nil {
 		return err
 	}
+	defer p.AnnounceSettings(env)
 	preview := report.Preview{Spec: p.Spec, Rows: p.Preview(f.n), Report: p.Report()}
 	if f.json {
 		return preview.WriteJSON(cmd.OutOrStdout())

@@ -77,7 +77,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		if p, err := plan(recipe); err != nil || p.Spec.IsFitted() {
 			return p, err
 		}
-		env = progressOnly(env) // the second plan has the same notes and warnings
+		env = progressOnly(env) // the second plan has the same warnings
 	}
 	if recipe, err = recipe.With("load_best_model_at_end=true"); err != nil {
 		return nil, err

@@ -10,11 +10,10 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
-	"carillon/run"
 )
 
 // choosePooling fills in feature.pooling, if the recipe leaves it to the base model.
-func (p *Plan) choosePooling(env run.Env) (err error) {
+func (p *Plan) choosePooling() (err error) {
 	if p.Spec.Feature == nil || p.Spec.Feature.Pooling != "" {
 		return nil
 	}
@@ -23,7 +22,7 @@ func (p *Plan) choosePooling(env run.Env) (err error) {
 		own, err = model.PoolingOf(p.Spec.BaseModel)
 	}
 	if own != "" {
-		env.Note("feature.pooling is " + own + ", as the base model's " + hub.PoolingFile + " says")
+		p.chosen = append(p.chosen, job.Choice{Key: "feature.pooling", Value: own, Reason: "as in the base model's " + hub.PoolingFile})
 	}
 	p.Spec.Feature = &job.Feature{Pooling: cmp.Or(own, "mean")}
 	return err
@@ -71,11 +70,11 @@ func (p *Plan) templateAsSaved() (template string, err error) {
 	return cmp.Or(fixed, template), nil
 }
 
-// announceBase says what the job leaves out of the base model, and what it adds.
-func (p *Plan) announceBase(env run.Env) {
+// noteBase notes what the job leaves out of the base model, and what it adds.
+func (p *Plan) noteBase() {
 	takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead()
 	if p.Base.HeadNote != "" && !takesHead {
-		env.Note(p.Base.HeadNote)
+		p.notes = append(p.notes, p.Base.HeadNote)
 	}
 	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon can run this adapter correctly; " +

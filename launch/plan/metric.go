@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/job"
 	"carillon/metrics"
-	"carillon/run"
 )
 
 // Metric returns the score by which runs of the plan are compared: metric_for_best_model, or the task's default.
@@ -17,11 +17,12 @@ func (p *Plan) Metric() metrics.Metric {
 
 // chooseMetric checks metric_for_best_model. With a rare class its default is macro F1, because a model that never
 // finds that class loses little accuracy.
-func (p *Plan) chooseMetric(env run.Env) error {
+func (p *Plan) chooseMetric() error {
 	s := &p.Spec
 	if rare, ok := p.Report().RareClass(); ok && s.MetricForBestModel == "" {
 		s.MetricForBestModel = metrics.MacroF1
-		env.Note(fmt.Sprintf("the class %q is rare, so the best model is selected by macro F1", rare))
+		reason := fmt.Sprintf("the class %q is rare", rare)
+		p.chosen = append(p.chosen, job.Choice{Key: "metric_for_best_model", Value: metrics.MacroF1, Reason: reason})
 	}
 	return p.checkMetric()
 }

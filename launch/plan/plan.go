@@ -43,6 +43,8 @@ type Plan struct {
 	noWeights       error        // see CheckWeights
 	corpus          *data.Corpus // nil: not read yet
 	tokenized       *data.Tokenized
+	chosen          []job.Choice // automatic settings beyond those of job.Spec.Chosen
+	notes           []string     // about the models
 }
 
 // Make makes the plan of a new job.
@@ -71,13 +73,10 @@ func makeNew(ctx context.Context, env run.Env, recipe job.Recipe, weightsOptiona
 	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && model.HeadHasBias(p.Spec.BaseModel, p.Spec.TaskType) {
 		p.Spec.HeadBias = p.tokenized.HeadBias()
 	}
-	if err := p.chooseMetric(env); err != nil {
+	if err := p.chooseMetric(); err != nil {
 		return nil, job.BadInput(err)
 	}
-	p.announceBase(env)
-	if chosen := p.Spec.Chosen(); chosen != "" {
-		env.Note("settings for this data and model: " + chosen)
-	}
+	p.noteBase()
 	return p, nil
 }
 
@@ -93,7 +92,7 @@ func Continue(ctx context.Context, env run.Env, recipe job.Recipe, saved job.Spe
 			return nil, job.BadInput(err)
 		}
 	}
-	if err := p.inspect(ctx, env); err != nil {
+	if err := p.inspect(ctx); err != nil {
 		return nil, job.BadInput(err)
 	}
 	return p, job.BadInput(p.checkMetric())
@@ -120,13 +119,13 @@ func locate(ctx context.Context, env run.Env, recipe job.Recipe) (*Plan, error) 
 
 // inspectNew is inspect for a new job, whose base model may lack its weights in a preview.
 func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
-	err := p.inspect(ctx, env)
+	err := p.inspect(ctx)
 	if !p.weightsOptional || !errors.Is(err, model.ErrNoWeights) {
 		return err
 	}
 	p.noWeights = err
 	env.Emit(run.Warning{Text: err.Error() + "; training needs them"})
-	return p.inspect(ctx, env)
+	return p.inspect(ctx)
 }
 
 // CheckWeights returns an error if the plan cannot be trained, because it was made without the base model's weights
@@ -134,8 +133,8 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
 // inspect checks the method and the lengths against the base model.
-func (p *Plan) inspect(ctx context.Context, env run.Env) (err error) {
-	if err := p.choosePooling(env); err != nil {
+func (p *Plan) inspect(ctx context.Context) (err error) {
+	if err := p.choosePooling(); err != nil {
 		return err
 	}
 	s := p.Spec
@@ -164,7 +163,7 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	p.Init, err = export.LoadInitWeights(p.Spec, p.Base.Hash, p.Trainables())
 	p.Spec.InitSHA256 = p.Init.SHA256
 	if p.Init.Note != "" {
-		env.Note("init_from: " + p.Init.Note)
+		p.notes = append(p.notes, "init_from: "+p.Init.Note)
 	}
 	if bits := p.Init.BaseBits; bits > 0 && bits != p.Spec.BaseBits() {
 		env.Emit(run.Warning{
@@ -182,15 +181,4 @@ func (p *Plan) Trainables() (params []checkpoint.Param) {
 		params = append(params, checkpoint.Param{Name: t.Name, Shape: t.Shape})
 	}
 	return params
-}
-
-// Announce emits the data report, unless the plan continues a checkpoint.
-func (p *Plan) Announce(env run.Env) {
-	if !p.HasData() {
-		return
-	}
-	env.Note(p.Report().String())
-	for _, text := range p.Report().Warnings() {
-		env.Emit(run.Warning{Text: text})
-	}
 }
