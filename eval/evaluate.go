@@ -14,7 +14,7 @@ import (
 	"carillon/shard"
 )
 
-// Options say what Evaluate does besides the loss, for a language model.
+// Options say what Evaluate does besides the loss, for a language model, and where it may cache vectors.
 type Options struct {
 	// Answers is the number of prompts to answer, from the first. Records with the same prompt share one answer.
 	Answers int
@@ -22,6 +22,8 @@ type Options struct {
 	MaxNewTokens int
 	// Shots are examples that are put before each prompt for the loss, as many as fit.
 	Shots []schema.Example
+	// FeatureCache is the folder in which a classifier of method feature finds and stores its texts' vectors; "": none.
+	FeatureCache string
 }
 
 // For returns the options with answers if a metric needs them: to the given number of prompts, or to all if that is 0 or less.
@@ -52,6 +54,9 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	m, err := m.forData(d)
 	if err != nil {
 		return nil, job.BadInput(err)
+	}
+	if m.cached != nil && o.FeatureCache != "" {
+		m.head = m.cached(o.FeatureCache)
 	}
 	r := &Result{
 		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,

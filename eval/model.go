@@ -11,6 +11,7 @@ import (
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
+	"carillon/model/feature"
 	"carillon/model/feature/words"
 	"carillon/model/infer"
 	"carillon/run"
@@ -31,11 +32,12 @@ type Model struct {
 	initFrom string // of a run
 
 	loader   *loader
-	network  *infer.Model // nil for method feature's classifiers and a bag of words
-	head     head         // for classes and numbers
-	embedder *tokenHead   // nil before the first Embed
-	weights  *infer.Base  // nil unless it is a full model
-	noHead   error        // why it can only Embed; nil: it has a head
+	network  *infer.Model          // nil for method feature's classifiers and a bag of words
+	head     head                  // for classes and numbers
+	cached   func(dir string) head // head with a cache of vectors; nil unless it is a classifier of method feature
+	embedder *tokenHead            // nil before the first Embed
+	weights  *infer.Base           // nil unless it is a full model
+	noHead   error                 // why it can only Embed; nil: it has a head
 }
 
 // use makes a network the model.
@@ -52,7 +54,9 @@ func (m *Model) use(network *infer.Model) {
 		_, outputs, err := session.Evaluate(in)
 		return outputs, err
 	}
-	m.head = headFor(m.Task, &tokenHead{network.Tokenizer(), network.Context(), m.loader.maxPromptTokens, compute, toFloat64})
+	m.head = headFor(m.Task, &tokenHead{
+		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
+	})
 }
 
 // IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
@@ -150,6 +154,7 @@ type tokenHead struct {
 	maxTokens int                                  // a longer text is refused; 0: no limit
 	compute   func(shard.Batch) ([]float32, error) // the same number of values for each row
 	finish    func(row []float32) []float64
+	cache     *feature.Cache // replaces compute; may be nil
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
@@ -162,19 +167,39 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 			return nil, nil, job.BadInput(fmt.Errorf("text %d has %d tokens; expected at most %d", i+1, len(x.Tokens), h.maxTokens))
 		}
 	}
-	all, done := make([][]float64, len(inputs)), 0
-	for batch, in := range shard.Batches(examples, h.context, len(inputs)) {
-		env.Progress("predicting", done, len(inputs))
+	all := make([][]float64, len(inputs))
+	err = h.eachRow(ctx, env, examples, func(i int, values []float32, _ int) { all[i] = h.finish(values) })
+	if err != nil {
+		return nil, nil, err
+	}
+	return all, cut, nil
+}
+
+// eachRow gives use the index of each example, its values, and the length of its row.
+func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Example, use func(i int, values []float32, length int)) error {
+	if h.cache != nil {
+		encoded, err := h.cache.Encode(ctx, rows)
+		if err != nil {
+			return err
+		}
+		for i, values := range encoded.Texts {
+			use(i, values, len(rows[i].Tokens))
+		}
+		return encoded.Close()
+	}
+	done := 0
+	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
+		env.Progress("predicting", done, len(rows))
 		flat, err := h.compute(in)
 		if err = cmp.Or(ctx.Err(), err); err != nil {
-			return nil, nil, err
+			return err
 		}
 		for r, i := range batch {
-			all[i] = h.finish(flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows])
+			use(i, flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows], in.Len)
 		}
 		done += len(batch)
 	}
-	return all, cut, nil
+	return nil
 }
 
 func toFloat64(x []float32) []float64 {

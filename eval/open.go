@@ -286,7 +286,16 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	}
 	l.closers = append(l.closers, encoder.Close)
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
-	m.head = headFor(m.Task, &tokenHead{b.Tokenizer(), b.Weights().Config().Context, l.maxPromptTokens, encoder.Features, c.Outputs})
+	config := b.Weights().Config()
+	h := tokenHead{tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.Features, finish: c.Outputs}
+	m.head = headFor(m.Task, &h)
+	m.cached = func(dir string) head {
+		cached := h
+		cached.cache = &feature.Cache{Dir: dir, Progress: l.env.Progress, Encoder: feature.Encoder{
+			Config: config, BaseHash: c.BaseHash, BaseBits: m.BaseBits, Pooling: c.Pooling, Backend: l.backend.Kind(), Features: h.compute,
+		}}
+		return headFor(m.Task, &cached)
+	}
 	return nil
 }
 

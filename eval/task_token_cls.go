@@ -1,7 +1,6 @@
 package eval
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -16,7 +15,6 @@ import (
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/run"
-	"carillon/shard"
 )
 
 var _ = addScorer(job.TokenCls, wordScorer{})
@@ -52,20 +50,15 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 		return nil, nil, err
 	}
 	rows := slices.Concat(byInput...)
-	byRow, done := make([][]float64, len(rows)), 0
-	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
-		env.Progress("predicting", done, len(rows))
-		flat, err := h.compute(in)
-		if err = cmp.Or(ctx.Err(), err); err != nil {
-			return nil, nil, err
+	byRow := make([][]float64, len(rows))
+	err = h.eachRow(ctx, env, rows, func(i int, values []float32, length int) {
+		width := len(values) / length
+		for _, at := range data.WordStarts(rows[i]) {
+			byRow[i] = append(byRow[i], h.finish(values[at*width:][:width])...)
 		}
-		width := len(flat) / (in.Rows * in.Len)
-		for r, i := range batch {
-			for _, at := range data.WordStarts(rows[i]) {
-				byRow[i] = append(byRow[i], h.finish(flat[(r*in.Len+at)*width:][:width])...)
-			}
-		}
-		done += len(batch)
+	})
+	if err != nil {
+		return nil, nil, err
 	}
 	all := make([][]float64, len(inputs))
 	for i, own := range byInput {

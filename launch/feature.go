@@ -3,7 +3,6 @@ package launch
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"carillon/job"
@@ -16,8 +15,7 @@ import (
 
 // fit fits a classifier of method feature, in this process. The store only caches the base model's vectors.
 func (l Local) fit(ctx context.Context, t *training) error {
-	cache, err := l.checkFit(ctx, t)
-	if err != nil {
+	if err := l.checkFit(ctx, t); err != nil {
 		return job.BadInput(err)
 	}
 	be, err := backend.Open(ctx, t.env.BackendOptions(t.spec.CPUThreads))
@@ -36,11 +34,11 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	if err := t.begin(ctx); err != nil {
 		return err
 	}
-	return t.fitFeature(ctx, be, filepath.Join(cache, "features"))
+	return t.fitFeature(ctx, be)
 }
 
-// checkFit returns the folder of the store.
-func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
+// checkFit refuses what is known to be wrong before anything is written.
+func (l Local) checkFit(ctx context.Context, t *training) error {
 	corpus, err := t.plan.Corpus(ctx, t.env)
 	if err == nil { // the same examples may be fitted again with other settings, from the cache
 		err = t.checkDir(func(r *run.Run) bool {
@@ -49,17 +47,17 @@ func (l Local) checkFit(ctx context.Context, t *training) (string, error) {
 	}
 	switch {
 	case err != nil:
-		return "", err
+		return err
 	case len(l.Drills) > 0:
-		return "", fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
+		return fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
 	case !open.IsLocal(t.spec.Store):
-		return "", fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or omit the key",
+		return fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or omit the key",
 			t.spec.Store, t.spec.Method)
 	}
-	return l.store(ctx, t.spec)
+	return nil
 }
 
-func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache string) error {
+func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	set, err := shard.Open(t.run.Path(run.DataFile))
 	if err != nil {
 		return err
@@ -67,7 +65,7 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend, cache st
 	defer set.Close()
 	r, export := t.run, run.ExportDir(t.spec)
 	fit, err := feature.Train(ctx, be, feature.Job{
-		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: cache, Out: r.Path(export), Progress: t.env.Progress,
+		Spec: t.spec, Base: t.plan.Base, Data: set, Cache: run.FeatureCache(t.spec), Out: r.Path(export), Progress: t.env.Progress,
 	})
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"carillon/eval"
 	"carillon/metrics"
+	"carillon/run"
 	"carillon/run/report"
 )
 
@@ -97,6 +98,8 @@ const (
 
 func (e *evaluator) evalOptions() eval.Options {
 	switch {
+	case e.spec.IsFitted():
+		return eval.Options{FeatureCache: run.FeatureCache(e.spec)}
 	case e.plan.Metric().OfAnswers:
 		return eval.Options{}.For(e.plan.Metric(), e.Answers)
 	case e.OnResult != nil:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"carillon/cluster/client"
@@ -34,7 +33,7 @@ func (l Local) coordinators() int {
 }
 
 func (Local) store(_ context.Context, spec job.Spec) (string, error) {
-	address, err := open.Absolute(cmp.Or(spec.Store, filepath.Join(spec.OutputDir, run.StoreDir)))
+	address, err := open.Absolute(run.StoreOf(spec))
 	return address, job.BadInput(err)
 }
 

@@ -58,6 +58,19 @@ func ExportDir(spec job.Spec) string {
 	return "adapter"
 }
 
+// StoreOf returns the store of a job on this machine.
+func StoreOf(spec job.Spec) string {
+	return cmp.Or(spec.Store, filepath.Join(spec.OutputDir, StoreDir))
+}
+
+// FeatureCache returns the folder for the vectors of a classifier of method feature, and "" for other jobs.
+func FeatureCache(spec job.Spec) string {
+	if !spec.IsFitted() {
+		return ""
+	}
+	return filepath.Join(StoreOf(spec), "features")
+}
+
 // IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].
 func (r Record) IsFitted() bool { return job.Spec{Method: r.Method, TaskType: r.Task}.IsFitted() }
 

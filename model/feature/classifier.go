@@ -2,7 +2,6 @@ package feature
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -54,21 +53,17 @@ const (
 
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
-	pooling := t.Spec.Feature.Pooling
-	if !t.Spec.TaskType.PerText() {
-		pooling = model.NoPooling
+	s, pooling := t.Spec, PoolingOf(t.Spec)
+	examples := make([]shard.Example, t.Data.Len())
+	for i := range examples {
+		examples[i] = t.Data.Example(i)
 	}
-	encoder, err := t.model.Encoder(pooling)
+	encoded, err := t.encode(ctx, examples)
 	if err != nil {
 		return r, err
 	}
-	defer encoder.Close()
-	s, targets := t.Spec, t.targets()
-	vectors, err := t.vectors(pooling, len(targets), func(from, to int) ([]float32, error) { return t.encode(ctx, encoder, from, to) })
-	if err != nil {
-		return r, err
-	}
-	defer vectors.Close()
+	defer encoded.Close()
+	vectors, targets := t.labeled(examples, encoded.Texts)
 	c := &Classifier{
 		Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]),
 		BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input,
@@ -83,54 +78,22 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	return r, err
 }
 
-// encode computes the vectors of the examples [from, to).
-func (t *training) encode(ctx context.Context, encoder *model.Encoder, from, to int) ([]float32, error) {
-	examples := make([]shard.Example, to-from)
-	for i := range examples {
-		examples[i] = t.Data.Example(from + i)
-	}
-	width, done := t.Base.Width, from
-	byExample := make([][]float32, len(examples))
-	for batch, in := range shard.Batches(examples, t.Base.Context, math.MaxInt) {
-		t.Progress("encoding", done, t.Data.Len())
-		vectors, err := encoder.Features(in)
-		if err = cmp.Or(ctx.Err(), err); err != nil {
-			return nil, err
+// labeled returns the vectors that have labels, and those labels: each text's only vector, or that of each word's first token.
+func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors Vectors, labels [][]int32) {
+	for i, x := range examples {
+		if t.Spec.TaskType.PerText() {
+			vectors = append(vectors, texts[i])
+			labels = append(labels, x.Labels)
+			continue
 		}
-		for r, i := range batch {
-			row := vectors[r*len(vectors)/in.Rows:]
-			positions, _ := t.labeled(examples[i])
-			for _, at := range positions {
-				byExample[i] = append(byExample[i], row[at*width:][:width]...)
+		for at, label := range x.Labels {
+			if label >= 0 {
+				vectors = append(vectors, texts[i][at*t.Base.Width:][:t.Base.Width])
+				labels = append(labels, []int32{label})
 			}
 		}
-		done += len(batch)
 	}
-	return slices.Concat(byExample...), nil
-}
-
-// labeled returns which of an example's vectors have labels, and those labels: the text's only
-// vector, or that of each word's first token.
-func (t *training) labeled(x shard.Example) (positions []int, labels [][]int32) {
-	if t.Spec.TaskType.PerText() {
-		return []int{0}, [][]int32{slices.Clone(x.Labels)}
-	}
-	for i, label := range x.Labels {
-		if label >= 0 {
-			positions = append(positions, i)
-			labels = append(labels, []int32{label})
-		}
-	}
-	return positions, labels
-}
-
-// targets returns the labels of each vector, as the shard has them.
-func (t *training) targets() (all [][]int32) {
-	for i := range t.Data.Len() {
-		_, labels := t.labeled(t.Data.Example(i))
-		all = append(all, labels...)
-	}
-	return all
+	return vectors, labels
 }
 
 // target returns the class or the number in the labels of a vector.
@@ -151,7 +114,7 @@ func (c *Classifier) labelSet(labels []int32) []bool {
 }
 
 // fitLabelSets is fit for texts with any number of labels.
-func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint64) (string, error) {
+func (c *Classifier) fitLabelSets(vectors Vectors, labels [][]int32, seed uint64) (string, error) {
 	sets := make([][]bool, len(labels))
 	for i := range sets {
 		sets[i] = c.labelSet(labels[i])
@@ -165,7 +128,7 @@ func (c *Classifier) fitLabelSets(vectors *Vectors, labels [][]int32, seed uint6
 }
 
 // fit fits the weights, and says what cross-validation has found.
-func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (string, error) {
+func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (string, error) {
 	if c.Task.Output() == job.ClassSet {
 		return c.fitLabelSets(vectors, labels, spec.Seed)
 	}
@@ -195,7 +158,7 @@ func (c *Classifier) fit(vectors *Vectors, labels [][]int32, spec job.Spec) (str
 
 // chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
 // weights and the error have the targets' unit again.
-func chooseRidge(vectors *Vectors, targets []float64, spec job.Spec) (w []float64, strength, squared float64, err error) {
+func chooseRidge(vectors Vectors, targets []float64, spec job.Spec) (w []float64, strength, squared float64, err error) {
 	scale, standardized := spec.TargetScale, make([]float64, len(targets))
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
@@ -238,10 +201,9 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 	return outputs
 }
 
-func (c *Classifier) meanLoss(vectors *Vectors, targets [][]int32) (sum float64) {
-	vector := make([]float32, vectors.Width())
+func (c *Classifier) meanLoss(vectors Vectors, targets [][]int32) (sum float64) {
 	for i, labels := range targets {
-		vectors.copy(i, vector)
+		vector := vectors[i]
 		if c.Task.Output() == job.ClassSet {
 			sum += metrics.LabelSetLoss(c.Outputs(vector), c.labelSet(labels))
 		} else {

@@ -4,9 +4,8 @@
 //
 // # How
 //
-// The base model computes one vector for each training example, or for each word if words have classes.
-// The vectors are stored in a file that is named by what they depend on: hash of the base, hash of the shard, pooling
-// and backend. So a second run, with another seed or other class weights, reads no text again.
+// The base model computes one vector for each training example, or for each token if words have classes. A Cache
+// stores them by the text's tokens. So another run on some of the same texts, such as a fold, does not encode them again.
 //
 // Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence,
 // and cross-validation chooses the regularization strength. The validation examples are never read, so their score is not
@@ -25,9 +24,8 @@ package feature
 
 import (
 	"context"
-	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"carillon/job"
@@ -51,7 +49,7 @@ type Result struct {
 	SHA256    string  // the weights file's hash
 	Trainable int     // number of parameters
 	Loss      float64 // on the training examples: nats per example or word, or the mean squared error
-	Speed     float64 // vectors computed in a second; 0 if they were in the cache
+	Speed     float64 // texts encoded in a second; 0 if all were in the cache
 	Summary   string  // for the user
 }
 
@@ -77,19 +75,30 @@ type training struct {
 	speed   float64
 }
 
-// vectors returns n vectors of a kind from the cache. If they are not there, compute returns them for one range of
-// examples at a time.
-func (t *training) vectors(kind string, n int, compute func(from, to int) ([]float32, error)) (*Vectors, error) {
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 3\nbase %x\ndata %s\nkind %s\nbackend %s\nbits %d\n",
-		t.Base.Hash, t.Data.Hash(), kind, t.backend, t.Spec.BaseBits()))
-	path := filepath.Join(t.Cache, fmt.Sprintf("%x.features", key[:16]))
-	if v, err := openVectors(path, n, t.Base.Width); err == nil {
-		return v, nil
+// PoolingOf returns the pooling of a resolved spec's vectors.
+func PoolingOf(spec job.Spec) string {
+	if !spec.TaskType.PerText() {
+		return model.NoPooling
 	}
-	began := time.Now()
-	if err := writeVectors(path, t.Data.Len(), compute); err != nil {
+	return spec.Feature.Pooling
+}
+
+// encode returns the vectors of the examples.
+func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encoded, error) {
+	encoder, err := t.model.Encoder(PoolingOf(t.Spec))
+	if err != nil {
 		return nil, err
 	}
-	t.speed = float64(n) / time.Since(began).Seconds()
-	return openVectors(path, n, t.Base.Width)
+	defer encoder.Close()
+	cache := Cache{Dir: t.Cache, Progress: t.Progress, Encoder: Encoder{
+		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Spec.BaseBits(), Pooling: PoolingOf(t.Spec),
+		Backend: t.backend, Features: encoder.Features,
+	}}
+	began := time.Now()
+	encoded, err := cache.Encode(ctx, examples)
+	if err != nil {
+		return nil, err
+	}
+	t.speed = float64(encoded.Computed) / time.Since(began).Seconds()
+	return encoded, nil
 }

@@ -160,7 +160,7 @@ func TestDamagedVectorsAreComputedAgain(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, class, "")
 	first, _ := train(t, be, j)
-	path := must(filepath.Glob(filepath.Join(j.Cache, "*.features")))[0]
+	path := must(filepath.Glob(filepath.Join(j.Cache, "*", "*.features")))[0]
 	flipped := must(os.ReadFile(path))
 	flipped[5] ^= 1
 	for _, damaged := range [][]byte{flipped, flipped[:100], nil} {
@@ -195,7 +195,7 @@ func TestAClassifierIsReadBack(t *testing.T) {
 	j := newJob(t, tinyBase(t, be), 72, class, "feature: {pooling: cls}")
 	r, _ := train(t, be, j)
 	training, _ := examplesOf(j.Data)
-	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-9) {
+	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) { // its batches have other shapes
 		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
 	}
 	c := must(Load(j.Out))

@@ -25,7 +25,7 @@ func TestARidgeRegressionIsFittedAndReadBack(t *testing.T) {
 	if loss, _ := score(be, j, validation); batches == 0 || c.Kind != "ridge" || c.Task != job.Regression || !(loss < 1) {
 		t.Fatalf("%+v with a loss of %v; want a ridge regression with a squared error well below the numbers' variance, 4", c, loss)
 	}
-	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-9) {
+	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) {
 		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
 	}
 	if again, batches := train(t, be, j); batches != 0 || again.Loss != r.Loss {

@@ -27,6 +27,8 @@ type Config struct {
 	Folds     int             // score each trial by cross-validation; 0: on the recipe's validation examples
 	Answers   int             // prompts to answer, if the metric needs answers; 0: all
 	TimeLimit time.Duration   // a run that takes this long is scored as it is then; 0: none
+
+	featureStore string // has the vectors of method feature; "": a folder in Dir
 }
 
 // Series is the trials of one recipe.
@@ -111,7 +113,7 @@ func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error
 	spec.TaskType = cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
 	switch _, isLocal := s.Runner.(carillon.Local); {
 	case spec.IsFitted(): // the first run encodes the texts for all
-		return recipe.With(dir, "store="+s.Path(run.StoreDir), "min_nodes=1", "max_nodes=0", "nodes=1")
+		return recipe.With(dir, "store="+cmp.Or(s.featureStore, s.Path(run.StoreDir)), "min_nodes=1", "max_nodes=0", "nodes=1")
 	case isLocal || s.Runner == nil: // these checkpoints are not worth a bucket
 		return recipe.With(dir, "store=")
 	}

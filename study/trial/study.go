@@ -11,6 +11,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/run"
 	"carillon/run/report"
 )
 
@@ -31,6 +32,7 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
 	}
 	cfg.Dir, cfg.Resume = filepath.Join(p.Spec.OutputDir, StudyDir), true
+	cfg.featureStore = run.StoreOf(p.Spec) // the run itself has encoded the texts
 	if cfg.Folds > 0 {
 		cfg.Dir += fmt.Sprintf("-%d-folds", cfg.Folds)
 	}

@@ -29,6 +29,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/run"
 )
 
 // Trial is a variant of a recipe.
@@ -201,5 +202,6 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	}
 	m := models[0]
 	defer m.Close()
+	o.FeatureCache = run.FeatureCache(p.Spec)
 	return m.EvaluateData(ctx, validation, o.For(s.Metric, s.Answers))
 }

@@ -1,0 +1,159 @@
+package feature
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/edsrzf/mmap-go"
+
+	"carillon/internal/floatbytes"
+	"carillon/job"
+	"carillon/model"
+	"carillon/model/backend"
+	"carillon/shard"
+)
+
+// Cache stores the vectors of each text that a frozen model has encoded. Several processes may share it.
+type Cache struct {
+	Dir      string
+	Encoder  Encoder
+	Progress func(what string, done, total int)
+}
+
+// Encoder is a frozen model, with all that its vectors depend on.
+type Encoder struct {
+	model.Config
+	BaseHash string // hexadecimal
+	BaseBits int
+	Pooling  string
+	Backend  string // its kind
+	// Features is that of a model.Encoder.
+	Features func(shard.Batch) ([]float32, error)
+}
+
+// batchTokens is about the number of tokens in a batch. It is small because the last batch of each length is filled with padding.
+const batchTokens = 512
+
+// BatchRows returns the number of rows in a batch of a length. The Go backend rounds the last rows of a matrix
+// product differently, so it gets one text at a time.
+func (e Encoder) BatchRows(length int) int {
+	if e.Backend == backend.Go {
+		return 1
+	}
+	return max(1, batchTokens/length)
+}
+
+// textID is the hash of a text's tokens and segments.
+type textID = [sha256.Size]byte
+
+func idOf(x shard.Example) textID {
+	return sha256.Sum256(floatbytes.Of(slices.Concat([]int32{int32(len(x.Tokens))}, x.Tokens, x.Starts)))
+}
+
+// Encoded is the vectors of some texts, in mapped files.
+type Encoded struct {
+	// Texts has a vector for each text, or with model.NoPooling one for each of its tokens, [tokens, width]. It is read-only.
+	Texts    [][]float32
+	Computed int // the number of texts that were not in the cache
+
+	ids   []textID
+	files []mmap.MMap
+}
+
+// Close unmaps the files. Texts must not be used after that.
+func (e *Encoded) Close() (err error) {
+	for _, file := range e.files {
+		err = errors.Join(err, file.Unmap())
+	}
+	return err
+}
+
+// Encode returns the vectors of the examples' texts. It computes and stores those that the cache lacks.
+func (c Cache) Encode(ctx context.Context, examples []shard.Example) (*Encoded, error) {
+	e := &Encoded{Texts: make([][]float32, len(examples))}
+	for _, x := range examples {
+		e.ids = append(e.ids, idOf(x))
+	}
+	entries, _ := os.ReadDir(c.folder()) // a new cache has no folder
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) == extension {
+			_ = e.read(filepath.Join(c.folder(), entry.Name())) // the texts of a damaged file are encoded again
+		}
+	}
+	if err := c.complete(ctx, e, examples); err != nil {
+		return nil, errors.Join(err, e.Close())
+	}
+	return e, nil
+}
+
+// folder returns the folder with the files of the encoder.
+func (c Cache) folder() string {
+	e := c.Encoder
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 4\nbase %s\npooling %s\nbackend %s\nbits %d\n",
+		e.BaseHash, e.Pooling, e.Backend, e.BaseBits))
+	return filepath.Join(c.Dir, fmt.Sprintf("%x", key[:16]))
+}
+
+// complete encodes the texts that e lacks, into a new file.
+func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Example) error {
+	var missing []shard.Example
+	seen, name := map[textID]bool{}, sha256.New()
+	for i, id := range e.ids {
+		if e.Texts[i] == nil && !seen[id] {
+			seen[id] = true
+			missing = append(missing, examples[i])
+			name.Write(id[:])
+		}
+	}
+	if missing == nil {
+		return nil
+	}
+	e.Computed = len(missing)
+	path := filepath.Join(c.folder(), fmt.Sprintf("%.16x%s", name.Sum(nil), extension))
+	if err := writeFile(path, func(add addText) error { return c.compute(ctx, missing, add) }); err != nil {
+		return err
+	}
+	return e.read(path)
+}
+
+// compute encodes texts. The shape of a batch decides how sums are rounded, so a text's own length alone decides the shape
+// of its batch. Its vectors then have the same bits whichever texts are encoded with it.
+func (c Cache) compute(ctx context.Context, examples []shard.Example, add addText) error {
+	byLength, done := map[int][]shard.Example{}, 0
+	for _, x := range examples {
+		length := min(job.PaddedLength(len(x.Tokens)), c.Encoder.Context)
+		byLength[length] = append(byLength[length], x)
+	}
+	for _, length := range slices.Backward(slices.Sorted(maps.Keys(byLength))) {
+		rows := c.Encoder.BatchRows(length)
+		for batch := range slices.Chunk(byLength[length], rows) {
+			c.Progress("encoding", done, len(examples))
+			flat, err := c.Encoder.Features(shard.PadInputs(batch, rows, length))
+			if err = cmp.Or(ctx.Err(), err); err != nil {
+				return err
+			}
+			for r, x := range batch {
+				if err := add(idOf(x), flat[r*len(flat)/rows:][:c.Encoder.Numbers(1, len(x.Tokens))]); err != nil {
+					return err
+				}
+			}
+			done += len(batch)
+		}
+	}
+	return nil
+}
+
+// Numbers returns the size of the vectors of some texts, which have that many tokens together.
+func (e Encoder) Numbers(texts, tokens int) int {
+	if e.Pooling == model.NoPooling {
+		return tokens * e.Width
+	}
+	return texts * e.Width
+}

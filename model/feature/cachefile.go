@@ -1,0 +1,107 @@
+package feature
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/edsrzf/mmap-go"
+
+	"carillon/internal/durable"
+	"carillon/internal/floatbytes"
+)
+
+// A file of the cache has a header and the vectors for each text, and ends with its SHA-256 (docs/reference/formats.md).
+const (
+	extension  = ".features"
+	headerSize = len(textID{}) + 4
+)
+
+// addText appends the vectors of a text to a file.
+type addText func(id textID, vectors []float32) error
+
+// writeFile writes the texts that fill adds, atomically.
+func writeFile(path string, fill func(addText) error) error {
+	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	f, err := durable.Create(path, 0o644)
+	if err != nil {
+		return err
+	}
+	defer f.Cleanup()
+	hash := sha256.New()
+	w := bufio.NewWriter(io.MultiWriter(f, hash))
+	err = fill(func(id textID, vectors []float32) error {
+		if i := slices.IndexFunc(vectors, func(x float32) bool { return x-x != 0 }); i >= 0 {
+			return fmt.Errorf("the base model gives a vector with %v; expected finite numbers", vectors[i])
+		}
+		header := binary.LittleEndian.AppendUint32(id[:], uint32(len(vectors)))
+		_, err := w.Write(append(header, floatbytes.Of(vectors)...))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	if _, err := f.Write(hash.Sum(nil)); err != nil {
+		return err
+	}
+	return f.Replace()
+}
+
+// read takes the texts that e lacks from a file. It hashes only a file that has some, and removes one that is damaged.
+func (e *Encoded) read(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	file, err := mmap.Map(f, mmap.RDONLY, 0)
+	if err != nil {
+		return fmt.Errorf("map %s into memory: %w", path, err)
+	}
+	end := max(0, len(file)-sha256.Size)
+	texts, ok := parseTexts(file[:end])
+	var found []int
+	for i, id := range e.ids {
+		if e.Texts[i] == nil && texts[id] != nil {
+			found = append(found, i)
+		}
+	}
+	switch {
+	case !ok || found != nil && sha256.Sum256(file[:end]) != [sha256.Size]byte(file[end:]):
+		return errors.Join(fmt.Errorf("%s is damaged", path), file.Unmap(), os.Remove(path))
+	case found == nil:
+		return file.Unmap()
+	}
+	for _, i := range found {
+		e.Texts[i] = texts[e.ids[i]]
+	}
+	e.files = append(e.files, file)
+	return nil
+}
+
+// parseTexts returns the vectors in a file without its hash. ok is false if the file ends within a text.
+func parseTexts(data []byte) (texts map[textID][]float32, ok bool) {
+	texts = map[textID][]float32{}
+	for len(data) >= headerSize {
+		id := textID(data)
+		size := 4 * int(binary.LittleEndian.Uint32(data[len(id):]))
+		data = data[headerSize:]
+		if size == 0 || size > len(data) {
+			return nil, false
+		}
+		texts[id] = floatbytes.Numbers[float32](data[:size])
+		data = data[size:]
+	}
+	return texts, len(data) == 0
+}
