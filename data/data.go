@@ -99,8 +99,17 @@ func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 // wrap adds the dataset to an error. An error in a single file already starts with its
 // name.
 func (s recipeDataset) wrap(err error) error {
-	return fmt.Errorf("%s %w", s.key, records.InFile(s.Path, err))
+	return &DatasetError{s.key, records.InFile(s.Path, err)}
 }
+
+// DatasetError says that one of a recipe's datasets cannot be read.
+type DatasetError struct {
+	Key string // such as datasets[0]
+	Err error  // it names the file
+}
+
+func (e *DatasetError) Error() string { return e.Key + " " + e.Err.Error() }
+func (e *DatasetError) Unwrap() error { return e.Err }
 
 // readDataset reads one dataset. It is an error if it has no examples.
 func readDataset(ctx context.Context, d recipeDataset, spec job.Spec, o guess.Options, env Env) ([]schema.Example, Source, error) {

@@ -91,6 +91,9 @@ func numberedLabels(labels []string) string {
 func (r reader) readAsTrained(ctx context.Context, spec job.Spec) (*data.Corpus, error) {
 	spec.Labels, spec.TaskType, spec.Input = r.labels, r.task, r.input
 	c, err := data.LoadFor(ctx, spec, r.kind(), r.env)
+	if bad, ok := errors.AsType[*data.DatasetError](err); ok { // the user has named a file, not a recipe's key
+		return nil, bad.Err
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -3,10 +3,8 @@ package launch
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"carillon/checkpoint"
 	"carillon/eval"
@@ -25,8 +23,7 @@ func (e *evaluator) readWatched(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if err != nil {
-			err = errors.New("watch: " + strings.TrimPrefix(err.Error(), "datasets[0] ")) // it was read as the only dataset of a recipe
-			return job.BadInput(err)
+			return job.BadInput(fmt.Errorf("watch: %w", err))
 		}
 		e.watched = append(e.watched, d)
 	}
