@@ -166,6 +166,7 @@ func (w *Watch) Forgetting(ctx context.Context, m *Model, o Options) (f run.Forg
 	f.Records, f.Examples, f.Tokens, f.Cut, f.LeftOut, f.Values = s.Records, s.Examples, s.Tokens, s.Cut, s.LeftOut, s.Values
 	if before != nil {
 		f.Before, f.LossChange = before.Scores().Values, lossChange(before, after)
+		f.BaseBits, f.BeforeBits = m.BaseBits, w.start.BaseBits
 	}
 	return f, nil
 }

@@ -82,6 +82,13 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	return base, err
 }
 
+// UnquantizedBase is Base with its own weights, even if m was trained on quantized ones.
+func (m *Model) UnquantizedBase(ctx context.Context) (*Model, error) {
+	unquantized := *m
+	unquantized.BaseBits = 0
+	return unquantized.Base(ctx)
+}
+
 // PlainBase is Base without the system message, prefix and template of the training.
 func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	switch err := m.checkOpen(); {
@@ -102,7 +109,7 @@ func (m *Model) PlainBase(ctx context.Context) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	base := &Model{Name: infer.BaseName, IsFull: true, loader: m.loader}
+	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
 	base.use(alone)
 	return base, nil
 }

@@ -71,6 +71,9 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *eval.Model) error {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 	}
+	if err := e.addUnquantized(ctx, m); err != nil {
+		e.keepWarning("the loss from quantizing is not measured: " + err.Error())
+	}
 	if err := e.addCurves(ctx, m, watches); err != nil {
 		e.keepWarning("forgetting has no curve: " + err.Error())
 	}
@@ -119,6 +122,37 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *eval.Model, i int) 
 		e.keepWarning(warning)
 	}
 	return w, nil
+}
+
+// addUnquantized also compares a language model with its base model's own weights, if training has quantized them. A caller
+// that only compares results (OnResult) does without.
+func (e *evaluator) addUnquantized(ctx context.Context, m *eval.Model) error {
+	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.OnResult != nil {
+		return nil
+	}
+	need := e.plan.Base.TotalBytes + 4*int64(e.plan.Base.Total)
+	if m.IsFull {
+		need += 4 * int64(e.plan.Base.Total)
+	}
+	if err := checkFits(need); err != nil {
+		return fmt.Errorf("with its unquantized base %w", err)
+	}
+	original, err := m.UnquantizedBase(ctx)
+	if err != nil {
+		return err
+	}
+	for i, d := range e.watched {
+		w, err := eval.NewWatch(ctx, m, original, d, e.spec.TokensToWatch())
+		if err != nil {
+			return err
+		}
+		f, err := w.Forgetting(ctx, m, eval.Options{})
+		if err != nil {
+			return err
+		}
+		e.run.Forgetting[i].Unquantized = &run.Unquantized{Loss: f.Before[metrics.Loss], LossChange: *f.LossChange}
+	}
+	return nil
 }
 
 // warnOfTrained warns if the model was trained on records of a watched file.

@@ -19,6 +19,16 @@ type Forgetting struct {
 	Before   metrics.Values `json:"before,omitempty"`   // nil: training started with a new head
 	Drift                   // of the result
 	Curve    []Drift        `json:"curve,omitempty"` // of the result and other states, by step; nil if there are no others
+
+	BaseBits    int          `json:"base_bits,omitempty"`   // to which the result's base model is quantized; 0: it is not
+	BeforeBits  int          `json:"before_bits,omitempty"` // the same for the model that training started from
+	Unquantized *Unquantized `json:"unquantized,omitempty"` // nil: not measured
+}
+
+// Unquantized compares a result with its base model before that was quantized.
+type Unquantized struct {
+	Loss       float64          `json:"loss"`        // of that model
+	LossChange metrics.Estimate `json:"loss_change"` // the result's loss minus Loss
 }
 
 // Drift is a checkpoint's scores on a watched file.

@@ -39,16 +39,36 @@ func Forgotten(f run.Forgetting) string {
 		}
 	}
 	loss := "loss " + beforeAndAfter(metrics.Loss, f)
-	if c := f.LossChange; c != nil && c.High > c.Low {
-		loss += fmt.Sprintf(" (%+.3f ± %.3f)", c.Value, c.High-c.Value)
-	} else if c != nil {
-		loss += fmt.Sprintf(" (%+.3f)", c.Value)
+	if f.LossChange != nil {
+		loss += " (" + signedChange(*f.LossChange) + ")"
 	}
 	parts = append(parts, loss)
 	if f.KL != nil {
 		parts = append(parts, fmt.Sprintf("KL divergence %.3f nats per token", f.KL.Value))
 	}
-	return strings.Join(parts, ", ") + notWatched(f)
+	return strings.Join(parts, ", ") + quantizing(f) + notWatched(f)
+}
+
+func signedChange(c metrics.Estimate) string {
+	if c.High > c.Low {
+		return fmt.Sprintf("%+.3f ± %.3f", c.Value, c.High-c.Value)
+	}
+	return fmt.Sprintf("%+.3f", c.Value)
+}
+
+// quantizing says whether a change includes the loss from quantizing the base model, and how large that is.
+func quantizing(f run.Forgetting) string {
+	switch u := f.Unquantized; {
+	case f.BaseBits == 0:
+		return ""
+	case f.BeforeBits != f.BaseBits:
+		return fmt.Sprintf("; this includes the loss from quantizing to %d bits", f.BaseBits)
+	case u == nil:
+		return fmt.Sprintf("; both models are in %d bits, so this excludes the loss from quantizing", f.BaseBits)
+	default:
+		return fmt.Sprintf("; the unquantized base model has loss %s: quantizing to %d bits adds %+.3f, so the total change is %s",
+			metrics.Named(metrics.Loss).Format(u.Loss), f.BaseBits, f.Before[metrics.Loss]-u.Loss, signedChange(u.LossChange))
+	}
 }
 
 func beforeAndAfter(key string, f run.Forgetting) string {

@@ -34,3 +34,19 @@ func TestForgettingWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestForgottenNamesTheLossFromQuantizing(t *testing.T) {
+	original := &run.Unquantized{Loss: 1, LossChange: metrics.Estimate{Value: 0.2, Low: 0.15, High: 0.25}}
+	for end, f := range map[string]run.Forgetting{
+		"loss 1.3000 -> 1.2000 (-0.100)":                            {},
+		"in 4 bits, so this excludes the loss from quantizing":      {BaseBits: 4, BeforeBits: 4},
+		"this includes the loss from quantizing to 8 bits":          {BaseBits: 8},
+		"4 bits adds +0.300, so the total change is +0.200 ± 0.050": {BaseBits: 4, BeforeBits: 4, Unquantized: original},
+	} {
+		f.Before = metrics.Values{metrics.Loss: 1.3}
+		f.Drift = run.Drift{Values: metrics.Values{metrics.Loss: 1.2}, LossChange: &metrics.Estimate{Value: -0.1}}
+		if got := Forgotten(f); !strings.HasSuffix(got, end) {
+			t.Errorf("got %q, want the end %q", got, end)
+		}
+	}
+}
