@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/launch/plan"
 	"carillon/model/backend"
 	"carillon/model/feature"
+	"carillon/model/feature/linear"
 	"carillon/objstore/open"
 	"carillon/run"
 	"carillon/shard"
@@ -80,4 +82,30 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	r.AdapterSHA256, r.Trainable, r.Loss, r.TokensPerSecond = fit.SHA256, fit.Trainable, &fit.Loss, fit.Speed
 	r.Seconds = time.Since(t.began).Seconds()
 	return nil
+}
+
+// predictFit predicts the memory of fit. It refuses nothing, because the vectors are a mapped file.
+func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
+	if !p.HasData() {
+		return Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
+	}
+	choice, err := backend.Choose(ctx, env.BackendOptions(p.Spec.CPUThreads))
+	if err != nil {
+		return Prediction{}, err
+	}
+	env.Note("backend: " + choice.Why)
+	j := MemoryPlan{Spec: p.Spec, Base: p.Base, Kind: choice.Kind}
+	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(p.Spec), Backend: j.Kind}
+	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
+	rows, length := encoder.BatchRows(p.Spec.SequenceLen), p.Spec.SequenceLen
+	// Only one block's are held at a time: about twelve hidden states for each token, and its attention scores before and after softmax.
+	activations := 4 * int64(rows*length) * int64(12*p.Base.Width+2*p.Base.Heads*length)
+	items := NodeMemory{
+		{Name: "program", Host: j.programBytes()},
+		{Name: "frozen base weights", Device: p.Base.Memory.Frozen},
+		{Name: fmt.Sprintf("activations of %d x %d tokens", rows, length), Device: activations},
+		{Name: "vectors of the training set", Host: 4 * int64(numbers)},
+		{Name: "their copy for the linear model", Host: linear.CopyBytes(numbers/p.Base.Width, p.Base.Width)},
+	}
+	return Prediction{Nodes: 1, NodesLeft: 1, Node: items, Lost: items, SeparateDevice: backend.IsDevice(j.Kind)}, nil
 }

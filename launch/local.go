@@ -116,7 +116,7 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 // writes and starts nothing.
 func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
 	if p.Spec.IsFitted() {
-		return Prediction{}, job.BadInput(fmt.Errorf("the memory use of method %s is not predicted", p.Spec.Method))
+		return predictFit(ctx, env, p)
 	}
 	prediction, _, err := l.predict(ctx, env, p)
 	return prediction, err

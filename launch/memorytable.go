@@ -74,7 +74,7 @@ func (p Prediction) Table() string {
 		processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
 		lines = append(lines, p.row(processes, func(c column) string { return c.together }))
 	}
-	if p.SeparateDevice {
+	if p.SeparateDevice && p.DeviceLeast > 0 {
 		lines = append(lines, "with all else offloaded, a node needs "+formatBytes(p.DeviceLeast)+" on its device")
 	}
 	if p.Offloaded() > 0 {

@@ -84,7 +84,7 @@ to them. For a language model, "feature" is an ordinary job that trains only the
 			"the recipe's store, or the folder store in the output directory)")
 	spotFlag(cmd, &f.spot)
 	flags.StringVar(&f.drill, "drill", "", "failures to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print the predicted memory use, item by item, and start nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print the columns, the settings and the predicted memory use, and start nothing")
 	flags.BoolVar(&f.local.Force, "force", false, "start even if the job is predicted not to fit into memory")
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first, for 60 steps each, and train with the best")
 	return cmd
@@ -169,8 +169,9 @@ func (f trainFlags) watchSpotNotices(cmd *cobra.Command, env carillon.Env) (cont
 	return leave, nil
 }
 
-// printMemory prints a job's predicted memory use. It returns an error if the job would be refused.
+// printMemory prints a job's data, settings and predicted memory use. It returns an error if the job would be refused.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
+	p.Announce(env)
 	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	v.end()
 	if memory.Nodes > 0 {

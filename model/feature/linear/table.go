@@ -13,6 +13,15 @@ const (
 	maxNumbers = 1 << 27
 )
 
+// CopyBytes returns the size of the matrices that a fit makes of its rows, or 0 if it makes none.
+func CopyBytes(rows, width int) int64 {
+	numbers := rows * (width + 1)
+	if width > maxWidth || numbers > maxNumbers {
+		return 0
+	}
+	return 8 * int64(numbers)
+}
+
 // table is all rows, fold by fold.
 type table struct {
 	rows     Rows
@@ -22,7 +31,7 @@ type table struct {
 
 func newTable(rows Rows, folds [][]int) *table {
 	t := &table{rows: rows, folds: folds}
-	if n := rows.Width() + 1; n <= maxWidth+1 && rows.Len()*n <= maxNumbers {
+	if CopyBytes(rows.Len(), rows.Width()) > 0 {
 		for _, at := range folds {
 			t.matrices = append(t.matrices, matrixOf(rows, at))
 		}
