@@ -148,12 +148,16 @@ func (c *Classifier) fit(vectors Vectors, labels [][]int32, spec job.Spec) (stri
 	for i, target := range targets {
 		classes[i] = int(target)
 	}
-	m, strength, accuracy, err := linear.Choose(vectors, classes, len(c.Labels), spec.ClassWeights, spec.Seed)
+	m, strength, loss, err := linear.Choose(vectors, classes, len(c.Labels), spec.ClassWeights, spec.Seed)
 	if err != nil {
 		return "", err
 	}
 	c.set(strength, m.W)
-	return fmt.Sprintf("logistic regression with C %g, accuracy %.4f in cross-validation", strength, accuracy), nil
+	measured := "loss"
+	if len(spec.ClassWeights) > 0 {
+		measured = "class-weighted loss"
+	}
+	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
 }
 
 // chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The

@@ -9,19 +9,18 @@ var Strengths = []float64{0.001, 0.01, 0.1, 1, 10, 100, 1000}
 // labels, summed, plus half the squared weights without the intercepts: the loss and the C
 // of scikit-learn's LogisticRegression. labels has a class in [0, n) for each row.
 //
-// C is the one among Strengths that has the best accuracy in five-fold cross-validation,
-// the smallest in a tie. Choose stops after two strengths in a row that are worse than the
-// best. seed draws the folds. The weights count in the loss and in the accuracy.
-func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Model, c, accuracy float64, err error) {
+// C is the one among Strengths that has the smallest loss in five-fold cross-validation; the accuracy
+// would not tell good probabilities from timid ones. That loss is returned too: the weighted mean, in nats per
+// row. Choose stops after two strengths in a row that are worse than the best. seed draws the folds.
+func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Model, c, loss float64, err error) {
 	if err := check(rows, labels, n); err != nil {
 		return nil, 0, 0, err
 	}
-	w, c, wrong, err := choose(rows, classes{labels, n, weights}, seed)
+	w, c, sum, err := choose(rows, classes{labels, n, weights}, seed)
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	all := weights.Of(labels...)
-	return modelOf(w, rows.Width(), n), c, (all - wrong) / all, nil
+	return modelOf(w, rows.Width(), n), c, sum / weights.Of(labels...), nil
 }
 
 // ChooseEach fits a logistic regression for each label, as scikit-learn's OneVsRestClassifier does. sets
@@ -55,7 +54,7 @@ func ChooseRidge(rows Rows, targets []float64, seed uint64) (w []float64, c, squ
 	return w, c, sum / float64(len(targets)), err
 }
 
-// choose returns the weights for all rows with the C that has the least error.
+// choose returns the weights for all rows with the C that has the least loss.
 func choose(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
 	if rows.Len() < Folds {
 		return nil, 0, 0, fmt.Errorf("%d rows; expected at least %d for cross-validation", rows.Len(), Folds)
@@ -63,7 +62,7 @@ func choose(rows Rows, y targets, seed uint64) (w []float64, c, least float64, e
 	v := newValidation(rows, y, seed)
 	best, worse := 0, 0
 	for k, strength := range Strengths {
-		sum, err := v.totalError(strength)
+		sum, err := v.totalLoss(strength)
 		if err != nil {
 			return nil, 0, 0, err
 		}

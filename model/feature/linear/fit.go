@@ -86,13 +86,13 @@ func (f *fit) penalty(w, grad []float64) (sum float64) {
 	return sum
 }
 
-// totalError returns the errors of w on other rows, summed.
-func totalError(w []float64, x design, y targets) (sum float64) {
+// totalLoss returns the losses of w on other rows, summed.
+func totalLoss(w []float64, x design, y targets) (sum float64) {
 	n := y.outputs()
 	s := make([]float64, n*y.len())
 	x.scores(w, s)
 	for i := range y.len() {
-		sum += y.errorOf(i, s[i*n:][:n])
+		sum += y.loss(i, s[i*n:][:n])
 	}
 	return sum
 }

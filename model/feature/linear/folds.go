@@ -36,15 +36,15 @@ func newValidation(rows Rows, y targets, seed uint64) *validation {
 	return v
 }
 
-// totalError returns the errors on all rows with c, summed. Each row is predicted by the
+// totalLoss returns the losses on all rows with c, summed. Each row is predicted by the
 // fit that was not trained on it. Each fit starts from its weights for the c before.
-func (v *validation) totalError(c float64) (sum float64, err error) {
+func (v *validation) totalLoss(c float64) (sum float64, err error) {
 	white, each := whiten(v.gram, c*v.y.curvature()), make([]float64, len(v.fits))
 	err = eachFold(len(v.fits), func(fold int) error {
 		if err := v.fits[fold].solve(c, white, loose); err != nil {
 			return err
 		}
-		each[fold] = totalError(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
+		each[fold] = totalLoss(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
 		return nil
 	})
 	for _, m := range each {

@@ -130,9 +130,17 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 
 func TestChooseTakesTheStrengthThatGeneralises(t *testing.T) {
 	rows, labels := cloud(200, 40, 2, 4) // few rows, much noise: a weak penalty overfits
-	_, c, accuracy, err := Choose(rows, labels, 2, nil, 7)
-	if err != nil || c >= 1 || accuracy < 0.85 {
-		t.Errorf("C %v with accuracy %v (%v), want a strong penalty", c, accuracy, err)
+	_, c, loss, err := Choose(rows, labels, 2, nil, 7)
+	if err != nil || c >= 1 || loss > 0.4 {
+		t.Errorf("C %v with loss %v (%v), want a strong penalty", c, loss, err)
+	}
+}
+
+func TestEasyClassesGetSureProbabilities(t *testing.T) {
+	rows, labels := cloud(120, 8, 4, 0.05) // every strength tells them apart
+	_, c, loss, err := Choose(rows, labels, 4, nil, 7)
+	if err != nil || c < 100 || loss > 0.01 {
+		t.Errorf("C %v with loss %v (%v), want a weak penalty", c, loss, err)
 	}
 }
 

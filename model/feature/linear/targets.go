@@ -2,7 +2,6 @@ package linear
 
 import (
 	"math"
-	"slices"
 
 	"gonum.org/v1/gonum/floats"
 )
@@ -14,8 +13,6 @@ type targets interface {
 	outputs() int
 	// loss returns the loss of row i with scores s, and replaces s by the gradient.
 	loss(i int, s []float64) float64
-	// errorOf returns the error of row i with scores s.
-	errorOf(i int, s []float64) float64
 	// curvature is an upper bound of the second derivative of a row's loss.
 	curvature() float64
 	// subset returns the targets of some rows.
@@ -90,21 +87,6 @@ func binaryLoss(label int, s []float64) float64 {
 	return max(-margin, 0) + math.Log1p(e)
 }
 
-// errorOf is the weight of the row's class if another class is likelier, the first in a tie.
-func (y classes) errorOf(i int, s []float64) float64 {
-	predicted := slices.Index(s, slices.Max(s))
-	if len(s) == 1 {
-		predicted = 0
-		if s[0] > 0 {
-			predicted = 1
-		}
-	}
-	if predicted != y.labels[i] {
-		return y.weights.Of(y.labels[i])
-	}
-	return 0
-}
-
 // labelSets say for each row which of n labels it has.
 type labelSets struct {
 	sets [][]bool
@@ -128,9 +110,6 @@ func (y labelSets) loss(i int, s []float64) (sum float64) {
 	return sum
 }
 
-// errorOf is the loss, too: if wrong answers were counted, rare labels would favour a model that finds none.
-func (y labelSets) errorOf(i int, s []float64) float64 { return y.loss(i, slices.Clone(s)) }
-
 // numbers are the targets of a regression.
 type numbers []float64
 
@@ -145,8 +124,6 @@ func (y numbers) loss(i int, s []float64) float64 {
 	s[0] = 2 * d
 	return d * d
 }
-
-func (y numbers) errorOf(i int, s []float64) float64 { return (s[0] - y[i]) * (s[0] - y[i]) }
 
 // pick returns the elements of x with the indices at.
 func pick[T any](x []T, at []int) []T {
