@@ -60,7 +60,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	}
 	r := &Result{
 		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,
-		Metric: d.spec.MetricForBestModel,
+		Metric: d.spec.MetricForBestModel, Threshold: m.Threshold(),
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)
@@ -103,7 +103,8 @@ func (d *Data) dropTruncated(r *Result) {
 	}
 }
 
-// forData returns a copy of the model with the data's input format. It is an error if they are for different tasks.
+// forData returns a copy of the model with the data's input format and its recipe's threshold. It is an error if they are
+// for different tasks.
 func (m *Model) forData(d *Data) (*Model, error) {
 	if err := m.checkOpen(); err != nil {
 		return nil, err
@@ -129,6 +130,9 @@ func (m *Model) forData(d *Data) (*Model, error) {
 		network.Input = asked.Input
 		network.ChatTemplate = cmp.Or(d.spec.ChatTemplate, network.ChatTemplate)
 		asked.network = &network
+	}
+	if d.spec.Threshold > 0 && m.setThreshold == 0 {
+		return asked.WithThreshold(d.spec.Threshold)
 	}
 	return &asked, nil
 }

@@ -10,6 +10,9 @@ func Pool(folds []*Result) *Result {
 	all.Outcomes = nil
 	for _, r := range folds {
 		all.Outcomes = append(all.Outcomes, r.Outcomes...)
+		if r.Threshold != all.Threshold {
+			all.Threshold = 0
+		}
 	}
 	return &all
 }

@@ -19,7 +19,7 @@ type headScorer interface {
 	scorer
 	// setTarget translates the answer of an outcome's example for the model, or leaves the outcome out.
 	setTarget(o *Outcome, labels []string)
-	// decode makes a prediction of the head's outputs for an input.
+	// decode makes a prediction of the head's outputs for an input. With a threshold, a decider completes it.
 	decode(in schema.Input, outputs []float64, labels []string) Prediction
 	// loss returns Outcome.Loss and Outcome.Tokens, given the target and the prediction.
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
@@ -64,6 +64,9 @@ func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ 
 			return nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
 		}
 		all[i] = headScorerOf(m.Task).decode(inputs[i], row, m.Labels)
+		if threshold := m.Threshold(); threshold > 0 {
+			scorerOf(m.Task).(decider).decide(&all[i], m.Labels, logit(threshold))
+		}
 		all[i].TextTruncated = cut[i]
 	}
 	return all, err

@@ -31,6 +31,8 @@ type Model struct {
 
 	initFrom string // of a run
 
+	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
+
 	loader   *loader
 	network  *infer.Model          // nil for method feature's classifiers and a bag of words
 	head     head                  // for classes and numbers

@@ -205,6 +205,9 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return job.BadInput(err)
 	}
 	m.use(alone)
+	if m.storedThreshold, err = export.ReadThreshold(m.Dir); err != nil {
+		return job.BadInput(err)
+	}
 	name, bits, err := export.ReadBase(m.Dir)
 	m.IsFull, m.BaseName, m.BaseBits = true, cmp.Or(m.BaseName, name), bits
 	if bits > 0 {
@@ -249,6 +252,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 	m.use(with)
+	m.storedThreshold = info.Spec.Threshold
 	return nil
 }
 
@@ -286,6 +290,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	}
 	l.closers = append(l.closers, encoder.Close)
 	m.Task, m.Labels, m.Input = c.Task, c.Labels, c.InputFormat
+	m.storedThreshold = c.Threshold
 	config := b.Weights().Config()
 	h := tokenHead{tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.Features, finish: c.Outputs}
 	m.head = headFor(m.Task, &h)

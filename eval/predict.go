@@ -14,9 +14,9 @@ import (
 
 // Prediction is a model's output for a text.
 type Prediction struct {
-	Class         string    // a classifier's most likely class
+	Class         string    // a classifier's most likely class; of two, the second if it is above Model.Threshold
 	Probabilities []float64 // for each of Model.Labels; for token_cls, of each word's label
-	Labels        []string  // multi_label: those with a probability above a half; token_cls: one for each of Words
+	Labels        []string  // multi_label: those with a probability above Model.Threshold; token_cls: one for each of Words
 	Words         []string  // token_cls
 	Entities      []Entity  // token_cls: the runs of words that Labels mark
 	Value         float64   // a regression's number

@@ -38,6 +38,8 @@ type Result struct {
 	Baseline string // a column of the records with other predictions, or ""
 	Metric   string // decides whether the model beats a baseline; "": the task's usual one
 
+	Threshold float64 // as Model.Threshold; 0 also if pooled folds have different ones
+
 	predictionsOnly bool // the outcomes' losses and probabilities are not scored
 }
 
@@ -56,6 +58,7 @@ func (r *Result) Scores() metrics.Scores {
 	s := metrics.Scores{
 		Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{},
 	}
+	s.Threshold = r.Threshold
 	r.count(&s)
 	if s.Examples == 0 {
 		return s

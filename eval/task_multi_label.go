@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"gonum.org/v1/gonum/stat"
+
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
@@ -21,22 +23,49 @@ func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	o.labels = slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return !slices.Contains(o.labels, label) })
 }
 
-func (labelSetScorer) decode(_ schema.Input, logits []float64, labels []string) Prediction {
-	p := Prediction{Labels: []string{}, outputs: logits}
-	for i, x := range logits {
+func (labelSetScorer) decode(_ schema.Input, logits []float64, _ []string) Prediction {
+	p := Prediction{outputs: logits}
+	for _, x := range logits {
 		p.Probabilities = append(p.Probabilities, 1/(1+math.Exp(-x)))
-		if x > 0 {
-			p.Labels = append(p.Labels, labels[i])
-		}
 	}
 	return p
 }
+
+func (labelSetScorer) decide(p *Prediction, labels []string, cutoff float64) {
+	p.Labels = []string{}
+	for i, x := range p.outputs {
+		if x > cutoff {
+			p.Labels = append(p.Labels, labels[i])
+		}
+	}
+}
+
+func (labelSetScorer) decisions(labels []string) int { return len(labels) }
 
 func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
 	return metrics.LabelSetLoss(o.Prediction.outputs, among(labels, o.labels)), 1
 }
 
-func (t labelSetScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
+// score adds the calibration error of all probabilities, and the mean average precision of the labels that occur.
+func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
+	t.scorePredictions(r, s)
+	var calibration metrics.Calibration
+	var precisions []float64
+	measured := r.measured()
+	logits, has := make([]float64, len(measured)), make([]bool, len(measured))
+	for k, label := range r.Labels {
+		for i, o := range measured {
+			logits[i] = o.Prediction.outputs[k]
+			has[i] = slices.Contains(o.labels, label)
+			calibration.Add(o.Prediction.Probabilities[k], has[i])
+		}
+		if slices.Contains(has, true) {
+			precisions = append(precisions, metrics.AveragePrecision(logits, has))
+		}
+	}
+	s.Values.Set(metrics.AvgPrecision, stat.Mean(precisions, nil))
+	s.Values.Set(metrics.CalibrationError, calibration.ExpectedError())
+}
 
 func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	s.Labels, s.Tallies = r.Labels, make(metrics.Tallies, len(r.Labels))
@@ -79,5 +108,5 @@ func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) 
 }
 
 func (labelSetScorer) fields(p Prediction, labels []string) []newField {
-	return []newField{{"prediction", p.Labels}, {jsonOnly, p.byLabel(labels)}}
+	return []newField{{"prediction", p.Labels}, {"probabilities", labelColumns{labels, p.byLabel(labels)}}}
 }

@@ -34,6 +34,16 @@ func (classScorer) decode(_ schema.Input, logits []float64, labels []string) Pre
 	return Prediction{Class: labels[floats.MaxIdx(logits)], Probabilities: p, outputs: logits}
 }
 
+// decide chooses between two classes.
+func (classScorer) decide(p *Prediction, labels []string, cutoff float64) {
+	p.Class = labels[0]
+	if p.outputs[1]-p.outputs[0] > cutoff {
+		p.Class = labels[1]
+	}
+}
+
+func (classScorer) decisions([]string) int { return 1 }
+
 func (classScorer) loss(o *Outcome, _ []string) (float64, int) {
 	return metrics.ExampleLoss(o.Prediction.outputs, o.target), 1
 }
@@ -43,7 +53,7 @@ func (classScorer) classes(o *Outcome, labels []string) (truth, predicted []stri
 }
 
 func (classScorer) score(r *Result, s *metrics.Scores) {
-	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(floats.MaxIdx(o.Prediction.outputs)) })
+	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(slices.Index(r.Labels, o.Prediction.Class)) })
 	c := metrics.NewConfusion(len(r.Labels), truth, predicted)
 	low, high := metrics.Interval(c.Accuracy(), s.Examples)
 	s.Labels, s.Confusion, s.Intervals[metrics.Accuracy] = r.Labels, c, [2]float64{low, high}
@@ -55,7 +65,14 @@ func (classScorer) score(r *Result, s *metrics.Scores) {
 			isSecond[i] = class == 1
 		}
 		s.Values.Set(metrics.ROCAUC, metrics.AUC(scores, isSecond))
+		s.Values.Set(metrics.AvgPrecision, metrics.AveragePrecision(scores, isSecond))
 	}
+	var calibration metrics.Calibration // of the most likely class, so it does not depend on a threshold
+	for _, o := range r.measured() {
+		logits := o.Prediction.outputs
+		calibration.Add(math.Exp(slices.Max(logits)-floats.LogSumExp(logits)), floats.MaxIdx(logits) == int(o.target))
+	}
+	s.Values.Set(metrics.CalibrationError, calibration.ExpectedError())
 }
 
 func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
@@ -77,17 +94,22 @@ func (r *Result) numberOf(class string) int {
 	return len(r.Labels)
 }
 
-func (classScorer) describe(p Prediction, _ []string) string {
-	return fmt.Sprintf("%s (%.4f)", p.Class, slices.Max(p.Probabilities))
+func (classScorer) describe(p Prediction, labels []string) string {
+	return fmt.Sprintf("%s (%.4f)", p.Class, p.ofClass(labels))
 }
 
-func (classScorer) mistake(o *Outcome, _ []string) (expected, output string) {
-	return o.Example.Label, fmt.Sprintf("%s (%.2f)", o.Prediction.Class, slices.Max(o.Prediction.Probabilities))
+// ofClass returns the probability of the predicted class.
+func (p Prediction) ofClass(labels []string) float64 {
+	return p.Probabilities[slices.Index(labels, p.Class)]
+}
+
+func (classScorer) mistake(o *Outcome, labels []string) (expected, output string) {
+	return o.Example.Label, fmt.Sprintf("%s (%.2f)", o.Prediction.Class, o.Prediction.ofClass(labels))
 }
 
 func (classScorer) fields(p Prediction, labels []string) []newField {
 	each := p.byLabel(labels)
-	return []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {jsonOnly, each}}
+	return []newField{{"prediction", p.Class}, {"probability", each[p.Class]}, {"probabilities", labelColumns{nil, each}}}
 }
 
 // LikelyWrong returns the records of seq_cls whose label is probably wrong, the most doubtful first. No model must have
@@ -104,7 +126,7 @@ func (r *Result) LikelyWrong() *Result {
 	thresholds := r.selfConfidence()
 	for _, o := range r.measured() {
 		p := o.Prediction.Probabilities
-		if best := floats.MaxIdx(p); p[best] >= max(thresholds[best], sure*p[int(o.target)]) {
+		if best := floats.MaxIdx(p); p[best] >= max(thresholds[best], sure*p[int(o.target)]) && !r.isRight(o) {
 			doubted.Outcomes = append(doubted.Outcomes, *o)
 		}
 	}

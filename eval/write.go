@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -84,8 +83,31 @@ func (p Prediction) byLabel(labels []string) map[string]json.Number {
 	return each
 }
 
-// jsonOnly is the field that CSV has no cell for.
-const jsonOnly = "probabilities"
+// labelColumns are the probabilities of labels: one object in JSON, and in CSV a column for each of inCSV.
+type labelColumns struct {
+	inCSV []string
+	each  map[string]json.Number
+}
+
+// MarshalJSON implements json.Marshaler.
+func (c labelColumns) MarshalJSON() ([]byte, error) { return json.Marshal(c.each) }
+
+// flat returns the table with a field for each of the labelColumns.
+func (t Table) flat() Table {
+	flat := Table{records: t.records, added: make([][]newField, len(t.added))}
+	for i, fields := range t.added {
+		for _, f := range fields {
+			columns, ok := f.value.(labelColumns)
+			if !ok {
+				flat.added[i] = append(flat.added[i], f)
+			}
+			for _, label := range columns.inCSV {
+				flat.added[i] = append(flat.added[i], newField{"probability_" + label, columns.each[label]})
+			}
+		}
+	}
+	return flat
+}
 
 // rounded gives a number four decimals.
 func rounded(x float64) json.Number { return json.Number(strconv.FormatFloat(x, 'f', 4, 64)) }
@@ -120,14 +142,13 @@ func (t Table) WriteJSON(w io.Writer) error {
 
 // WriteCSV writes the records as comma-separated values.
 func (t Table) WriteCSV(w io.Writer) error {
+	t = t.flat()
 	rows := t.rows()
 	lines := [][]string{t.header(rows)}
 	for _, row := range rows {
 		cells := make([]string, len(lines[0]))
 		for _, f := range row {
-			if at := slices.Index(lines[0], f.name); at >= 0 {
-				cells[at] = cellOf(f.value)
-			}
+			cells[slices.Index(lines[0], f.name)] = cellOf(f.value)
 		}
 		lines = append(lines, cells)
 	}
@@ -143,7 +164,7 @@ func (t Table) header(rows [][]newField) []string {
 			if k >= len(row)-len(t.added[i]) {
 				list = &added
 			}
-			if !slices.Contains(*list, f.name) && !(list == &added && strings.HasSuffix(f.name, jsonOnly)) {
+			if !slices.Contains(*list, f.name) {
 				*list = append(*list, f.name)
 			}
 		}

@@ -34,6 +34,7 @@ func (s Spec) bounds() []bound {
 		{"train_share", s.TrainShare, 0, 1, false, false},
 		{"sequence_len", float64(s.SequenceLen), 2, maxTokens, false, false},
 		{"max_target_length", float64(s.MaxTargetLength), 0, maxTokens, false, false},
+		optionalThreshold(s.Threshold),
 		{"token_dropout", s.TokenDropout, 0, 1, false, true},
 		{"mlm_probability", s.MLMProbability, 0, 1, false, false},
 		{"layer_lr_decay", s.LayerLRDecay, 0, 1, true, false},

@@ -69,7 +69,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 		Optimizer: "adamw", LearningRate: 2e-4, LRScheduler: "linear", WarmupRatio: 0.03, WeightDecay: 0.01,
 		AdamBeta1: 0.8, AdamBeta2: 0.95, AdamEpsilon: 1e-6, MaxGradNorm: 0.5,
 		Compression: "q16", Algorithm: "ring", EvalSteps: 50, EvalExamples: 128, MetricForBestModel: "macro_f1",
-		Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
+		Threshold: 0.3, Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
 		SaveSteps: 25, SaveMinutes: 2.5, SaveTotalLimit: 2, SaveDtype: "float32", LoggingSteps: 10,
 		OutputDir: "out", Store: "store", Nodes: 3, MinNodes: 2, MaxNodes: 4, Mixed: true, CPUThreads: 2,
 	}

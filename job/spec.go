@@ -88,6 +88,9 @@ type Spec struct {
 	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
 	// Default: none, or computed if Balance is weights.
 	ClassWeights []float64 `json:"class_weights,omitempty" yaml:"class_weights"`
+	// Threshold is the probability above which a multi-label model predicts a label, and a model with two classes the
+	// second of Labels. It changes no weight. Default: [chosen](../guides/thresholds.md) on the training set.
+	Threshold float64 `json:"threshold,omitempty" yaml:"threshold"`
 	// ChatTemplate is the chat template: a name (chatml, qwen2, llama3, llama2, gemma,
 	// mistral, alpaca or zephyr), a Jinja file whose name ends in .jinja, or the text of a
 	// template. Default: the base model's own.

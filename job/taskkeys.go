@@ -15,6 +15,7 @@ var taskKeys = []struct {
 	{"balance", func(s Spec) (any, bool) { return s.Balance, cmp.Or(s.Balance, "none") != "none" }, ""},
 	{"balance_by", func(s Spec) (any, bool) { return s.BalanceBy, s.BalanceBy != "" }, ""},
 	{"class_weights", func(s Spec) (any, bool) { return s.ClassWeights, len(s.ClassWeights) > 0 }, ""},
+	{"threshold", func(s Spec) (any, bool) { return s.Threshold, s.Threshold > 0 }, ""},
 	{"max_target_length", func(s Spec) (any, bool) { return s.MaxTargetLength, s.MaxTargetLength > 0 }, ""},
 	{"sample_packing", func(s Spec) (any, bool) { return true, s.SamplePacking }, ""},
 	{"train_on_inputs", func(s Spec) (any, bool) { return true, s.TrainOnInputs }, ""},

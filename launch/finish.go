@@ -45,6 +45,7 @@ func (e *evaluator) finish(ctx context.Context) error {
 	if err := e.evaluate(ctx); err != nil {
 		r.NotEvaluated = err.Error()
 	}
+	e.ensureThreshold(ctx)
 	if err := e.ensureReference(ctx); err != nil {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
@@ -77,12 +78,28 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
+	if err := e.storeThreshold(ctx, m); err != nil {
+		return err
+	}
 	e.probed = eval.Prober{Model: m, Probes: e.probes}.WriteReference(ctx) == nil // if not, ensureReference reports why
 	if err := e.score(ctx, m, d); err != nil {
 		return err
 	}
 	e.warnUnwatched(e.watchForgetting(ctx, m))
 	return nil
+}
+
+// withResult opens the result, for as long as use runs.
+func (e *evaluator) withResult(ctx context.Context, use func(context.Context, *eval.Model) error) error {
+	if err := e.checkRoom(1); err != nil {
+		return err
+	}
+	m, err := eval.Open(ctx, e.env, e.run.Export)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	return use(ctx, m)
 }
 
 // checkRoom returns an error if this machine cannot hold that many copies of the model.

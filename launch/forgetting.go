@@ -32,19 +32,9 @@ func (e *evaluator) readWatched(ctx context.Context) error {
 
 // watchAlone measures the forgetting of a result that is not opened for anything else.
 func (e *evaluator) watchAlone(ctx context.Context) {
-	if !e.watches() {
-		return
+	if e.watches() {
+		e.warnUnwatched(e.withResult(ctx, e.watchForgetting))
 	}
-	var m *eval.Model
-	err := e.checkRoom(1)
-	if err == nil {
-		m, err = eval.Open(ctx, e.env, e.run.Export)
-	}
-	if err == nil {
-		defer m.Close()
-		err = e.watchForgetting(ctx, m)
-	}
-	e.warnUnwatched(err)
 }
 
 func (e *evaluator) watches() bool { return len(e.watched) > 0 && e.run.State != job.Paused }

@@ -72,6 +72,10 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
 		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
+			m, err := t.asResult(ctx, m)
+			if err != nil {
+				return err
+			}
 			result, err := m.EvaluateData(ctx, d, eval.Options{}.For(metric, t.Answers))
 			if err == nil {
 				choice.States = append(choice.States, run.ScoredState{

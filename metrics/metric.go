@@ -24,6 +24,8 @@ var all = []Metric{
 	{Key: MacroF1, Name: "macro F1", isFraction: true},
 	{Key: Matthews, Name: "Matthews"},
 	{Key: ROCAUC, Name: "AUC", isFraction: true},
+	{Key: AvgPrecision, Name: "average precision", isFraction: true},
+	{Key: CalibrationError, Name: "calibration error", Lower: true, isFraction: true},
 	{Key: MicroF1, Name: "micro F1", isFraction: true},
 	{Key: EntityF1, Name: "entity F1", isFraction: true},
 	{Key: Precision, Name: "precision", isFraction: true},

@@ -19,6 +19,9 @@ const (
 	Matthews = "matthews"
 	ROCAUC   = "auc" // two classes only
 
+	AvgPrecision     = "average_precision" // of the second of two classes, or the mean over several labels
+	CalibrationError = "calibration_error"
+
 	MicroF1   = "micro_f1"  // several labels for a text
 	EntityF1  = "entity_f1" // the micro F1 of whole entities
 	Precision = "precision" // beside one of the two
@@ -65,6 +68,7 @@ type Scores struct {
 	// A classifier has these.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
+	Threshold float64   `json:"threshold,omitempty"` // by which it has decided, if it has two classes or is multi-label
 	// With several labels for a text, or labels for words, it has no Confusion but a tally for each of Labels. For
 	// named entities these are their types.
 	Tallies Tallies `json:"tallies,omitempty"`

@@ -11,7 +11,8 @@ func KeysFor(task job.Task, labels []string) []string {
 	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
 	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
 		isOfEntities := key == EntityF1 || key == Precision || key == Recall
-		return key == ROCAUC && len(labels) != 2 || isOfEntities && hasNoEntities
+		needsTwoClasses := key == ROCAUC || key == AvgPrecision && !task.HasLabelLists()
+		return needsTwoClasses && len(labels) != 2 || isOfEntities && hasNoEntities
 	})
 }
 

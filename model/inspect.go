@@ -89,11 +89,16 @@ func Classes(dir string) []string {
 	return nil
 }
 
-// IsRegression reports whether the model in dir predicts one number.
-func IsRegression(dir string) bool {
-	arch, _ := architectureIn(dir)
-	return arch != nil && ownTask(arch).name.Output() == job.Number
+// OwnTask returns the task that the model in dir was made for, or "" if it is not supported.
+func OwnTask(dir string) job.Task {
+	if arch, _ := architectureIn(dir); arch != nil {
+		return ownTask(arch).name
+	}
+	return ""
 }
+
+// IsRegression reports whether the model in dir predicts one number.
+func IsRegression(dir string) bool { return OwnTask(dir).Output() == job.Number }
 
 // IsTuned reports whether the model in dir has a head other than a language model's.
 func IsTuned(dir string) bool {

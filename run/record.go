@@ -38,6 +38,7 @@ type Record struct {
 	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
 	Choice       *Choice  `json:"choice,omitempty"`        // if a metric other than the loss selected it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
+	Threshold    float64  `json:"threshold,omitempty"`     // the one that the export stores
 	// ValidationLoss is the loss in Scores. If the result was not evaluated, it is the nodes' own measurement.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 

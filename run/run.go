@@ -144,7 +144,7 @@ func RecordExport(dir, sha256 string) error {
 	}
 	r.SetExport(filepath.Base(dir))
 	if r.AdapterSHA256 != sha256 {
-		r.AdapterSHA256, r.Digest = sha256, ""
+		r.AdapterSHA256, r.Digest, r.Threshold = sha256, "", 0
 		r.ValidationLoss, r.Scores, r.Samples, r.Mistakes, r.Advice = nil, nil, nil, nil, nil
 	}
 	return r.Save()

@@ -114,6 +114,11 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 				t.Errorf("%s: %s, want %s", method, got.text, want[1].text)
 			}
 		}
+		low := s.ok("POST /v1/predict", `{"model": "run", "input": ["it goes up", "down"], "threshold": 1e-30}`)
+		if !strings.Contains(low.text, `"prediction":"up"`) || strings.Contains(low.text, `"prediction":"down"`) {
+			t.Errorf("%s: %s, want only the second class", method, low.text)
+		}
+		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": "a", "threshold": 2}`), 400, "threshold: 2")
 		s.refuses(s.do("POST /v1/completions", `{"model": "run", "prompt": "a"}`), 400, "does not generate text")
 		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "use a full model")
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": [{"body": "a", "title": "b"}]}`), 400, `"text"`)

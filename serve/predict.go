@@ -91,8 +91,9 @@ func encodeVector(v []float64, format string) any {
 // predict answers with what carillon predict prints as JSON, for texts or records.
 func (s *Server) predict(r *http.Request) (answer any, err error) {
 	var request struct {
-		Model string                     `json:"model"`
-		Input oneOrMany[json.RawMessage] `json:"input"`
+		Model     string                     `json:"model"`
+		Input     oneOrMany[json.RawMessage] `json:"input"`
+		Threshold *float64                   `json:"threshold"`
 	}
 	if err := decode(r, &request); err != nil {
 		return nil, err
@@ -105,6 +106,11 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 		inputs, err := inputsOf(m, request.Input)
 		if err != nil {
 			return err
+		}
+		if request.Threshold != nil {
+			if m, err = m.WithThreshold(*request.Threshold); err != nil {
+				return err
+			}
 		}
 		all, err := m.PredictInputs(r.Context(), inputs, carillon.PredictOptions{})
 		if err != nil {

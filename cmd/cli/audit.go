@@ -56,6 +56,7 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 	flags.BoolVar(&f.eval.json, "json", false, "print one JSON object")
 	flags.StringVar(&f.eval.base, "base", "", "the base `model`, instead of the one that an adapter names")
 	f.eval.envFlags.add(cmd)
+	f.eval.thresholdFlag(cmd)
 	f.eval.recipe.columns.addAll(cmd)
 	setFlag(cmd, &f.eval.recipe.set)
 	return cmd

@@ -63,6 +63,7 @@ only once, and each adapter gets a line.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	f.add(cmd)
+	f.thresholdFlag(cmd)
 	f.recipe.columns.addAll(cmd)
 	setFlag(cmd, &f.recipe.set)
 	flags := cmd.Flags()

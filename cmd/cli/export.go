@@ -92,6 +92,9 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if err := f.keepThreshold(cmd, out, r.SHA256, spec); err != nil {
+		return err
+	}
 	if f.out == "" {
 		if err := run.RecordExport(out, r.SHA256); err != nil {
 			return err
@@ -105,6 +108,18 @@ func (f exportFlags) export(cmd *cobra.Command) error {
 	}
 	errGGUF := writeGGUF(cmd, out, f.gguf) // first, because it is one of the files that are hashed
 	return errors.Join(errGGUF, f.writeReference(cmd, out, spec))
+}
+
+// keepThreshold gives an export the run's threshold, if that was chosen for the same weights.
+func (f exportFlags) keepThreshold(cmd *cobra.Command, out, sha256 string, spec job.Spec) error {
+	if r := f.record; r != nil && r.AdapterSHA256 == sha256 && r.Threshold > 0 {
+		return export.WriteThreshold(out, r.Threshold)
+	}
+	if spec.ChoosesThreshold() && spec.TaskType.HasLabelLists() {
+		cmd.PrintErrf("warning: this export has the threshold %g; a better one is chosen when the job is resumed to its end\n",
+			job.DefaultThreshold)
+	}
+	return nil
 }
 
 // writeReference gives the export the probes that its recipe names.

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -16,7 +18,8 @@ type modelFlags struct {
 	base        string
 	adapters    []string
 	unquantized bool
-	baseBits    int // of a recipe whose base model is opened alone
+	threshold   float64 // only commands that call thresholdFlag have it
+	baseBits    int     // of a recipe whose base model is opened alone
 }
 
 // baseName is the name of the base model among adapters.
@@ -36,6 +39,12 @@ func unquantizedFlag(cmd *cobra.Command, value *bool) {
 		"use the base model's own weights, even if the adapter was trained with load_in_4bit or load_in_8bit")
 }
 
+const thresholdUsage = "the `probability` above which a label, or the second of two classes, is predicted"
+
+func (f *modelFlags) thresholdFlag(cmd *cobra.Command) {
+	cmd.Flags().Float64Var(&f.threshold, "threshold", 0, thresholdUsage+" (default: the one that the model stores, or 0.5)")
+}
+
 func (f modelFlags) isEmpty() bool { return f.base == "" && len(f.adapters) == 0 }
 
 // open opens the adapters, or else the base model. Closing one of them closes all.
@@ -45,7 +54,16 @@ func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Mode
 		return nil, err
 	}
 	o := carillon.OpenOptions{Base: f.base, Unquantized: f.unquantized, BaseBits: f.baseBits}
-	return carillon.OpenAll(cmd.Context(), env, o, adapters...)
+	models, err := carillon.OpenAll(cmd.Context(), env, o, adapters...)
+	if err != nil || !cmd.Flags().Changed("threshold") {
+		return models, err
+	}
+	for i, m := range models {
+		if models[i], err = m.WithThreshold(f.threshold); err != nil {
+			return nil, errors.Join(fmt.Errorf("%s: %w", m.Name, err), m.Close())
+		}
+	}
+	return models, nil
 }
 
 // parse reads the values of --adapter: a directory, or several with names.

@@ -38,8 +38,8 @@ func predictCommand() *cobra.Command {
 		Long: `Applies a trained model to new texts. A classifier gives each text a class and its probability, a
 regression a number, and a language model an answer. The texts are those of a FILE (CSV, TSV, Excel,
 JSON lines, JSON, Parquet, or the lines of a text), of the command line, or with - the lines of standard input.
-A model for multi_label gives a text all labels with a probability above 0.5. One for token_cls
-gives each word a label, and lists the entities; it takes a text, or a list of words.
+A model for multi_label gives a text all labels with a probability above its threshold. One for
+token_cls gives each word a label, and lists the entities; it takes a text, or a list of words.
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:
 prediction and probability, or answer. --out writes them to a file; its extension, .csv or .jsonl,
@@ -55,6 +55,7 @@ that reaches the length limit is marked: with [cut], or in the field answer_cut.
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
 	f.add(cmd)
+	f.thresholdFlag(cmd)
 	flags := cmd.Flags()
 	f.columns.addInputs(cmd)
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")

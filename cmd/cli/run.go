@@ -27,6 +27,7 @@ type runFlags struct {
 	envFlags
 	recipeFlags
 	name, out, store, metric string
+	threshold                string
 	keepsLast                bool // --metric does not select a checkpoint
 	answers                  int
 	json, resume             bool
@@ -44,6 +45,7 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	watchFlag(cmd, &f.watch)
 	flags.BoolVar(&f.json, "json", false, "print the run's record at the end, and nothing else on standard output")
 	metricFlag(cmd, &f.metric, "selects the best evaluated checkpoint as the result")
+	flags.StringVar(&f.threshold, "threshold", "", thresholdUsage+" (default: chosen on the training set)")
 	if inCluster {
 		flags.StringVar(&f.name, "name", "", "name of the job (default: the recipe's file name)")
 		flags.Lookup("backend").Usage = "compute backend of this machine, which evaluates the result: auto, cuda, tpu, cpu or go"
@@ -58,7 +60,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	recipe, err := f.recipeOf(cmd, arg)
 	if err == nil {
 		watch := strings.Join(f.watch, ",")
-		recipe, err = recipe.With(keysOf("output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch)...)
+		recipe, err = recipe.With(keysOf(
+			"output_dir", f.out, "store", f.store, "metric_for_best_model", f.metric, "watch", watch, "threshold", f.threshold)...)
 	}
 	if err != nil {
 		return nil, err
@@ -212,7 +215,7 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, spec job.Spec, suffix str
 // sameCommand returns the running command with the flags that say where it trains. All others are in the recipe beside
 // the result.
 func sameCommand(cmd *cobra.Command) string {
-	omitted := append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch"}, columnFlagNames...)
+	omitted := append([]string{"set", "out", "name", "resume", "base", "metric", "replay", "watch", "threshold"}, columnFlagNames...)
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch {

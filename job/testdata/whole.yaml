@@ -26,6 +26,7 @@ labels: [bad, good]
 balance: weights
 balance_by: ""
 class_weights: [1, 2.5]
+threshold: 0.3
 chat_template: chatml
 mask_history: true
 source_prefix: "say: "

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"carillon/internal/bounded"
+	"carillon/internal/durable"
 	"carillon/internal/hub"
 	"carillon/job"
 )
@@ -29,6 +30,7 @@ type metadata struct {
 	BaseBits   int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
+	Threshold  float64  `json:"threshold,omitempty"`   // see job.Spec
 	// Task is set only if the head and MultiLabel suggest another task with the same output.
 	Task job.Task `json:"task_type,omitempty"`
 	job.InputFormat
@@ -37,8 +39,11 @@ type metadata struct {
 
 // writeModelMetadata writes the metadata of a full model, if there is anything to say.
 func writeModelMetadata(dir, baseDir string, spec job.Spec) error {
-	m := metadata{Version: metadataVersion, BaseBits: spec.BaseBits(), Task: taskToRecord(spec), InputFormat: spec.Input, Mixed: spec.Mixed}
-	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 && m.Task == "" {
+	m := metadata{
+		Version: metadataVersion, BaseBits: spec.BaseBits(), Task: taskToRecord(spec), Threshold: spec.Threshold,
+		InputFormat: spec.Input, Mixed: spec.Mixed,
+	}
+	if spec.Input == (job.InputFormat{}) && !spec.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
 		return nil
 	}
 	if !spec.ReinitWeights {
@@ -75,6 +80,26 @@ func ReadBase(dir string) (name string, bits int, err error) {
 	return m.BaseName, m.BaseBits, err
 }
 
+// ReadThreshold returns the threshold of the model or adapter in dir, or 0 if it stores none.
+func ReadThreshold(dir string) (float64, error) {
+	m, err := metadataIn(dir)
+	return m.Threshold, err
+}
+
+// WriteThreshold changes the threshold of an export.
+func WriteThreshold(dir string, threshold float64) error {
+	m, err := metadataIn(dir)
+	if err != nil {
+		return err
+	}
+	m.Version, m.Threshold = metadataVersion, threshold
+	text, err := sorted(m, nil)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, metadataFile), text, 0o644)
+}
+
 func metadataIn(dir string) (m metadata, err error) {
 	path := filepath.Join(dir, metadataFile)
 	text, err := bounded.ReadFile(path, bounded.Config)
@@ -98,7 +123,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
 		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.Spec.BaseBits(),
 		Labels: a.Spec.Labels, MultiLabel: a.Spec.TaskType.Output() == job.ClassSet, Task: taskToRecord(a.Spec),
-		InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
+		Threshold: a.Spec.Threshold, InputFormat: a.Spec.Input, Mixed: a.Spec.Mixed,
 	})
 }
 
@@ -124,6 +149,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
 	a.Spec = a.Spec.WithBaseBits(n.BaseBits)
+	a.Spec.Threshold = n.Threshold
 	a.BaseSHA256, a.Spec.Input, a.Spec.Mixed = n.Base, n.InputFormat, n.Mixed
 	if a.Spec.TaskType.Output() == job.OneClass && n.MultiLabel {
 		a.Spec.TaskType = job.ClassSet.DefaultTask()
@@ -149,7 +175,7 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	if n.Task != "" && n.Task.Check() != nil {
 		return n, n.Task.Check()
 	}
-	return n, job.CheckBaseBits(n.BaseBits)
+	return n, cmp.Or(job.CheckBaseBits(n.BaseBits), job.CheckStoredThreshold(n.Threshold))
 }
 
 // parseMetadata reads the metadata of an adapter.

@@ -2,6 +2,7 @@ package feature
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -28,15 +29,16 @@ import (
 // Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
 // token.
 type Classifier struct {
-	Format   int             `json:"format"`
-	Task     job.Task        `json:"task_type"`
-	Base     string          `json:"base_model"`
-	BaseHash string          `json:"base_sha256"`
-	BaseBits int             `json:"base_bits,omitempty"` // see job.Spec.BaseBits
-	Pooling  string          `json:"pooling"`
-	Kind     job.LinearModel `json:"classifier"`
-	Labels   []string        `json:"labels"`
-	C        float64         `json:"c"` // inverse regularization strength
+	Format    int             `json:"format"`
+	Task      job.Task        `json:"task_type"`
+	Base      string          `json:"base_model"`
+	BaseHash  string          `json:"base_sha256"`
+	BaseBits  int             `json:"base_bits,omitempty"` // see job.Spec.BaseBits
+	Pooling   string          `json:"pooling"`
+	Kind      job.LinearModel `json:"classifier"`
+	Labels    []string        `json:"labels"`
+	C         float64         `json:"c"`                   // inverse regularization strength
+	Threshold float64         `json:"threshold,omitempty"` // see job.Spec
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
@@ -224,10 +226,6 @@ func (c *Classifier) save(dir string) (string, error) {
 		{Name: "output.weight", Shape: []int{len(c.bias), c.Width()}, Data: c.weights},
 		{Name: "output.bias", Shape: []int{len(c.bias)}, Data: c.bias},
 	}
-	info, err := json.MarshalIndent(c, "", "  ")
-	if err != nil {
-		return "", err
-	}
 	if err := safetensors.Write(&weights, safetensors.F32, tensors); err != nil {
 		return "", err
 	}
@@ -235,8 +233,26 @@ func (c *Classifier) save(dir string) (string, error) {
 		if err := durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644); err != nil {
 			return err
 		}
-		return durable.WriteFile(filepath.Join(tmp, InfoFile), append(info, '\n'), 0o644)
+		return c.writeInfo(tmp)
 	})
+}
+
+func (c *Classifier) writeInfo(dir string) error {
+	info, err := json.MarshalIndent(c, "", "  ")
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, InfoFile), append(info, '\n'), 0o644)
+}
+
+// WriteThreshold changes the threshold of the classifier in dir.
+func WriteThreshold(dir string, threshold float64) error {
+	c, err := Load(dir)
+	if err != nil {
+		return err
+	}
+	c.Threshold = threshold
+	return c.writeInfo(dir)
 }
 
 // Load reads a classifier's directory.
@@ -248,7 +264,7 @@ func Load(dir string) (*Classifier, error) {
 	c := &Classifier{}
 	err = json.Unmarshal(text, c)
 	if err == nil {
-		err = job.CheckBaseBits(c.BaseBits)
+		err = cmp.Or(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold))
 	}
 	switch {
 	case err != nil:

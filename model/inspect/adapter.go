@@ -34,6 +34,7 @@ func describeAdapter(r *Report) error {
 		return nil
 	}
 	r.Method, r.Task, r.Labels = info.Spec.Method, info.Spec.TaskType, info.Spec.Labels
+	r.Threshold = info.Spec.Threshold
 	r.BaseSHA256, r.BaseBits = info.BaseSHA256, info.Spec.BaseBits()
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err
@@ -51,13 +52,15 @@ func describeClassifier(r *Report) error {
 		return err
 	}
 	var keys struct {
-		Base     string   `json:"base_model"`
-		BaseHash string   `json:"base_sha256"`
-		BaseBits int      `json:"base_bits"`
-		Labels   []string `json:"labels"`
+		Base      string   `json:"base_model"`
+		BaseHash  string   `json:"base_sha256"`
+		BaseBits  int      `json:"base_bits"`
+		Labels    []string `json:"labels"`
+		Threshold float64  `json:"threshold"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
 	r.Base, r.BaseSHA256, r.BaseBits, r.Labels = keys.Base, keys.BaseHash, keys.BaseBits, keys.Labels
+	r.Threshold = keys.Threshold
 	if json.Valid(data) {
 		r.Section = data
 	}

@@ -70,6 +70,8 @@ type Report struct {
 	// Task and Labels describe a model or an adapter, as in a recipe.
 	Task   job.Task `json:"task_type,omitempty"`
 	Labels []string `json:"labels,omitempty"`
+	// Threshold is the one that a classifier stores.
+	Threshold float64 `json:"threshold,omitempty"`
 	// Section is the section of the adapter's method in a recipe, or a classifier's
 	// feature.json.
 	Section json.RawMessage `json:"section,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/export"
 )
 
 // describeModel describes a model. If its family is not supported, the report has what its
@@ -31,6 +32,8 @@ func describeModel(r *Report) error {
 	r.Family, r.Architectures, r.Vocab = keys.Type, keys.Architectures, keys.Vocab
 	r.readModel()
 	r.readTokenizer()
+	r.Threshold, err = export.ReadThreshold(r.Dir)
+	r.setProblem(err)
 	return nil
 }
 
@@ -45,6 +48,9 @@ func (r *Report) readModel() {
 	}
 	r.Width, r.Depth, r.Heads, r.Context, r.Vocab = f.Width, f.Depth, f.Heads, f.Context, f.Vocab
 	r.Parameters = f.Parameters
+	if r.Labels = model.Classes(r.Dir); r.Labels != nil {
+		r.Task = model.OwnTask(r.Dir)
+	}
 	if !spec.ReinitWeights {
 		r.BaseSHA256 = hex.EncodeToString(f.Hash[:])
 	}

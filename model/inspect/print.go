@@ -28,6 +28,9 @@ func (r Report) Print(out io.Writer) error {
 	}
 	known("task", string(r.Task))
 	known("labels", strings.Join(r.Labels, ", "))
+	if r.Threshold > 0 {
+		line("threshold", "%g", r.Threshold)
+	}
 	known("section", compact(r.Section))
 	known("family", r.Family)
 	known("architecture", strings.Join(r.Architectures, ", "))

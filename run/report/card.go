@@ -65,6 +65,9 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	b.WriteString("| | |\n|---|---|\n")
 	row("task", string(task))
 	row("classes", strings.Join(r.Labels, ", "))
+	if r.Threshold > 0 {
+		row("threshold", fmt.Sprint(r.Threshold))
+	}
 	row("revision of the base model", revision)
 	row("scores", scores)
 	row("parameters", fmt.Sprint(r.Parameters))
@@ -73,6 +76,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict --adapter %s 'Some text'\n", name)
 	} else if task.HF().Class != "" {
 		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", usage(library, task, name, base, len(r.Labels)))
+		b.WriteString(thresholdUsage(r, task, name, base))
 	}
 	if spec.Method != "" {
 		settings, err := settingsOf(spec)

@@ -75,6 +75,7 @@ func remarks(s metrics.Scores) (lines []string) {
 	if s.Baseline != nil {
 		lines = append(lines, baselineLine(s))
 	}
+	lines = append(lines, thresholdLines(s)...)
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%d of %d records left out: %s", s.LeftOut[why], s.Records, why))
 	}

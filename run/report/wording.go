@@ -158,7 +158,7 @@ func (s labelSetWording) headline() string {
 func (s labelSetWording) details() []string {
 	line := fmt.Sprintf("%s, fraction of texts with exactly the right labels %.4f; %s",
 		list([]string{metrics.Precision, metrics.Recall}, s.Values), s.Values[metrics.Accuracy], s.sameLabels())
-	return []string{strings.TrimPrefix(line, ", ")}
+	return []string{strings.TrimPrefix(line, ", "), list([]string{metrics.AvgPrecision, metrics.CalibrationError}, s.Values)}
 }
 
 func (s labelSetWording) quality() string {

@@ -1,0 +1,69 @@
+package eval
+
+import (
+	"slices"
+	"testing"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// texts are examples to which a model gives the same probability of the label b.
+type texts struct {
+	probability   float64
+	with, without int // how many have the label
+}
+
+func resultOf(task job.Task, metric string, all ...texts) *Result {
+	r, scorer := &Result{Task: task, Labels: []string{"a", "b"}, Metric: metric}, headScorerOf(task)
+	for _, x := range all {
+		for i := range x.with + x.without {
+			o, logits := Outcome{Example: schema.Example{Label: "a"}, Tokens: 1}, []float64{0, logit(x.probability)}
+			if i < x.with {
+				o.Example = schema.Example{Label: "b", Labels: []string{"b"}}
+			}
+			if task.HasLabelLists() {
+				logits[0] = -20
+			}
+			scorer.setTarget(&o, r.Labels)
+			o.Prediction = scorer.decode(schema.Input{}, logits, r.Labels)
+			scorer.(decider).decide(&o.Prediction, r.Labels, 0)
+			r.Outcomes = append(r.Outcomes, o)
+		}
+	}
+	return r
+}
+
+func TestBestThreshold(t *testing.T) {
+	timid := []texts{{0.255, 25, 75}, {0.015, 0, 300}}
+	for _, tt := range []struct {
+		name   string
+		result *Result
+		want   float64
+	}{
+		{"no label reaches a half", resultOf(job.MultiLabel, "", timid...), 0.25},
+		{"recall alone does not choose", resultOf(job.MultiLabel, "recall", texts{0.255, 25, 0}, texts{0.015, 1, 300}), 0.25},
+		{"accuracy gains nothing", resultOf(job.SeqCls, "", timid...), 0.5},
+		{"macro F1 does", resultOf(job.SeqCls, "macro_f1", timid...), 0.25},
+		{"too eager", resultOf(job.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 50}), 0.71},
+		{"a gain of a few examples", resultOf(job.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 9}, texts{0.1, 0, 41}), 0.5},
+	} {
+		before := slices.Clone(tt.result.Outcomes)
+		if got := tt.result.bestThreshold(); got != tt.want {
+			t.Errorf("%s: the threshold is %v; expected %v", tt.name, got, tt.want)
+		}
+		if !slices.EqualFunc(before, tt.result.Outcomes, func(a, b Outcome) bool { return a.Prediction.Class == b.Prediction.Class }) {
+			t.Errorf("%s: the predictions have changed", tt.name)
+		}
+	}
+}
+
+func TestScoresOfProbabilities(t *testing.T) {
+	for task, calibration := range map[job.Task]float64{job.SeqCls: 0.125, job.MultiLabel: 0.0625} {
+		got := resultOf(task, "", texts{0.25, 2, 2}, texts{0.75, 3, 1}).Scores().Values
+		precision := (3*0.75 + 2*0.625) / 5
+		if a, b := got["average_precision"]-precision, got["calibration_error"]-calibration; a*a+b*b > 1e-12 {
+			t.Errorf("%s: %v; expected an average precision of %v and a calibration error of %v", task, got, precision, calibration)
+		}
+	}
+}
