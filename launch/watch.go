@@ -214,9 +214,13 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 		e.Members = append(e.Members, m.Name)
 	}
 	for _, n := range s.Nodes {
-		e.Nodes = append(e.Nodes, n.Name+" "+cmp.Or(n.Activity, n.State))
+		name := n.Name + " "
+		if len(s.Nodes) == 1 {
+			name = ""
+		}
+		e.Nodes = append(e.Nodes, name+cmp.Or(n.Activity, n.State))
 		if n.Activity != "" {
-			e.Activities = append(e.Activities, n.Name+" "+n.Activity)
+			e.Activities = append(e.Activities, name+n.Activity)
 		}
 	}
 	if s.Step < w.lostUntil {
@@ -228,7 +232,7 @@ func (w *watcher) statusEvent(s leader.Status) run.Status {
 	}
 	if s.Evaluated != nil {
 		m := train.NewMetrics(*s.Evaluated)
-		e.ValidationLoss = m.EvalLoss
+		e.ValidationLoss, e.ValidationStep = m.EvalLoss, m.Step
 		w.warn(w.health.SeeValidation(m))
 	}
 	return e

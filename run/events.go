@@ -31,9 +31,10 @@ type Status struct {
 	Steps          uint64         // of the entire job
 	Step           *train.Metrics // the newest step; nil before the first
 	ValidationLoss *float64       // of the newest evaluation
+	ValidationStep uint64         // after which that was
 	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label
 	Members        []string       // the nodes that train
-	Nodes          []string       // all nodes, each with its state
+	Nodes          []string       // all nodes, each with its state; a single one without its name
 	Activities     []string       // the nodes that evaluate, save, or fetch the state, each with its progress
 }
 

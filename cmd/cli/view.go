@@ -56,16 +56,17 @@ func locateResult(cmd *cobra.Command, name *string) (err error) {
 // view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
 // printed every few steps, and whenever nothing else was printed for a while.
 type view struct {
-	mu       sync.Mutex // guards the fields below
-	w        io.Writer
-	terminal bool
-	every    uint64 // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
-	drawn    bool   // the status line is on the screen
-	line     string // the status line
-	shown    uint64 // step of the last status line in a pipe
-	rosters  int
-	pace     run.Pace
-	quiet    *time.Timer // in a pipe: prints the status line; nil: it is not running
+	mu        sync.Mutex // guards the fields below
+	w         io.Writer
+	terminal  bool
+	every     uint64 // in a pipe: steps between two status lines (logging_steps); 0: a twentieth of all
+	drawn     bool   // the status line is on the screen
+	line      string // the status line
+	shown     uint64 // step of the last status line in a pipe
+	validated uint64 // step of the last evaluation that a pipe has got
+	rosters   int
+	pace      run.Pace
+	quiet     *time.Timer // in a pipe: prints the status line; nil: it is not running
 }
 
 // quietTime is how long a pipe may get nothing while events come.
@@ -87,7 +88,7 @@ func (v *view) show(event run.Event) {
 	defer v.draw()
 	switch e := event.(type) {
 	case run.Started:
-		v.line, v.shown, v.rosters, v.pace = "", 0, 0, run.Pace{}
+		v.line, v.shown, v.validated, v.rosters, v.pace = "", 0, 0, 0, run.Pace{}
 	case run.Note:
 		fmt.Fprintln(v.w, e.Text)
 	case run.Warning:
@@ -121,13 +122,8 @@ func (v *view) breakSilence() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.line != "" {
-		v.printLine()
+		fmt.Fprintln(v.w, v.line)
 	}
-	v.stopQuiet()
-}
-
-func (v *view) printLine() {
-	fmt.Fprintln(v.w, v.line)
 	v.stopQuiet()
 }
 
@@ -138,15 +134,29 @@ func (v *view) stopQuiet() {
 	}
 }
 
+// showStatus updates the status line. A pipe gets a line for each evaluation, and one every few steps. These lack what
+// would be repeated: the validation loss, and the short activities of a single node.
 func (v *view) showStatus(s run.Status) {
-	v.line = v.statusLine(s, time.Now())
+	now := time.Now()
 	if s.Step == nil || v.terminal {
+		v.line = v.statusLine(s, now)
 		return
 	}
+	validation := s.ValidationLoss
+	s.ValidationLoss = nil
+	v.line = v.statusLine(s, now)
 	every := cmp.Or(v.every, max(1, s.Steps/20))
 	if step := s.Step.Step; step != v.shown && (step >= v.shown+every || step == s.Steps || step == 1) {
 		v.shown = step
-		v.printLine()
+		if len(s.Nodes) == 1 {
+			s.Activities = nil
+		}
+		fmt.Fprintln(v.w, v.statusLine(s, now))
+		v.stopQuiet()
+	}
+	if validation != nil && s.ValidationStep != v.validated {
+		v.validated = s.ValidationStep
+		fmt.Fprintf(v.w, "validation loss %.4f after step %d\n", *validation, s.ValidationStep)
 	}
 }
 

@@ -44,3 +44,20 @@ func TestAPipeIsNotSilentForLong(t *testing.T) {
 		}
 	})
 }
+
+func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
+	var out strings.Builder
+	v := newView(&out)
+	defer v.end()
+	for step := uint64(1); step <= 3; step++ {
+		v.show(run.Status{
+			Steps: 3, Step: &train.Metrics{StepInfo: train.StepInfo{Step: step}}, ValidationLoss: new(0.25), ValidationStep: 1,
+			Nodes: []string{"compiling"}, Activities: []string{"compiling"},
+		})
+	}
+	got := out.String()
+	if strings.Count(got, "0.2500") != 1 || !strings.Contains(got, "\nvalidation loss 0.2500 after step 1\nstep 2/3") ||
+		strings.Contains(got, "compiling") {
+		t.Error(got)
+	}
+}
