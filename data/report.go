@@ -232,7 +232,7 @@ func (r Report) rowsLine() string {
 // String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.
 func (s Source) String() string {
 	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
-	if s.Reading.Guessed {
+	if s.Reading.Guessed && !s.Reading.HadType {
 		text += " (guessed)"
 	}
 	if s.Replay {

@@ -21,7 +21,10 @@ func TestReport(t *testing.T) {
 				Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true},
 				Examples: 61, BadRows: 2, BadRowErrors: []string{"train.csv:9: no field \"label\""},
 			},
-			{Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, Validation: 1},
+			{
+				Dataset: job.Dataset{Path: "test.jsonl", Type: schema.TypePromptCompletion}, Examples: 1, Validation: 1,
+				Reading: guess.Reading{Guessed: true, HadType: true},
+			},
 		},
 		Task: job.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,

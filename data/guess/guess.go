@@ -54,6 +54,7 @@ type Options struct {
 type Reading struct {
 	Dataset  job.Dataset // with a type, and all that this needs
 	Guessed  bool        // some of its keys are filled in
+	HadType  bool        // its type is not among them
 	Schema   schema.Schema
 	Columns  []*Column // all that any record has, each with its role
 	Warnings []string
@@ -74,6 +75,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
 		return r, err
 	}
+	r.HadType = d.Type != ""
 	t.assignRoles(r.Schema)
 	r.Columns = t.columns
 	r.Warnings = slices.Concat(t.giveaways(), t.doubts(d, r.Dataset))

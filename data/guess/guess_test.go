@@ -127,6 +127,7 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
 		"text:long label:int2":                                "",
+		"text:long label:int2 third:letters":                  "",
 		"text:long score:stars":                               "to predict them as numbers, set type: regression",
 		"question:long best_answer:long topic:class3":         `the texts in ["best_answer"] are not used`,
 		"name:short author:name description:long price:price": `the texts in ["name"] are not used`,

@@ -202,13 +202,19 @@ func (c *Column) kindOfStrings() Kind {
 		return Class
 	case isShort && (c.repeats(5) || c.repeats(2) && len(c.counts) <= fewClasses) && len(c.counts) <= manyClasses:
 		return Class
-	case !c.says(answer) && c.fraction(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) }) >= mostly:
+	case !c.says(answer) && c.hasCodes():
 		return ID
 	}
 	if c.meanWords() >= longWords {
 		return LongText
 	}
 	return ShortText
+}
+
+// hasCodes reports whether the values are codes. Random ones have a digit only now and then, but they never repeat.
+func (c *Column) hasCodes() bool {
+	codes := c.fraction(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) })
+	return codes >= mostly || codes >= 0.25 && c.words == c.filled && len(c.counts) == c.filled
 }
 
 // hasSeveralLabels reports whether cells such as "a, b" have labels that also occur in other company. A class whose

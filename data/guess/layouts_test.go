@@ -62,6 +62,7 @@ var values = map[string]func(m maker) any{
 	"serial":    func(m maker) any { return m.row },
 	"id":        func(m maker) any { return 1e6 + m.IntN(1e9) },
 	"hex":       func(m maker) any { return fmt.Sprintf("a0%x", m.Uint64()) },
+	"letters":   func(m maker) any { return fmt.Sprintf("ee%c%c%c", 'a'+m.row/26%26, 'a'+m.row%26, "xy7"[m.row%3]) },
 	"url":       func(m maker) any { return "https://example.com/" + m.words(1)[0] },
 	"date":      func(m maker) any { return fmt.Sprintf("2020-%02d-%02d", 1+m.IntN(12), 1+m.IntN(28)) },
 	"unix":      func(m maker) any { return 1e9 + m.IntN(1e8) },
