@@ -14,11 +14,34 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	if interval, known := s.Intervals[m.Key]; known || !ok {
 		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, ok
 	}
-	n := s.Examples
-	if m.OfAnswers {
-		n = s.Answers
+	n, groups := r.sampleFor(m)
+	if m.Key == metrics.Accuracy && r.Task.PerText() && groups == n { // the count of right answers is binomial
+		return m.Around(value, 0, n), true
 	}
-	return m.Around(value, metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r))), n), true
+	margin := metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r)))
+	if margin < noMargin { // the groups agree, so nothing shows that a group is worth more than one example
+		margin, n = 0, groups
+	}
+	return m.Around(value, margin, n), true
+}
+
+// noMargin is a margin that only rounding has made.
+const noMargin = 1e-12
+
+// sampleFor returns the number of examples, or of answers, that a score is measured on, and of independent groups among them.
+func (r *Result) sampleFor(m metrics.Metric) (examples, groups int) {
+	sample := r.measured()
+	if m.OfAnswers {
+		sample = nil
+		for _, askers := range r.Answered() {
+			sample = append(sample, askers[0])
+		}
+	}
+	clusters := map[string]bool{}
+	for _, o := range sample {
+		clusters[o.cluster()] = true
+	}
+	return len(sample), len(clusters)
 }
 
 // Margin returns the smallest difference between two results' scores that is significant at p = 0.05. Records that

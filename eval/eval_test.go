@@ -59,14 +59,14 @@ func TestLossOfARandomModelIsGuessing(t *testing.T) {
 func TestRightAnswersAreCountedByGroup(t *testing.T) {
 	r := must(open(t, "LABEL_0", "LABEL_1").Evaluate(t.Context(),
 		file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
-	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.LeftOut[`the model has no class "c"`] != 1 {
+	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.Values[metrics.Accuracy] != 0.5 || s.Unknown.Records != 1 {
 		t.Errorf("%+v", s)
 	}
 	groups := must(r.By("land"))
-	if len(groups) != 2 || groups[0].Scores().Values[metrics.Accuracy] != 0.5 || groups[1].Scores().Values[metrics.Accuracy] != 1 {
+	if len(groups) != 2 || groups[0].Scores().Values[metrics.Accuracy] != 0.5 || groups[1].Scores().Values[metrics.Accuracy] != 0.5 {
 		t.Errorf("%+v", groups)
 	}
-	if wrong := r.Mistakes(5); len(wrong) != 1 || wrong[0].Input != "y" {
+	if wrong := r.Mistakes(5); len(wrong) != 2 || wrong[0].Input != "y" || wrong[1].Expected != "c" {
 		t.Errorf("the mistakes are %+v", wrong)
 	}
 }

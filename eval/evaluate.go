@@ -60,7 +60,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	}
 	r := &Result{
 		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,
-		Metric: d.spec.MetricForBestModel, Threshold: m.Threshold(),
+		Metric: cmp.Or(d.spec.MetricForBestModel, m.metric), Threshold: m.Threshold(),
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)
@@ -70,6 +70,9 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	if err == nil && len(r.measured()) == 0 {
 		first := r.Outcomes[0]
 		err = job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
+	}
+	if err == nil {
+		err = job.BadInput(r.checkAnyKnown())
 	}
 	return r, err
 }

@@ -8,11 +8,16 @@ import (
 func Pool(folds []*Result) *Result {
 	all := *folds[0]
 	all.Outcomes = nil
+	var untuned []*Result
 	for _, r := range folds {
+		untuned = append(untuned, r.Untuned)
 		all.Outcomes = append(all.Outcomes, r.Outcomes...)
 		if r.Threshold != all.Threshold {
 			all.Threshold = 0
 		}
+	}
+	if all.Untuned != nil {
+		all.Untuned = Pool(untuned)
 	}
 	return &all
 }

@@ -17,7 +17,7 @@ import (
 // headScorer is the scorer of a task with a classification or regression head. It embeds withHead. labels are the model's.
 type headScorer interface {
 	scorer
-	// setTarget translates the answer of an outcome's example for the model, or leaves the outcome out.
+	// setTarget translates the answer of an outcome's example for the model.
 	setTarget(o *Outcome, labels []string)
 	// decode makes a prediction of the head's outputs for an input. With a threshold, a decider completes it.
 	decode(in schema.Input, outputs []float64, labels []string) Prediction
@@ -25,6 +25,8 @@ type headScorer interface {
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
 	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
 	classes(o *Outcome, labels []string) (truth, predicted []string)
+	// constant returns the best answer that ignores the input. Its outputs have the lowest loss of such answers.
+	constant(r *Result) trivial
 	// mistake returns the true and the predicted answer as text.
 	mistake(o *Outcome, labels []string) (expected, output string)
 }
@@ -40,10 +42,8 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 	var inputs []schema.Input
 	for _, o := range r.measured() {
 		task.setTarget(o, m.Labels)
-		if o.LeftOut == "" {
-			x := o.Example
-			inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
-		}
+		x := o.Example
+		inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
 	}
 	predictions, err := h.predict(ctx, m, inputs, PredictOptions{})
 	if err != nil {
@@ -89,16 +89,10 @@ func classOf(label string, labels []string) int {
 type withLabelLists struct{ withHead }
 
 func (withLabelLists) setTarget(o *Outcome, labels []string) {
-	var own []string
+	o.labels = nil
 	for _, label := range o.Example.Labels {
-		class := classOf(label, labels)
-		if class < 0 {
-			o.LeftOut = fmt.Sprintf("the model has no label %q", label)
-			return
-		}
-		own = append(own, labels[class])
+		o.labels = append(o.labels, o.spell(label, labels))
 	}
-	o.labels = own
 }
 
 func (withLabelLists) classes(o *Outcome, _ []string) (truth, predicted []string) {

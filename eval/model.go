@@ -30,6 +30,7 @@ type Model struct {
 	Input    job.InputFormat // how the training data became its input
 
 	initFrom string // of a run
+	metric   string // of its run's headline
 
 	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
 

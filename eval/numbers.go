@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strconv"
 
+	"gonum.org/v1/gonum/stat"
+
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
@@ -32,6 +34,13 @@ func (t numberScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r
 
 func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
+}
+
+func (numberScorer) constant(r *Result) trivial {
+	targets, _ := r.columns(func(*Outcome) float64 { return 0 })
+	mean := stat.Mean(targets, nil)
+	same := r.answering(func(*Outcome) Prediction { return Prediction{Value: mean} })
+	return trivial{"always answering the mean", same, []string{metrics.MSE}, 100 * same.losses().Value()}
 }
 
 func (numberScorer) describe(p Prediction, _ []string) string {

@@ -122,6 +122,9 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 			m.BaseName, m.initFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
 		}
 	}
+	if r := run.Around(m.Dir); r != nil && r.Scores != nil {
+		m.metric = r.Scores.Main().Metric
+	}
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
 		return m, openWords(m)

@@ -18,8 +18,9 @@ type Outcome struct {
 	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
 	Bytes      int     // the text of these tokens
 
-	target float64  // the number of the class, or the number to predict
-	labels []string // Example.Labels as the model spells them; for multi_label in its order
+	target  float64  // the number of the class, -1 for an unknown one; or the number to predict
+	unknown []string // its labels that the model lacks
+	labels  []string // Example.Labels as the model spells them; for multi_label in its order
 }
 
 // question identifies what a language model is asked.
@@ -34,9 +35,10 @@ type Result struct {
 	Task     job.Task
 	Labels   []string
 	Outcomes []Outcome
-	Shots    int    // examples before each prompt
-	Baseline string // a column of the records with other predictions, or ""
-	Metric   string // decides whether the model beats a baseline; "": the task's usual one
+	Shots    int     // examples before each prompt
+	Baseline string  // a column of the records with other predictions, or ""
+	Metric   string  // of the headline, and decides whether the model beats a baseline; "": the task's usual one
+	Untuned  *Result // a language model's base on the same records, which is the headline's baseline; may be nil
 
 	Threshold float64 // as Model.Threshold; 0 also if pooled folds have different ones
 
@@ -59,6 +61,7 @@ func (r *Result) Scores() metrics.Scores {
 		Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{},
 	}
 	s.Threshold = r.Threshold
+	s.Unknown = r.unknown()
 	r.count(&s)
 	if s.Examples == 0 {
 		return s
@@ -69,9 +72,8 @@ func (r *Result) Scores() metrics.Scores {
 	}
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
-	if loss.High > loss.Low {
-		s.Intervals[metrics.Loss] = [2]float64{max(0, loss.Low), loss.High}
-	}
+	loss.Low = max(0, loss.Low)
+	s.SetInterval(metrics.Loss, loss)
 	scorerOf(r.Task).score(r, &s)
 	r.scoreBaselines(&s)
 	return s
@@ -90,10 +92,10 @@ func (r *Result) count(s *metrics.Scores) {
 	}
 }
 
-// losses returns the loss per token of the measured outcomes, which count as independent.
+// losses returns the loss per token of the measured outcomes.
 func (r *Result) losses() (all metrics.Ratio) {
 	for _, o := range r.measured() {
-		all = append(all, metrics.Term{Sum: o.Loss, Weight: float64(o.Tokens)})
+		all = append(all, metrics.Term{Sum: o.Loss, Weight: float64(o.Tokens), Cluster: o.cluster()})
 	}
 	return all
 }

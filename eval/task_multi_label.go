@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -17,10 +18,11 @@ var _ = addScorer(job.MultiLabel, labelSetScorer{})
 // labelSetScorer scores a model that predicts any number of labels for a text.
 type labelSetScorer struct{ withLabelLists }
 
-// setTarget puts the labels into the model's order, which predictions have too.
+// setTarget puts the labels into the model's order, which predictions have too. Unknown ones come last.
 func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	t.withLabelLists.setTarget(o, labels)
 	o.labels = slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return !slices.Contains(o.labels, label) })
+	o.labels = append(o.labels, o.unknown...)
 }
 
 func (labelSetScorer) decode(_ schema.Input, logits []float64, _ []string) Prediction {
@@ -68,11 +70,12 @@ func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 }
 
 func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
-	s.Labels, s.Tallies = r.Labels, make(metrics.Tallies, len(r.Labels))
+	all := r.allLabels()
+	s.Labels, s.Tallies = r.Labels, make(metrics.Tallies, len(all))
 	right := 0
 	for _, o := range r.measured() {
-		predicted := among(r.Labels, o.Prediction.Labels)
-		for i, occurs := range among(r.Labels, o.labels) {
+		predicted := among(all, o.Prediction.Labels)
+		for i, occurs := range among(all, o.labels) {
 			s.Tallies[i].Add(occurs, predicted[i])
 		}
 		if r.isRight(o) {
@@ -82,6 +85,24 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Examples))
 	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
 	setMicroAverages(s, metrics.MicroF1)
+}
+
+func (t labelSetScorer) constant(r *Result) trivial {
+	s := metrics.Scores{Values: metrics.Values{}, Examples: len(r.measured())}
+	t.scorePredictions(r, &s)
+	logits := make([]float64, len(r.Labels))
+	for i := range logits {
+		has := s.Tallies[i].Support
+		logits[i] = math.Log((float64(has) + rarely) / (float64(s.Examples-has) + rarely))
+	}
+	p, all := t.decode(schema.Input{}, logits, r.Labels), r.allLabels()
+	p.Labels = nil
+	for _, i := range slices.Sorted(slices.Values(s.Tallies.BestConstant(s.Examples))) {
+		p.Labels = append(p.Labels, all[i])
+	}
+	same := r.answering(func(*Outcome) Prediction { return p })
+	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
+	return trivial{name, same, []string{metrics.MicroF1, metrics.Loss}, crossEntropyCeiling(2)} // the loss needs no threshold
 }
 
 // among says for each of all labels whether it is one of some.

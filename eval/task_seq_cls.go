@@ -20,10 +20,15 @@ var _ = addScorer(job.SeqCls, classScorer{})
 type classScorer struct{ withHead }
 
 func (classScorer) setTarget(o *Outcome, labels []string) {
-	o.target = float64(classOf(o.Example.Label, labels))
-	if o.target < 0 {
-		o.LeftOut = fmt.Sprintf("the model has no class %q", o.Example.Label)
+	o.target = float64(slices.Index(labels, o.spell(o.Example.Label, labels)))
+}
+
+// class returns the true class of an outcome.
+func (o *Outcome) class(labels []string) string {
+	if o.unknown != nil {
+		return o.unknown[0]
 	}
+	return labels[int(o.target)]
 }
 
 func (classScorer) decode(_ schema.Input, logits []float64, labels []string) Prediction {
@@ -45,21 +50,21 @@ func (classScorer) decide(p *Prediction, labels []string, cutoff float64) {
 func (classScorer) decisions([]string) int { return 1 }
 
 func (classScorer) loss(o *Outcome, _ []string) (float64, int) {
+	if o.unknown != nil {
+		return 0, 0
+	}
 	return metrics.ExampleLoss(o.Prediction.outputs, o.target), 1
 }
 
 func (classScorer) classes(o *Outcome, labels []string) (truth, predicted []string) {
-	return []string{labels[int(o.target)]}, []string{o.Prediction.Class}
+	return []string{o.class(labels)}, []string{o.Prediction.Class}
 }
 
 func (classScorer) score(r *Result, s *metrics.Scores) {
-	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(slices.Index(r.Labels, o.Prediction.Class)) })
-	c := metrics.NewConfusion(len(r.Labels), truth, predicted)
-	low, high := metrics.Interval(c.Accuracy(), s.Examples)
-	s.Labels, s.Confusion, s.Intervals[metrics.Accuracy] = r.Labels, c, [2]float64{low, high}
-	scoreConfusion(c, s)
+	s.Labels, s.Confusion = r.Labels, r.confusion(r.allLabels())
+	scoreConfusion(s.Confusion, s)
 	if len(r.Labels) == 2 {
-		_, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.outputs[1] - o.Prediction.outputs[0] })
+		truth, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.outputs[1] - o.Prediction.outputs[0] })
 		isSecond := make([]bool, len(truth))
 		for i, class := range truth {
 			isSecond[i] = class == 1
@@ -76,8 +81,24 @@ func (classScorer) score(r *Result, s *metrics.Scores) {
 }
 
 func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
-	truth, predicted := r.columns(func(o *Outcome) float64 { return float64(r.numberOf(o.Prediction.Class)) })
-	scoreConfusion(metrics.NewConfusion(len(r.Labels)+1, truth, predicted), s)
+	scoreConfusion(r.confusion(append(r.allLabels(), "")), s) // a baseline may answer a class that no record has
+}
+
+// confusion counts the answers by classes. An answer that is not among them counts as the last.
+func (r *Result) confusion(classes []string) metrics.Confusion {
+	var truth, predicted []int
+	for _, o := range r.measured() {
+		answer := classOf(o.Prediction.Class, classes)
+		if answer < 0 {
+			answer = classOf(strings.TrimSpace(o.Prediction.Class), classes)
+		}
+		if answer < 0 {
+			answer = len(classes) - 1
+		}
+		truth = append(truth, slices.Index(classes, o.class(r.Labels)))
+		predicted = append(predicted, answer)
+	}
+	return metrics.NewConfusion(len(classes), truth, predicted)
 }
 
 func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
@@ -86,12 +107,18 @@ func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
 	s.Values.Set(metrics.Matthews, c.Matthews())
 }
 
-// numberOf returns the number of a class. All unknown classes have the one after the last.
-func (r *Result) numberOf(class string) int {
-	if i := classOf(strings.TrimSpace(class), r.Labels); i >= 0 {
-		return i
+func (t classScorer) constant(r *Result) trivial {
+	classes := r.allLabels()
+	c, logits := r.confusion(classes), make([]float64, len(r.Labels))
+	for i := range logits {
+		logits[i] = math.Log(float64(c.Tally(i).Support) + rarely)
 	}
-	return len(r.Labels)
+	commonest, _ := c.Majority()
+	p := t.decode(schema.Input{}, logits, r.Labels)
+	p.Class = classes[commonest]
+	same := r.answering(func(*Outcome) Prediction { return p })
+	evidence := []string{metrics.Accuracy, metrics.Matthews} // finding a rare class may cost accuracy
+	return trivial{fmt.Sprintf("always answering %q", p.Class), same, evidence, crossEntropyCeiling(len(r.Labels))}
 }
 
 func (classScorer) describe(p Prediction, labels []string) string {
@@ -123,8 +150,9 @@ func (r *Result) LikelyWrong() *Result {
 		return nil
 	}
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
-	thresholds := r.selfConfidence()
-	for _, o := range r.measured() {
+	known := slices.DeleteFunc(r.measured(), func(o *Outcome) bool { return o.unknown != nil })
+	thresholds := selfConfidence(known, len(r.Labels))
+	for _, o := range known {
 		p := o.Prediction.Probabilities
 		if best := floats.MaxIdx(p); p[best] >= max(thresholds[best], sure*p[int(o.target)]) && !r.isRight(o) {
 			doubted.Outcomes = append(doubted.Outcomes, *o)
@@ -135,9 +163,9 @@ func (r *Result) LikelyWrong() *Result {
 }
 
 // selfConfidence returns the mean probability of each class on the records that have it as their label; NaN without any.
-func (r *Result) selfConfidence() []float64 {
-	sums, counts := make([]float64, len(r.Labels)), make([]float64, len(r.Labels))
-	for _, o := range r.measured() {
+func selfConfidence(outcomes []*Outcome, classes int) []float64 {
+	sums, counts := make([]float64, classes), make([]float64, classes)
+	for _, o := range outcomes {
 		sums[int(o.target)] += o.Prediction.Probabilities[int(o.target)]
 		counts[int(o.target)]++
 	}

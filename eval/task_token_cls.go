@@ -110,13 +110,36 @@ func spansOf(tags, labels []string) (all []metrics.Span) {
 	return all
 }
 
-// loss returns the cross-entropy of an outcome's words, summed.
+// loss returns the cross-entropy of an outcome's words, summed. It leaves out those with an unknown label.
 func (wordScorer) loss(o *Outcome, labels []string) (sum float64, words int) {
 	n := len(labels)
 	for i, label := range o.labels {
-		sum += metrics.ExampleLoss(o.Prediction.outputs[i*n:][:n], float64(slices.Index(labels, label)))
+		if class := slices.Index(labels, label); class >= 0 {
+			sum += metrics.ExampleLoss(o.Prediction.outputs[i*n:][:n], float64(class))
+			words++
+		}
 	}
-	return sum, len(o.labels)
+	return sum, words
+}
+
+// constant gives every word the commonest label. For entities that is O, which finds none.
+func (wordScorer) constant(r *Result) trivial {
+	all := r.allLabels()
+	counts := make([]float64, len(all))
+	for _, o := range r.measured() {
+		for _, label := range o.labels {
+			counts[slices.Index(all, label)]++
+		}
+	}
+	commonest, logits := all[floats.MaxIdx(counts)], make([]float64, len(r.Labels))
+	for i := range logits {
+		logits[i] = math.Log(counts[i] + rarely)
+	}
+	same := r.answering(func(o *Outcome) Prediction {
+		return Prediction{Labels: slices.Repeat([]string{commonest}, len(o.labels)), outputs: slices.Repeat(logits, len(o.labels))}
+	})
+	evidence := []string{metrics.Usual(r.Task, r.Labels).Key}
+	return trivial{fmt.Sprintf("always answering %q", commonest), same, evidence, crossEntropyCeiling(len(r.Labels))}
 }
 
 func (t wordScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }

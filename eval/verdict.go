@@ -7,10 +7,18 @@ import (
 	"carillon/metrics"
 )
 
-// Judged returns the Scores with their Verdict: how the model compares with the column Baseline and, if it has generated
-// answers, with the simple ones. This takes much longer than Scores.
+// Judged returns the Scores with their Headline and their Verdict: how the model compares with the column Baseline and, if
+// it has generated answers, with the simple ones. This takes much longer than Scores.
 func (r *Result) Judged() metrics.Scores {
 	s := r.Scores()
+	if h, ok := r.Headline(metrics.Named(s.Values.FirstOf(r.Metric, metrics.Usual(r.Task, r.Labels).Key, metrics.Loss))); ok {
+		s.Headline = &h
+		s.SetInterval(h.Metric, h.Estimate)
+	}
+	if _, known := s.Intervals[metrics.Accuracy]; !known && s.Confusion != nil {
+		e, _ := r.Estimate(metrics.Named(metrics.Accuracy))
+		s.SetInterval(metrics.Accuracy, e)
+	}
 	add := func(m metrics.Match, b baseline) {
 		if m, ok := r.match(m, b); ok {
 			s.Verdict = append(s.Verdict, m)

@@ -24,8 +24,8 @@ func forecasts(rows string, perGroup int) *Result {
 		if row[2] != '-' {
 			x.Record.Fields["rule"] = row[2:]
 		}
-		p := Prediction{Class: row[1:2], outputs: []float64{0.5, float64(r.numberOf(row[1:2]))}}
-		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Prediction: p, Tokens: 1, target: float64(r.numberOf(x.Label))})
+		p := Prediction{Class: row[1:2], outputs: []float64{0.5, float64(classOf(row[1:2], r.Labels))}}
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Prediction: p, Tokens: 1, target: float64(classOf(x.Label, r.Labels))})
 	}
 	return r
 }

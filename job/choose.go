@@ -140,7 +140,11 @@ func ChooseValidation(examples int) float64 {
 func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }
 
 // Choice is an automatic setting, for display.
-type Choice struct{ Key, Value, Reason string }
+type Choice struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Reason string `json:"reason,omitempty"`
+}
 
 // Chosen lists what Choose has decided, and why.
 func (s Spec) Chosen() (all []Choice) {

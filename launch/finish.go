@@ -133,41 +133,41 @@ func (e *evaluator) score(ctx context.Context, m *eval.Model, d *eval.Data) erro
 		return err
 	}
 	r := e.run
-	r.Scores = e.scoresOf(result)
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
 	r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
-	switch {
-	case e.OnResult != nil:
-		return e.OnResult(m, result)
-	case m.Task.HasHead() || e.spec.ReinitWeights: // it has not started from a model for its task
-		return nil
+	if e.OnResult == nil && !m.Task.HasHead() && !e.spec.ReinitWeights { // it has started from a model for its task
+		if result.Untuned, err = e.scoreBase(ctx, m, d); err != nil {
+			e.keepWarning("the base model is not evaluated: " + err.Error())
+		}
 	}
-	if err := e.scoreBase(ctx, m, d); err != nil {
-		e.keepWarning("the base model is not evaluated: " + err.Error())
+	r.Scores = e.scoresOf(result)
+	if e.OnResult != nil {
+		return e.OnResult(m, result)
 	}
 	return nil
 }
 
-func (e *evaluator) scoreBase(ctx context.Context, m *eval.Model, d *eval.Data) error {
+func (e *evaluator) scoreBase(ctx context.Context, m *eval.Model, d *eval.Data) (*eval.Result, error) {
 	base, err := m.Base(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	result, err := base.EvaluateData(ctx, d, e.evalOptions())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	e.run.BaseScores = e.scoresOf(result)
 	for i, s := range result.Samples(len(e.run.Samples)) {
 		e.run.Samples[i].Base = s.Output
 	}
-	return nil
+	return result, nil
 }
 
 // scoresOf returns a result's scores, excluding answers that were generated only as samples.
 func (e *evaluator) scoresOf(result *eval.Result) *metrics.Scores {
 	scored := *result
+	scored.Metric = e.plan.Metric().Key
 	scored.Outcomes = slices.Clone(result.Outcomes)
 	for i := range scored.Outcomes {
 		scored.Outcomes[i].Answered = scored.Outcomes[i].Answered && (e.Answers > 0 || e.plan.Metric().OfAnswers)

@@ -134,7 +134,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	recipe, err3 := json.Marshal(p.Recipe)
 	t.spec.BaseModel = base
 	t.run = &run.Run{Dir: dir, Record: run.Record{
-		Job: p.Recipe.Name, State: job.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe,
+		Job: p.Recipe.Name, State: job.Running, Task: p.Spec.TaskType, Method: p.Spec.Method, Recipe: recipe, Chosen: p.Chosen(),
 		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash), Trainable: p.Base.TrainableSize, Parameters: p.Base.Total,
 	}}
 	return t, cmp.Or(err1, err2, err3)
@@ -167,7 +167,7 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
 	case t.plan.Resume: // the recipe beside it has all keys
-		t.run.Recipe = earlier.Recipe
+		t.run.Recipe, t.run.Chosen = earlier.Recipe, earlier.Chosen
 	}
 	return nil
 }

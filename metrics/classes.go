@@ -80,21 +80,6 @@ func (c Confusion) Majority() (class int, accuracy float64) {
 	return class, fraction(c.Class(class).Support, c.Examples())
 }
 
-// OfMajority returns the scores of always answering the most common class, with the fractions of the classes as probabilities.
-func (c Confusion) OfMajority() Values {
-	class, _ := c.Majority()
-	always, loss := make(Confusion, len(c)), 0.0
-	for i := range c {
-		always[i] = make([]int, len(c))
-		always[i][class] = c.Class(i).Support
-		if always[i][class] > 0 {
-			p := fraction(always[i][class], c.Examples())
-			loss -= p * math.Log(p)
-		}
-	}
-	return Values{Accuracy: always.Accuracy(), MacroF1: always.MacroF1(), Matthews: 0, ROCAUC: 0.5, Loss: loss}
-}
-
 // MacroF1 returns the mean F1 of the classes that occur or are predicted: rare ones count as much as common ones.
 func (c Confusion) MacroF1() float64 { return meanF1(len(c), c.Class) }
 

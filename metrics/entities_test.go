@@ -3,6 +3,7 @@ package metrics
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,9 +33,9 @@ func TestASpanIsRightOnlyWithItsTypeAndBothEnds(t *testing.T) {
 	}
 }
 
-func TestBestConstantF1(t *testing.T) {
+func TestBestConstant(t *testing.T) {
 	// the two common labels: 2·14 / (20 + 15)
-	if got := (Tallies{{Support: 1}, {Support: 8}, {Support: 6}}).BestConstantF1(10); got != 0.8 {
+	if got := (Tallies{{Support: 1}, {Support: 8}, {Support: 6}}).BestConstant(10); !slices.Equal(got, []int{1, 2}) {
 		t.Error(got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 )
 
 // Metric describes a score.
@@ -56,6 +57,15 @@ func Named(key string) Metric {
 
 // Format writes a value of the metric.
 func (m Metric) Format(x float64) string { return fmt.Sprintf(cmp.Or(m.format, "%.4f"), x) }
+
+// FormatAll lists values of the metric.
+func (m Metric) FormatAll(values []float64) string {
+	var all []string
+	for _, x := range values {
+		all = append(all, m.Format(x))
+	}
+	return strings.Join(all, ", ")
+}
 
 // Gain returns by how much a is better than b; it is negative if a is worse.
 func (m Metric) Gain(a, b float64) float64 {

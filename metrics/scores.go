@@ -58,14 +58,16 @@ type Scores struct {
 	Examples int            `json:"examples"`           // records that were measured
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason
 	Cut      int            `json:"cut,omitempty"`      // examples that were too long, and were truncated
+	Unknown  Unknown        `json:"unknown,omitzero"`   // examples with a label that the model lacks
 
 	Values    Values                `json:"metrics"`
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
+	Headline  *Headline             `json:"headline,omitempty"`  // see Main
 
 	Baseline *Baseline `json:"baseline,omitempty"`
 	Verdict  []Match   `json:"verdict,omitempty"` // the model beside each baseline
 
-	// A classifier has these.
+	// A classifier has these. Confusion, and the Tallies of a multi-label model, continue with Unknown.Labels.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
 	Threshold float64   `json:"threshold,omitempty"` // by which it has decided, if it has two classes or is multi-label
@@ -89,12 +91,19 @@ type Baseline struct {
 	Values   Values `json:"metrics"`
 }
 
+// SetInterval adds the interval of a metric, unless it is empty.
+func (s Scores) SetInterval(key string, e Estimate) {
+	if e.Low < e.High {
+		s.Intervals[key] = [2]float64{e.Low, e.High}
+	}
+}
+
 // Class returns the score of the i-th of Labels, and its row of the Confusion, if there is one.
 func (s Scores) Class(i int) (Score, []int) {
 	if s.Confusion == nil {
 		return s.Tallies[i].Score(), nil
 	}
-	return s.Confusion.Class(i), s.Confusion[i]
+	return s.Confusion.Class(i), s.Confusion[i][:len(s.Labels)]
 }
 
 // ExampleLoss returns the loss of one example: the cross-entropy of a classifier's logits for the class target, in

@@ -46,13 +46,20 @@ func (all Tallies) MacroF1() float64 {
 	return meanF1(len(all), func(i int) Score { return all[i].Score() })
 }
 
-// BestConstantF1 returns the best micro F1 that one answer for all of n texts reaches: some of the commonest labels.
-func (all Tallies) BestConstantF1(n int) (best float64) {
-	answer := Tally{Support: all.Sum().Support}
-	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b Tally) int { return b.Support - a.Support }) {
-		answer.Right += t.Support
+// BestConstant returns the answer for all of n texts that has the best micro F1: the numbers of some of the commonest labels.
+func (all Tallies) BestConstant(n int) (best []int) {
+	order := make([]int, len(all))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return all[b].Support - all[a].Support })
+	answer, bestF1 := Tally{Support: all.Sum().Support}, 0.0
+	for k, i := range order {
+		answer.Right += all[i].Support
 		answer.Predicted += n
-		best = max(best, answer.Score().F1)
+		if f1 := answer.Score().F1; f1 > bestF1 {
+			best, bestF1 = order[:k+1], f1
+		}
 	}
 	return best
 }

@@ -14,6 +14,9 @@ const (
 	Better  Standing = "better"
 	Unclear Standing = "unclear" // the difference is not significant
 	Worse   Standing = "worse"
+
+	NoBetter Standing = "no_better" // only in a Headline: the model has no lead
+	FarWorse Standing = "far_worse" // only in a Headline: its loss is many times as high
 )
 
 // Match compares a model with a baseline by one metric, on the records for which both have a prediction.

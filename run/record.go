@@ -18,7 +18,8 @@ type Record struct {
 	Error   string          `json:"error,omitempty"` // why it has failed
 	Task    job.Task        `json:"task_type"`
 	Method  string          `json:"method"`
-	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
+	Recipe  json.RawMessage `json:"recipe"`           // the keys that the user has set
+	Chosen  []job.Choice    `json:"chosen,omitempty"` // the automatic settings
 
 	// All hashes are SHA-256, in hex.
 	Identity        string `json:"identity"`
@@ -50,6 +51,9 @@ type Record struct {
 	Mistakes     []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
 	Advice       *Advice         `json:"advice,omitempty"`        // if the model has not learned
 	Warnings     []string        `json:"warnings,omitempty"`
+
+	// CrossValidation is the score of the recipe on all records, if its folds were trained too.
+	CrossValidation *metrics.Headline `json:"cross_validation,omitempty"`
 
 	Ended           time.Time `json:"ended,omitzero"`
 	Seconds         float64   `json:"seconds"` // from the start to the export

@@ -27,14 +27,15 @@ func compareCommand() *cobra.Command {
 		Short: "Trains with several methods on a recipe's data, and recommends one",
 		Long: `Trains the recipe's base model on the recipe's data with several methods (full, lora, prefix,
 ...), and prints a table of their quality and cost. For comparison the table begins with
-baselines that need no training: for text the base model itself, for classes the most common
-class and a bag of words. Then it recommends a method, and says why. In the table:
+baselines that need no training: for text the base model itself, otherwise the best constant
+answer, and for classes a bag of words. Then it recommends a method, and says why. In the table:
 
   +-       half the difference between the best and the worst run (with --seeds)
   gap      validation loss minus training loss: a large gap means overfitting
   forgets  how much the loss on the watched text has increased (catastrophic forgetting)
   rate     the learning rate
   merges   the result can be merged into a full model, as vLLM, llama.cpp and Ollama need
+  note     the model has learned nothing, or has diverged
 
 The recipe's own method uses the recipe's settings, the others their defaults, also for the
 learning rate. Data, steps, batch size and seed are the recipe's for all. --set key=value

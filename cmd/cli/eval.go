@@ -35,7 +35,8 @@ func evalCommand() *cobra.Command {
 		Short: "Evaluates a model on a labeled dataset",
 		Long: `Evaluates a model on all records of a file, or on the validation examples of a run or a recipe.
 The model is --adapter or --base, trained here or not; by default it is the run's result, or the
-recipe's base_model. Skipped records and truncated texts are counted.
+recipe's base_model. The first line has the score that decides, its 95 % interval and its baseline.
+A class or label that the model lacks is a mistake. Skipped records and truncated texts are counted.
 
   causal_lm              loss in nats per token, perplexity, bits per byte of text
   masked_lm, seq2seq_lm  loss in nats per token, perplexity
@@ -53,7 +54,7 @@ One sentence says whether the model is significantly better than its baselines: 
 and for answers copying the input and its first sentence.
 
 For several adapters of one base model pass --adapter NAME=DIR for each: the base model is loaded
-only once, and each adapter gets a line.`,
+only once, and each adapter gets its scores.`,
 		Example: `  carillon eval runs/mails --by country
   carillon eval labeled.csv --adapter runs/mails --predictions predicted.csv
   carillon eval general.txt --adapter runs/chats --with-base
@@ -218,6 +219,13 @@ func (f evalFlags) evaluate(cmd *cobra.Command, env carillon.Env, read reader) (
 			return nil, err
 		}
 		results = append(results, r)
+		r.Metric = results[0].Metric // so that the headlines can be compared
+	}
+	if f.withBase {
+		base := len(results) - 1
+		for _, r := range results[:base] {
+			r.Untuned = results[base]
+		}
 	}
 	return results, nil
 }
@@ -250,7 +258,7 @@ func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result
 	if f.by != "" {
 		groups, _ := r.By(f.by) // the field was checked
 		for _, g := range groups {
-			e.By[g.Value] = g.Scores()
+			e.By[g.Value] = g.Judged()
 		}
 	}
 	if f.json {
@@ -259,7 +267,11 @@ func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result
 	lines := report.Evaluation(e.Scores, len(all) == 1)
 	if len(all) > 1 {
 		longest := slices.MaxFunc(all, func(a, b *carillon.Result) int { return len(a.Model) - len(b.Model) })
-		lines[0] = fmt.Sprintf("%-*s  %s", len(longest.Model), r.Model, lines[0])
+		name := r.Model
+		for i, line := range lines {
+			lines[i] = fmt.Sprintf("%-*s  %s", len(longest.Model), name, line)
+			name = ""
+		}
 	}
 	_, err := io.WriteString(w, strings.Join(append(lines, report.Groups(f.by, e.By)...), "\n")+"\n"+report.Answers(e.Samples))
 	return err

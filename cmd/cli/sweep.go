@@ -33,8 +33,12 @@ if both ends are written so, and a logarithmic scale if it spans a factor of ten
   grid     all combinations, each trained to completion; a range gives evenly spaced values
   random   random settings, each trained to completion
 
+Seeds are averaged, not ranked: with --try seed=1,2,3 each trial is trained three times, and has
+the mean score. The winner's run is that of the first seed. A trial that has learned nothing or
+has diverged is marked.
+
 --budget counts full runs, not time: with --budget 4, all trials together run as many steps
-as four runs of the recipe (with --folds, for each fold). So the table is the same on any
+as four runs of the recipe (for each fold and seed). So the table is the same on any
 machine and any number of them, and the winner has the hash of its recipe trained alone.
 
 The output directory receives a run for each trial, the table, report.html, and best.yaml: the

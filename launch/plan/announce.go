@@ -6,8 +6,12 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"carillon/job"
 	"carillon/run"
 )
+
+// Chosen lists the automatic settings.
+func (p *Plan) Chosen() []job.Choice { return slices.Concat(p.Spec.Chosen(), p.chosen) }
 
 // Announce emits the data report, and then the settings. It emits nothing if the plan continues a checkpoint.
 func (p *Plan) Announce(env run.Env) {
@@ -26,7 +30,7 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 	for _, text := range p.notes {
 		env.Note(text)
 	}
-	chosen := slices.Concat(p.Spec.Chosen(), p.chosen)
+	chosen := p.Chosen()
 	if len(chosen) == 0 {
 		return
 	}

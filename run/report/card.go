@@ -123,7 +123,7 @@ func ofRun(dir string) (spec job.Spec, scores string) {
 	}
 	switch {
 	case r.Scores != nil:
-		return spec, Headline(*r.Scores)
+		return spec, r.Scores.Main().String()
 	case r.Loss != nil:
 		return spec, fmt.Sprintf("training loss %.4f after %d steps", *r.Loss, r.Steps)
 	}

@@ -20,9 +20,9 @@ import (
 	"html/template"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
-	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/run"
 )
@@ -82,13 +82,11 @@ func Templates() *template.Template {
 const maxPageColumns = 30
 
 func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
-	recipe, err := bounded.ReadFile(r.Path(r.Files.Recipe), bounded.Config)
-	if err != nil {
-		return nil, err
-	}
 	facts := map[string]any{
 		"Run":             r,
-		"Recipe":          string(recipe),
+		"Title":           title(r),
+		"Task":            TaskName(r.Task),
+		"Settings":        settings(r.Record),
 		"Curve":           svg,
 		"NotReproducible": NotReproducible,
 		"Forgetting":      forgetting,
@@ -97,13 +95,14 @@ func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
 		"Ended":           r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
-		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), Sentences(*s)
+		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat(otherScores(*s), answerLines(*s), remarks(*s))
+		facts["Headline"] = s.Main()
 		facts["Verdict"], facts["BeatsAll"] = Verdict(*s), beatsAll(*s)
 	}
 	if s := r.BaseScores; s != nil {
-		facts["Base"] = append([]string{Headline(*s)}, answerLines(*s)...)
+		facts["Base"] = append([]string{s.Main().String()}, answerLines(*s)...)
 	}
 	var out bytes.Buffer
-	err = pages.ExecuteTemplate(&out, "page.html", facts)
+	err := pages.ExecuteTemplate(&out, "page.html", facts)
 	return out.Bytes(), err
 }

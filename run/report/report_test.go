@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
 )
@@ -38,19 +39,23 @@ func TestWrite(t *testing.T) {
 	scores := answered([2][2]int{{1, 0}, {1, 1}})
 	scores.Labels[1], scores.Records, scores.LeftOut = "<script>", 4, map[string]int{"no <class>": 1}
 	r := &run.Run{Dir: t.TempDir(), Export: "out/adapter", Record: run.Record{
-		Job: "mails", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
+		Recipe: []byte(`{"method": "lora <&>"}`), Chosen: []job.Choice{{Key: "num_epochs", Value: "3", Reason: "as usual"}},
+		CrossValidation: &metrics.Headline{Metric: metrics.Accuracy, Estimate: metrics.Estimate{Value: 0.757}, Examples: 700},
+		Job:             "train", Task: job.SeqCls, ValidationLoss: new(1.75), Scores: scores, Ended: time.Now(),
 		Files: run.Files{Recipe: "mails.yaml"}, NotReproducible: true,
 		Samples:  []run.Sample{{Input: "What is <b>?", Expected: "bold", Base: "no idea", Output: "a tag"}},
 		Mistakes: []run.Sample{{From: "mails.csv:7", Input: "Pay <now>", Expected: "good", Output: "bad (0.93)"}},
 		Warnings: []string{"few <examples>"}, Examples: &run.Examples{Train: 9, Validation: 3, Dropped: 2},
 	}}
-	if err := errors.Join(os.WriteFile(r.Path("mails.yaml"), []byte("method: lora <&>"), 0o644), Write(r, steps())); err != nil {
+	const recipe = "base_model: b\nmethod: lora\ndatasets: [{path: /data/mails/train.csv}]"
+	if err := errors.Join(os.WriteFile(r.Path("mails.yaml"), []byte(recipe), 0o644), Write(r, steps())); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(r.Path(PageFile))
 	for _, want := range []string{
-		"<svg", "<dd>1.7500</dd>", "<dd>0.6667</dd>", "&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667",
-		"<summary>Settings</summary>\n<pre>method: lora &lt;&amp;&gt;",
+		"<svg", "<dd>1.7500</dd>", `"headline">accuracy 0.6667 (3 examples)`,
+		"&lt;script&gt;", "rgb(var(--good) / 1.00)", "macro F1 0.6667",
+		"<h1>mails/train</h1>", "text classification with", "accuracy 0.7570 (700 examples)", "lora &lt;&amp;&gt;", "as usual",
 		"What is &lt;b&gt;?", "<dd>no idea</dd>", "Pay &lt;now&gt;", "mails.csv:7", "few &lt;examples&gt;",
 		"9 for training, 3 for validation, 2 dropped",
 		"1 of 4 records left out: no &lt;class&gt;", "NOT REPRODUCIBLE",
@@ -72,6 +77,17 @@ func TestWrite(t *testing.T) {
 func TestUndefinedScoresAreNoNumbers(t *testing.T) {
 	text := strings.Join(Evaluation(*answered([2][2]int{{5, 0}, {0, 0}}), true), "\n")
 	if strings.Contains(text, "NaN") || strings.Contains(text, "Matthews") || !strings.Contains(text, "│ bad   │        0 │ -") {
+		t.Error(text)
+	}
+}
+
+func TestUnknownClassesTakeOneLine(t *testing.T) {
+	s := answered([2][2]int{{5, 0}, {0, 5}})
+	s.Records, s.Unknown = 13, metrics.Unknown{Records: 3, Labels: []string{"odd"}}
+	s.Confusion = metrics.Confusion{{5, 0, 0}, {0, 5, 0}, {3, 0, 0}}
+	text := strings.Join(Evaluation(*s, true), "\n")
+	if strings.Count(text, "odd") != 1 || !strings.Contains(text, "3 of 13 records have a class that the model lacks") ||
+		!strings.Contains(text, "│ good  │        5 │ 0.625") {
 		t.Error(text)
 	}
 }

@@ -35,14 +35,6 @@ func list(keys []string, values metrics.Values) string {
 	return strings.Join(all, ", ")
 }
 
-// Headline returns the main scores in one line.
-func Headline(s metrics.Scores) string {
-	if s.Examples == 0 {
-		return "no record was measured"
-	}
-	return wordingOf(s).headline()
-}
-
 func answerLines(s metrics.Scores) []string {
 	if s.Answers == 0 {
 		return nil
@@ -72,6 +64,9 @@ func baselineLine(s metrics.Scores) string {
 
 // remarks returns the baseline's scores, and a line for each way in which records were not measured in full.
 func remarks(s metrics.Scores) (lines []string) {
+	if s.Unknown.Records > 0 {
+		lines = append(lines, unknownLine(s))
+	}
 	if s.Baseline != nil {
 		lines = append(lines, baselineLine(s))
 	}
@@ -88,21 +83,13 @@ func remarks(s metrics.Scores) (lines []string) {
 	return lines
 }
 
-// Evaluation returns the lines of an evaluation: all scores if it is the only one, else those to compare.
+// Evaluation returns the lines of an evaluation. If it is the only one, they include the scores of each class.
 func Evaluation(s metrics.Scores, only bool) []string {
-	lines := append([]string{Headline(s)}, remarks(s)...)
-	switch {
-	case !only:
-		return slices.Concat(lines, answerLines(s), verdictLines(s))
-	case s.Task.HasClasses():
-		return slices.Concat(lines, wordingOf(s).details(), []string{classTable(s)}, verdictLines(s))
+	lines := append([]string{s.Main().String()}, Details(s)...)
+	if only && s.Task.HasClasses() {
+		return append(lines, classTable(s))
 	}
-	return slices.Concat(lines, wordingOf(s).details(), verdictLines(s))
-}
-
-// Sentences returns all scores in words, and what they leave out.
-func Sentences(s metrics.Scores) []string {
-	return slices.Concat([]string{Headline(s)}, wordingOf(s).details(), remarks(s))
+	return lines
 }
 
 // Groups returns a line for each value of a field.
@@ -112,7 +99,7 @@ func Groups(field string, byValue map[string]metrics.Scores) (lines []string) {
 		width = max(width, len(value))
 	}
 	for _, value := range values {
-		line := fmt.Sprintf("  %s %-*s  %s", field, width, value, Headline(byValue[value]))
+		line := fmt.Sprintf("  %s %-*s  %s", field, width, value, byValue[value].Main())
 		if s := byValue[value]; s.Answers > 0 {
 			line += "; " + answerLines(s)[0]
 		}

@@ -13,15 +13,14 @@ import (
 // NotReproducible is the warning for a result with Record.NotReproducible.
 const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
 
-// Summary returns lines about a finished run: what it has made, its main score beside the trivial baseline's, and the
-// records that the score leaves out.
+// Summary returns lines about a finished run: what it has made, its headline, and the Details.
 func Summary(r *run.Run) []string {
 	lines := []string{effort(r.Record), r.Export, "sha256 " + r.AdapterSHA256}
 	if r.NotReproducible {
 		lines = append(lines, NotReproducible)
 	}
 	if s := r.Scores; s != nil {
-		lines = slices.Concat(lines, []string{quality(*s, r.BaseScores)}, answerLines(*s), remarks(*s), verdictLines(*s))
+		lines = slices.Concat(lines, []string{s.Main().String()}, Details(*s))
 	}
 	return append(lines, forgettingLines(r.Record)...)
 }
@@ -47,13 +46,6 @@ func effort(r run.Record) string {
 		line += "; stopped early"
 	}
 	return line
-}
-
-func quality(s metrics.Scores, base *metrics.Scores) string {
-	if base != nil {
-		return fmt.Sprintf("validation loss %.4f; the untuned base model has %.4f", s.Values[metrics.Loss], base.Values[metrics.Loss])
-	}
-	return cmp.Or(wordingOf(s).quality(), Headline(s))
 }
 
 // Training is a finished run, with what is needed to judge it.
@@ -89,23 +81,23 @@ func (t Training) Advise() *run.Advice {
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
 
-const (
-	learnedNothing = "the model has learned nothing: "
-	minGain        = 0.01 // fraction of the trivial baseline's loss
-	fewSteps       = 20   // too few to expect that the loss falls
-)
+// fewSteps are too few to expect that the loss falls.
+const fewSteps = 20
 
-// doubt says that the model is no better than the trivial baseline, or is "".
+// doubt says that the model is not clearly better than its baseline, or without one that its loss has not fallen. Else it is "".
 func (t Training) doubt() string {
-	switch s := t.Scores; {
-	case s == nil:
-		return lossWording{}.doubt(t.Curve)
-	case t.BaseScores == nil:
-		return wordingOf(*s).doubt(t.Curve)
-	case s.Values[metrics.Loss] > (1-minGain)*t.BaseScores.Values[metrics.Loss]:
-		return learnedNothing + "the untuned base model is about as good, or better"
+	if t.Scores != nil && t.Scores.Main().Baseline != "" {
+		return t.Scores.Main().Doubt()
+	}
+	if first, last := t.Curve.Ends(); len(t.Curve) >= fewSteps && last >= first {
+		return "the model has learned nothing: its loss has not fallen"
 	}
 	return ""
+}
+
+// hasDiverged reports whether the model is much worse than at its start.
+func (t Training) hasDiverged() bool {
+	return t.Curve.HasRisen() || t.Scores != nil && t.Scores.Main().Standing == metrics.FarWorse
 }
 
 // missedClass returns a rare class of which less than half is found, unless the classes are balanced already.
@@ -129,7 +121,7 @@ func (t Training) missedClass() (label string, missed bool) {
 // job.MinSteps.
 func (t Training) wasTooShort() bool {
 	usual := t.Spec.LearningRate < 2.5*t.defaultRate() // with little data the default is doubled
-	return !t.rateIsFarTooLow() && !t.Curve.HasRisen() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
+	return !t.rateIsFarTooLow() && !t.hasDiverged() && (t.Steps < fewSteps || usual && t.Steps < job.MinSteps)
 }
 
 func (t Training) defaultRate() float64 { return t.Spec.DefaultLearningRate(t.Width) }
@@ -139,7 +131,7 @@ func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaul
 // otherRate returns the learning rate to try if nothing was learned: the default if the recipe's is far
 // below it, unless the loss has clearly risen; otherwise a third of the recipe's, at most the default.
 func (t Training) otherRate() float64 {
-	if t.rateIsFarTooLow() && !t.Curve.HasRisen() {
+	if t.rateIsFarTooLow() && !t.hasDiverged() {
 		return t.defaultRate()
 	}
 	return min(t.Spec.LearningRate/3, t.defaultRate())

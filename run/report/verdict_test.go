@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	"carillon/job"
@@ -42,37 +43,35 @@ func answered(counts [2][2]int) *metrics.Scores {
 	return s
 }
 
-func withLoss(loss float64) *metrics.Scores {
-	return &metrics.Scores{Task: job.CausalLM, Examples: 9, Values: metrics.Values{metrics.Loss: loss}}
+// judged returns scores with a headline that has a standing.
+func judged(s *metrics.Scores, standing metrics.Standing) *metrics.Scores {
+	h := s.Main()
+	h.Baseline, h.BaselineValue, h.Standing = "the baseline", 0.5, standing
+	s.Headline = &h
+	return s
 }
 
-func TestVerdict(t *testing.T) {
+func TestAdvice(t *testing.T) {
+	constant := func(standing metrics.Standing) *metrics.Scores {
+		return judged(answered([2][2]int{{30, 0}, {30, 0}}), standing)
+	}
 	for _, tt := range []struct {
 		name, method string
 		record       run.Record
-		want         string // a regular expression for the summary's last line and the advice
+		want         string // a regular expression for the summary and the advice
 	}{
-		{"good", "lora", run.Record{Scores: answered([2][2]int{{29, 1}, {1, 29}})}, `^accuracy 0.9667 .* gives 0.5000 <nil>$`},
-		{"one class", "lora", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `has learned nothing.*\[learning_rate=\S+\]`},
-		{"ahead by chance", "lora", run.Record{Scores: answered([2][2]int{{130, 120}, {120, 130}})}, `may have learned nothing`},
+		{
+			"good", "lora", run.Record{Scores: judged(answered([2][2]int{{29, 1}, {1, 29}}), metrics.Better)},
+			`\naccuracy 0.9667 .* gives 0.5000\nmacro F1 0.9667, Matthews 0.9333 <nil>$`,
+		},
+		{"one class", "lora", run.Record{Scores: constant(metrics.NoBetter)}, `has learned nothing.*\[learning_rate=\S+\]`},
+		{"ahead by chance", "lora", run.Record{Scores: constant(metrics.Unclear)}, `may have learned nothing`},
 		{"rare class missed", "lora", run.Record{Scores: answered([2][2]int{{450, 0}, {45, 5}})}, `rare class "bad".*balance=weights`},
-		{
-			"rare class found", "lora", run.Record{Scores: answered([2][2]int{{380, 70}, {10, 40}})},
-			`^accuracy 0.8400 .* gives 0.9000 <nil>$`,
-		},
-		{"no learning rate", "feature", run.Record{Scores: answered([2][2]int{{30, 0}, {30, 0}})}, `\[method=lora`},
-		{
-			"the mean", "lora", run.Record{Scores: &metrics.Scores{Task: job.Regression, Values: metrics.Values{metrics.R2: 0}}},
-			`learned nothing: always answering the mean`,
-		},
-		{
-			"better than the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(3)},
-			`^validation loss 2.0000; the untuned base model has 3.0000 <nil>$`,
-		},
-		{"like the base", "lora", run.Record{Scores: withLoss(2), BaseScores: withLoss(2.001)}, `learned nothing: the untuned base`},
-		{"too short", "lora", run.Record{Steps: 2, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
-		{"short, at the default rate", "lora", run.Record{Steps: 30, Scores: withLoss(2), BaseScores: withLoss(2.001)}, `max_steps=100`},
-		{"not evaluated", "lora", run.Record{}, `^sha256  <nil>$`},
+		{"no learning rate", "feature", run.Record{Scores: constant(metrics.NoBetter)}, `\[method=lora`},
+		{"too short", "lora", run.Record{Steps: 2, Scores: constant(metrics.NoBetter)}, `max_steps=100`},
+		{"short, at the default rate", "lora", run.Record{Steps: 30, Scores: constant(metrics.NoBetter)}, `max_steps=100`},
+		{"short, but diverged", "lora", run.Record{Steps: 30, Scores: constant(metrics.FarWorse)}, `has diverged.*\[learning_rate=`},
+		{"not evaluated", "lora", run.Record{}, `\nsha256  <nil>$`},
 	} {
 		tt.record.Steps = cmp.Or(tt.record.Steps, 100)
 		recipe, err := job.NewRecipe("base", job.Dataset{}).With("method=" + tt.method)
@@ -80,8 +79,8 @@ func TestVerdict(t *testing.T) {
 		if tt.record.Scores != nil {
 			spec.TaskType = tt.record.Scores.Task
 		}
-		lines := Summary(&run.Run{Record: tt.record})
-		got := fmt.Sprint(lines[len(lines)-1], " ", Training{Record: tt.record, Spec: spec.Choose(job.Facts{}), Curve: steps()}.Advise())
+		summary := strings.Join(Summary(&run.Run{Record: tt.record}), "\n")
+		got := fmt.Sprint(summary, " ", Training{Record: tt.record, Spec: spec.Choose(job.Facts{}), Curve: steps()}.Advise())
 		if !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %q, %v; want %s", tt.name, got, err, tt.want)
 		}

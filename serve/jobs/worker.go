@@ -68,6 +68,12 @@ func (q *Queue) train(ctx context.Context, j Job) (*carillon.Run, error) {
 	}
 	p.Announce(env)
 	r, err := carillon.Train(ctx, env, p, carillon.TrainOptions{Runner: q.runner()})
+	if err == nil && r.Scores != nil {
+		env.Note(r.Scores.Main().String())
+		if doubt := r.Scores.Main().Doubt(); doubt != "" {
+			env.Emit(run.Warning{Text: doubt})
+		}
+	}
 	if cause := context.Cause(ctx); errors.Is(cause, errAsked) {
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()

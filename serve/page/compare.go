@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"carillon/metrics"
 	"carillon/run/report"
@@ -82,7 +83,7 @@ func resultsOf(a, b shownRun) *report.Table {
 		r := s.Run
 		all := map[string]string{
 			"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds),
-			"trainable parameters": fmt.Sprint(r.Trainable),
+			"result": strings.TrimSuffix(s.Result()+"; "+s.Doubt(), "; "), "trainable parameters": fmt.Sprint(r.Trainable),
 		}
 		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
 			all["validation "+name] = fmt.Sprintf("%.4f", value)

@@ -39,13 +39,24 @@ func (s shownRun) Status() string {
 	return cmp.Or(string(s.Job.State), "gone")
 }
 
-// Result is the run's main score, or "".
+// Result is the run's headline, or "".
 func (s shownRun) Result() string {
 	if s.Run == nil || s.Run.Scores == nil {
 		return ""
 	}
-	return report.Headline(*s.Run.Scores)
+	return s.Run.Scores.Main().String()
 }
+
+// Doubt says that the run's model has learned nothing or has diverged, or is "".
+func (s shownRun) Doubt() string {
+	if s.Run == nil || s.Run.Scores == nil {
+		return ""
+	}
+	return s.Run.Scores.Main().Doubt()
+}
+
+// Task is the run's task in words. The run must have a directory.
+func (s shownRun) Task() string { return report.TaskName(s.Run.Task) }
 
 // Model is the id under which the run's result is served, or "".
 func (s shownRun) Model() string {

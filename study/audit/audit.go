@@ -72,7 +72,7 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 	}
 	a := auditor{
 		Options: o, model: m, data: d, result: result,
-		Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Scores(), By: o.By, Findings: []Finding{}},
+		Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Judged(), By: o.By, Findings: []Finding{}},
 	}
 	a.Classes, err = positiveClasses(a.Scores, o.Positive)
 	if err == nil && o.By != "" {

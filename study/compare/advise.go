@@ -49,12 +49,14 @@ func (t Table) Advise() Advice {
 }
 
 // choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.
-// It prefers rows that forget little, then language models that can be merged, then the cheapest.
+// It prefers rows that have learned, then those that forget little,
+// then language models that can be merged, then the cheapest.
 func (t Table) choose() (choice Row, why string) {
 	best, _ := t.Best()
 	trained, _ := t.split()
 	equals := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
-	careful := withoutForgetful(equals)
+	learned := prefer(equals, func(r Row) bool { return r.Headline.Mark() == "" })
+	careful := withoutForgetful(learned)
 	usable := prefer(careful, func(r Row) bool { return r.Merges || !t.Generates })
 	choice = slices.MinFunc(usable, cheaper)
 	isBest := func(r Row) bool { return r.Method == best.Method }
@@ -66,6 +68,8 @@ func (t Table) choose() (choice Row, why string) {
 		return choice, fmt.Sprintf("of %.4f is clearly the best of the trained methods", choice.Quality)
 	case isBest(choice):
 		return choice, fmt.Sprintf("of %.4f is the best, though others are about as good", choice.Quality)
+	case !slices.ContainsFunc(learned, isBest):
+		return choice, why + "clearly beats " + choice.Headline.Baseline
 	case !slices.ContainsFunc(careful, isBest):
 		return choice, why + "forgets less"
 	case !slices.ContainsFunc(usable, isBest):

@@ -52,14 +52,25 @@ func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, 
 	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.Validation }), nil
 }
 
-// addWords adds the rows of the majority class, and of a logistic regression on the words of the texts (TF-IDF).
+// addConstant puts the baseline of the headlines first, if that is a constant answer. It needs a trained row.
+func (c *comparison) addConstant(context.Context) error {
+	best, _ := c.table.Best()
+	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
+	task := c.series.Plan.Spec.TaskType
+	if task.Output() == job.OneClass {
+		row.Method = "majority class"
+	}
+	if task.HasHead() {
+		c.table.Rows = slices.Insert(c.table.Rows, 0, row)
+	}
+	return nil
+}
+
+// addWords adds the row of a logistic regression on the words of the texts (TF-IDF).
 func (c *comparison) addWords(ctx context.Context) {
 	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: c.series.Path("words")}
 	if err := c.measureWords(ctx, &row); err != nil {
 		row.Failed = err.Error()
-	} else {
-		majority := row.outcomes.Scores().Confusion.OfMajority()[c.series.Metric.Key]
-		c.table.Rows = append(c.table.Rows, Row{Method: "majority class", Baseline: true, Quality: majority, Use: "what guessing gives"})
 	}
 	c.table.Rows = append(c.table.Rows, row)
 }
@@ -103,7 +114,7 @@ func (c *comparison) addBase(ctx context.Context) error {
 		row.Use += fmt.Sprintf(", in %d bits", bits)
 	}
 	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
-		return c.series.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
+		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
 	if err != nil || spec.TaskType.Output() != job.NextTokens {

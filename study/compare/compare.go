@@ -5,7 +5,7 @@
 //
 // Run trains a trial with each method, and fills in a Table with a row for
 // each: its quality and cost. Above them are baselines that need no training: the untuned
-// base model, the most common class, a bag of words. Table.Advise is a pure function that
+// base model, the best constant answer, a bag of words. Table.Advise is a pure function that
 // reads the table and recommends a row.
 //
 // # Failure
@@ -54,7 +54,7 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (_
 	if c.series, err = trial.Open(ctx, env, p, cfg.Config, "methods"); err != nil {
 		return Table{}, err
 	}
-	for _, step := range []func(context.Context) error{c.addBaselines, c.addMethods, c.advise} {
+	for _, step := range []func(context.Context) error{c.addBaselines, c.addMethods, c.addConstant, c.advise} {
 		if err := step(ctx); err != nil {
 			return c.table, err
 		}

@@ -33,6 +33,8 @@ type Row struct {
 	Runs      []float64 `json:"runs"` // the quality with each seed
 	Gap       float64   `json:"gap"`  // validation loss minus training loss: overfitting
 
+	Headline metrics.Headline `json:"headline,omitzero"` // the quality beside its baseline
+
 	Unfinished bool `json:"unfinished,omitempty"` // it was still learning at its last step
 	Merges     bool `json:"merges"`               // it is an ordinary model, or can be merged into one
 
@@ -48,24 +50,23 @@ type Row struct {
 	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on the watched text
 
 	changes  []string         // of the recipe, for a trained row
-	outcomes *carillon.Result // of the last seed, in all folds
+	outcomes *carillon.Result // of the first seed, in all folds
 }
 
 // setScore sets the quality to the mean of the seeds' scores.
 func (r *Row) setScore(seeds ...trial.Score) {
-	n := float64(len(seeds))
+	mean := trial.MeanOverSeeds(seeds)
+	r.Headline, r.Loss, r.outcomes = mean.Headline, mean.Loss, mean.Outcomes
+	r.Quality, r.Low, r.High = mean.Value, mean.Low, mean.High
 	for _, s := range seeds {
-		r.Quality += s.Value / n
-		r.Low += s.Low / n
-		r.High += s.High / n
-		r.Loss += s.Loss / n
 		r.Runs = append(r.Runs, s.Value)
-		r.outcomes = s.Outcomes
 	}
 }
 
 func (r Row) score() trial.Score {
-	return trial.Score{Estimate: metrics.Estimate{Value: r.Quality, Low: r.Low, High: r.High}, Loss: r.Loss, Outcomes: r.outcomes}
+	s := trial.Score{Headline: r.Headline, Loss: r.Loss, Outcomes: r.outcomes}
+	s.Estimate = metrics.Estimate{Value: r.Quality, Low: r.Low, High: r.High}
+	return s
 }
 
 // method returns the row's name without its settings.
@@ -126,7 +127,7 @@ func (t Table) Document() report.Document {
 	out := &report.Table{
 		Texts: 1, Head: []string{
 			"method", "trainable", "%", t.Metric, "95 % interval", "+-", "gap", "steps", "time", t.speedUnit(), "peak memory",
-			"sent per step", "file", "forgets", "rate", "merges", "use",
+			"sent per step", "file", "forgets", "rate", "merges", "use", "note",
 		},
 	}
 	advice := report.Section{Text: []string{t.Advice.Reason}, Warnings: t.Warnings}
@@ -134,6 +135,13 @@ func (t Table) Document() report.Document {
 		out.Rows = append(out.Rows, t.cells(r))
 		if r.Failed != "" {
 			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" has failed: "+r.Failed)
+		}
+	}
+	if i := slices.IndexFunc(t.Rows, func(r Row) bool { return r.Method == t.Advice.Method && r.Headline.Metric != "" }); i >= 0 {
+		h := t.Rows[i].Headline
+		advice.Text = append(advice.Text, fmt.Sprintf("It has %v.", h))
+		if doubt := h.Doubt(); doubt != "" {
+			advice.Warnings = append(slices.Clip(advice.Warnings), t.Advice.Method+" is recommended, but "+doubt)
 		}
 	}
 	if t.Advice.Saved != "" {
@@ -170,9 +178,9 @@ func (t Table) chart() *report.Chart {
 // cells returns a row as text. Cells that do not apply are empty.
 func (t Table) cells(r Row) []string {
 	if r.Failed != "" {
-		return append([]string{r.Method, "", "", "failed"}, make([]string, 13)...)
+		return append([]string{r.Method, "", "", "failed"}, make([]string, 14)...)
 	}
-	cells := []string{r.Method, "", "", t.metric.Format(r.Quality), "", "", "", "", "", "", "", "", "", "", "", "", r.Use}
+	cells := []string{r.Method, "", "", t.metric.Format(r.Quality), "", "", "", "", "", "", "", "", "", "", "", "", r.Use, ""}
 	set := func(i int, applies bool, format string, args ...any) {
 		if applies {
 			cells[i] = fmt.Sprintf(format, args...)
@@ -196,6 +204,7 @@ func (t Table) cells(r Row) []string {
 		merges = "yes"
 	}
 	set(15, !r.Baseline, "%s", merges)
+	set(17, !r.Baseline, "%s", r.Headline.Mark())
 	return cells
 }
 

@@ -184,3 +184,21 @@ func TestTableHasEveryColumn(t *testing.T) {
 		}
 	}
 }
+
+func TestARowThatHasLearnedNothingIsNotTheCheapChoice(t *testing.T) {
+	headline := func(s metrics.Standing) metrics.Headline {
+		return metrics.Headline{Metric: metrics.Accuracy, Baseline: `always answering "x"`, Standing: s}
+	}
+	constant := Row{Method: "prompt", Quality: 0.9, Seconds: 5, Headline: headline(metrics.NoBetter)}
+	table := tableOf(metrics.Accuracy, constant, Row{Method: "full", Quality: 0.902, Seconds: 90, Headline: headline(metrics.Better)})
+	if got := table.Advise(); got.Method != "full" {
+		t.Errorf("%+v, want full", got)
+	}
+	table = tableOf(metrics.Accuracy, constant)
+	table.Advice = table.Advise()
+	for _, want := range []string{"has learned nothing │", "warning: prompt is recommended, but the model has learned nothing"} {
+		if text := table.Document().String(); !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+}

@@ -17,7 +17,7 @@ func (t *Table) Document() report.Document {
 	m := metrics.Named(t.Metric)
 	return report.Document{Title: "Sweep", Sections: []report.Section{
 		{Text: []string{t.effort()}, Chart: t.chart(m), Picture: "sweep.svg", Table: t.table(m), Notes: t.legend(m)},
-		{Text: t.verdict(m), Warnings: t.warnings()},
+		{Text: t.verdict(), Warnings: t.warnings()},
 	}}
 }
 
@@ -50,7 +50,7 @@ func (t *Table) table(m metrics.Metric) *report.Table {
 	for _, r := range t.Rungs[:len(t.Rungs)-1] {
 		out.Head = append(out.Head, fmt.Sprintf("at %.0f %%", 100*r.Until))
 	}
-	out.Head = append(out.Head, m.Name+" (95 % interval)", "forgets")
+	out.Head = append(out.Head, m.Name+" (95 % interval)", "each seed", "forgets", "note")
 	for _, r := range t.Rows {
 		out.Rows = append(out.Rows, t.cells(r, m))
 	}
@@ -74,11 +74,11 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	if r.Failed != "" {
 		scores[len(r.Rungs)] = "failed"
 	}
-	cells = append(cells, scores...)
-	if r.Forgets == nil {
-		return append(cells, "")
+	forgets := ""
+	if r.Forgets != nil {
+		forgets = fmt.Sprintf("%+.3f", *r.Forgets)
 	}
-	return append(cells, fmt.Sprintf("%+.3f", *r.Forgets))
+	return slices.Concat(cells, scores, []string{m.FormatAll(r.last().Seeds), forgets, r.mark()})
 }
 
 // chart shows each trial's progress through the rungs, or with one rung each trial's score.
@@ -99,23 +99,23 @@ func (t *Table) chart(m metrics.Metric) *report.Chart {
 		}
 		c.Series = slices.Insert(c.Series, 0, s) // the winner is drawn last
 	}
-	c.Series[len(c.Series)-1].Name = strings.Join(t.Rows[0].Settings, " ")
+	c.Series[len(c.Series)-1].Name = t.Rows[0].name()
 	return c
 }
 
-func (t *Table) verdict(m metrics.Metric) []string {
+func (t *Table) verdict() []string {
 	best, w := t.Rows[0], t.Winner
-	lines := []string{fmt.Sprintf("The winner is %s, with %s %s.", strings.Join(best.Settings, " "), m.Name, m.Format(best.last().Value))}
+	lines := []string{fmt.Sprintf("The winner is %s, with %v.", best.name(), best.last().Headline)}
 	if n := t.rivals(); n > 0 {
 		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))
 	}
-	if w.Test == nil {
+	switch {
+	case w.Test != nil:
+		lines = append(lines, fmt.Sprintf("On the test set, which was not used for selection, it has %v.", w.Test.Headline))
+	case len(t.Rows) > 1:
 		lines = append(lines,
 			"That score is optimistic, because the same examples were used to select the winner. "+
 				"For an unbiased one, keep a test set aside: test_datasets.")
-	} else {
-		lines = append(lines,
-			fmt.Sprintf("On the test set, which was not used for selection, it has %s.", m.Describe(w.Test.Estimate)))
 	}
 	if w.Run != "" {
 		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
@@ -135,6 +135,9 @@ func (t *Table) rivals() (n int) {
 
 func (t *Table) warnings() (all []string) {
 	best := t.Rows[0].last()
+	if doubt := best.Doubt(); doubt != "" {
+		all = append(all, t.Rows[0].Trial+" wins, but "+doubt)
+	}
 	for _, r := range t.Rows {
 		if r.Failed != "" {
 			all = append(all, r.Trial+" has failed: "+r.Failed)

@@ -11,7 +11,7 @@
 //
 // # Failure
 //
-// A trial with settings that cannot be trained loses, and its row says why. Any other error ends the sweep, because a
+// A trial that diverges, or has settings that cannot be trained, loses, and its row says why. Any other error ends the sweep, because a
 // broken machine must not decide it. Each score is saved at once, so a sweep that is resumed repeats none.
 //
 // # Who decides
@@ -72,13 +72,13 @@ func (c Config) Validate() error {
 			return fmt.Errorf("%s does not change what is trained, so all trials would be equal", d.Key)
 		}
 	}
-	return nil
+	_, _, err := c.Space.withoutSeeds()
+	return err
 }
 
 // sweep is a search in progress.
 type sweep struct {
 	*trial.Series
-	space Space
 	table Table
 }
 
@@ -111,6 +111,9 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 	if err := cfg.Validate(); err != nil {
 		return nil, job.BadInput(err)
 	}
+	question := fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget)
+	var seeds []string
+	cfg.Space, seeds, _ = cfg.Space.withoutSeeds() // Validate has returned its error
 	candidates, rungs, err := cfg.schedule(p.Spec.Seed)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -118,11 +121,14 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 	if err := cfg.Space.check(p.Recipe, candidates); err != nil {
 		return nil, job.BadInput(err)
 	}
+	if _, err := p.Recipe.With(seeds...); err != nil {
+		return nil, job.BadInput(err)
+	}
 	if p.Steps() == 0 && !slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" }) { // nothing can pause
 		rungs = []Rung{{len(candidates), 1}}
 	}
-	s := &sweep{space: cfg.Space, table: newTable(p, cfg, candidates, rungs)}
-	question := fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget)
+	s := &sweep{table: newTable(p, cfg, candidates, rungs)}
+	s.table.Seeds = seeds
 	s.Series, err = trial.Open(ctx, env, p, cfg.Config, question, common...)
 	if err != nil {
 		return nil, err
@@ -189,7 +195,7 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 		row.Rungs = append(row.Rungs, row.Rungs[rung-1])
 		return nil
 	}
-	r, err := s.Run(ctx, trial.Trial{Name: row.Trial, Changes: row.Settings, Until: s.table.Rungs[rung].Until})
+	r, err := s.runSeeds(ctx, *row, s.table.Rungs[rung].Until)
 	switch {
 	case err == nil:
 		row.add(r)
@@ -205,8 +211,10 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 // removeCheckpoints frees the disk of the trials that have lost. Their results stay.
 func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 	for _, row := range losers {
-		for fold := range s.Folds + 1 {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(row.Trial, fold)), run.StoreDir)))
+		for _, t := range s.trialsOf(row) {
+			for fold := range s.Folds + 1 {
+				err = errors.Join(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(t.Name, fold)), run.StoreDir)))
+			}
 		}
 	}
 	return err
@@ -214,13 +222,14 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 
 // trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
-	best, w, hasTest := s.table.Rows[0], &s.table.Winner, s.Plan.Spec.TestDatasets != nil
-	if w.Recipe, err = s.WriteBest(ctx, best.Settings); err != nil {
+	best := s.trialsOf(s.table.Rows[0])[0] // the first seed, not the luckiest
+	w, hasTest := &s.table.Winner, s.Plan.Spec.TestDatasets != nil
+	if w.Recipe, err = s.WriteBest(ctx, best.Changes); err != nil {
 		return err
 	}
-	w.Run = s.Path(best.Trial)
+	w.Run = s.Path(best.Name)
 	if s.Folds > 0 || hasTest {
-		if w.Run, w.Test, err = s.TrainWinner(ctx, best.Settings); err != nil {
+		if w.Run, w.Test, err = s.TrainWinner(ctx, best.Changes); err != nil {
 			return fmt.Errorf("the winner: %w", err)
 		}
 	}

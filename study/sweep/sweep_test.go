@@ -119,9 +119,9 @@ func TestSampleCoversEachRange(t *testing.T) {
 func rowOf(name, failed string, scoresAndLosses ...float64) Row {
 	r := Row{Trial: name, Settings: []string{"k=" + name}, Failed: failed}
 	for pair := range slices.Chunk(scoresAndLosses, 2) {
-		r.Rungs = append(r.Rungs, Stage{
-			Score: trial.Score{Estimate: metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}, Loss: pair[1]},
-		})
+		e := metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}
+		h := metrics.Headline{Metric: metrics.Accuracy, Estimate: e}
+		r.Rungs = append(r.Rungs, Stage{Score: trial.Score{Headline: h, Loss: pair[1]}})
 	}
 	return r
 }
@@ -158,5 +158,34 @@ func TestTheScoreDecidesOnceATrialHasEnded(t *testing.T) {
 	table.Rows[1].Rungs[0].Ended = true
 	if table.entrants(1)[0].Trial != "b" {
 		t.Error("the loss has decided")
+	}
+}
+
+func TestABadTrialCannotWinUnnoticed(t *testing.T) {
+	table := Table{Metric: metrics.Accuracy, Rungs: []Rung{{2, 1}}, Rows: []Row{rowOf("a", "", 0.8, 2e5), rowOf("b", "", 0.7, 0.6)}}
+	for i, standing := range []metrics.Standing{metrics.FarWorse, metrics.NoBetter} {
+		stage := &table.Rows[i].Rungs[0]
+		stage.Ended, stage.Standing, stage.Baseline, stage.BaselineValue = true, standing, `always answering "x"`, 0.7
+	}
+	table.sort()
+	for _, want := range []string{
+		"The winner is k=b", `always answering "x" gives 0.7000`, "warning: b wins, but the model has learned nothing", "has diverged │",
+	} {
+		if text := table.Document().String(); !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+}
+
+func TestASeedIsNoSetting(t *testing.T) {
+	for space, want := range map[string]string{
+		"seed=3,1 k=1,2": "[k=1,2] [seed=3 seed=1] <nil>",
+		"seed=1..3":      "[] [seed=1 seed=2 seed=3] <nil>",
+		"k=1,2":          "[k=1,2] [] <nil>",
+		"seed=1..1000":   "[] [] seed=1..1000: each trial is trained with every seed",
+	} {
+		if got := fmt.Sprintln(spaceOf(t, space).withoutSeeds()); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: %s, want %s", space, got, want)
+		}
 	}
 }

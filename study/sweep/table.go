@@ -13,11 +13,12 @@ import (
 
 // Table is the result of a sweep. Apart from the paths in Winner, it is the same wherever the sweep has run.
 type Table struct {
-	Metric string `json:"metric"`
-	Search string `json:"search"`
-	Rungs  []Rung `json:"rungs"`
-	Rows   []Row  `json:"rows"` // the best first
-	Winner Winner `json:"winner"`
+	Metric string   `json:"metric"`
+	Search string   `json:"search"`
+	Rungs  []Rung   `json:"rungs"`
+	Seeds  []string `json:"seeds,omitempty"` // as seed=1: each trial is trained with all
+	Rows   []Row    `json:"rows"`            // the best first
+	Winner Winner   `json:"winner"`
 	// TestTrained counts the records of test_datasets that the trials may have trained on, because other datasets have them too.
 	TestTrained int `json:"test_trained,omitempty"`
 }
@@ -27,7 +28,7 @@ type Row struct {
 	Trial    string   `json:"trial"`                // its folder
 	Settings []string `json:"settings"`             // key=value
 	Rungs    []Stage  `json:"rungs"`                // those that it has finished
-	Steps    uint64   `json:"steps"`                // of the full trial, in all folds
+	Steps    uint64   `json:"steps"`                // of the full trial, in all folds and seeds
 	Forgets  *float64 `json:"forgetting,omitempty"` // the growth of its loss on the watched text, in the last fold
 	Failed   string   `json:"failed,omitempty"`
 }
@@ -35,7 +36,7 @@ type Row struct {
 // Stage is a trial at the end of a rung.
 type Stage struct {
 	trial.Score
-	Steps uint64 `json:"steps"`           // run so far, in all folds
+	Steps uint64 `json:"steps"`           // run so far, in all folds and seeds
 	Ended bool   `json:"ended,omitempty"` // it has no more steps to run
 }
 
@@ -78,10 +79,24 @@ func (r *Row) last() Stage {
 	return r.Rungs[len(r.Rungs)-1]
 }
 
+// mark says that the trial has diverged, or that it has ended and learned nothing. Else it is "".
+func (r *Row) mark() string {
+	if last := r.last(); last.Ended || last.Standing == metrics.FarWorse {
+		return last.Mark()
+	}
+	return ""
+}
+
+// name returns the trial's settings. It has none if only seeds are tried.
+func (r *Row) name() string { return cmp.Or(strings.Join(r.Settings, " "), "the recipe") }
+
 // describe says how far a trial has come.
 func (r *Row) describe(m metrics.Metric) string {
 	outcome := fmt.Sprintf("%s %s after %d of %d steps", m.Name, m.Format(r.last().Value), r.last().Steps, r.Steps)
-	return fmt.Sprintf("%s, %s: %s", r.Trial, strings.Join(r.Settings, " "), cmp.Or(r.Failed, outcome))
+	if mark := r.mark(); mark != "" {
+		outcome += "; it " + mark
+	}
+	return fmt.Sprintf("%s, %s: %s", r.Trial, r.name(), cmp.Or(r.Failed, outcome))
 }
 
 // entrants returns the trials that train in a rung: the best of the rung before. Of equal ones the first continue.

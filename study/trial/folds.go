@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/jedib0t/go-pretty/v6/text"
@@ -47,7 +46,8 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 		Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"),
 		Optimistic: s.Plan.Spec.LoadBestModelAtEnd,
 	}
-	v.Scores.Intervals[v.Metric] = [2]float64{r.Low, r.High} // it knows how the folds differ
+	v.Scores.Headline = &r.Headline // its interval knows how the folds differ
+	v.Scores.SetInterval(v.Metric, r.Estimate)
 	v.Doubted = all.Mistakes(shownDoubts)
 	if wrong := all.LikelyWrong(); wrong != nil {
 		v.LikelyWrong = len(wrong.Outcomes)
@@ -71,28 +71,20 @@ func writeCSV(path string, t carillon.Table) error {
 func (v *CrossValidation) sections() []report.Section {
 	m := metrics.Named(v.Metric)
 	s := report.Section{Heading: "Cross-validation", Picture: "folds.svg", Chart: v.chart(m)}
-	s.Text = []string{fmt.Sprintf("%s %s on the records of all folds, with its 95 %% interval", m.Name, m.Describe(v.Score.Estimate))}
+	s.Text = []string{v.Score.String()}
 	if folds := v.Score.Folds; folds != nil {
 		s.Text = append(s.Text,
-			fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), formatAll(m, folds), m.Format(stat.Mean(folds, nil))))
+			fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), m.FormatAll(folds), m.Format(stat.Mean(folds, nil))))
 	}
-	s.Text = slices.Concat(s.Text, report.Sentences(v.Scores), []string{
-		report.Verdict(v.Scores), "each record with its prediction: " + v.Predictions,
-	})
+	s.Text = slices.Concat(s.Text, report.Details(v.Scores), []string{"each record with its prediction: " + v.Predictions})
+	if doubt := v.Score.Doubt(); doubt != "" {
+		s.Warnings = append(s.Warnings, doubt)
+	}
 	if v.Optimistic {
-		s.Warnings = []string{
-			"the score is optimistic: with load_best_model_at_end, each fold was also used to select the checkpoint that it scores",
-		}
+		s.Warnings = append(s.Warnings,
+			"the score is optimistic: with load_best_model_at_end, each fold was also used to select the checkpoint that it scores")
 	}
 	return []report.Section{s, v.doubts()}
-}
-
-func formatAll(m metrics.Metric, values []float64) string {
-	var all []string
-	for _, x := range values {
-		all = append(all, m.Format(x))
-	}
-	return strings.Join(all, ", ")
 }
 
 func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
@@ -111,7 +103,8 @@ func (v *CrossValidation) doubts() (s report.Section) {
 	case v.LikelyWrongFile != "":
 		s.Heading = "Likely wrong labels"
 		s.Text = []string{
-			fmt.Sprintf("%s where a model is sure of another class: %s", english.Plural(v.LikelyWrong, "record", ""), v.LikelyWrongFile),
+			fmt.Sprintf("%s where a model finds another class far more likely than the label: %s",
+				english.Plural(v.LikelyWrong, "record", ""), v.LikelyWrongFile),
 		}
 	case v.Doubted != nil:
 		s.Heading = "The worst mistakes"

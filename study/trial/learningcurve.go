@@ -54,7 +54,7 @@ func (c *LearningCurve) add(fraction float64, r Result) {
 const negligible = 0.01
 
 // judge says whether more data would help. It compares all the data with the largest fraction that is at most half of it.
-func (c *LearningCurve) judge() string {
+func (c *LearningCurve) judge(hasFolds bool) string {
 	m, last, half := metrics.Named(c.Metric), c.Points[len(c.Points)-1], c.Points[0]
 	for _, p := range c.Points {
 		if p.Fraction <= 0.5 {
@@ -75,7 +75,11 @@ func (c *LearningCurve) judge() string {
 	case gain+margin < least && half.Examples < last.Examples:
 		return "More data of this kind would probably not help: " + fact + ". Try other settings, another base model, or better labels."
 	}
-	return "It is not clear whether more data would help: " + fact + ". More validation examples, or folds, would show it."
+	verdict := "It is not clear whether more data would help: " + fact + "."
+	if !hasFolds { // with them every record is a validation example already
+		verdict += " More validation examples, or folds, would show it."
+	}
+	return verdict
 }
 
 func (c *LearningCurve) section() report.Section {

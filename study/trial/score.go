@@ -12,10 +12,9 @@ import (
 
 // Score says how good a trial is, by the metric of its series.
 type Score struct {
-	metrics.Estimate           // with folds, of all their records together
+	metrics.Headline           // with folds, of all their records together
 	Folds            []float64 `json:"folds,omitempty"` // nil if one lacks the metric, as one with a single class lacks AUC
 	Loss             float64   `json:"validation_loss"`
-	Examples         int       `json:"validation_examples"` // that were measured, in all folds
 
 	Outcomes *carillon.Result `json:"-"` // of all folds; may be nil
 }
@@ -23,12 +22,11 @@ type Score struct {
 // scoreOf scores the evaluations of the folds, or the only one.
 func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
-	all := s.Outcomes.Scores()
 	var ok bool
-	if s.Estimate, ok = s.Outcomes.Estimate(m); !ok {
+	if s.Headline, ok = s.Outcomes.Headline(m); !ok {
 		return s, planError{fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
-	s.Loss, s.Examples = all.Values[metrics.Loss], all.Examples
+	s.Loss = s.Outcomes.Scores().Values[metrics.Loss]
 	for _, r := range folds {
 		x, ok := r.Scores().Values[m.Key]
 		if !ok || len(folds) == 1 {
@@ -41,9 +39,31 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	return s, nil
 }
 
-// Compare orders scores, the worst first. The loss decides between equal ones.
+// MeanOverSeeds returns the score of trials that differ only by their seed. It has the outcomes of the first.
+func MeanOverSeeds(seeds []Score) Score {
+	if len(seeds) == 1 {
+		return seeds[0]
+	}
+	mean := Score{Outcomes: seeds[0].Outcomes}
+	var headlines []metrics.Headline
+	for _, s := range seeds {
+		headlines = append(headlines, s.Headline)
+		mean.Loss += s.Loss / float64(len(seeds))
+	}
+	mean.Headline = metrics.MeanOverSeeds(headlines)
+	return mean
+}
+
+// Compare orders scores, the worst first. A model that has diverged is the worst, and the loss decides between equal scores.
 func (s Score) Compare(other Score, m metrics.Metric) int {
-	return cmp.Or(cmp.Compare(m.Gain(s.Value, other.Value), 0), cmp.Compare(other.Loss, s.Loss))
+	return cmp.Or(other.diverged()-s.diverged(), cmp.Compare(m.Gain(s.Value, other.Value), 0), cmp.Compare(other.Loss, s.Loss))
+}
+
+func (s Score) diverged() int {
+	if s.Standing == metrics.FarWorse {
+		return 1
+	}
+	return 0
 }
 
 // Margin returns the smallest difference between two scores that is significant at p = 0.05.

@@ -41,12 +41,15 @@ type Series struct {
 	id     string       // tells the jobs from those of other series in a cluster's store
 	user   run.Env      // gets every event
 	env    carillon.Env // passes on only what matters of a trial
+
+	untuned map[string]*carillon.Result // see Untuned
 }
 
 // Open begins a series of trials of a plan's recipe, or continues it. question is what else must be the same when it is
 // resumed, in words. common are changes for all trials.
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
 	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: env, env: quiet(env, p.Report().Warnings())}
+	s.untuned = map[string]*carillon.Result{}
 	s.common = slices.Concat(common, s.validationChanges())
 	if cfg.Folds == 0 && p.Report().Validation == 0 {
 		return nil, job.BadInput(eval.ErrNoValidationSet)

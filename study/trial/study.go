@@ -3,6 +3,7 @@ package trial
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -79,6 +81,9 @@ func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []floa
 	if err == nil && s.Folds > 0 {
 		study.CrossValidation, err = s.crossValidation(ctx, all)
 	}
+	if err == nil && s.Folds > 0 {
+		err = addToReport(full, all.Headline)
+	}
 	if err == nil && fractions != nil {
 		study.LearningCurve, err = s.learningCurve(ctx, fractions, all)
 	}
@@ -86,6 +91,16 @@ func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []floa
 		return nil, err
 	}
 	return study, s.Publish(study)
+}
+
+// addToReport adds the score of the folds to a run's record and its page.
+func addToReport(r *carillon.Run, folds metrics.Headline) error {
+	r.CrossValidation = &folds
+	curve, err := r.Curve()
+	if err != nil {
+		return err
+	}
+	return errors.Join(r.Save(), report.Write(r, curve))
 }
 
 // runFull returns the trial with all training examples.
@@ -109,7 +124,7 @@ func (s *Series) learningCurve(ctx context.Context, fractions []float64, all Res
 		c.add(fraction, r)
 	}
 	c.add(1, all)
-	c.Verdict = c.judge()
+	c.Verdict = c.judge(s.Folds > 0)
 	return c, nil
 }
 

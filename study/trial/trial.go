@@ -71,7 +71,10 @@ func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 		r.Plan = cmp.Or(r.Plan, p)
 		r.Steps += p.Steps()
 		r.Runs = append(r.Runs, ended)
-		return outcomes, err
+		if err != nil {
+			return nil, err
+		}
+		return outcomes, s.addUntuned(ctx, p, outcomes)
 	})
 	return r, err
 }

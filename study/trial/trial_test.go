@@ -39,13 +39,13 @@ func TestLearningCurveVerdict(t *testing.T) {
 		{metrics.Loss, 1.8, 2, 0.03, "More data of this kind would probably not help"},
 	} {
 		at := func(x float64) Score {
-			return Score{Estimate: metrics.Estimate{Value: x, Low: x - tt.margin, High: x + tt.margin}}
+			return Score{Headline: metrics.Headline{Estimate: metrics.Estimate{Value: x, Low: x - tt.margin, High: x + tt.margin}}}
 		}
 		c := LearningCurve{
 			Metric: tt.metric,
 			Points: []Fraction{{0.25, 25, at(0)}, {0.5, 50, at(tt.half)}, {0.9, 90, at(tt.whole)}, {1, 100, at(tt.whole)}},
 		}
-		if got := c.judge(); !strings.HasPrefix(got, tt.want) {
+		if got := c.judge(true); !strings.HasPrefix(got, tt.want) || strings.Contains(got, "folds") {
 			t.Errorf("%+v: %s", tt, got)
 		}
 	}

@@ -39,6 +39,9 @@ func (s *Series) TrainWinner(ctx context.Context, changes []string) (dir string,
 	if err != nil || p.Spec.TestDatasets == nil {
 		return p.Spec.OutputDir, nil, err
 	}
+	if err := s.addUntuned(ctx, p, outcomes); err != nil {
+		return "", nil, err
+	}
 	score, err := scoreOf(s.Metric, []*carillon.Result{outcomes})
 	return p.Spec.OutputDir, &score, err
 }

@@ -1,0 +1,133 @@
+package metrics
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+)
+
+// Headline is the first thing that every command and page says about a model: the score that decides, its 95 % confidence
+// interval, and the score of a model that has learned nothing.
+type Headline struct {
+	Metric string `json:"metric"`
+	Estimate
+	Examples int       `json:"examples"`         // that were measured; for a metric of answers, the answers
+	Right    *int      `json:"right,omitempty"`  // of the examples, if the metric is their accuracy
+	Groups   int       `json:"groups,omitempty"` // the interval counts these, if the examples are not independent
+	Seeds    []float64 `json:"seeds,omitempty"`  // the scores whose mean this is
+
+	Baseline      string   `json:"baseline,omitempty"` // a constant answer or the untuned base model, in words; "": there is none
+	BaselineValue float64  `json:"baseline_value"`
+	Standing      Standing `json:"standing,omitempty"` // beside the baseline: Better, Unclear, NoBetter or FarWorse
+}
+
+// Main returns the Headline. Scores that have none get one with only the value of the task's usual metric.
+func (s Scores) Main() Headline {
+	if s.Headline != nil {
+		return *s.Headline
+	}
+	key := s.Values.FirstOf(Usual(s.Task, s.Labels).Key, Loss)
+	x := s.Values[key]
+	return Headline{Metric: key, Estimate: Estimate{x, x, x}, Examples: s.Examples}
+}
+
+// FirstOf returns the first key that has a value, or "".
+func (v Values) FirstOf(keys ...string) string {
+	for _, key := range keys {
+		if _, ok := v[key]; ok {
+			return key
+		}
+	}
+	return ""
+}
+
+// String returns one line, such as
+//
+//	accuracy 0.9500 (57 of 60 examples right; 95 % interval 0.8630 to 0.9829); always answering "delivery" gives 0.2667
+func (h Headline) String() string {
+	if h.Metric == "" {
+		return "no record was measured"
+	}
+	m, facts := Named(h.Metric), []string{h.sample()}
+	if h.Seeds != nil {
+		facts = append(facts, fmt.Sprintf("mean of %d seeds", len(h.Seeds)))
+	}
+	if h.Low < h.High {
+		facts = append(facts, fmt.Sprintf("95 %% interval %s to %s", m.Format(h.Low), m.Format(h.High)))
+	}
+	line := fmt.Sprintf("%s %s (%s)", m.Name, m.Format(h.Value), strings.Join(facts, "; "))
+	if h.Baseline != "" {
+		line += fmt.Sprintf("; %s gives %s", h.Baseline, m.Format(h.BaselineValue))
+	}
+	return line
+}
+
+// sample says what the score was measured on.
+func (h Headline) sample() string {
+	text := h.examples()
+	if h.Right != nil {
+		text = fmt.Sprintf("%d of %s right", *h.Right, text)
+	}
+	if h.Groups > 0 {
+		text += ", in " + english.Plural(h.Groups, "group", "")
+	}
+	return text
+}
+
+func (h Headline) examples() string {
+	if Named(h.Metric).OfAnswers {
+		return english.Plural(h.Examples, "answer", "")
+	}
+	return english.Plural(h.Examples, "example", "")
+}
+
+// marks describe a trained model that is not clearly better than its baseline.
+var marks = map[Standing]string{Unclear: "may have learned nothing", NoBetter: "has learned nothing", FarWorse: "has diverged"}
+
+// Mark returns a few words for a trained model that is not clearly better than its baseline, and else "".
+func (h Headline) Mark() string {
+	if mark := marks[h.Standing]; mark == "" || h.Seeds == nil {
+		return mark
+	}
+	return marks[h.Standing] + " with at least one seed"
+}
+
+// Doubt returns the Mark as a sentence with its reason, or "".
+func (h Headline) Doubt() string {
+	evidence := h.examples()
+	if h.Groups > 0 {
+		evidence = english.Plural(h.Groups, "group", "") + " of examples"
+	}
+	reason, ok := map[Standing]string{
+		Unclear:  fmt.Sprintf("with %s, its lead over %s may be due to chance", evidence, h.Baseline),
+		NoBetter: h.Baseline + " is about as good, or better",
+		FarWorse: "its loss is far above that of " + h.Baseline,
+	}[h.Standing]
+	if !ok {
+		return ""
+	}
+	return "the model " + h.Mark() + ": " + reason
+}
+
+// MeanOverSeeds returns the headline of runs that differ only by their seed: the mean score, the mean bounds, and the
+// worst standing.
+func MeanOverSeeds(runs []Headline) Headline {
+	mean, n := runs[0], float64(len(runs))
+	if len(runs) == 1 {
+		return mean
+	}
+	worstLast := []Standing{Better, Unclear, NoBetter, FarWorse}
+	mean.Estimate, mean.Right = Estimate{}, nil
+	for _, h := range runs {
+		mean.Value += h.Value / n
+		mean.Low += h.Low / n
+		mean.High += h.High / n
+		mean.Seeds = append(mean.Seeds, h.Value)
+		if slices.Index(worstLast, h.Standing) > slices.Index(worstLast, mean.Standing) {
+			mean.Standing = h.Standing
+		}
+	}
+	return mean
+}

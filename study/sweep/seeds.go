@@ -1,0 +1,63 @@
+package sweep
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"carillon/study/trial"
+)
+
+// maxSeeds limits a range of seeds.
+const maxSeeds = 100
+
+// withoutSeeds returns the space without the key seed, and its values as changes of the recipe. A seed is not a setting:
+// the best one is only lucky. So each trial is trained with all of them, and has their mean score.
+func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
+	i := slices.IndexFunc(s, func(d Dimension) bool { return d.Key == "seed" })
+	if i < 0 {
+		return s, nil, nil
+	}
+	d := s[i]
+	if d.Values == nil && (!d.IsInteger || d.High-d.Low >= maxSeeds) {
+		return nil, nil, fmt.Errorf("%v: each trial is trained with every seed; expected a list, or a range of at most %d integers",
+			d, maxSeeds)
+	}
+	for _, value := range d.Values {
+		seeds = append(seeds, "seed="+value)
+	}
+	for x := d.Low; d.Values == nil && x <= d.High; x++ {
+		seeds = append(seeds, "seed="+strconv.FormatFloat(x, 'f', 0, 64))
+	}
+	return slices.Delete(slices.Clone(s), i, i+1), seeds, nil
+}
+
+// trialsOf returns a row's trial for each seed, or its only one.
+func (s *sweep) trialsOf(row Row) (all []trial.Trial) {
+	if s.table.Seeds == nil {
+		return []trial.Trial{{Name: row.Trial, Changes: row.Settings}}
+	}
+	for _, seed := range s.table.Seeds {
+		all = append(all, trial.Trial{Name: filepath.Join(row.Trial, seed), Changes: append(slices.Clip(row.Settings), seed)})
+	}
+	return all
+}
+
+// runSeeds trains a row with each seed until a fraction of its steps.
+func (s *sweep) runSeeds(ctx context.Context, row Row, until float64) (all trial.Result, err error) {
+	var scores []trial.Score
+	for _, t := range s.trialsOf(row) {
+		t.Until = until
+		r, err := s.Run(ctx, t)
+		if err != nil {
+			return all, err
+		}
+		scores = append(scores, r.Score)
+		all.Runs = append(all.Runs, r.Runs...)
+		all.Steps += r.Steps
+	}
+	all.Score = trial.MeanOverSeeds(scores)
+	return all, nil
+}

@@ -1,0 +1,33 @@
+package trial
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"carillon"
+	"carillon/eval"
+)
+
+// Untuned evaluates a plan's base model on its validation examples, once for all plans that would give the same result.
+func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
+	spec := p.Spec
+	key, err := json.Marshal([]any{spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, spec.ChatTemplate, p.Report().ValidationTokens})
+	if known := s.untuned[string(key)]; known != nil || err != nil {
+		return known, err
+	}
+	r, err := s.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
+	if err != nil {
+		return nil, fmt.Errorf("the untuned base model: %w", err)
+	}
+	s.untuned[string(key)] = r
+	return r, nil
+}
+
+// addUntuned gives the outcomes of a tuned language model their baseline.
+func (s *Series) addUntuned(ctx context.Context, p *carillon.Plan, outcomes *carillon.Result) (err error) {
+	if !p.Spec.TaskType.HasHead() && !p.Spec.ReinitWeights {
+		outcomes.Untuned, err = s.Untuned(ctx, p)
+	}
+	return err
+}
