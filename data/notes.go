@@ -76,6 +76,29 @@ func (c *collector) leavesOut(r records.Record, err error) bool {
 	return true
 }
 
+// warnOfLostClasses warns if a class has no record among the selected ones.
+func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
+	if c.source.Type != schema.TypeClassification || c.source.NotSelected == 0 {
+		return
+	}
+	inFile, kept := map[string]bool{}, map[string]bool{}
+	for i, r := range all {
+		label, _ := records.LookUp(r.Fields, c.source.FieldLabel)
+		if records.Missing(label) {
+			continue
+		}
+		class := fold(records.Text(label))
+		inFile[class] = true
+		if _, isSelected := slices.BinarySearch(selected, i); isSelected {
+			kept[class] = true
+		}
+	}
+	if len(kept) < len(inFile) {
+		c.source.Reading.Warnings = append(c.source.Reading.Warnings,
+			fmt.Sprintf("split or limit keeps only %d of the %d classes in %q", len(kept), len(inFile), c.source.FieldLabel))
+	}
+}
+
 // finish completes the source. It is an error if every record lacks a value.
 func (c *collector) finish() error {
 	s := &c.source

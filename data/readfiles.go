@@ -28,17 +28,18 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 		env.Progress("looking at the columns of "+d.Path, 0, 0)
 		err = c.findSchema(d, all, spec.Labels, o)
 	}
-	from, to := d.Range(len(all))
-	c.source.NotSelected = len(all) - (to - from)
-	c.examples = slices.Grow(c.examples, to-from)
-	for i := from; i < to && err == nil; i++ {
-		r := all[i]
-		r.Continued = r.Continued && i < to-1
+	selected := d.Select(len(all))
+	c.source.NotSelected = len(all) - len(selected)
+	c.examples = slices.Grow(c.examples, len(selected))
+	for k := 0; k < len(selected) && err == nil; k++ {
+		r := all[selected[k]]
+		r.Continued = r.Continued && k+1 < len(selected) && selected[k+1] == selected[k]+1
 		if r.err == nil {
 			r.err = c.addExample(r.Record)
 		}
 		err = c.handleRowError(r.Record, r.err)
 	}
+	c.warnOfLostClasses(all, selected)
 	err = cmp.Or(err, c.texts.Err())
 	if err == nil {
 		err = c.finish()

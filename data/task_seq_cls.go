@@ -107,7 +107,7 @@ func resolveClassWeights(spec job.Spec, counts map[string]int) (job.Spec, error)
 // selectionHint mentions the records that split or limit have left out.
 func (c *Corpus) selectionHint() string {
 	if slices.ContainsFunc(c.report.Sources, func(s Source) bool { return s.NotSelected > 0 }) {
-		return " (split and limit follow the order of the file, which may be sorted)"
+		return " (split or limit leaves out records; split follows the order of the file, which may be sorted)"
 	}
 	return ""
 }

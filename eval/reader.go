@@ -143,6 +143,9 @@ func (r reader) readInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 	for _, note := range records.Notes(rows) {
 		r.env.Note(note)
 	}
+	if len(rows) == d.Limit {
+		r.env.Note(fmt.Sprintf("%s: limit selects a random sample of the records, in the order of the file", d.Path))
+	}
 	inputs, err := r.inputs(rows, d)
 	if named, _ := d.Named(); errors.Is(err, schema.ErrNoText) && named == nil && len(r.input.Columns()) == 1 {
 		d, _ = r.inputsOf(d) // it has not failed before

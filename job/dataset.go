@@ -28,15 +28,21 @@ func (d Dataset) SplitName() string {
 	return cmp.Or(name, "train")
 }
 
-// Range returns which of n records the split's slice and the limit select: those from from, and before to.
-func (d Dataset) Range(n int) (from, to int) {
+// Select returns the indices of the records that the split's slice and the limit keep of n, in ascending order. The limit
+// draws a sample of the slice, because files are often sorted. The sample does not depend on the job's seed, so all jobs
+// and evaluations get the same records, and a larger limit only adds to them.
+func (d Dataset) Select(n int) (indices []int) {
 	_, first, last := d.splitParts()
-	from = sliceIndex(first, 0, n)
-	to = max(from, sliceIndex(last, n, n))
-	if d.Limit > 0 {
-		to = from + min(to-from, d.Limit)
+	to := sliceIndex(last, n, n)
+	for i := sliceIndex(first, 0, n); i < to; i++ {
+		indices = append(indices, i)
 	}
-	return from, to
+	if d.Limit == 0 || d.Limit >= len(indices) {
+		return indices
+	}
+	key := NewRandomKey(0, ForLimit) // a bijection, so there are no ties
+	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(key.Uint32(uint64(a)), key.Uint32(uint64(b))) })
+	return slices.Sorted(slices.Values(indices[:d.Limit]))
 }
 
 // sliceIndex returns an end of a slice of n records. A negative one counts from the end, and a percentage is rounded to

@@ -7,7 +7,7 @@ import (
 )
 
 // The ends are those of Hugging Face's datasets, which rounds a percentage to the nearest record.
-func TestRange(t *testing.T) {
+func TestSlicesOfSplits(t *testing.T) {
 	for _, tt := range []struct {
 		d        Dataset
 		from, to int
@@ -16,13 +16,31 @@ func TestRange(t *testing.T) {
 		{Dataset{Split: "train[:10]"}, 0, 10},
 		{Dataset{Split: "train[50%:52%]"}, 500, 519},
 		{Dataset{Split: "train[-10%:]"}, 899, 999},
-		{Dataset{Split: "[5:-5]", Limit: 20}, 5, 25},
+		{Dataset{Split: "[5:-5]", Limit: 989}, 5, 994},
 		{Dataset{Split: "train[2000:1]"}, 999, 999},
 		{Dataset{Limit: 5000}, 0, 999},
 	} {
-		if from, to := tt.d.Range(999); from != tt.from || to != tt.to {
-			t.Errorf("split %q, limit %d: %d to %d, want %d to %d", tt.d.Split, tt.d.Limit, from, to, tt.from, tt.to)
+		got := tt.d.Select(999)
+		if len(got) != tt.to-tt.from || len(got) > 0 && (got[0] != tt.from || got[len(got)-1] != tt.to-1) {
+			t.Errorf("split %q, limit %d: %v, want %d to %d", tt.d.Split, tt.d.Limit, got, tt.from, tt.to)
 		}
+	}
+}
+
+func TestLimitSamplesTheWholeSlice(t *testing.T) {
+	small, large := Dataset{Split: "[1000:]", Limit: 200}.Select(5000), Dataset{Split: "[1000:]", Limit: 400}.Select(5000)
+	if len(slices.Compact(slices.Clone(large))) != 400 || !slices.IsSorted(large) || large[0] < 1000 {
+		t.Fatalf("%v, want 400 different records of the slice, in order", large)
+	}
+	var quarters [4]int
+	for _, i := range large {
+		quarters[i/1000-1]++
+	}
+	if slices.Min(quarters[:]) < 70 {
+		t.Errorf("the quarters of the slice have %v records, want about 100 each", quarters)
+	}
+	if len(small) != 200 || slices.ContainsFunc(small, func(i int) bool { return !slices.Contains(large, i) }) {
+		t.Errorf("the smaller sample %v is not a part of the larger one", small)
 	}
 }
 
@@ -61,8 +79,8 @@ func FuzzTemplate(f *testing.F) {
 		if d.check() != nil {
 			return
 		}
-		if from, to := d.Range(10); from < 0 || from > to || to > 10 {
-			t.Errorf("%q selects %d to %d of 10 records", split, from, to)
+		if got := d.Select(10); slices.ContainsFunc(got, func(i int) bool { return i < 0 || i >= 10 }) {
+			t.Errorf("%q selects %v of 10 records", split, got)
 		}
 		var asked []string
 		d.Template.Fill(func(column string) string { asked = append(asked, column); return "{" })

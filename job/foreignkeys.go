@@ -38,7 +38,7 @@ var foreignKeys = []Foreign{
 	{Different, "write save_steps, a number of steps", "saves_per_epoch"},
 	{Different, "write the template to a file whose name ends in .jinja, and chat_template: its path", "chat_template_jinja"},
 	{Different, "write it under datasets", "roles_to_train"},
-	{Different, "write limit: %s under datasets", "max_samples"},
+	{Different, "write split: train[:%s] under datasets", "max_samples"},
 	{Different, "write weight under each of datasets", "interleave_probs"},
 	{Different, "write nodes: %s", "num_processes"},
 	{Different, "training uses float32; write save_dtype for the type of the weights that method full exports", "torch_dtype"},

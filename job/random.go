@@ -33,6 +33,8 @@ const (
 	ForMasking           Purpose = 11 // which tokens are masked, and what replaces them: (position)
 	ForValidationMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
 
+	ForLimit Purpose = 21 // the records that a dataset's limit keeps; seed 0
+
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 
 	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)

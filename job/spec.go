@@ -325,7 +325,8 @@ type Dataset struct {
 	// Template formats a record as the model's input: {question} is replaced by the column question, and {{ and }} are
 	// literal braces. It is saved with the result. Default: none, or one line per column if there are several.
 	Template Template `json:"template,omitempty" yaml:"template"`
-	// Limit is the number of records to use, from the start. Default: 0, all.
+	// Limit is the number of records to use: a random sample, which is the same for every seed. For the first records, use
+	// Split. Default: 0, all.
 	Limit int `json:"limit,omitempty" yaml:"limit"`
 	// Weight is the [fraction of the training examples](../guides/data.md#mixing-datasets) that is drawn from this dataset,
 	// up to 1. Datasets without a weight fill the remainder, and an epoch is one pass over them. Default: none, or 0.1 with

@@ -28,7 +28,7 @@ func (f *columnFlags) addInputs(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.data.Input, "input", nil, "the `columns` that the model reads, such as question,context (default: guessed)")
 	flags.StringVar((*string)(&f.data.Template), "template", "", "`text` that formats the input columns, such as 'Q: {question}\\nA:'")
-	flags.IntVar(&f.data.Limit, "limit", 0, "use only the first `number` records")
+	flags.IntVar(&f.data.Limit, "limit", 0, "use only a random sample of this `number` of records, the same each time")
 	flags.StringVar(&f.text, "text", "", "the same as --input with one `column`")
 	flags.StringVar(&f.text2, "text2", "", "the second `column` of a pair, after --text")
 }

@@ -53,12 +53,14 @@ func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]recor
 		rows = append(rows, r)
 	}
 	rows = records.Lines(rows)
-	from, to := d.Range(len(rows))
-	rows = rows[from:to]
-	if len(rows) == 0 {
+	var selected []records.Record
+	for _, i := range d.Select(len(rows)) {
+		selected = append(selected, rows[i])
+	}
+	if len(selected) == 0 {
 		return nil, fmt.Errorf("%s: there are no records", d.Path)
 	}
-	return rows, nil
+	return selected, nil
 }
 
 // Inputs returns the input of each record. Of d's keys only input and template matter. Without these the texts are in fields

@@ -97,13 +97,13 @@ func (s *section) translateEntry() values {
 	if s.pretrains() {
 		s.to["type"] = "completion"
 	}
-	if limit := s.top.from["max_samples"]; !isOff(limit) {
-		s.to["limit"] = limit
-	}
 	if s.namesFiles() {
 		s.survey("", s.filePath())
 	}
 	s.translate()
+	if first := s.top.from["max_samples"]; !isOff(first) {
+		s.keepFirst(first)
+	}
 	if s.pretrains() && s.to["field_text"] == nil {
 		s.to["field_text"] = "instruction" // the default of the column prompt
 	}
@@ -180,4 +180,14 @@ func toolsColumn(k key) Note {
 			name)
 	}
 	return fixedColumn(k)
+}
+
+// keepFirst makes a dataset use only its first n records. Of a slice it can only take a sample.
+func (s *section) keepFirst(n any) {
+	split := cmp.Or(textOf(s.to["split"]), "train")
+	if isSlice(split) {
+		s.to["limit"] = n
+		return
+	}
+	s.to["split"] = fmt.Sprintf("%s[:%v]", split, n)
 }

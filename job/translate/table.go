@@ -127,7 +127,7 @@ func init() {
 		{llamaFactory, "mask_history", notInPretraining(as("mask_history"))},
 		{llamaFactory, "neat_packing", ifOn(as("sample_packing"))},
 		{llamaFactory, "packing", unless("neat_packing", packing)},
-		{llamaFactory, "max_samples", ifOn(partOf("datasets[0].limit"))},
+		{llamaFactory, "max_samples", ifOn(partOf("datasets[0].split"))},
 		{llamaFactory, "mix_strategy", mixStrategy},
 		{llamaFactory, "interleave_probs", interleaveProbs},
 		{

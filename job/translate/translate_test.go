@@ -183,10 +183,10 @@ func TestMeaningIsKept(t *testing.T) {
 				"[q_proj, v_proj]}"},
 		{
 			lf, "dataset: 'turns, talks', eval_dataset: plain, max_samples: 9",
-			"test_datasets: [{path: data/plain.json, type: instruction, limit: 9}], datasets: [{path: data/turns.json, type: " +
-				"instruction, limit: 9}, " +
+			"test_datasets: [{path: data/plain.json, type: instruction, split: 'train[:9]'}], datasets: [{path: data/turns.json, type: " +
+				"instruction, split: 'train[:9]'}, " +
 				"{path: data/talks.json, type: sharegpt, field_messages: turns, message_field_role: who, message_field_content: " +
-				"says, limit: 9}]",
+				"says, split: 'train[:9]'}]",
 		},
 		{
 			lf, "stage: pt, dataset: web, template: llama3",

@@ -29,7 +29,7 @@ USES = {
               "--base google-t5/t5-small --input original_text --output reference_summary --split-by doc --set 'source_prefix=summarize: ' --set num_epochs=2",
               {"the first sentence": lambda r: re.split(r"(?<=[.!?])\s", r["original_text"])[0], "copying the clause": lambda r: r["original_text"]}),
     "medquad": ("medquad-ninds.jsonl",
-                r"--base distilbert/distilgpt2 --template 'Q: {question}\nA:' --output answer --split-by focus --limit 400 --set num_epochs=1",
+                r"--base distilbert/distilgpt2 --template 'Q: {question}\nA:' --output answer --split-by focus --set 'datasets.split=train[:400]' --set num_epochs=1",
                 {"repeating the question": lambda r: r["question"]}),
     "beige": ("beige-book.csv",
               f"--base {MINILM} --input text --output direction --split-by date --baseline '6 months earlier' --set val_set_size=1372 --set balance=none --set num_epochs=1",
