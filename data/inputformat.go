@@ -21,6 +21,7 @@ func (c *Corpus) inputFormat(spec job.Spec) job.InputFormat {
 		InputField:     d.FieldInput,
 		Template:       c.examples.template(d),
 		SourcePrefix:   spec.SourcePrefix,
+		TruncationSide: spec.TruncationSide,
 		MaskHistory:    spec.MaskHistory,
 		TrainOnInputs:  spec.TrainOnInputs,
 		MLMProbability: spec.MLMProbability,

@@ -42,6 +42,7 @@ func newRowBuilder(spec job.Spec, report Report) *rowBuilder {
 	report.Scale = spec.TargetScale
 	report.SequenceLen = spec.SequenceLen
 	report.Truncates = spec.ExcessLengthStrategy == "truncate"
+	report.CanSetSide = spec.TruncationSide == "" && spec.TaskType.Accepts("truncation_side")
 	report.MaxTargetLength = spec.MaxTargetLength
 	report.MLMProbability = spec.MLMProbability
 	for _, name := range spec.Labels {

@@ -28,13 +28,13 @@ func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExam
 	source := t.tok.Encode(t.spec.SourcePrefix+x.Prompt, nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
-	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.spec.SequenceLen, "sequence_len")
+	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.spec.SequenceLen, "sequence_len", t.spec.TruncationSide)
 	if sourceOutcome == dropped {
 		out.outcome = dropped
 		return out, err
 	}
 	maxTarget := cmp.Or(t.spec.MaxTargetLength, t.spec.SequenceLen)
-	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length")
+	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length", job.TruncateRight)
 	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
 	out.outcome = max(sourceOutcome, targetOutcome)
 	if out.outcome != dropped {
@@ -52,14 +52,14 @@ func (t *exampleTokenizer) targetTokens() specialTokens {
 // truncateText adds special tokens to ids, and truncates or drops them if there are more
 // than maxLen.
 func (t *exampleTokenizer) truncateText(
-	x schema.Example, ids []int32, special specialTokens, maxLen int, key string,
+	x schema.Example, ids []int32, special specialTokens, maxLen int, key string, side job.TruncationSide,
 ) ([]int32, outcome, error) {
 	result, err := t.checkLength(x, len(ids)+special.len(), maxLen, key)
 	switch result {
 	case dropped:
 		return nil, result, err
 	case truncated:
-		ids = ids[:max(0, maxLen-special.len())]
+		ids = side.Truncate(ids, maxLen-special.len())
 	}
 	tokens, _ := special.wrap(ids, nil)
 	return tokens, result, nil

@@ -31,6 +31,7 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, spec job.Spec,
 	spec.MaxTargetLength = min(f.MaxTargetLength, limit)
 	spec.SequenceLen = f.Limit(limit)
 	spec.ExcessLengthStrategy = "truncate"
+	spec.TruncationSide = f.TruncationSide
 	spec.OnBadRow = "skip"
 	rowLength := min(limit, cmp.Or(f.MaxLength, textRowLength))
 	if spec.TaskType.SplitsLongTexts() {

@@ -6,6 +6,7 @@ import (
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 	"carillon/shard"
 )
 
@@ -21,7 +22,7 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 	if len(texts.a)+len(texts.b) == 0 {
 		return t.skipOrFail(x, errors.New("no token to train on: the text is empty"))
 	}
-	tokens, starts := texts.wrap(t.spec.SequenceLen)
+	tokens, starts := texts.wrap(t.spec.SequenceLen, t.spec.TruncationSide)
 	out.rows = []shard.Example{{Tokens: tokens, Starts: starts, Labels: labels}}
 	return out, nil
 }
@@ -53,10 +54,10 @@ func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 func (e encodedTexts) len() int { return e.specialTokens.len() + len(e.a) + len(e.b) }
 
 // wrap returns all tokens, and where the second text starts. Longer texts are truncated to limit tokens.
-func (e encodedTexts) wrap(limit int) (tokens, starts []int32) {
+func (e encodedTexts) wrap(limit int, side job.TruncationSide) (tokens, starts []int32) {
 	if e.len() > limit {
 		na, nb := longestFirst(len(e.a), len(e.b), limit-e.specialTokens.len())
-		e.a, e.b = e.a[:na], e.b[:nb]
+		e.a, e.b = side.Truncate(e.a, na), side.Truncate(e.b, nb)
 	}
 	tokens, second := e.specialTokens.wrap(e.a, e.b)
 	for len(tokens) > 1 && tokens[len(tokens)-1] == e.padding {
@@ -95,12 +96,14 @@ func longestFirst(a, b, sum int) (int, int) {
 }
 
 // TokenizeInputs tokenizes texts as a classifier's examples are tokenized in training. It truncates them to limit tokens.
-func TokenizeInputs(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (examples []shard.Example, cut []bool, err error) {
+func TokenizeInputs(
+	tok *tokenizer.Tokenizer, limit int, side job.TruncationSide, inputs []schema.Input,
+) (examples []shard.Example, cut []bool, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
 	examples, cut = make([]shard.Example, len(inputs)), make([]bool, len(inputs))
 	for i, in := range inputs {
 		texts := t.encodeTexts(in.Text, in.Text2)
-		examples[i].Tokens, examples[i].Starts = texts.wrap(limit)
+		examples[i].Tokens, examples[i].Starts = texts.wrap(limit, side)
 		cut[i] = texts.len() > limit
 	}
 	return examples, cut, tok.Err()

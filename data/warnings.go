@@ -34,8 +34,8 @@ func (r Report) Warnings() []string {
 		percent(incomplete, records))
 	warn(r.Validation == 0, "there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets")
 	tooLong, all := r.Dropped+r.Truncated, r.Examples+r.ValidationExamples+r.Dropped
-	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s",
-		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong())
+	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s%s",
+		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong(), r.howToKeepEnds())
 	others := r.Removed() - r.Dropped
 	warn(20*others > all+others, "%s of the records are left out for reasons other than their length: see the data report",
 		percent(others, all+others))
@@ -82,6 +82,14 @@ func (r Report) lessTooLong() string {
 		return "raise it, or shorten them" + r.whyNotTruncated()
 	}
 	return "raise it, or set excess_length_strategy"
+}
+
+// howToKeepEnds names the key that keeps the ends of truncated inputs, or returns "".
+func (r Report) howToKeepEnds() string {
+	if !r.CanSetSide || r.Truncated <= r.LongTargets {
+		return ""
+	}
+	return "; truncation_side: middle keeps the head and the tail of each text"
 }
 
 // whyNotTruncated explains why examples are dropped although the recipe truncates, or returns "".

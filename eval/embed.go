@@ -21,7 +21,7 @@ func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64
 		return nil, 0, err
 	}
 	inputs := schema.Texts(texts...)
-	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, inputs)
+	examples, cut, err := data.TokenizeInputs(m.embedder.tok, m.embedder.context, job.TruncateRight, inputs)
 	if err != nil {
 		return nil, 0, err
 	}

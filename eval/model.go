@@ -168,7 +168,7 @@ type tokenHead struct {
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
-	examples, cut, err := data.TokenizeInputs(h.tok, format.Limit(h.context), inputs)
+	examples, cut, err := data.TokenizeInputs(h.tok, format.Limit(h.context), format.TruncationSide, inputs)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -52,6 +52,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	}
 	r.nameLabels(c, spec.Labels)
 	spec.Input = r.input
+	spec.Input.TruncationSide = cmp.Or(spec.TruncationSide, r.input.TruncationSide)
 	if !spec.Auto.Lengths {
 		spec.Input.MaxLength = spec.SequenceLen
 	}

@@ -48,7 +48,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"sequence_len": "300", "length_buckets": "256", "max_steps": "201",
 		"learning_rate": "1e-3", "lr_scheduler": "cosine", "warmup_ratio": "0", "weight_decay": "0", "adam_beta1": "0.9",
 		"adam_beta2": "0.9", "adam_epsilon": "1e-8", "max_grad_norm": "1", "compression": "q8", "train_on_inputs": "true",
-		"val_set_size": "0", "excess_length_strategy": "drop", "eval_steps": "0",
+		"val_set_size": "0", "excess_length_strategy": "drop", "truncation_side": "left", "eval_steps": "0",
 		"eval_examples": "0", "method": "full", "lora": "{r: 8}",
 		"datasets": "[{path: d.jsonl}]", "test_datasets": "[{path: test.jsonl, type: alpaca}]", "labels": "good,bad",
 		"class_weights": "2,1",

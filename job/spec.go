@@ -115,6 +115,10 @@ type Spec struct {
 	// or error. Default: truncate for seq_cls, multi_label and regression, drop for causal_lm and
 	// seq2seq_lm; masked_lm splits them into several examples, and token_cls always does.
 	ExcessLengthStrategy string `json:"excess_length_strategy,omitempty" yaml:"excess_length_strategy"`
+	// TruncationSide says which part of a long input is removed, in training and at inference: right (its end), left (its
+	// start), or middle, which keeps its head and its tail. It is for seq_cls, multi_label, regression and the sources of
+	// seq2seq_lm, and makes truncate the default of ExcessLengthStrategy. Default: right.
+	TruncationSide TruncationSide `json:"truncation_side,omitempty" yaml:"truncation_side"`
 	// SamplePacking packs several short examples into one row. They do not attend to each
 	// other. Default: false.
 	SamplePacking bool `json:"sample_packing" yaml:"sample_packing"`

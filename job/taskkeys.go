@@ -25,6 +25,7 @@ var taskKeys = []struct {
 		"excess_length_strategy", func(s Spec) (any, bool) { return s.ExcessLengthStrategy, s.ExcessLengthStrategy != "" },
 		"this task splits long texts and loses no word, so remove the key",
 	},
+	{"truncation_side", func(s Spec) (any, bool) { return s.TruncationSide, s.TruncationSide != "" }, ""},
 	{"kl_weight", func(s Spec) (any, bool) { return s.KLWeight, s.KLWeight > 0 }, "mix the earlier data into datasets instead"},
 }
 
@@ -59,6 +60,9 @@ const defaultMLMProbability = 0.15
 // SetTask sets the task, and the task's defaults for the keys that the recipe leaves unset.
 func (s *Spec) SetTask(task Task) {
 	s.TaskType = task
+	if s.TruncationSide != "" && task.Accepts("truncation_side") {
+		s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, "truncate")
+	}
 	s.ExcessLengthStrategy = cmp.Or(s.ExcessLengthStrategy, task.row().excessLength)
 	if task.Accepts("mlm_probability") {
 		s.MLMProbability = cmp.Or(s.MLMProbability, defaultMLMProbability)

@@ -97,15 +97,17 @@ var tasks = []taskRow{
 	{
 		name: Seq2SeqLM, code: 3, aliases: []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
 		output:       TargetTokens,
-		keys:         []string{"max_target_length", "kl_weight", "token_dropout", "excess_length_strategy"},
+		keys:         []string{"max_target_length", "kl_weight", "token_dropout", "excess_length_strategy", "truncation_side"},
 		excessLength: "drop",
 		metrics:      slices.Concat([]string{"loss", "perplexity"}, textMetrics),
 		hf:           HFNames{PEFT: "SEQ_2_SEQ_LM", Class: "ForSeq2SeqLM", Pipeline: "text2text-generation"},
 	},
 	{
 		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
-		output:       OneClass,
-		keys:         []string{"labels", "balance", "balance_by", "class_weights", "threshold", "token_dropout", "excess_length_strategy"},
+		output: OneClass,
+		keys: []string{
+			"labels", "balance", "balance_by", "class_weights", "threshold", "token_dropout", "excess_length_strategy", "truncation_side",
+		},
 		excessLength: "truncate",
 		metrics:      []string{"accuracy", "macro_f1", "matthews", "auc", "average_precision", "calibration_error", "loss"},
 		hf:           sequenceClassification("single_label_classification"),
@@ -114,7 +116,7 @@ var tasks = []taskRow{
 	{
 		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
 		output:       ClassSet,
-		keys:         []string{"labels", "threshold", "token_dropout", "excess_length_strategy"},
+		keys:         []string{"labels", "threshold", "token_dropout", "excess_length_strategy", "truncation_side"},
 		excessLength: "truncate",
 		metrics:      []string{"micro_f1", "macro_f1", "accuracy", "precision", "recall", "average_precision", "calibration_error", "loss"},
 		hf:           sequenceClassification("multi_label_classification"),
@@ -132,7 +134,7 @@ var tasks = []taskRow{
 	{
 		name: Regression, code: 2,
 		output:       Number,
-		keys:         []string{"token_dropout", "excess_length_strategy"},
+		keys:         []string{"token_dropout", "excess_length_strategy", "truncation_side"},
 		excessLength: "truncate",
 		metrics:      []string{"mean_squared_error", "mean_absolute_error", "r2", "pearson", "spearman", "loss"},
 		hf:           sequenceClassification("regression"),

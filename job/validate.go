@@ -104,6 +104,10 @@ var choices = []choice{
 	{"excess_length_strategy", func(s Spec) string { return cmp.Or(s.ExcessLengthStrategy, "drop") }, []string{"drop", "truncate", "error"},
 		nil, map[string]string{"raise": "error"}},
 	{
+		"truncation_side", func(s Spec) string { return string(cmp.Or(s.TruncationSide, TruncateRight)) },
+		TruncationSides, nil, map[string]string{"head_tail": "middle"},
+	},
+	{
 		"packing_strategy", func(s Spec) string { return cmp.Or(s.PackingStrategy, "bfd") }, []string{"bfd", Wrapped},
 		[]string{"bfd_split"}, nil,
 	},

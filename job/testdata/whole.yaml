@@ -36,6 +36,7 @@ sample_packing: false
 packing_strategy: bfd
 length_buckets: [64, 256]
 excess_length_strategy: truncate
+truncation_side: ""
 train_on_inputs: false
 method: lora
 lora:

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
@@ -171,6 +172,9 @@ func decodeMetadata(data []byte) (n metadata, err error) {
 	}
 	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
 		return n, fmt.Errorf("template is %q; expected %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
+	}
+	if side := n.TruncationSide; side != "" && !slices.Contains(job.TruncationSides, string(side)) {
+		return n, fmt.Errorf("truncation_side is %q; expected one of %q", side, job.TruncationSides)
 	}
 	if n.Task != "" && n.Task.Check() != nil {
 		return n, n.Task.Check()

@@ -87,6 +87,7 @@ func TestMetadataThatIsDamaged(t *testing.T) {
 		`{"version": 2, "base_sha256": "` + sum + `"}`:                    "version 2; this program reads 1",
 		`{"version": 1, "base_sha256": "abc"}`:                            `base_sha256 is "abc"`,
 		`{"version": 1, "base_sha256": "` + sum + `", "labels": ["one"]}`: "1 labels for a head of 3",
+		`{"version": 1, "truncation_side": "up"}`:                         `truncation_side is "up"`,
 		`{"version": 1, "template": "poem"}`:                              `template is "poem"; expected chat, alpaca or instruction`,
 		`{`:                                                               "unexpected end of JSON input",
 	} {

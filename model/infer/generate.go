@@ -53,7 +53,8 @@ func (a *Model) prompt(text string) prompt {
 	around := a.tok.AddSpecialTokens(tokens, nil)
 	if a.isSeq2Seq() {
 		excess := min(len(tokens), max(0, len(around)-a.Input.Limit(a.Context())))
-		return prompt{a.tok.AddSpecialTokens(tokens[:len(tokens)-excess], nil), -1, excess > 0}
+		kept := a.Input.TruncationSide.Truncate(tokens, len(tokens)-excess)
+		return prompt{a.tok.AddSpecialTokens(kept, nil), -1, excess > 0}
 	}
 	const marker = -1 // not a token
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
