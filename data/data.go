@@ -99,7 +99,7 @@ func recipeDatasets(spec job.Spec) (sets []recipeDataset) {
 // wrap adds the dataset to an error. An error in a single file already starts with its
 // name.
 func (s recipeDataset) wrap(err error) error {
-	return &DatasetError{s.key, records.InFile(s.Path, err)}
+	return &DatasetError{s.key, records.InFile(s.Path, job.InDataset(s.key, err))}
 }
 
 // DatasetError says that one of a recipe's datasets cannot be read.

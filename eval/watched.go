@@ -28,7 +28,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	r := reader{env: env, name: "the model", task: spec.TaskType, labels: spec.Labels, input: spec.Input}
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
-		return nil, err
+		return nil, job.NotFixable(err)
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))

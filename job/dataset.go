@@ -9,6 +9,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
+)
+
+// NoQuotes is the quotechar of a table whose quotes are all text.
+const NoQuotes = "none"
+
+// The values of label_position.
+const (
+	LabelAtStart = "start"
+	LabelAtEnd   = "end"
 )
 
 // splitSyntax is the name of a split and a slice of it, as Hugging Face's datasets writes them: train[:10%].
@@ -74,6 +84,10 @@ func (d Dataset) check() *keyError {
 			".split", fmt.Sprintf("%q; expected one name, with or without a slice, such as train, train[:500] or train[10%%:20%%]",
 				d.Split),
 		}
+	case d.QuoteChar != NoQuotes && (utf8.RuneCountInString(d.QuoteChar) > 1 || d.QuoteChar != strings.TrimSpace(d.QuoteChar)):
+		return &keyError{".quotechar", fmt.Sprintf("%q; expected one character, or %s", d.QuoteChar, NoQuotes)}
+	case !slices.Contains([]string{"", LabelAtStart, LabelAtEnd}, d.LabelPosition):
+		return &keyError{".label_position", fmt.Sprintf("%q; expected %s or %s", d.LabelPosition, LabelAtStart, LabelAtEnd)}
 	case d.Limit < 0:
 		return &keyError{".limit", fmt.Sprintf("%d; expected a number of records", d.Limit)}
 	case !(d.Weight >= 0 && d.Weight <= 1):

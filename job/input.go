@@ -41,6 +41,7 @@ func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.Path, d.DsType, d.Split, d.Name = o.Path, o.DsType, o.Split, o.Name
 	d.Limit, d.Weight, d.Replay = o.Limit, o.Weight, o.Replay
 	d.Columns, d.Header, d.Delimiter, d.Encoding, d.Sheet = o.Columns, o.Header, o.Delimiter, o.Encoding, o.Sheet
+	d.QuoteChar, d.LabelPosition, d.Field = o.QuoteChar, o.LabelPosition, o.Field
 	return d
 }
 

@@ -312,8 +312,8 @@ type Spec struct {
 
 // Dataset is one source of examples.
 type Dataset struct {
-	// Path is a file, a glob pattern with * and ?, a directory, or the name of a dataset on the Hugging Face Hub (USER/NAME
-	// or USER/NAME@REVISION).
+	// Path is a file, a glob pattern with * and ?, a directory of files or of class folders, or the name of a dataset on the
+	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path" yaml:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca,
 	// instruction, sharegpt, messages, classification, multi_label, token_cls, regression or seq2seq. Default:
@@ -354,7 +354,15 @@ type Dataset struct {
 	Header *bool `json:"header,omitempty" yaml:"header"`
 	// Delimiter is the column separator of a table, such as ";" or "\t". Default: detected.
 	Delimiter string `json:"delimiter,omitempty" yaml:"delimiter"`
-	// Encoding is the text encoding of the file, such as windows-1251, gbk or shift_jis. Default: detected among UTF-8,
+	// QuoteChar is the character around the cells of a table that contain the delimiter, or none if all quotes are text.
+	// Default: detected among the double and the single quote.
+	QuoteChar string `json:"quotechar,omitempty" yaml:"quotechar"`
+	// LabelPosition says that each line of a text file has a label at its start or its end, separated by Delimiter or a space.
+	// The columns are called text and label. Default: detected.
+	LabelPosition string `json:"label_position,omitempty" yaml:"label_position"`
+	// Field is the key of the list of records, in a JSON file that is one object. Default: the only list of objects.
+	Field string `json:"field,omitempty" yaml:"field"`
+	// Encoding is the text encoding of the file, such as latin-1, windows-1251, gbk or shift_jis. Default: detected among UTF-8,
 	// UTF-16 and Windows-1252.
 	Encoding string `json:"encoding,omitempty" yaml:"encoding"`
 	// Sheet is the name of the sheet of an Excel file. Default: the first.

@@ -29,7 +29,7 @@ func orCoNLL(other textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		start, _ := r.Peek(bufferSize)
 		width := conllWidth(string(start))
-		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil ||
+		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != "" ||
 			d.Type != "" && d.Type != "token_cls" {
 			return other(f, r, d)
 		}

@@ -66,12 +66,15 @@ func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
 	var rows []row
 	var err error
 	switch {
-	case d.Delimiter == "\t":
-		rows = tsvRows(f, text)
-	case utf8.RuneCountInString(d.Delimiter) > 1:
+	case d.QuoteChar == job.NoQuotes, d.QuoteChar == "" && utf8.RuneCountInString(d.Delimiter) > 1:
 		rows = splitRows(text, d.Delimiter)
+	case utf8.RuneCountInString(d.Delimiter) > 1 || d.QuoteChar == d.Delimiter:
+		err = fmt.Errorf("%s: quotechar %q with the delimiter %q: expected a delimiter of one other character",
+			f.Name, d.QuoteChar, d.Delimiter)
+	case d.QuoteChar == "" && d.Delimiter == "\t":
+		rows = tsvRows(f, text)
 	default:
-		rows, err = csvRows(f, text, d.Delimiter)
+		rows, err = csvRows(f, text, d.Delimiter, d.QuoteChar)
 	}
 	if err != nil {
 		return nil, err
@@ -79,15 +82,25 @@ func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
 	return newTable(f, rows, d)
 }
 
-// csvRows reads RFC 4180. Like pandas, it also takes quotes inside a cell that does not start with one.
-func csvRows(f *File, text, delimiter string) ([]row, error) {
-	rows, errs := quotedRows(text, delimiter, false)
+// csvRows reads RFC 4180. Like pandas, it also takes quotes inside a cell that does not start with one. quote may be "".
+func csvRows(f *File, text, delimiter, quote string) ([]row, error) {
+	if quote == "" {
+		if quote = detectQuote(text, delimiter); quote != doubleQuote {
+			f.note("the quotes around cells are %s (quotechar sets another character, or none)", quote)
+		}
+	}
+	rows, errs := quotedRows(text, delimiter, quote, false)
 	if i := slices.IndexFunc(errs, func(err error) bool { return !errors.Is(err, csv.ErrBareQuote) }); i >= 0 {
-		return nil, explainCSV(f.Name, delimiter, errs[i])
+		err := explainCSV(f.Name, delimiter, errs[i])
+		if fitOf(splitRows(text, delimiter)) == 1 {
+			err = fmt.Errorf("%w; if all quotes are text, set quotechar: %s", err, job.NoQuotes)
+			return nil, job.FixableInDataset(err, "quotechar", job.NoQuotes)
+		}
+		return nil, err
 	}
 	if len(errs) > 0 {
 		f.note("quotes inside cells that are not in quotes are read as text, in %s", plural(len(errs), "record"))
-		rows, _ = quotedRows(text, delimiter, true) // a lazy reader has no errors
+		rows, _ = quotedRows(text, delimiter, quote, true) // a lazy reader has no errors
 	}
 	return rows, nil
 }
@@ -99,7 +112,7 @@ func tsvRows(f *File, text string) []row {
 	if !strings.HasPrefix(text, `"`) && !strings.Contains(text, "\t\"") && !strings.Contains(text, "\n\"") {
 		return plain
 	}
-	quoted, errs := quotedRows(text, "\t", false)
+	quoted, errs := quotedRows(text, "\t", doubleQuote, false)
 	joins := !slices.EqualFunc(plain, quoted, func(a, b row) bool { return len(a.cells) == len(b.cells) })
 	if len(errs) > 0 || joins && countAsWide(plain) == len(plain) {
 		f.note("quotes are read as text, because they do not enclose cells as in CSV")
@@ -121,9 +134,13 @@ func splitRows(text, delimiter string) (rows []row) {
 	return rows
 }
 
-// quotedRows returns the rows that are CSV with a delimiter of one character, and an error for each of the others.
-func quotedRows(text, delimiter string, lazy bool) (rows []row, errs []error) {
-	r := csv.NewReader(strings.NewReader(text))
+// quotedRows returns the rows that are CSV with a delimiter and a quote of one character, and an error for each of the others.
+func quotedRows(text, delimiter, quote string, lazy bool) (rows []row, errs []error) {
+	swap := func(s string) string { return s }
+	if quote != doubleQuote { // encoding/csv knows no other
+		swap = strings.NewReplacer(quote, doubleQuote, doubleQuote, quote).Replace
+	}
+	r := csv.NewReader(strings.NewReader(swap(text)))
 	r.Comma, _ = utf8.DecodeRuneInString(delimiter)
 	r.FieldsPerRecord, r.LazyQuotes = -1, lazy // table.next checks the length, so that only this record is bad
 	for {
@@ -136,6 +153,9 @@ func quotedRows(text, delimiter string, lazy bool) (rows []row, errs []error) {
 		case err != nil:
 			return rows, append(errs, err)
 		default:
+			for i, cell := range cells {
+				cells[i] = swap(cell)
+			}
 			line, _ := r.FieldPos(0)
 			rows = append(rows, row{line, cells})
 		}
@@ -153,7 +173,5 @@ func explainCSV(name, delimiter string, err error) error {
 		return fmt.Errorf("%s:%d: an unclosed or misplaced quote in the record that starts on line %d, at column %d",
 			name, p.Line, p.StartLine, p.Column)
 	}
-	return fmt.Errorf(
-		"%s:%d: a stray quote at column %d: quote the whole cell and double the quotes inside it, or set ds_type: tsv",
-		name, p.Line, p.Column)
+	return fmt.Errorf("%s:%d: a stray quote at column %d: quote the whole cell and double the quotes inside it", name, p.Line, p.Column)
 }

@@ -15,6 +15,9 @@ func delimiterName(delimiter string) string {
 	return cmp.Or(map[string]string{"\t": "tabs", ";": "semicolons", ",": "commas"}[delimiter], strconv.Quote(delimiter))
 }
 
+// nearlyAll is the fraction of its lines that must fit a layout before a text is taken to have it.
+const nearlyAll = 0.95
+
 // sample is the start of a text, split at a delimiter.
 type sample struct {
 	text, delimiter string
@@ -29,7 +32,8 @@ func newSample(text, delimiter string) sample {
 	}
 	s := sample{text: text, delimiter: delimiter, rows: splitRows(text, delimiter)}
 	if len(delimiter) == 1 {
-		if quoted, _ := quotedRows(text, delimiter, true); delimiter != "\t" || fitOf(quoted) > fitOf(s.rows) {
+		quoted, _ := quotedRows(text, delimiter, detectQuote(text, delimiter), true)
+		if delimiter != "\t" || fitOf(quoted) > fitOf(s.rows) {
 			s.rows = quoted
 		}
 	}
@@ -79,7 +83,7 @@ func tableDelimiter(text string) string {
 // isTable reports whether nearly all lines have the same columns, of which two are filled. Code has tabs at the starts
 // of its lines and semicolons at their ends, and prose has a space after each comma.
 func (s sample) isTable() bool {
-	const nearlyAll, enoughRows = 0.95, 5
+	const enoughRows = 5
 	if s.fit < nearlyAll || len(s.rows) < 2 || s.filledColumns() < 2 {
 		return false
 	}

@@ -5,12 +5,19 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"carillon/internal/spill"
 
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/japanese"
+	"golang.org/x/text/encoding/korean"
+	"golang.org/x/text/encoding/simplifiedchinese"
+	"golang.org/x/text/encoding/traditionalchinese"
 )
 
 const byteOrderMark = "\xEF\xBB\xBF"
@@ -94,12 +101,33 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	return text, err
 }
 
-// decodeAs converts from an encoding with a name of https://encoding.spec.whatwg.org. Bytes that it lacks are an error.
+// pythonEncodings are the encodings that Python names otherwise than browsers, by their names without - and _. Browsers take
+// Latin-1 for Windows-1252, which lacks five bytes.
+var pythonEncodings = map[string]encoding.Encoding{
+	"latin1": charmap.ISO8859_1, "iso88591": charmap.ISO8859_1, "macroman": charmap.Macintosh, "cp437": charmap.CodePage437,
+	"cp850": charmap.CodePage850, "cp932": japanese.ShiftJIS, "cp936": simplifiedchinese.GBK, "cp949": korean.EUCKR,
+	"cp950": traditionalchinese.Big5, "utf8sig": encoding.Nop,
+}
+
+// findEncoding returns the encoding with a name of Python or of https://encoding.spec.whatwg.org.
+func findEncoding(name string) (encoding.Encoding, error) {
+	bare := without(strings.ToLower(name), "-_")
+	if e := pythonEncodings[bare]; e != nil {
+		return e, nil
+	}
+	for _, spelling := range []string{name, strings.ReplaceAll(name, "_", "-"), bare} {
+		if e, err := htmlindex.Get(spelling); err == nil {
+			return e, nil
+		}
+	}
+	return nil, fmt.Errorf("encoding %q is unknown: expected a name such as utf-8, latin-1, utf-16le, windows-1251, gbk or shift_jis", name)
+}
+
+// decodeAs converts from an encoding. Bytes that it lacks are an error.
 func decodeAs(f *File, data []byte, name string) ([]byte, error) {
-	e, err := htmlindex.Get(name)
+	e, err := findEncoding(name)
 	if err != nil {
-		return nil, fmt.Errorf("%s: encoding %q is unknown: expected a name such as utf-8, utf-16le, windows-1251, gbk or shift_jis",
-			f.Name, name)
+		return nil, fmt.Errorf("%s: %w", f.Name, err)
 	}
 	text, err := e.NewDecoder().Bytes(data)
 	if err != nil {

@@ -71,9 +71,13 @@ func TestFileErrors(t *testing.T) {
 		{"x.csv", zipMagic, false, `x.csv:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx`},
 
 		{
-			"x.json", "{\n\"a\":1}", true,
-			`x.json:1: broken JSON: it stops in the middle, after byte 1: expected an array of objects, or one object per line`,
+			"x.json", "{\"a\":1\n" + fine, true,
+			`x.json:1: broken JSON: it stops in the middle, after byte 6: expected an array of objects, or one object per line`,
 		},
+		{"x.json", "{\n\"a\":1", false, `x.json:1: broken JSON: it stops in the middle, after byte 7: expected one object, an array`},
+		{"x.json", "{\n\"a\":\"\xff\"}", false, `x.json:2: not UTF-8`},
+		{"x.json", `{"a":[{"b":1},2]}`, true, `x.json, element 2 of "a": the number 2 instead of an object`},
+		{"x.json", `{"a":[{}],"b":[{}]}`, false, `x.json: several keys have a list of records: set field; such keys are "a", "b"`},
 		{
 			"x.json", "[\n{\"a\":1},\n{\"a\":\n2,},\n{\"a\":3}]", true,
 			`x.json, element 2 (line 3): broken JSON at byte 9: invalid character '}' looking for beginning of object key string: ` +
@@ -96,11 +100,13 @@ func TestFileErrors(t *testing.T) {
 
 		{
 			"x.csv", "a,b\n1,2\n\"3\"x,4\n", false,
-			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it, or set ds_type: tsv`,
+			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it; ` +
+				`if all quotes are text, set quotechar: none`,
 		},
 		{
 			"x.csv", "a,b\n1 \"x\",2\n\"3\"x,4\n", false,
-			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it, or set ds_type: tsv`,
+			`x.csv:3: a stray quote at column 3: quote the whole cell and double the quotes inside it; ` +
+				`if all quotes are text, set quotechar: none`,
 		},
 		{
 			"x.csv", "a,b\n1,\"2\n3,4\n5,6\n", false,

@@ -2,12 +2,13 @@ package records
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/dustin/go-humanize/english"
 )
 
-// File is what was found out about a file as a whole. All its records share it, and it is complete before the first
-// of them is read.
+// File is what was found out about a file as a whole. All its records share it. Its Notes are complete after the last
+// of them is read, and all else before the first.
 type File struct {
 	Name    string
 	Notes   []string            // what was decided about it, for the user: its encoding, that it has no header, ...
@@ -18,8 +19,11 @@ type File struct {
 	units        map[string]string // tables only: see Record.Unit
 }
 
+// note adds a note, unless the file has it.
 func (f *File) note(format string, args ...any) {
-	f.Notes = append(f.Notes, fmt.Sprintf(format, args...))
+	if note := fmt.Sprintf(format, args...); !slices.Contains(f.Notes, note) {
+		f.Notes = append(f.Notes, note)
+	}
 }
 
 // Notes returns what was decided about the files of some records, each note once, after the name of its first file.

@@ -22,25 +22,28 @@ type fileFormat struct {
 // opener opens a file of a format. Closing the io.Closer frees the decompressor, but does not close in.
 type opener func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
 
-const tableKeys = "columns header delimiter encoding"
+const (
+	tableKeys = "columns header delimiter quotechar encoding"
+	jsonKeys  = "field encoding"
+)
 
 // formats are all file formats. A file with another extension is read like a .txt, but in a
 // folder only files with these extensions are read.
 var formats = []fileFormat{
-	{"json", []string{".json"}, "encoding", opensText(newJSON, false)}, // an array of objects, or JSON lines
+	{"json", []string{".json"}, jsonKeys, opensText(newJSON, false)}, // an array of objects, also under a key, or JSON lines
 	{"jsonl", []string{".jsonl", ".ndjson"}, "encoding", opensText(newJSONLines, false)},
 	{"csv", []string{".csv"}, tableKeys, opensText(newCSV, true)},
 	{"tsv", []string{".tsv"}, tableKeys, opensText(orCoNLL(newTSV), true)},
 	{"xlsx", []string{".xlsx"}, "columns header sheet", openXLSX},
 	{"parquet", []string{".parquet"}, "", openParquet},
-	{"text", []string{".txt", ".text"}, tableKeys, opensText(orJSON(orCoNLL(newTextOrTable)), true)},
+	{"text", []string{".txt", ".text"}, tableKeys + " label_position field", opensText(orJSON(orCoNLL(newTextOrTable)), true)},
 }
 
 // checkKeys returns an error if a dataset has a key about files that is not among these.
 func checkKeys(name, format, keys string, d job.Dataset) error {
 	set := map[string]bool{
 		"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "",
-		"sheet": d.Sheet != "",
+		"sheet": d.Sheet != "", "quotechar": d.QuoteChar != "", "label_position": d.LabelPosition != "", "field": d.Field != "",
 	}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		if set[key] && !slices.Contains(strings.Fields(keys), key) {

@@ -25,6 +25,16 @@ func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 }
 
 func (j *jsonLinesReader) next() (Record, error) {
+	isFirst := j.order == nil
+	r, err := j.record()
+	if err == nil && isFirst && isDataFrame(r.Fields) && j.onlySpaceFollows() {
+		return Record{}, dataFrameError(j.name)
+	}
+	return r, err
+}
+
+// record reads the next line that is not empty.
+func (j *jsonLinesReader) record() (Record, error) {
 	for {
 		line, err := j.lineReader.next()
 		if err != nil {
@@ -37,12 +47,7 @@ func (j *jsonLinesReader) next() (Record, error) {
 		if err != nil {
 			return Record{}, Errorf(j.from(), "%w: %s", err, j.expected)
 		}
-		isFirst := j.order == nil
-		r := Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}
-		if isFirst && isDataFrame(fields) && j.onlySpaceFollows() {
-			return Record{}, fmt.Errorf("%s: one object with a whole table: expected an object for each record; %s", j.name, pandasHint)
-		}
-		return r, nil
+		return Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}, nil
 	}
 }
 
@@ -51,9 +56,8 @@ func (j *jsonLinesReader) onlySpaceFollows() bool {
 	return err == io.EOF && len(bytes.TrimSpace(rest)) == 0
 }
 
-// newJSON reads an array of objects if the file starts with a bracket, else one object
-// per line.
-func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
+// newJSON reads an array of objects if the file starts with a bracket, else objects.
+func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	name, line := f.Name, 1
 	for {
 		b, err := r.ReadByte()
@@ -65,11 +69,10 @@ func newJSON(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 			line++
 		case ' ', '\t', '\r':
 		case '[':
-			return &jsonArrayReader{name: name, r: r, line: line}, nil
+			return &jsonArrayReader{name: name, r: r, line: line}, checkNoField(name, d)
 		default:
-			l := lineReader{name: name, r: r, n: line - 1}
-			return &jsonLinesReader{lineReader: l, expected: "expected an array of objects, or one object per line; " + pandasHint},
-				r.UnreadByte()
+			_ = r.UnreadByte() // it follows ReadByte
+			return newJSONObjects(f, lineReader{name: name, r: r, n: line - 1}, d)
 		}
 	}
 }
@@ -84,7 +87,7 @@ func orJSON(other textOpener) textOpener {
 			return other(f, r, d)
 		}
 		f.note("read as JSON (ds_type: text reads it as plain text)")
-		if err := checkKeys(f.Name, "json", "encoding", d); err != nil {
+		if err := checkKeys(f.Name, "json", jsonKeys, d); err != nil {
 			return nil, err
 		}
 		return newJSON(f, r, d)

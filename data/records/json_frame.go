@@ -1,6 +1,7 @@
 package records
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -9,6 +10,10 @@ import (
 
 // pandasHint says how pandas writes JSON that has records.
 const pandasHint = `pandas writes that with to_json(orient="records")`
+
+func dataFrameError(name string) error {
+	return fmt.Errorf("%s: one object with a whole table: expected an object for each record; %s", name, pandasHint)
+}
 
 // isDataFrame reports whether an object is a whole table, as pandas writes it with the orient split, table, columns
 // (its default) or index.

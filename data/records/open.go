@@ -20,6 +20,8 @@ import (
 type dataFile struct {
 	name string // relative to the path's folder, for errors
 	open func() (io.ReadCloser, error)
+
+	classes rowReader // instead of these: the files of all class folders
 }
 
 // schemeHints say what to write instead of an address.
@@ -71,7 +73,7 @@ func localFile(root, path string) dataFile {
 	if err != nil {
 		name = path
 	}
-	return dataFile{filepath.ToSlash(name), func() (io.ReadCloser, error) { return os.Open(path) }}
+	return dataFile{name: filepath.ToSlash(name), open: func() (io.ReadCloser, error) { return os.Open(path) }}
 }
 
 // looksLikeHubName reports whether a missing path looks like a dataset of the Hugging
@@ -115,6 +117,9 @@ func folderFiles(d job.Dataset) ([]dataFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	if classes, err := openClassFolders(d, entries); classes != nil || err != nil {
+		return []dataFile{{classes: classes}}, err
+	}
 	var names []string
 	var formats []string
 	for _, e := range entries {
@@ -130,21 +135,30 @@ func folderFiles(d job.Dataset) ([]dataFile, error) {
 	train, other := trainAndOther(names)
 	switch {
 	case len(names) == 0:
-		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst",
-			strings.Join(extensions(d.DsType), ", "))
+		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst, "+
+			"or a folder of text files for each class", strings.Join(extensions(d.DsType), ", "))
 	case len(formats) > 1 && d.DsType == "":
 		return nil, fmt.Errorf("a folder with files of several formats, %s: set ds_type, or give a pattern such as %s",
 			strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
 	case train != "" && other != "":
-		return nil, fmt.Errorf(
-			"a folder with files for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets",
-			train, other)
+		pattern := train
+		if stem, _, isShard := strings.Cut(train, "-0"); isShard { // train-00000-of-00002
+			pattern = stem + "-*"
+		}
+		return nil, splitsError("files", train, other, filepath.Join(d.Path, pattern))
 	}
 	files := make([]dataFile, len(names))
 	for i, name := range names {
 		files[i] = localFile(d.Path, filepath.Join(d.Path, name))
 	}
 	return files, nil
+}
+
+// splitsError is the error for a folder that has both training and evaluation data. path selects the former.
+func splitsError(what, train, other, path string) error {
+	err := fmt.Errorf("a folder with %s for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets",
+		what, train, other)
+	return job.FixableInDataset(err, "path", path)
 }
 
 // trainAndOther returns a file whose name says that it is for training, and one for

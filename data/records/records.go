@@ -1,5 +1,5 @@
 // Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet, CoNLL and text, also compressed, on
-// this machine or on the Hugging Face Hub. It does not know what their fields mean.
+// this machine or on the Hugging Face Hub, and directories with a folder of texts for each class. It does not know what fields mean.
 //
 // Tables are read whole. What the recipe does not say of them and of texts follows from their contents: the encoding, the
 // delimiter, what quotes mean, whether there is a header. Each such decision is a note of the File.
@@ -81,6 +81,9 @@ func readFileRows(ctx context.Context, f dataFile, d job.Dataset, yield func(Rec
 		yield(Record{}, err)
 		return false
 	}
+	if f.classes != nil {
+		return yieldRows(ctx, f.classes, yield)
+	}
 	in, err := f.open()
 	if err != nil {
 		return fail(err)
@@ -91,17 +94,23 @@ func readFileRows(ctx context.Context, f dataFile, d job.Dataset, yield func(Rec
 		return fail(err)
 	}
 	defer closer.Close()
+	return yieldRows(ctx, reader, yield)
+}
+
+// yieldRows yields the records of a reader. It returns false if the reading must stop.
+func yieldRows(ctx context.Context, reader rowReader, yield func(Record, error) bool) bool {
 	for {
-		if err := ctx.Err(); err != nil {
-			return fail(err)
-		}
 		r, err := reader.next()
+		if ctx.Err() != nil {
+			err = ctx.Err()
+		}
 		var rowErr *Error
 		switch {
 		case err == io.EOF:
 			return true
 		case err != nil && !errors.As(err, &rowErr):
-			return fail(err)
+			yield(Record{}, err)
+			return false
 		case !yield(r, err):
 			return false
 		}
@@ -120,7 +129,7 @@ func newRowReader(name string, in io.Reader, d job.Dataset) (rowReader, io.Close
 	}
 	f := &File{Name: name}
 	reader, closer, err := format.open(f, in, d)
-	return fileReader{reader, f}, closer, err
+	return &unnester{rowReader: fileReader{reader, f}}, closer, err
 }
 
 // fileReader gives each record its File.

@@ -65,6 +65,14 @@ func checkUTF8(t *testing.T, v any) {
 	}
 }
 
+func FuzzJSONDocument(f *testing.F) {
+	fuzzFormat(f, "x.json", "{\n\"a\":{\"b\":[{\"c\":1},2]}}", `{"data":[{"paragraphs":[{"qas":[{"question":"q","answers":[{}]}]}]}]}`)
+}
+
+func FuzzLabeledLines(f *testing.F) {
+	fuzzFormat(f, "x.txt", strings.Repeat("a b@c\nd e@f\n", 5), strings.Repeat("__label__a __label__b c d\nEF:g h i\n", 5))
+}
+
 func fuzzFormat(f *testing.F, name string, seeds ...string) {
 	full := maxRecord
 	f.Cleanup(func() { maxRecord = full })

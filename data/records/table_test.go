@@ -57,6 +57,14 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"inches.csv", "a,b\n\"x,y\",5\" wide\n", job.Dataset{}, `a|b / x,y|5" wide`, []string{"read as text, in 1 record"}},
 
 		{
+			"single.csv", "a;b\nx;'y;z'\nx;\"Hi\" he said\nx;'it''s'\n", job.Dataset{}, `a|b / x|y;z / x|"Hi" he said / x|it's`,
+			[]string{"semicolons", "the quotes around cells are '"},
+		},
+		{"apostrophes.csv", "a,b\n'tis so,it's\n'x',y\n", job.Dataset{}, "a|b / 'tis so|it's / 'x'|y", nil},
+		{"cited.csv", "a,b\n'x',y\nu,v\nw,z\n", job.Dataset{}, "a|b / 'x'|y / u|v / w|z", nil},
+		{"bars.tsv", "a\tb\n|x\ty|\t\"z\n", job.Dataset{QuoteChar: "|"}, "a|b / x\ty|\"z", nil},
+		{"none.csv", "a,b\n\"x\"y,z\n", job.Dataset{QuoteChar: job.NoQuotes}, `a|b / "x"y|z`, nil},
+		{
 			"pandas.tsv", "a\tb\n\"5\"\" wide\nand tall\"\tx\n", job.Dataset{}, "a|b / 5\" wide\nand tall|x",
 			[]string{"quotes around cells are removed"},
 		},
@@ -68,6 +76,8 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 			[]string{`Windows-1252, which gives "café" in line 3`},
 		},
 		{"1251.csv", "a\n\xe4\xe0\n", job.Dataset{Encoding: "windows-1251"}, "a / да", nil},
+		{"latin.csv", "a\ncaf\xe9\x9d\n", job.Dataset{Encoding: "latin-1"}, "a / café\u009d", nil},
+		{"sig.csv", "\xef\xbb\xbfa\né\n", job.Dataset{Encoding: "utf_8_sig"}, "a / é", nil},
 		{"16.jsonl", "\xff\xfe{\x00\"\x00a\x00\"\x00:\x001\x00}\x00", job.Dataset{}, "a / 1", []string{"UTF-16"}},
 		{"unmarked.csv", "\x00a\x00\n\xff\xfd", job.Dataset{}, "a / \uFFFD", []string{"UTF-16"}},
 
@@ -102,12 +112,40 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 			"moods.txt", "text;mood\n" + five("so, so;joy\n"), job.Dataset{Type: "text"}, "text|mood" + five(" / so, so|joy"),
 			[]string{"semicolons"},
 		},
+		{
+			"at.txt", five("ask @me@up\nit fell@down\n"), job.Dataset{}, "text|label" + five(" / ask @me|up / it fell|down"),
+			[]string{`a label at its end, separated by "@"`},
+		},
+		{
+			"q.label", five("NUM:date When is it ?\nHUM:ind Who is it ?\n"), job.Dataset{},
+			"text|label" + five(" / When is it ?|NUM:date / Who is it ?|HUM:ind"), []string{"a label at its start"},
+		},
+		{
+			"fasttext.txt", five("__label__a __label__b so so\n__label__a it is\n"), job.Dataset{},
+			"text|label" + five(" / so so|a|b / it is|a"), []string{"a label at its start"},
+		},
+		{"last.txt", "it is so good\n", job.Dataset{LabelPosition: job.LabelAtEnd}, "text|label / it is so|good", nil},
+		{"questions.txt", five("Who is it?\nWhen is it?\n"), job.Dataset{}, "text / " + five("Who is it?\nWhen is it?\n"), nil},
+		{"play.txt", five("ANN: Go on\nBOB: I will\n"), job.Dataset{}, "text / " + five("ANN: Go on\nBOB: I will\n"), nil},
+		{"mails.txt", five("ann@home\nbob@work\n"), job.Dataset{}, "text / " + five("ann@home\nbob@work\n"), nil},
 		{"prose.txt", five("Yes, she said.\n"), job.Dataset{}, "text / " + five("Yes, she said.\n"), nil},
 		{"code", five("\tx++;\n"), job.Dataset{}, "text / " + five("\tx++;\n"), nil},
 		{"said.txt", five("a\tb\n"), job.Dataset{DsType: "text"}, "text / " + five("a\tb\n"), nil},
 		{"typed.txt", five("a\tb\n"), job.Dataset{Type: "completion"}, "text / " + five("a\tb\n"), nil},
 
 		{"order.jsonl", `{"z":1,"a":NaN,"z":2}` + "\n" + `{"m":3,"z":4}`, job.Dataset{}, "z|a|m / 2| / 3|4", nil},
+		{"key.json", "{\n\"v\": 1,\n\"rows\": [{\"z\":1,\"a\":2}]\n}", job.Dataset{}, "z|a / 1|2", []string{`under the key "rows"`}},
+		{"deep.json", `{"result":{"items":[{"a":1}]}}`, job.Dataset{}, "a / 1", []string{`under the key "result.items"`}},
+		{"splits.json", `{"train":[{"a":1}],"test":[{"a":2}]}`, job.Dataset{Field: "test"}, "a / 2", nil},
+		{"one.json", "{\n\"a\": 1\n}", job.Dataset{}, "a / 1", nil},
+		{"chat.json", `{"id":1,"messages":[{"role":"user","content":"x"}]}`, job.Dataset{}, "id|messages / 1|", nil},
+		{
+			"squad.json", `{"data":[{"title":"t","paragraphs":[{"qas":[{"question":"q","answers":[{"text":"a"},{"text":"b"}]},` +
+				`{"question":"r","answers":[]}],"context":"c"},{"context":"d","qas":[{"question":"s","answers":[{"text":"e"}]}]}]}]}`,
+			job.Dataset{}, "title|context|question|answer / t|c|q|a / t|c|r| / t|d|s|e",
+			[]string{"under the key", `each item of "qas"`, "the first of the"},
+		},
+		{"parts.jsonl", `{"id":1,"paragraphs":[{"text":"a"},{"text":"b"}]}`, job.Dataset{}, "id|paragraphs / 1|", nil},
 		{"order.json", `[{"z":1,"a":2}]`, job.Dataset{}, "z|a / 1|2", nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -168,10 +206,13 @@ func TestEveryDialectGivesTheSameCells(t *testing.T) {
 
 func TestKeysAboutFilesAreChecked(t *testing.T) {
 	for want, d := range map[string]job.Dataset{
-		"x.csv: sheet has no effect":         {Sheet: "one"},
-		`x.csv: encoding "latin" is unknown`: {Encoding: "latin"},
-		`x.csv: delimiter "\"": expected`:    {Delimiter: `"`},
-		"x.csv: header has no effect":        {Header: new(true), DsType: "text"},
+		"x.csv: sheet has no effect":              {Sheet: "one"},
+		`x.csv: encoding "latin" is unknown`:      {Encoding: "latin"},
+		`x.csv: delimiter "\"": expected`:         {Delimiter: `"`},
+		"x.csv: field has no effect":              {Field: "data"},
+		"x.csv: label_position has no effect":     {LabelPosition: job.LabelAtEnd},
+		`x.csv: quotechar "," with the delimiter`: {QuoteChar: ","},
+		"x.csv: header has no effect":             {Header: new(true), DsType: "text"},
 	} {
 		d.Path = file(t, "x.csv", "a,b\n1,2\n")
 		if _, errs := readRecords(t, d); len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), want) {

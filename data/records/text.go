@@ -28,13 +28,15 @@ type textReader struct {
 	end         bool
 }
 
-// newTextOrTable reads a file whose name says little. It is a table if it looks like one, unless the recipe says that
-// it is text, or wants plain texts from a field that the table lacks.
+// newTextOrTable reads a file whose name says little. It is a table if it looks like one or its lines have labels, unless the
+// recipe says that it is text, or wants plain texts from a field that the table lacks.
 func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
+	if err := checkNoField(f.Name, d); err != nil {
+		return nil, err
+	}
 	start, _ := r.Peek(bufferSize)
-	asTable := d
-	asTable.Delimiter = cmp.Or(d.Delimiter, tableDelimiter(withNewlines(string(start))))
-	if d.DsType != "" || asTable.Delimiter == "" {
+	readTable := findTable(withNewlines(string(start)), d)
+	if readTable == nil {
 		return newText(f, r, d)
 	}
 	var text strings.Builder
@@ -42,8 +44,7 @@ func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) 
 		return nil, err
 	}
 	before := len(f.Notes)
-	f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(asTable.Delimiter))
-	t, err := newDelimited(f, withNewlines(text.String()), asTable)
+	t, err := readTable(f, withNewlines(text.String()), d)
 	if isPlain(d.Type) && (err != nil || !slices.Contains(t.columns, cmp.Or(d.FieldText, "text"))) {
 		f.Notes = f.Notes[:before]
 		return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
@@ -51,12 +52,28 @@ func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) 
 	return t, err
 }
 
+// findTable returns the function that reads a text with this start as a table, or nil if it is none.
+func findTable(start string, d job.Dataset) func(*File, string, job.Dataset) (*table, error) {
+	delimiter := cmp.Or(d.Delimiter, tableDelimiter(start))
+	if d.LabelPosition == "" && d.DsType == "" && delimiter != "" {
+		return func(f *File, text string, d job.Dataset) (*table, error) {
+			f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(delimiter))
+			d.Delimiter = delimiter
+			return newDelimited(f, text, d)
+		}
+	}
+	if layout, ok := findLineLayout(start, d); ok {
+		return layout.table
+	}
+	return nil
+}
+
 func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
 
 func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if d.Type != "" && !isPlain(d.Type) {
-		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, or a file in another format (ds_type)",
-			f.Name, d.Type)
+		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, a table's delimiter, "+
+			"label_position for lines with labels, or a file in another format (ds_type)", f.Name, d.Type)
 	}
 	f.plainText = true
 	return &textReader{name: f.Name, field: cmp.Or(d.FieldText, "text"), r: r}, checkKeys(f.Name, "text", "encoding", d)

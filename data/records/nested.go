@@ -1,0 +1,100 @@
+package records
+
+import (
+	"fmt"
+	"slices"
+
+	"carillon/internal/jinja"
+)
+
+// nestings are the known layouts in which an object holds several examples. Other lists stay in their field, because they may be
+// the parts of one example.
+var nestings = []struct {
+	path []string // the keys of the lists that lead to an example
+	has  string   // a key of each example
+}{
+	{[]string{"paragraphs", "qas"}, "question"}, // SQuAD
+	{[]string{"qas"}, "question"},               // its paragraphs alone
+	{[]string{"instances"}, "output"},           // Self-Instruct
+}
+
+// unnester makes a record of each example in a record with one of the nestings.
+type unnester struct {
+	rowReader
+	waiting []Record
+}
+
+func (u *unnester) next() (Record, error) {
+	if len(u.waiting) == 0 {
+		r, err := u.rowReader.next()
+		if err != nil {
+			return r, err
+		}
+		if u.waiting = unnest(r); u.waiting == nil {
+			return r, nil
+		}
+	}
+	r := u.waiting[0]
+	u.waiting = u.waiting[1:]
+	return r, nil
+}
+
+// unnest returns the examples in a record, or nil if it has none of the nestings.
+func unnest(r Record) (all []Record) {
+	for _, n := range nestings {
+		if r.Fields[n.path[0]] == nil {
+			continue
+		}
+		examples, ok := leaves(r.object(), n.path)
+		if !ok || len(examples) == 0 || examples[0].Map()[n.has] == nil {
+			continue
+		}
+		list := n.path[len(n.path)-1]
+		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
+		for i, example := range examples {
+			one := recordOf(withFirstAnswer(r.File, example), fmt.Sprintf("%s, item %d of %q", r.From, i+1, list))
+			one.File = r.File
+			all = append(all, one)
+		}
+		return all
+	}
+	return nil
+}
+
+// leaves returns the objects at the end of a path of lists, each after the other fields of the objects around it. ok is
+// false if the path leads through anything else.
+func leaves(object jinja.Dict, path []string) (all []jinja.Dict, ok bool) {
+	if len(path) == 0 {
+		return []jinja.Dict{object}, true
+	}
+	items, isList := object.Map()[path[0]].([]any)
+	around := slices.DeleteFunc(slices.Clone(object), func(p jinja.Pair) bool { return p.Key == path[0] })
+	for _, item := range items {
+		inner, isObject := item.(jinja.Dict)
+		below, ok := leaves(slices.Concat(around, inner), path[1:])
+		if !isObject || !ok {
+			return nil, false
+		}
+		all = append(all, below...)
+	}
+	return all, isList
+}
+
+// withFirstAnswer replaces SQuAD's answers, which are alternatives, by the text of the first. Without any it is null.
+func withFirstAnswer(f *File, example jinja.Dict) jinja.Dict {
+	for i, pair := range example {
+		answers, isList := pair.Value.([]any)
+		if pair.Key != "answers" || !isList {
+			continue
+		}
+		f.note(`the column "answer" has the text of the first of the "answers"`)
+		example[i] = jinja.Pair{Key: "answer"}
+		if len(answers) > 0 {
+			example[i].Value = answers[0]
+		}
+		if span, isObject := example[i].Value.(jinja.Dict); isObject {
+			example[i].Value = span.Map()["text"]
+		}
+	}
+	return example
+}
