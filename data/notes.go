@@ -41,6 +41,7 @@ type tally struct {
 	files                      []records.Record // the first record of each file
 	firstIncomplete, firstForm string
 	unit                       string // of the first number in another form
+	withoutLabels              int    // records of multi_label that lack the field of the labels
 	otherForms                 int    // numbers with a decimal comma or thousands separators
 }
 
@@ -61,6 +62,13 @@ func (t *tally) seeNumber(x schema.Example, field string) {
 	if t.otherForms == 1 {
 		t.unit = x.Record.Unit(field)
 		t.firstForm = fmt.Sprintf("%s: %q is %s", x.From, text, strconv.FormatFloat(x.Value, 'f', -1, 64))
+	}
+}
+
+// seeLabels counts a record that has no labels because it lacks their field.
+func (t *tally) seeLabels(x schema.Example, field string) {
+	if _, has := records.LookUp(x.Record.Fields, field); !has && x.Type == schema.TypeMultiLabel && len(x.Labels)+len(x.Absent) == 0 {
+		t.withoutLabels++
 	}
 }
 
@@ -111,6 +119,7 @@ func (c *collector) finish() error {
 	}
 	s.Notes = slices.DeleteFunc(append(records.Notes(c.files),
 		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
+		countedIfAny(c.withoutLabels, "record", fmt.Sprintf("without the field %q read as having no labels", s.FieldLabel)),
 		countedIfAny(c.otherForms, "number", form+"; the first: "+c.firstForm),
 	), func(note string) bool { return note == "" })
 	return nil

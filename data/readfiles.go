@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +41,8 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 		err = c.handleRowError(r.Record, r.err)
 	}
 	c.warnOfLostClasses(all, selected)
-	err = cmp.Or(err, c.texts.Err())
+	badRow := c.checkBadRows(len(selected))
+	err = cmp.Or(err, c.texts.Err(), badRow)
 	if err == nil {
 		err = c.finish()
 	}
@@ -50,6 +52,7 @@ func readFiles(ctx context.Context, d job.Dataset, spec job.Spec, o guess.Option
 // collector turns the records of one dataset into examples.
 type collector struct {
 	skipBadRows bool // count bad records and continue
+	firstBad    error
 	schema      schema.Schema
 	splitBy     *guess.Column // nil: the recipe names none
 	examples    []schema.Example
@@ -64,12 +67,22 @@ type recordOrError struct {
 	err error
 }
 
-// read returns all records. It stops at a bad one that would end the job anyway.
+// read returns all records. It stops soon after a bad one that ends the job anyway.
 func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
-	takesAll := d.Limit == 0 && d.Split == ""
+	const lookAhead = 1000 // enough records to tell whether most are bad
+	endsAtBadRow := d.Limit == 0 && d.Split == "" && !c.skipBadRows
+	end := math.MaxInt
 	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if _, isBadRecord := errors.AsType[*records.Error](err); err != nil && (!isBadRecord || takesAll && !c.skipBadRows) {
+		if err != nil && endsAtBadRow {
+			end = min(end, len(all)+lookAhead)
+			if err := c.handleRowError(r, err); err != nil {
+				return nil, cmp.Or(c.firstBad, err)
+			}
+		} else if err != nil && !errors.As(err, new(*records.Error)) {
 			return nil, err
+		}
+		if len(all) == end {
+			break
 		}
 		c.seeFile(r)
 		spillValue(&c.texts, r.Fields)
@@ -81,7 +94,7 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 			env.Progress("reading "+d.Path, len(all), 0)
 		}
 	}
-	return all, nil
+	return all, c.checkBadRows(len(all))
 }
 
 // findSchema decides what the columns mean. labels are the recipe's.
@@ -123,22 +136,22 @@ func (c *collector) addExample(r records.Record) error {
 	if err == nil && c.splitBy != nil {
 		x.Group, err = groupOf(r, c.splitBy)
 	}
-	if bad, ok := errors.AsType[*records.Error](err); ok {
-		bad.Err = fmt.Errorf("%w (on_bad_row: skip leaves such records out)", bad.Err)
+	if err != nil {
 		return err
 	}
 	c.seeNumber(x, c.source.FieldLabel)
+	c.seeLabels(x, c.source.FieldLabel)
 	c.examples = append(c.examples, spillExample(&c.texts, x))
 	return nil
 }
 
-// handleRowError counts the error of a bad record and returns nil, if such records are
-// skipped. It returns all other errors.
+// handleRowError counts the error of a bad record and returns nil. It returns all other errors.
 func (c *collector) handleRowError(r records.Record, err error) error {
 	var rowErr *records.Error
-	if !c.skipBadRows || !errors.As(err, &rowErr) {
+	if !errors.As(err, &rowErr) {
 		return err
 	}
+	c.firstBad = cmp.Or(c.firstBad, err)
 	r.From = rowErr.From
 	c.source.BadRows++
 	c.source.Skipped = append(c.source.Skipped, r)
@@ -146,6 +159,21 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 		c.source.BadRowErrors = append(c.source.BadRowErrors, err.Error())
 	}
 	return nil
+}
+
+// checkBadRows returns the error of the first bad record among n, unless such records are skipped. It advises that only if at least
+// half would remain: otherwise the file is probably misread.
+func (c *collector) checkBadRows(n int) error {
+	switch {
+	case c.firstBad == nil || c.skipBadRows:
+		return nil
+	case 2*c.source.BadRows <= n:
+		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out)", c.firstBad)
+		return &job.Fixable{Err: err, Changes: []string{"on_bad_row=skip"}}
+	case n == 1:
+		return c.firstBad
+	}
+	return fmt.Errorf("%w (%d of %d records are bad)", c.firstBad, c.source.BadRows, n)
 }
 
 // groupOf returns a record's value in the column of split_by, whatever its case. A date is written so that a later one sorts after it.

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -130,5 +131,35 @@ func TestReadProgress(t *testing.T) {
 		"splitting off the validation set 0/0", "looking for overlap with the validation examples 0/0"}
 	if err != nil || !slices.Equal(reported, want) {
 		t.Errorf("progress %q, err = %v; want %q", reported, err, want)
+	}
+}
+
+func TestLimitOfASortedFile(t *testing.T) {
+	var lines strings.Builder
+	for i := range 400 {
+		fmt.Fprintf(&lines, "{\"text\":\"text %d\",\"label\":\"class %d\"}\n", i, i/100)
+	}
+	path := file(t, "x.jsonl", lines.String())
+	for want, d := range map[string]job.Dataset{
+		"": {Path: path, Limit: 40},
+		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
+	} {
+		examples, report, err := readAll(t.Context(), job.Spec{Datasets: []job.Dataset{d}}, guess.Encoder, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(report.Sources[0].Reading.Warnings, "; "); len(examples) != 40 || got != want {
+			t.Errorf("split %q: %d examples, warnings %q; want 40 and %q", d.Split, len(examples), got, want)
+		}
+	}
+}
+
+func TestAdviceNamesItsDataset(t *testing.T) {
+	path := file(t, "x.json", `{"train":[{"text":"a"}],"test":[{"text":"b"}]}`)
+	spec := job.Spec{Datasets: []job.Dataset{{Path: path, Field: "train"}}, TestDatasets: []job.Dataset{{Path: path}}}
+	_, _, err := readAll(t.Context(), spec, guess.Decoder, nil)
+	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
+	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {
+		t.Errorf("err = %#v; want the changes %q", fixable, want)
 	}
 }

@@ -195,8 +195,8 @@ func TestClassesAndNumbers(t *testing.T) {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
 	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
-		!strings.Contains(err.Error(), "x.csv:8: no token to train on") {
-		t.Errorf("err = %v; want one about no token to train on", err)
+		!strings.Contains(err.Error(), "x.csv:8: the text has no token") {
+		t.Errorf("err = %v; want one about the text has no token", err)
 	}
 }
 

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"errors"
 	"fmt"
 
 	"carillon/data/schema"
@@ -19,8 +18,8 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 	if out.outcome == dropped {
 		return out, err
 	}
-	if len(texts.a)+len(texts.b) == 0 {
-		return t.skipOrFail(x, errors.New("no token to train on: the text is empty"))
+	if len(texts.a)+len(texts.b) == 0 { // like a blank text: the tokenizer removes all its characters
+		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: the text has no token", x.From)}, nil
 	}
 	tokens, starts := texts.wrap(t.spec.SequenceLen, t.spec.TruncationSide)
 	out.rows = []shard.Example{{Tokens: tokens, Starts: starts, Labels: labels}}

@@ -19,8 +19,10 @@ type Column struct {
 	Role Role   `json:"role"`
 	Note string `json:"note,omitempty"`
 
-	hints hint
+	hints       hint
+	nearlyEmpty bool // it has values, but too few to be chosen or offered as the output
 
+	present int            // records with the field
 	filled  int            // records with a value
 	strings int            // values that are strings
 	lists   int            // values that are lists, also in a string
@@ -77,11 +79,17 @@ func profile(all []records.Record) (list columns) {
 	list.findRepeatedTexts()
 	list.findTagsOfTexts(all)
 	list.findFlags(len(all))
+	for _, c := range list {
+		if c.nearlyEmpty = c.filled > 0 && float64(c.filled) < (1-mostly)*float64(len(all)); c.nearlyEmpty {
+			c.Note = "nearly empty"
+		}
+	}
 	return list
 }
 
 // add counts the value of a record.
 func (c *Column) add(value any, r records.Record, row int) {
+	c.present++
 	if records.Missing(value) {
 		return
 	}

@@ -25,6 +25,15 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
 	}
+	if read.Type == schema.TypeAlpaca && t.Base == ChatModel {
+		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
+			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
+	}
+	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
+	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != read.Output {
+		warnings = append(warnings,
+			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
+	}
 	if named, _ := given.Named(); named == nil && read.Input != nil {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
 			warnings = append(warnings,

@@ -8,7 +8,7 @@
 //
 // # Failure
 //
-// If neither contents nor names decide, the error is an *Undecided with each possible reading.
+// If neither contents nor names decide, the error is an *Undecided with each reading that works.
 //
 // # Who decides
 //
@@ -70,7 +70,7 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 		return r, err
 	}
 	if r.Dataset, r.Guessed, err = t.completeLike(d); err != nil {
-		return r, err
+		return r, t.withWorkingReadings(d, err)
 	}
 	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
 		return r, err
@@ -147,6 +147,9 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	if typ == "" {
 		return "", err
 	}
+	if typ == schema.TypeAlpaca && t.Base == ChatModel { // it will be asked through its chat template
+		typ = schema.TypeInstruction
+	}
 	d.Type = typ
 	s, _ := schema.New(d, t.records) // it fits
 	output := t.column(s.Output())
@@ -160,7 +163,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 // checkNoLabel returns an error if a known format leaves out a label. That may mark the answers that are bad.
 func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	for _, c := range t.columns {
-		if c.isTarget() && c.says(label) && !t.isReserved(c) && c.Name != s.Output() {
+		if c.isTarget() && c.says(label) && !c.nearlyEmpty && !t.isReserved(c) && c.Name != s.Output() {
 			why := fmt.Sprintf("the records are of type %s, which would ignore the column %q", d.Type, c.Name)
 			return t.undecided(why, job.Dataset{Type: d.Type}, job.Dataset{Output: c.Name})
 		}
@@ -212,6 +215,8 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		return typ, nil
 	case output == "" && t.Base == Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
 		return "", fmt.Errorf("split_by: %s; it is the only column to predict: expected a column of groups or dates", t.SplitBy)
+	case output == "" && t.Base == Encoder && len(t.columns) == 1:
+		return "", fmt.Errorf("%w; if the lines have labels, set delimiter or label_position", errNothingToPredict)
 	case output == "" && t.Base == Encoder:
 		return "", errNothingToPredict
 	case output == "":

@@ -44,6 +44,14 @@ func TestKinds(t *testing.T) {
 		{"x", cycle("1", "2", "3", "4", "other"), Class},
 		{"x", cycle("['a', 'b']", "['a']", "[]"), Labels},
 		{"x", func(i int) string { return fmt.Sprintf("%d,5", i) }, Number},
+		{"x", cycle("1", "2", "3", "4", "20", "27", "8", "8,20", "1,2", "2,3", "4,27"), Labels},
+		{"x", cycle("0", "7", "14", "21", "3", "0,2", "7,10", "7,11", "14,16"), Labels},
+		{"x", cycle("10", "17", "14", "21", "30", "10,2", "17,1", "17,75", "14,6"), Number},
+		{"x", cycle("1,2,3", "2,3", "3", "1"), Labels},
+		{"x", cycle("1", "2", "3", "1|2"), Labels},
+		{"x", cycle("1", "2", "3", "4", "5", "3,5", "4,5"), Number},
+		{"x", cycle("1", "2", "3", "4", "5", "6", "1,2", "2,3", "3,3", "1,4", "1,5"), Number},
+		{"x", cycle("200", "300", "400", "500", "600", "1,200", "1,300", "2,400", "2,500"), Number},
 		{"x", func(i int) string { return map[bool]string{true: "2.5", false: fmt.Sprint(i % 3)}[i == 1099] }, Number},
 		{"x", func(i int) string { return fmt.Sprint(i + 1) }, ID},
 		{"price", func(i int) string { return fmt.Sprint(i + 1) }, Number},
@@ -128,6 +136,7 @@ func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
 		"text:long label:int2":                                "",
 		"text:long label:int2 third:letters":                  "",
+		"text:long label:int2 notes:messages":                 `the nested lists in ["notes"] are not used`,
 		"text:long score:stars":                               "to predict them as numbers, set type: regression",
 		"question:long best_answer:long topic:class3":         `the texts in ["best_answer"] are not used`,
 		"name:short author:name description:long price:price": `the texts in ["name"] are not used`,
@@ -137,6 +146,33 @@ func TestDoubts(t *testing.T) {
 		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: Encoder})
 		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %v, warnings %q; want %q", layout, err, got, want)
+		}
+	}
+}
+
+func TestNearlyEmptyColumnIsNoOutput(t *testing.T) {
+	table := func(header string) []records.Record {
+		return recordsOf(t, "t.csv", csvOf(header, 200, func(i int) string {
+			return fmt.Sprintf("this is what the guest number %d has said,%s,%s", i, className(i%3), map[int]string{0: "a", 1: "b"}[i%50])
+		}))
+	}
+	if got := summary(Read(job.Dataset{}, table("text,mood,mood_gold"), Options{})); got != "classification text -> mood" {
+		t.Errorf("%s, want the full column as the output", got)
+	}
+	all := table("text,author,label")
+	if got := summary(Read(job.Dataset{}, all, Options{})); !strings.Contains(got, `"label" has a value in only 8 of 200 records`) {
+		t.Errorf("%s, want an error about the label", got)
+	}
+	if got := summary(Read(job.Dataset{Output: "label"}, all, Options{})); got != "classification text -> label" {
+		t.Errorf("%s, want the output that is named", got)
+	}
+}
+
+func TestAlpacaPromptForAChatModelIsDoubted(t *testing.T) {
+	all := madeUp(t, "instruction:long output:long", 20, 1)
+	for base, want := range map[Base]int{Decoder: 0, ChatModel: 1} {
+		if r, err := Read(job.Dataset{Type: schema.TypeAlpaca}, all, Options{Base: base}); err != nil || len(r.Warnings) != want {
+			t.Errorf("base %d: %v, warnings %q; want %d", base, err, r.Warnings, want)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 // findInputs returns the columns that the model reads.
 func (t *table) findInputs(typ, output string) ([]string, error) {
 	free := t.free(schema.OutputColumns(output, t.records)...)
-	texts := free.texts()
+	texts := free.texts().prefer(func(c *Column) bool { return 2*c.present > len(t.records) }) // a record without it would be bad
 	if typ == schema.TypeTokenCls {
 		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(said(text))
 	}

@@ -53,6 +53,8 @@ func (c *Column) kind() Kind {
 		return c.kindOfStrings()
 	case c.findDates():
 		return Date
+	case c.hasLabelNumbers():
+		return Labels
 	case float64(c.numbers) >= mostly*float64(c.filled):
 		return c.kindOfNumbers()
 	case c.hasPlaceholders() && c.kindOfNumbers() == Number:

@@ -56,7 +56,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if d.Type == schema.TypeText || d.Type == "completion" || t.RecordType == schema.TypeText {
 		return "", nil
 	}
-	free := t.free(inputs...)
+	free := t.free(inputs...).where(func(c *Column) bool { return !c.nearlyEmpty })
 	typ := cmp.Or(d.Type, t.RecordType)
 	targets, answers := t.targets(free, typ), t.answers(free, typ, inputs)
 	if d.FieldText != "" { // no type with an answer has this key
@@ -73,7 +73,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	case len(targets) == 0 || t.Task.Output() == job.NextTokens:
 	case typ == "" && t.Base != Encoder && !t.isClear(targets[0], answers):
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
-	case typ == "" && t.Base == Encoder && targets[0].hints == 0 && targets[0].Kind != Labels &&
+	case typ == "" && t.Base == Encoder && !targets[0].says(label|target|answer|entities) && targets[0].Kind != Labels &&
 		slices.ContainsFunc(free.texts(), said(answer)):
 		return "", t.undecided("the records seem to have a text to generate, which an encoder cannot do; "+
 			"use a generative model, or predict another column", outputs(targets)...)
@@ -88,13 +88,25 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return "", t.askWhatToLearn(answers, free)
 	case slices.Contains(slices.Collect(maps.Values(typeByKind)), typ) && len(free) > 1:
 		return "", t.undecided("no column has the values that type "+typ+" predicts",
-			outputs(free.where(func(c *Column) bool { return c.Kind != LongText }))...)
+			outputs(free.where(func(c *Column) bool { return c.Kind != LongText && c.Kind != Empty }))...)
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == EncoderDecoder:
 		return "", errors.New("the base model is an encoder-decoder: expected records with a source text and a target text")
 	}
-	return "", nil
+	return "", t.checkNoSparseLabel()
+}
+
+// checkNoSparseLabel returns an error if a column is called the label, but is nearly empty. That is not a reason to train for
+// another task.
+func (t *table) checkNoSparseLabel() error {
+	for _, c := range t.free() {
+		if c.nearlyEmpty && c.says(label) {
+			return fmt.Errorf("column %q has a value in only %d of %d records: name it as the output to train on these, or set type",
+				c.Name, c.filled, len(t.records))
+		}
+	}
+	return nil
 }
 
 // checkTemplate returns an error for a template that has the answer, as those of other trainers do.

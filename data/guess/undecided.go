@@ -1,10 +1,14 @@
 package guess
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/job"
 )
 
@@ -20,6 +24,57 @@ const maxReadings = 12
 
 func (t *table) undecided(why string, readings ...job.Dataset) error {
 	return &Undecided{why, t.columns, readings[:min(len(readings), maxReadings)]}
+}
+
+// withWorkingReadings tries the readings of an *Undecided, so that it offers only those that give examples. It returns other
+// errors as they are.
+func (t *table) withWorkingReadings(d job.Dataset, err error) error {
+	u, ok := errors.AsType[*Undecided](err)
+	if !ok {
+		return err
+	}
+	var working []job.Dataset
+	for _, reading := range u.Readings {
+		working = append(working, t.try(d, reading)...)
+	}
+	if working == nil {
+		return fmt.Errorf("%s:\n%s", u.Why, Table(u.Columns))
+	}
+	return t.undecided(u.Why, working...)
+}
+
+// try returns a reading if it gives examples. If it leaves the input open, it returns one for each input that does.
+func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
+	complete, _, err := t.completeLike(withKeys(d, reading))
+	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {
+		for _, next := range u.Readings {
+			if next.Input != nil {
+				working = append(working, t.try(d, withKeys(reading, next))...)
+			}
+		}
+		return working
+	}
+	if err != nil {
+		return nil
+	}
+	s, err := schema.New(complete, t.records)
+	givesExample := func(r records.Record) bool {
+		_, err := s.Example(r)
+		return err == nil
+	}
+	if err != nil || !slices.ContainsFunc(t.records, givesExample) {
+		return nil
+	}
+	return []job.Dataset{reading}
+}
+
+// withKeys returns d with the keys that a reading sets.
+func withKeys(d, reading job.Dataset) job.Dataset {
+	d.Type, d.Output = cmp.Or(reading.Type, d.Type), cmp.Or(reading.Output, d.Output)
+	if reading.Input != nil {
+		d.Input = reading.Input
+	}
+	return d
 }
 
 func (u *Undecided) Error() string {

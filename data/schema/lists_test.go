@@ -64,7 +64,7 @@ func TestRecordsWithListsOfLabels(t *testing.T) {
 		{sets, `{"text":"x","labels":"b, a"}`, `[] ["a" "b"] []`},
 		{sets, `{"text":"x","labels":[0,1,1]} {"text":"x","labels":"[1.0,0.0,0.0]"}`, `[] ["0"] ["1" "2"]`},
 		{sets, `{"text":"x","labels":[1]} {"text":"x","labels":[0,1]}`, `[] ["0" "1"] []`},
-		{sets, `{"text":"x","labels":"a"} {"text":"x"}`, `x.jsonl:2: no field "labels"`},
+		{sets, `{"text":"x","labels":"a"} {"text":"x"}`, `[] [] []`},
 		{sets, `{"text":"x","labels":"NA"}`, `field "labels" is NA`},
 		{sets, `{"text":"x","labels":"a|b, c"} {"text":"x","labels":"b, c"}`, `[] ["b, c"] []`},
 		{sets, `{"text":"x","labels":"a"} {"text":"x","labels":"b"} {"text":"x","labels":"b a"}`, `[] ["a" "b"] []`},

@@ -117,8 +117,8 @@ func (p *rowParser) multiLabel(x *Example) {
 		x.Labels, x.Absent = p.flaggedLabels()
 		return
 	}
-	cell := p.cell(p.fields[keyLabel])
-	if strings.TrimSpace(records.Text(cell)) != "" { // an empty cell has no label, but NA marks a gap
+	cell, _ := records.LookUp(p.row.Fields, p.fields[keyLabel])
+	if strings.TrimSpace(records.Text(cell)) != "" { // a missing or empty field has no label, but NA marks a gap
 		cell = p.label()
 	}
 	var ok bool

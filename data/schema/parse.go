@@ -78,10 +78,11 @@ func (p *rowParser) expected(key string) string {
 	return "a string"
 }
 
-// text returns the text of a part that must not be empty.
+// text returns the text of a part that must not be empty. White space alone counts as empty, unless the model is to generate it.
 func (p *rowParser) text(key string) string {
 	text := p.textOrEmpty(key)
-	if text == "" {
+	isGenerated := p.typ == TypeText || slices.Contains(outputKeys, key)
+	if text == "" || !isGenerated && strings.TrimSpace(text) == "" {
 		p.lack("field %q is empty: expected text", p.fields[key])
 	}
 	return text

@@ -92,7 +92,7 @@ func (p *rowParser) filledTemplate() string {
 	text := p.template.Fill(func(column string) string {
 		value, ok := records.LookUp(p.row.Fields, column)
 		text, isText := templateText(value)
-		filled = filled || text != ""
+		filled = filled || strings.TrimSpace(text) != ""
 		if !ok {
 			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
 		} else if !isText {
