@@ -2,16 +2,13 @@ package cli
 
 import (
 	"encoding/json"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/data/guess"
 	"carillon/job"
 )
 
@@ -89,24 +86,4 @@ func (f columnFlags) changes(cmd *cobra.Command) ([]string, error) {
 		"datasets.template", string(d.Template), "datasets.limit", limit,
 		"split_by", f.splitBy, "baseline", f.baseline, "balance_by", f.balanceBy,
 	), err
-}
-
-// withCommands returns the text of an error that lists the possible interpretations of a table, with a command for each. command is
-// the one that has failed.
-func withCommands(err error, command []string) (text string, ok bool) {
-	u, ok := errors.AsType[*carillon.UndecidedError](err)
-	if !ok {
-		return "", false
-	}
-	lines := []string{strings.TrimSuffix(err.Error(), u.Error()) + u.Why + ":", guess.Table(u.Columns), "choose one:"}
-	for _, d := range u.Readings {
-		args := slices.Clone(command)
-		for _, key := range guess.Keys(d) {
-			if at := slices.Index(args, "--"+key[0]); at < 0 || !slices.Contains(args[at:], key[1]) {
-				args = append(args, "--"+key[0], key[1])
-			}
-		}
-		lines = append(lines, "  "+shellescape.QuoteCommand(args))
-	}
-	return strings.Join(lines, "\n"), true
 }

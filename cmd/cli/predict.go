@@ -26,6 +26,7 @@ type predictFlags struct {
 	options carillon.PredictOptions
 	columns columnFlags
 	data    carillon.Dataset
+	set     []string
 	out     string
 	json    bool
 }
@@ -58,6 +59,7 @@ that reaches the length limit is marked: with [cut], or in the field answer_cut.
 	f.thresholdFlag(cmd)
 	flags := cmd.Flags()
 	f.columns.addInputs(cmd)
+	flags.StringArrayVar(&f.set, "set", nil, "say how the file is read: `key=value`, as in datasets.encoding=latin-1; may be repeated")
 	flags.StringVar(&f.out, "out", "", "`file` for the result, .csv or .jsonl (default: standard output)")
 	flags.BoolVar(&f.json, "json", false, "print JSON lines, with the probability of every class")
 	flags.BoolVar(&f.options.Chat, "chat", false,
@@ -118,10 +120,22 @@ func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
 	if err == nil {
 		f.data, err = f.columns.dataset(cmd, path)
 	}
-	if err == nil && path == "" && (f.data.Input != nil || f.data.Template != "" || f.data.Limit > 0) {
-		return usage(cmd, "--input, --template and --limit are for a file")
+	switch {
+	case err != nil:
+		return err
+	case path == "" && (f.data.Input != nil || f.data.Template != "" || f.data.Limit > 0 || f.set != nil):
+		return usage(cmd, "--input, --template, --limit and --set are for a file")
+	case slices.ContainsFunc(f.set, func(change string) bool { return !strings.HasPrefix(change, "datasets.") }):
+		return usage(cmd, "--set: expected keys of the dataset, as in datasets.encoding=latin-1")
+	case f.set == nil:
+		return nil
 	}
-	return err
+	recipe, err := carillon.NewRecipe("", f.data).With(f.set...)
+	if err != nil {
+		return fmt.Errorf("--set %w", err)
+	}
+	f.data = recipe.Spec().Datasets[0]
+	return nil
 }
 
 // fileOf returns the file that the arguments name, or "" if they are texts.

@@ -99,10 +99,12 @@ func TestPreviewForT5(t *testing.T) {
 	}
 }
 
+const smallBERT = `{"model_type": "bert", "max_position_embeddings": 512, "vocab_size": 2000, "hidden_size": 16,
+"num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16}`
+
 // Pairs of texts are separated by BERT's special tokens.
 func TestPreviewForBERT(t *testing.T) {
-	base := fixtureBase(t, "bert-uncased", `{"model_type": "bert", "max_position_embeddings": 512, "vocab_size": 2000, "hidden_size": 16,
-"num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16}`)
+	base := fixtureBase(t, "bert-uncased", smallBERT)
 	s := shapes[slices.IndexFunc(shapes, func(s shapeOf) bool { return s.file == "classpairs.jsonl" })]
 	got := previewOf(t, recipeOf(t, base, s, ""), "-n", "1")
 	for _, want := range []string{`"entailment"`, "text 1\n[CLS]", "[SEP]\ntext 2\n", "[SEP]\n"} {

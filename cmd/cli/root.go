@@ -59,11 +59,7 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	case ctx.Err() != nil && errors.Is(err, syscall.EPIPE): // Ctrl-C has ended the reader of the output, too
 		return stoppedStatus
 	}
-	text, ok := withCommands(err, append([]string{cmd.Name()}, args...))
-	if !ok {
-		text = withHint(err)
-	}
-	fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), text)
+	fmt.Fprintf(stderr, "%s: %s\n", cmd.Name(), withCommands(err, cmd, args))
 	return 1
 }
 
