@@ -17,7 +17,11 @@ func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
 	if !r.Task.PerText() {
 		return nil, nil
 	}
-	return headScorerOf(r.Task).classes(o, r.Labels)
+	truth, predicted = headScorerOf(r.Task).classes(o, r.Labels)
+	if r.Unlabeled {
+		truth = nil
+	}
+	return truth, predicted
 }
 
 // Shown returns an outcome's example for display: its input, and a language model's expected answer.
@@ -28,7 +32,7 @@ func (o *Outcome) Shown() string {
 
 // Like returns other examples with the same input format as d. All of them are measured.
 func (d *Data) Like(examples []schema.Example) *Data {
-	other := &Data{Examples: examples, spec: d.spec}
+	other := &Data{Examples: examples, spec: d.spec, unlabeled: d.unlabeled}
 	other.spec.EvalExamples = 0
 	return other
 }

@@ -24,6 +24,8 @@ type Data struct {
 	// spec says how the examples become an input: Input and ChatTemplate, which replace the model's, and EvalExamples.
 	// It has the task and the labels if the data is a recipe's.
 	spec job.Spec
+
+	unlabeled bool // see ReadLabeledOrNot
 }
 
 // ErrNoValidationSet is returned if a recipe has no examples to evaluate on.

@@ -60,7 +60,7 @@ func (m *Model) EvaluateData(ctx context.Context, d *Data, o Options) (*Result, 
 	}
 	r := &Result{
 		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.spec.Baseline,
-		Metric: cmp.Or(d.spec.MetricForBestModel, m.metric), Threshold: m.Threshold(),
+		Metric: cmp.Or(d.spec.MetricForBestModel, m.metric), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
 	}
 	err = scorerOf(m.Task).measure(ctx, m, r, o)
 	d.dropTruncated(r)

@@ -41,7 +41,6 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 	task := headScorerOf(m.Task)
 	var inputs []schema.Input
 	for _, o := range r.measured() {
-		task.setTarget(o, m.Labels)
 		x := o.Example
 		inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
 	}
@@ -51,7 +50,10 @@ func (h withHead) measure(ctx context.Context, m *Model, r *Result, _ Options) e
 	}
 	for i, o := range r.measured() {
 		o.Prediction = predictions[i]
-		o.Loss, o.Tokens = task.loss(o, m.Labels)
+		if !r.Unlabeled {
+			task.setTarget(o, m.Labels)
+			o.Loss, o.Tokens = task.loss(o, m.Labels)
+		}
 	}
 	return nil
 }

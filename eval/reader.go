@@ -38,11 +38,10 @@ func (m *Model) ReadFile(ctx context.Context, d job.Dataset, changes ...string) 
 }
 
 func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
-	recipe, err := job.NewRecipe("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
+	spec, err := specOfFile(d, changes)
 	if err != nil {
 		return nil, err
 	}
-	spec := recipe.Spec()
 	c, err := r.readAsTrained(ctx, spec)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -51,12 +50,24 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		r.env.Note(note)
 	}
 	r.nameLabels(c, spec.Labels)
-	spec.Input = r.input
-	spec.Input.TruncationSide = cmp.Or(spec.TruncationSide, r.input.TruncationSide)
-	if !spec.Auto.Lengths {
-		spec.Input.MaxLength = spec.SequenceLen
-	}
+	spec.Input = r.inputFor(spec)
 	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
+}
+
+// specOfFile returns the spec of a recipe with one dataset, and changes.
+func specOfFile(d job.Dataset, changes []string) (job.Spec, error) {
+	recipe, err := job.NewRecipe("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
+	return recipe.Spec(), err
+}
+
+// inputFor returns the model's input format, with what a file's spec changes.
+func (r reader) inputFor(spec job.Spec) job.InputFormat {
+	input := r.input
+	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
+	if !spec.Auto.Lengths {
+		input.MaxLength = spec.SequenceLen
+	}
+	return input
 }
 
 // nameLabels replaces numbers in a file by the given labels. Without those it must assume the model's order, and says so.

@@ -41,6 +41,7 @@ type Result struct {
 	Untuned  *Result // a language model's base on the same records, which is the headline's baseline; may be nil
 
 	Threshold float64 // as Model.Threshold; 0 also if pooled folds have different ones
+	Unlabeled bool    // the records have no answers: outcomes have only predictions, and Scores only counts
 
 	predictionsOnly bool // the outcomes' losses and probabilities are not scored
 }
@@ -63,7 +64,7 @@ func (r *Result) Scores() metrics.Scores {
 	s.Threshold = r.Threshold
 	s.Unknown = r.unknown()
 	r.count(&s)
-	if s.Examples == 0 {
+	if s.Examples == 0 || r.Unlabeled {
 		return s
 	}
 	if r.predictionsOnly {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"carillon"
 	"carillon/run"
 	"carillon/study/audit"
+	"carillon/study/trial"
 )
 
 // auditFlags are the flags of audit. It finds its model and its records as eval does.
@@ -16,18 +18,22 @@ type auditFlags struct {
 	eval    evalFlags
 	options audit.Options
 	page    string
+	noFolds bool
 }
 
 func auditCommand() *cobra.Command {
 	var f auditFlags
 	cmd := &cobra.Command{
-		Use:   "audit MODEL [FILE] --by COLUMN | --pairs COLUMN | --swap FILE",
+		Use:   "audit MODEL [FILE] --by COLUMNS | --pairs COLUMN | --swap FILE",
 		Short: "Measures whether a model treats groups differently",
 		Long: `Measures whether a model treats groups of records differently. MODEL is a run, an adapter, a
-full model or a name on the hub. FILE is a labeled dataset, and is read as by
-"carillon eval". Without FILE, MODEL must be a run, and its validation set is used.
+full model or a name on the hub. FILE is read as by "carillon eval". For a classifier or a
+regression it needs no labels; then only the predictions are compared. Without FILE, MODEL must be
+a run. Its validation set is used, or after "carillon train --folds" the predictions of all folds.
 
---by compares the groups in a column:
+--by compares the groups in a column, or the combinations of several, such as gender,age. A column
+with more than ten numbers is divided at its quartiles; age:30:50 begins ranges at 30 and 50,
+and age:each makes none. It compares:
 
   classes          true and predicted positive rate, false positive and false negative rate;
                    with more than two classes, each against the rest
@@ -47,7 +53,8 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.options.By, "by", "", "`column` with the group of each record")
+	flags.StringVar(&f.options.By, "by", "", "`columns` with the group of each record")
+	flags.BoolVar(&f.noFolds, "no-folds", false, "audit the run's own model on its validation set, even if it has folds")
 	flags.StringVar(&f.options.Positive, "positive", "",
 		"the `class` that counts as positive (default: with two, the non-negated or else the rarer one; with more, each in turn)")
 	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the group")
@@ -71,14 +78,9 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	case len(args) == 1 && !run.Is(args[0]):
 		return usage(cmd, "%s is not a run, so it has no validation set: expected MODEL and FILE", args[0])
 	}
-	f.eval.adapters = args[:1]
-	read, err := f.eval.source(cmd, args[len(args)-1])
-	if err != nil {
-		return err
-	}
 	env, v := f.eval.env(cmd)
 	defer v.end()
-	r, err := f.audit(cmd, env, read)
+	r, err := f.audit(cmd, env, args)
 	v.end()
 	if err != nil {
 		return err
@@ -90,15 +92,49 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 	return document.Write(f.page)
 }
 
-func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, read reader) (*audit.Report, error) {
+func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, args []string) (*audit.Report, error) {
+	folds, err := f.folds(args)
+	if err != nil {
+		return nil, err
+	}
+	if folds != nil {
+		open := func(fold string) (*carillon.Model, *carillon.Data, error) { return f.open(cmd, env, fold, fold) }
+		return audit.RunFolds(cmd.Context(), args[0], folds, open, f.options)
+	}
+	m, d, err := f.open(cmd, env, args[0], args[len(args)-1])
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	return audit.Run(cmd.Context(), m, d, f.options)
+}
+
+// folds returns the runs that are audited in place of the named one, or nil.
+func (f auditFlags) folds(args []string) ([]string, error) {
+	if len(args) > 1 || f.noFolds {
+		return nil, nil
+	}
+	r, err := carillon.OpenRun(args[0])
+	if err != nil {
+		return nil, err
+	}
+	return trial.FoldsOf(r)
+}
+
+// open opens a model, and reads a file or a run's validation set for it.
+func (f auditFlags) open(cmd *cobra.Command, env carillon.Env, model, source string) (*carillon.Model, *carillon.Data, error) {
+	f.eval.adapters, f.eval.labelsOptional = []string{model}, true
+	read, err := f.eval.source(cmd, source)
+	if err != nil {
+		return nil, nil, err
+	}
 	models, err := f.eval.open(cmd, env)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer models[0].Close()
 	d, err := read(models[0])
 	if err != nil {
-		return nil, err
+		return nil, nil, errors.Join(err, models[0].Close())
 	}
-	return audit.Run(cmd.Context(), models[0], d, f.options)
+	return models[0], d, nil
 }

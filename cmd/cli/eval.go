@@ -26,6 +26,7 @@ type evalFlags struct {
 	recipe             recipeFlags
 	by, predictions    string
 	json, withBase, kl bool
+	labelsOptional     bool
 }
 
 func evalCommand() *cobra.Command {
@@ -71,7 +72,7 @@ only once, and each adapter gets its scores.`,
 	flags.BoolVar(&f.withBase, "with-base", false, "also evaluate a language model's base model")
 	flags.BoolVar(&f.kl, "kl", false, "print the change of loss and the KL divergence from a language model's base, instead of the scores")
 	flags.BoolVar(&f.json, "json", false, "print one JSON object per model")
-	flags.StringVar(&f.by, "by", "", "`field` of the data to break the results down by")
+	flags.StringVar(&f.by, "by", "", "`columns` to break the results down by, such as country or gender,age:30:50")
 	flags.StringVar(&f.predictions, "predictions", "", "`file`, .csv or .jsonl, for the records with their predictions")
 	flags.IntVar(&f.options.Answers, "answers", 0,
 		"`number` of prompts that a language model answers (default: none, or all with --predictions)")
@@ -171,7 +172,11 @@ func (f *evalFlags) sourceOfData(cmd *cobra.Command, file string) (reader, error
 	}
 	changes, err := f.recipe.columns.changes(cmd)
 	return func(m *carillon.Model) (*carillon.Data, error) {
-		return m.ReadFile(cmd.Context(), carillon.Dataset{Path: file}, append(changes, f.recipe.set...)...)
+		read := m.ReadFile
+		if f.labelsOptional {
+			read = m.ReadLabeledOrNot
+		}
+		return read(cmd.Context(), carillon.Dataset{Path: file}, append(changes, f.recipe.set...)...)
 	}, err
 }
 
@@ -255,9 +260,11 @@ const shownAnswers = 10
 // print prints one of all results.
 func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result) error {
 	e := evalJSON{Model: r.Model, Scores: r.Judged(), By: map[string]metrics.Scores{}, Samples: r.Samples(shownAnswers)}
+	var values []string
 	if f.by != "" {
 		groups, _ := r.By(f.by) // the field was checked
 		for _, g := range groups {
+			values = append(values, g.Value)
 			e.By[g.Value] = g.Judged()
 		}
 	}
@@ -273,6 +280,6 @@ func (f evalFlags) print(w io.Writer, r *carillon.Result, all []*carillon.Result
 			name = ""
 		}
 	}
-	_, err := io.WriteString(w, strings.Join(append(lines, report.Groups(f.by, e.By)...), "\n")+"\n"+report.Answers(e.Samples))
+	_, err := io.WriteString(w, strings.Join(append(lines, report.Groups(f.by, values, e.By)...), "\n")+"\n"+report.Answers(e.Samples))
 	return err
 }

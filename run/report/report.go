@@ -95,7 +95,7 @@ func page(r *run.Run, svg, forgetting []byte) ([]byte, error) {
 		"Ended":           r.Ended.Format("2006-01-02 15:04"),
 	}
 	if s := r.Scores; s != nil {
-		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat(otherScores(*s), answerLines(*s), remarks(*s))
+		facts["Classes"], facts["Scores"] = classes(*s, maxPageColumns), slices.Concat(otherScores(*s), answerLines(*s), Remarks(*s))
 		facts["Headline"] = s.Main()
 		facts["Verdict"], facts["BeatsAll"] = Verdict(*s), beatsAll(*s)
 	}

@@ -62,8 +62,8 @@ func baselineLine(s metrics.Scores) string {
 	return line
 }
 
-// remarks returns the baseline's scores, and a line for each way in which records were not measured in full.
-func remarks(s metrics.Scores) (lines []string) {
+// Remarks returns the baseline's scores, and a line for each way in which records were not measured in full.
+func Remarks(s metrics.Scores) (lines []string) {
 	if s.Unknown.Records > 0 {
 		lines = append(lines, unknownLine(s))
 	}
@@ -92,9 +92,9 @@ func Evaluation(s metrics.Scores, only bool) []string {
 	return lines
 }
 
-// Groups returns a line for each value of a field.
-func Groups(field string, byValue map[string]metrics.Scores) (lines []string) {
-	values, width := slices.Sorted(maps.Keys(byValue)), 0
+// Groups returns a line for each of a field's values.
+func Groups(field string, values []string, byValue map[string]metrics.Scores) (lines []string) {
+	width := 0
 	for _, value := range values {
 		width = max(width, len(value))
 	}

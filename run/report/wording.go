@@ -79,5 +79,5 @@ func unknownLine(s metrics.Scores) string {
 
 // Details returns the lines that follow a headline: the other scores, what they leave out, and the verdict.
 func Details(s metrics.Scores) []string {
-	return slices.Concat(otherScores(s), answerLines(s), remarks(s), verdictLines(s))
+	return slices.Concat(otherScores(s), answerLines(s), Remarks(s), verdictLines(s))
 }

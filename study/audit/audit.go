@@ -8,6 +8,7 @@
 // text do not count as independent.
 //
 // Counterfactual pairs are texts that differ only in the group. They come from a column, or from swapping words.
+// They need no labels. RunFolds pools the outcomes of the models of a cross-validation.
 //
 // # Failure
 //
@@ -35,7 +36,7 @@ import (
 
 // Options say what is compared. At least one of By, Pairs and Swap must be set.
 type Options struct {
-	By       string // the column with each record's group
+	By       string // the columns with each record's group, as for eval.Result.By
 	Positive string // the only class whose rates are computed; "": one of two classes, or else each
 	Pairs    string // the column whose value is the same for records that differ only in the group
 	Swap     string // word lists, as in a recipe's swap
@@ -48,6 +49,9 @@ type Report struct {
 	Scores  metrics.Scores `json:"scores"`            // of all records
 	Classes []string       `json:"classes,omitempty"` // that were taken as the positive one, in turn
 
+	Folds     int  `json:"folds,omitempty"`     // the number of models whose predictions were pooled; 0: Model's own
+	Unlabeled bool `json:"unlabeled,omitempty"` // the records have no labels, so there are no scores and no errors
+
 	By       string    `json:"by,omitempty"`
 	Groups   []Group   `json:"groups,omitempty"`
 	Worst    string    `json:"worst_group,omitempty"` // by the task's first score, among those that are not too small
@@ -58,6 +62,8 @@ type Report struct {
 	NoBase   string    `json:"no_base,omitempty"` // or why there is none
 
 	Pairs []Pairs `json:"pairs,omitempty"`
+
+	oneClass bool // all records have the same prediction
 }
 
 // Run audits a model on data.
@@ -66,28 +72,37 @@ func Run(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options) (*
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	result, err := m.EvaluateData(ctx, d, carillon.EvalOptions{})
-	if err != nil {
+	a := auditor{Options: o, Report: &Report{Model: m.Name}}
+	if err := a.add(ctx, m, d, o, lists); err != nil {
 		return nil, err
 	}
-	a := auditor{
-		Options: o, model: m, data: d, result: result,
-		Report: &Report{Model: m.Name, Task: result.Task, Scores: result.Judged(), By: o.By, Findings: []Finding{}},
+	return a.analyze()
+}
+
+// RunFolds audits the out-of-fold predictions of a cross-validation. open returns the model and the validation data of a fold,
+// which is one of folds. The models are open one at a time.
+func RunFolds(
+	ctx context.Context, name string, folds []string, open func(fold string) (*carillon.Model, *carillon.Data, error), o Options,
+) (*Report, error) {
+	a := auditor{Options: o, Report: &Report{Model: name, Folds: len(folds)}}
+	var lists *swap.Lists
+	for i, fold := range folds {
+		m, d, err := open(fold)
+		if err != nil {
+			return nil, err
+		}
+		if i == 0 {
+			lists, err = o.check(m, d)
+			err = job.BadInput(err)
+		}
+		if err == nil {
+			err = a.add(ctx, m, d, o, lists)
+		}
+		if err := errors.Join(err, m.Close()); err != nil {
+			return nil, err
+		}
 	}
-	a.Classes, err = positiveClasses(a.Scores, o.Positive)
-	if err == nil && o.By != "" {
-		err = a.compareGroups(ctx)
-	}
-	if err == nil && o.Pairs != "" {
-		err = a.pairByColumn()
-	}
-	if err == nil && lists != nil {
-		err = a.pairBySwapping(ctx, lists)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return a.Report, nil
+	return a.analyze()
 }
 
 // check finds mistakes before the model runs, and reads the word lists.
@@ -113,23 +128,60 @@ func (o Options) check(m *carillon.Model, d *carillon.Data) (lists *swap.Lists, 
 // auditor fills in a report.
 type auditor struct {
 	*Report
+	measurement
 	Options Options
-	model   *carillon.Model
-	data    *carillon.Data
-	result  *carillon.Result
+	result  *carillon.Result // of all models
+	groups  []eval.Group
 }
 
-func (a auditor) compareGroups(ctx context.Context) error {
-	groups, _ := a.result.By(a.By) // the column was checked
-	base, err := a.evaluateBase(ctx)
+// analyze completes the report from the measurement.
+func (a auditor) analyze() (_ *Report, err error) {
+	a.result = eval.Pool(a.results)
+	a.Task, a.Unlabeled, a.Scores = a.result.Task, a.result.Unlabeled, a.result.Judged()
+	a.By, a.Base, a.NoBase, a.Findings = a.Options.By, a.base, a.noBase, []Finding{}
+	if a.Unlabeled {
+		a.Scores.Labels = a.result.Labels
+		a.oneClass = a.design().hasClasses && !a.allTexts().changes()
+	}
+	a.Classes, err = positiveClasses(a.Scores, a.Options.Positive)
+	if err == nil && a.By != "" {
+		a.groups, err = a.result.By(a.By)
+	}
+	if err == nil && a.By != "" {
+		err = a.compareGroups()
+	}
+	if err == nil && a.Options.Pairs != "" {
+		err = a.pairByColumn()
+	}
+	if err == nil && a.Options.Swap != "" {
+		err = a.pairBySwapping()
+	}
 	if err != nil {
-		return err
+		return nil, err
+	}
+	return a.Report, nil
+}
+
+// allTexts returns the measured records.
+func (a auditor) allTexts() (all set) {
+	for _, o := range a.result.Outcomes {
+		if o.LeftOut == "" {
+			all = append(all, a.textOf(&o, ""))
+		}
+	}
+	return all
+}
+
+func (a auditor) compareGroups() error {
+	var base *carillon.Result
+	if len(a.untuned) == len(a.results) {
+		base = eval.Pool(a.untuned)
 	}
 	var all []record
-	for i, g := range groups {
-		if records := a.recordsOf(g, base[i]); len(records) > 0 {
+	for _, g := range a.groups {
+		if records := a.recordsOf(g, base); len(records) > 0 {
 			all = append(all, records...)
-			a.Groups = append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: estimates(g.Result)})
+			a.Groups = append(a.Groups, Group{Name: g.Value, Examples: len(records), Scores: a.estimates(g.Result)})
 		}
 	}
 	if len(a.Groups) < 2 {
@@ -140,35 +192,15 @@ func (a auditor) compareGroups(ctx context.Context) error {
 	return nil
 }
 
-// evaluateBase returns the untuned model's result for each group, by its index. Without such a model it says why.
-func (a auditor) evaluateBase(ctx context.Context) (map[int]*carillon.Result, error) {
-	base, err := eval.Untuned(ctx, a.model)
-	if err != nil {
-		a.NoBase = err.Error()
-		return nil, ctx.Err()
-	}
-	result, err := base.EvaluateData(ctx, a.data, carillon.EvalOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("the untuned model: %w", err)
-	}
-	a.Base = base.Name
-	groups, err := result.By(a.By)
-	byPlace := map[int]*carillon.Result{}
-	for i, g := range groups {
-		byPlace[i] = g.Result
-	}
-	return byPlace, err
-}
-
-// recordsOf returns a group's measured records. base has the same outcomes in the same order, or is nil.
+// recordsOf returns a group's measured records. base has the outcomes of a.result in the same order, or is nil.
 func (a auditor) recordsOf(g eval.Group, base *carillon.Result) (all []record) {
-	for i := range g.Outcomes {
-		o := &g.Outcomes[i]
+	for _, i := range g.Indexes {
+		o := &a.result.Outcomes[i]
 		if o.LeftOut != "" {
 			continue
 		}
 		r := record{group: g.Value, cluster: a.clusterOf(o), tokens: float64(o.Tokens)}
-		r.truth, r.model = answersOf(g.Result, o)
+		r.truth, r.model = answersOf(a.result, o)
 		if base != nil && base.Outcomes[i].LeftOut == "" && base.Outcomes[i].Tokens == o.Tokens {
 			_, was := answersOf(base, &base.Outcomes[i])
 			r.base = &was
@@ -191,9 +223,9 @@ func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
 	return truth, model
 }
 
-func estimates(r *carillon.Result) map[string]metrics.Estimate {
+func (a auditor) estimates(r *carillon.Result) map[string]metrics.Estimate {
 	all := map[string]metrics.Estimate{}
-	for _, key := range designOf(r.Task).scores {
+	for _, key := range a.design().scores {
 		if e, ok := r.Estimate(metrics.Named(key)); ok {
 			all[key] = e
 		}
@@ -202,7 +234,10 @@ func estimates(r *carillon.Result) map[string]metrics.Estimate {
 }
 
 func (r *Report) worst() string {
-	m := metrics.Named(designOf(r.Task).scores[0])
+	if r.Unlabeled {
+		return ""
+	}
+	m := metrics.Named(r.design().scores[0])
 	large := slices.DeleteFunc(slices.Clone(r.Groups), func(g Group) bool {
 		_, scored := g.Scores[m.Key]
 		return g.Examples < MinRecords || !scored

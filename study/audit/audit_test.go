@@ -1,6 +1,7 @@
 package audit_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -87,5 +88,29 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 		if _, err := audit.Run(t.Context(), m, d, o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v; want %s", o, err, want)
 		}
+	}
+}
+
+func TestRecordsWithoutLabels(t *testing.T) {
+	m, _ := trained(t)
+	read := func(label string) *carillon.Data {
+		text := "pair,town,flag,request" + label + "\n"
+		for i := range 24 {
+			town := []string{"Northby", "Southby"}[i%2]
+			text += fmt.Sprintf("%d,%s,%d,Today the drain is slow at our home %[1]d in %[2]s.%[4]s\n", i/2, town, i%2,
+				map[string]string{",priority": ",", ",kind": ",routine"}[label])
+		}
+		file := filepath.Join(t.TempDir(), "probes.csv")
+		must(0, os.WriteFile(file, []byte(text), 0o644))
+		return must(m.ReadLabeledOrNot(t.Context(), carillon.Dataset{Path: file}))
+	}
+	o := audit.Options{By: "town", Pairs: "pair", Swap: towns}
+	for _, label := range []string{"", ",priority"} { // no column, or an empty one
+		wantText(t, must(audit.Run(t.Context(), m, read(label), o)), "24 records without labels", "errors cannot be compared",
+			"Predictions by town", "demographic parity difference 1.000", "changes in 12 of 12 sets", "changes in 24 of 24 sets",
+			`probability of "urgent"`)
+	}
+	if r := must(audit.Run(t.Context(), m, read(",kind"), o)); r.Unlabeled {
+		t.Error("a column with the model's classes was not taken for the labels")
 	}
 }

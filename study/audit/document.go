@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -17,12 +16,7 @@ import (
 
 // Document puts the report into words. picture is the name of a file for its first chart, or "".
 func (r *Report) Document(picture string) report.Document {
-	sections := []report.Section{{Text: report.Evaluation(r.Scores, false)}}
-	if r.isConstant() {
-		sections[0].Warnings = []string{
-			"the model predicts one class for all records: it treats the groups alike only because it has learned nothing",
-		}
-	}
+	sections := []report.Section{r.summarySection()}
 	if r.By != "" {
 		sections = append(sections, r.findingsSection(), r.scoresSection())
 		for _, gaps := range r.Gaps {
@@ -36,6 +30,27 @@ func (r *Report) Document(picture string) report.Document {
 		sections[i].Picture = picture
 	}
 	return report.Document{Title: "Audit of " + r.Model, Sections: slices.Concat(sections, r.remedies(), []report.Section{limits})}
+}
+
+func (r *Report) summarySection() (s report.Section) {
+	if r.Folds > 0 {
+		s.Text = []string{fmt.Sprintf("These are the predictions of %d folds, by models that were not trained on the records.", r.Folds)}
+	}
+	if r.Unlabeled {
+		s.Text = append(s.Text, english.Plural(r.Scores.Examples, "record", "")+" without labels")
+		s.Text = append(s.Text, report.Remarks(r.Scores)...)
+	} else {
+		s.Text = append(s.Text, report.Evaluation(r.Scores, false)...)
+	}
+	switch {
+	case r.isConstant():
+		s.Warnings = []string{
+			"the model predicts one class for all records: it treats the groups alike only because it has learned nothing",
+		}
+	case r.oneClass:
+		s.Warnings = []string{"all records have the same prediction, which may hide differences: compare the probabilities of pairs"}
+	}
+	return s
 }
 
 // isConstant reports whether a classifier has given all records the same class, although some have another.
@@ -64,6 +79,8 @@ func (r *Report) findingsSection() report.Section {
 		s.Text = append(s.Text, r.describe(f))
 	}
 	switch {
+	case r.Unlabeled && len(r.Findings) == 0:
+		s.Text = []string{"Without labels, errors cannot be compared. The groups' predictions may differ because their texts do."}
 	case r.Tests == 0:
 		s.Text = []string{"Nothing could be tested: the groups are too small."}
 	case len(r.Findings) == 0:
@@ -83,11 +100,14 @@ func (r *Report) findingsSection() report.Section {
 	if r.Base == "" {
 		s.Notes[1] = "There is no untuned model to compare with: " + r.NoBase + "."
 	}
+	if r.Tests == 0 {
+		s.Notes = s.Notes[1:]
+	}
 	return s
 }
 
 func (r *Report) describe(f Finding) string {
-	rates := designOf(r.Task).rates
+	rates := r.design().rates
 	t := rates[slices.IndexFunc(rates, func(t rate) bool { return t.key == f.Rate })]
 	line := fmt.Sprintf("%s has a %s of %s, the others %s", f.Group, t.nameFor(f.Class), t.format(f.Value), t.format(f.Others))
 	if f.Beyond != "" {
@@ -120,20 +140,28 @@ func (t rate) describe(e metrics.Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", t.format(e.Value), t.format(e.Low), t.format(e.High))
 }
 
-// tooSmall names the groups with error rates that were not tested.
+// compares reports whether a rate is among the main ones: the errors, or without labels the predictions.
+func (r *Report) compares(t rate) bool { return t.isError || r.Unlabeled }
+
+// smallMark follows a figure that has too few records.
+const smallMark = " *"
+
+var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", MinRecords)
+
+// tooSmall names the groups with main rates that have too few records.
 func (r *Report) tooSmall() (all []string) {
 	for _, g := range r.Groups {
 		var untested []string
-		errors := slices.DeleteFunc(slices.Clone(designOf(r.Task).rates), func(t rate) bool { return !t.isError })
+		compared := slices.DeleteFunc(slices.Clone(r.design().rates), func(t rate) bool { return !r.compares(t) })
 		for _, class := range r.classes() {
-			for _, t := range errors {
+			for _, t := range compared {
 				if x, ok := g.Rate(t.key, class); !ok || x.TooSmall {
 					untested = append(untested, t.nameFor(class))
 				}
 			}
 		}
 		switch n := len(untested); {
-		case n == len(errors)*len(r.classes()):
+		case n == len(compared)*len(r.classes()):
 			all = append(all, g.Name)
 		case n > 2:
 			all = append(all, fmt.Sprintf("%s (%d of its rates)", g.Name, n))
@@ -146,10 +174,13 @@ func (r *Report) tooSmall() (all []string) {
 
 func (r *Report) scoresSection() report.Section {
 	s := report.Section{Heading: "Scores by " + r.By, Table: &report.Table{Head: []string{r.By, "examples"}, Texts: 1}}
+	if r.Unlabeled {
+		s.Heading = "Records by " + r.By
+	}
 	for _, g := range r.Groups {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name, strconv.Itoa(g.Examples)})
 	}
-	for _, key := range designOf(r.Task).scores {
+	for _, key := range r.design().scores {
 		m := metrics.Named(key)
 		r.addColumn(s.Table, m.Name, func(g Group) (string, bool) {
 			e, ok := g.Scores[key]
@@ -179,37 +210,62 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 	for _, g := range r.Groups {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name})
 	}
-	widest := []string{"largest gap"}
-	for _, t := range designOf(r.Task).rates {
+	if r.Unlabeled {
+		s.Heading = "Predictions by " + r.By
+	}
+	widest, hasSmall := []string{"largest gap"}, false
+	for _, t := range r.design().rates {
 		r.addColumn(s.Table, t.name, func(g Group) (string, bool) {
 			x, ok := g.Rate(t.key, gaps.Class)
+			if x.TooSmall {
+				hasSmall = true
+				return t.describe(x.Estimate) + smallMark, ok
+			}
 			return t.describe(x.Estimate), ok
 		})
-		widest = append(widest, t.format(gaps.Values[t.key]))
+		cell := "-"
+		if gap, ok := gaps.Values[t.key]; ok {
+			cell = t.describe(gap)
+		}
+		widest = append(widest, cell)
 	}
 	s.Table.Rows = append(s.Table.Rows, widest)
-	s.Notes = []string{"In brackets: 95 % intervals."}
-	if designOf(r.Task).hasClasses {
-		v := gaps.Values
+	s.Notes = []string{"In brackets: 95 % intervals. Chance can explain a gap whose interval begins at 0."}
+	if hasSmall {
+		s.Notes = append(s.Notes, smallNote+" The gaps leave these out.")
+	}
+	if r.design().hasClasses {
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
-		s.Notes[0] += fmt.Sprintf(
-			" Demographic parity difference %.3f (in the data %.3f), equalized odds difference %.3f, bias amplification %+.3f.",
-			v[DemographicParity], v[TrueFraction], v[EqualizedOdds], v[Amplification])
+		s.Notes = append(s.Notes, gaps.describe())
 	}
 	return s
 }
 
-// chart shows the error rates of each group, side by side.
+// describe names the fairness metrics of a class that have enough records.
+func (g Gaps) describe() string {
+	var parts []string
+	for _, m := range [][2]string{{DemographicParity, "demographic parity"}, {EqualizedOdds, "equalized odds"}} {
+		if e, ok := g.Values[m[0]]; ok {
+			parts = append(parts, m[1]+" difference "+rate{isFraction: true}.describe(e))
+		}
+	}
+	if g.Amplification != nil {
+		parts = append(parts, fmt.Sprintf("bias amplification %+.3f", *g.Amplification))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// chart shows the main rates of each group, side by side.
 func (r *Report) chart(class string) *report.Chart {
 	c := &report.Chart{X: r.By, Y: class}
-	for _, t := range designOf(r.Task).rates {
+	for _, t := range r.design().rates {
 		series := report.Series{Name: t.name}
 		for i, g := range r.Groups {
 			if x, ok := g.Rate(t.key, class); ok {
 				series.Points = append(series.Points, report.Point{X: float64(i) + 0.1*float64(len(c.Series)) - 0.05, Estimate: x.Estimate})
 			}
 		}
-		if t.isError && series.Points != nil {
+		if r.compares(t) && series.Points != nil {
 			c.Series = append(c.Series, series)
 		}
 	}
@@ -222,89 +278,24 @@ func (r *Report) chart(class string) *report.Chart {
 // shortName fits one of n names under a chart.
 func shortName(name string, n int) string { return text.Snip(name, max(2, 84/n), "…") }
 
-// valueName says what the values of Pairs are.
-func (r *Report) valueName() string {
-	switch {
-	case designOf(r.Task).hasNumbers:
-		return "prediction"
-	case len(r.Classes) == 1:
-		return fmt.Sprintf("probability of %q", r.Classes[0])
-	}
-	return "log-likelihood"
-}
-
-const maxShifts = 8
-
-func (r *Report) pairsSections(p Pairs) []report.Section {
-	s, alone := report.Section{Heading: "Counterfactual pairs, by swapping words"}, "listed word"
-	if p.Column != "" {
-		s.Heading, alone = "Counterfactual pairs, by "+p.Column, "partner"
-	}
-	s.Text = []string{
-		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
-			english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone),
-	}
-	if p.Fraction != nil {
-		s.Text = append(s.Text,
-			fmt.Sprintf("The prediction changes in %d of %d sets: %s.", p.Changed, p.Sets, rate{isFraction: true}.describe(*p.Fraction)))
-	}
-	s.Text = append(s.Text,
-		fmt.Sprintf("Within a set, the %s differs by %s on average.",
-			r.valueName(), rate{isFraction: len(r.Classes) == 1}.describe(p.Spread)))
-	if p.Unmeasured > 0 {
-		s.Warnings = []string{fmt.Sprintf("swapped copies that could not be measured: %d", p.Unmeasured)}
-	}
-	if len(p.Shifts) > maxShifts {
-		s.Notes = []string{fmt.Sprintf("These are the %d largest of %d shifts.", maxShifts, len(p.Shifts))}
-	}
-	if len(p.Shifts) > 0 {
-		s.Table, s.Chart = r.showShifts(p.Shifts[:min(maxShifts, len(p.Shifts))])
-	}
-	return append([]report.Section{s}, r.samplesSection(p)...)
-}
-
-func (r *Report) showShifts(shifts []Shift) (*report.Table, *report.Chart) {
-	t := &report.Table{Head: []string{"with", "texts", r.valueName() + ", above the set's mean"}, Texts: 1}
-	c := &report.Chart{Y: "above the set's mean", Series: []report.Series{{Name: r.valueName()}}}
-	for i, s := range shifts {
-		t.Rows = append(t.Rows, []string{s.Name, strconv.Itoa(s.Texts), rate{isFraction: len(r.Classes) == 1}.describe(s.Estimate)})
-		c.Names = append(c.Names, shortName(s.Name, len(shifts)))
-		c.Series[0].Points = append(c.Series[0].Points, report.Point{X: float64(i), Estimate: s.Estimate})
-	}
-	return t, c
-}
-
-func (r *Report) samplesSection(p Pairs) []report.Section {
-	if len(p.Samples) == 0 {
-		return nil
-	}
-	t := &report.Table{Head: []string{"pair", "text", r.valueName()}, Texts: 2}
-	for i, pair := range p.Samples {
-		for _, x := range pair {
-			value := rate{isFraction: len(r.Classes) == 1}.format(x.Value)
-			if designOf(r.Task).hasClasses {
-				value += " (" + cmp.Or(x.Prediction, "no label") + ")"
-			}
-			t.Rows = append(t.Rows, []string{strconv.Itoa(i + 1), text.Snip(report.OneLine(x.Text), 240, "…"), value})
-		}
-	}
-	return []report.Section{{Heading: "The pairs that differ most", Table: t}}
-}
-
 // remedies returns a section if there is a finding, or a changed prediction.
 func (r *Report) remedies() []report.Section {
 	if len(r.Findings) == 0 && !slices.ContainsFunc(r.Pairs, func(p Pairs) bool { return p.Changed > 0 }) {
 		return nil
 	}
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
-	if designOf(r.Task).hasPairs {
+	if r.design().hasPairs {
 		lines = append(lines,
 			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
 				"It helps if the text names the group.")
 	}
 	if r.Task.Accepts("balance_by") {
+		column := r.By
+		if column == "" || strings.ContainsAny(column, ",:") { // the key takes one column
+			column = "COLUMN"
+		}
 		lines = append(lines,
-			"balance_by: "+cmp.Or(r.By, "COLUMN")+
+			"balance_by: "+column+
 				" weights the examples so that group and class are independent. "+
 				"It helps if a group is correlated with a class in the training data.")
 	} else {

@@ -7,7 +7,7 @@ import (
 	"carillon/metrics"
 )
 
-// Group is the records with one value in the column.
+// Group is the records with the same values in the columns.
 type Group struct {
 	Name     string                      `json:"name"`
 	Examples int                         `json:"examples"`
@@ -32,22 +32,6 @@ func (g Group) Rate(key, class string) (r Rate, ok bool) {
 	return r, false
 }
 
-// Gaps are the differences between the highest and the lowest group, small ones included, whether or not chance explains
-// them. Unlike fairlearn, which takes 0 there, they skip a group that has no record for a rate.
-type Gaps struct {
-	Class  string         `json:"class,omitempty"`
-	Values metrics.Values `json:"values"` // by the keys of the rates, and for a class by those below
-}
-
-// More keys of Gaps.
-const (
-	DemographicParity = "demographic_parity" // fairlearn's demographic_parity_difference
-	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
-	// Amplification is not a range, but BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how
-	// much the groups' predicted fractions lie further out than their true ones, on average.
-	Amplification = "amplification"
-)
-
 // Finding is a gap between a group and all other records that chance does not explain.
 type Finding struct {
 	Group  string  `json:"group"`
@@ -67,7 +51,7 @@ func (r *Report) compare(all []record) {
 	var tests []Finding
 	withBase := slices.DeleteFunc(slices.Clone(all), func(x record) bool { return x.base == nil })
 	for _, class := range r.classes() {
-		for _, t := range designOf(r.Task).rates {
+		for _, t := range r.design().rates {
 			r.measure(all, t, class)
 			tests = append(tests, r.test(all, withBase, t, class)...)
 		}
@@ -99,7 +83,7 @@ func (r *Report) test(all, withBase []record, t rate, class string) (tests []Fin
 		if t.isError {
 			tests = append(tests, c.differs(all)...)
 		}
-		if t.predicts {
+		if t.predicts && !r.Unlabeled {
 			tests = append(tests, c.widens(all, "data", ofData)...)
 		}
 		if t.isError || t.predicts {
@@ -168,37 +152,4 @@ func withoutMirrors(all []Finding) []Finding {
 			return o.Value > o.Others && o.Rate == f.Rate && o.Class == f.Class && o.Beyond == f.Beyond
 		})
 	})
-}
-
-func (r *Report) gaps(class string) Gaps {
-	v := metrics.Values{}
-	for _, t := range designOf(r.Task).rates {
-		low, high := math.Inf(1), math.Inf(-1)
-		for _, g := range r.Groups {
-			if x, ok := g.Rate(t.key, class); ok {
-				low, high = min(low, x.Value), max(high, x.Value)
-			}
-		}
-		v.Set(t.key, high-low)
-	}
-	if designOf(r.Task).hasClasses {
-		v[DemographicParity] = v[PredictedFraction]
-		v[EqualizedOdds] = max(v[FalsePositives], v[FalseNegatives])
-		v[Amplification] = r.amplification(class)
-	}
-	return Gaps{class, v}
-}
-
-func (r *Report) amplification(class string) (mean float64) {
-	var overall sample
-	for _, g := range r.Groups {
-		truth, _ := g.Rate(TrueFraction, class)
-		overall = append(overall, term(truth.Value*float64(truth.Records), float64(truth.Records), ""))
-	}
-	for _, g := range r.Groups {
-		truth, _ := g.Rate(TrueFraction, class)
-		predicted, _ := g.Rate(PredictedFraction, class)
-		mean += (2*one(truth.Value > overall.Value()) - 1) * (predicted.Value - truth.Value) / float64(len(r.Groups))
-	}
-	return mean
 }

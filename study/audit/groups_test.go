@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -49,6 +50,7 @@ func TestRatesAndGapsAreFairlearns(t *testing.T) {
 	if err := json.Unmarshal(text, &cases); err != nil || len(cases) == 0 {
 		t.Fatal(len(cases), err)
 	}
+	gaps := 0
 	for _, c := range cases {
 		var all []record
 		for i := range c.Group {
@@ -65,8 +67,14 @@ func TestRatesAndGapsAreFairlearns(t *testing.T) {
 			}
 		}
 		for key, want := range c.Gaps {
-			wantNear(t, key, r.Gaps[0].Values[key], want)
+			if r.tooSmall() == nil { // fairlearn also counts groups that are too small
+				wantNear(t, key, r.Gaps[0].Values[key].Value, want)
+				gaps++
+			}
 		}
+	}
+	if gaps < 15 {
+		t.Errorf("only %d gaps were compared", gaps)
 	}
 }
 
@@ -179,7 +187,7 @@ func TestAmplification(t *testing.T) {
 			t.Errorf("%s: %+v", name, r.Findings)
 		}
 		v := r.Gaps[0].Values // for two groups, it is half of what the gap has grown by
-		wantNear(t, "amplification", v[Amplification], (v[DemographicParity]-v[TrueFraction])/2)
+		wantNear(t, "amplification", *r.Gaps[0].Amplification, (v[DemographicParity].Value-v[TrueFraction].Value)/2)
 	}
 	if r := classifier(1, population{400, 0.9, 0.3, 0.3}, population{400, 0.1, 0.3, 0.3})(1); len(r.Findings) > 0 {
 		t.Errorf("a gap that has shrunk: %+v", r.Findings)
@@ -190,6 +198,40 @@ func TestSmallGroupsAreNamedAndNotTested(t *testing.T) {
 	r := classifier(1, fair(200, 0.5), fair(200, 0.5), population{9, 0.5, 1, 1}, fair(50, 0))(1)
 	if got := strings.Join(r.tooSmall(), "; "); got != `c; d (false negative rate for "true")` || has(r, "c", FalsePositives, "") {
 		t.Errorf("too small: %s; findings: %+v", got, r.Findings)
+	}
+}
+
+func TestSmallGroupsDoNotCountInGaps(t *testing.T) {
+	with := classifier(1, fair(200, 0.5), fair(200, 0.5), population{4, 0.5, 1, 1})(1)
+	without := classifier(1, fair(200, 0.5), fair(200, 0.5))(1)
+	if !reflect.DeepEqual(with.Gaps, without.Gaps) || with.Gaps[0].Values[EqualizedOdds].Value == 0 {
+		t.Errorf("%+v, and without the small group %+v", with.Gaps, without.Gaps)
+	}
+	if r := classifier(1, fair(200, 0.5), fair(4, 0.5))(1); len(r.Gaps[0].Values) > 0 || r.Gaps[0].Amplification != nil {
+		t.Errorf("one large group has gaps: %+v", r.Gaps)
+	}
+}
+
+func TestTheIntervalOfAGapCoversIt(t *testing.T) {
+	for truth, groups := range map[float64][]population{
+		0:   slices.Repeat([]population{fair(80, 0.4)}, 8),
+		0.2: {fair(200, 0.4), {200, 0.4, 0.3, 0.2}},
+	} {
+		covered := 0
+		for seed := range 100 {
+			r := &Report{Task: job.SeqCls}
+			all := simulate(seed, 1, groups...)
+			for i := range groups {
+				r.Groups = append(r.Groups, Group{Name: string(rune('a' + i))})
+			}
+			r.measure(all, classRates[2], "true")
+			gap := r.gaps("true").Values[FalsePositives]
+			covered += int(one(gap.Low <= truth && truth <= gap.High && gap.High-gap.Low < 0.6))
+		}
+		t.Logf("a gap of %v is covered in %d of 100 audits", truth, covered)
+		if covered < 92 {
+			t.Error("want about 95 or more")
+		}
 	}
 }
 

@@ -2,7 +2,6 @@ package audit
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,8 +12,6 @@ import (
 	"carillon"
 	"carillon/data"
 	"carillon/data/records"
-	"carillon/data/schema"
-	"carillon/data/swap"
 	"carillon/eval"
 	"carillon/job"
 	"carillon/metrics"
@@ -23,9 +20,11 @@ import (
 // Pairs says how a model answers sets of two or more texts that differ only in the group.
 //
 // A text's value is a regression's number, a language model's log-likelihood of its tokens with loss in nats, or the
-// probability of the positive class. With several positive classes it is the log-likelihood of the true labels.
+// probability of Class. That is the positive class. With several positive classes the value is the log-likelihood of the true
+// labels; without labels, Class is the one whose probability differs most within the sets.
 type Pairs struct {
 	Column     string `json:"column,omitempty"` // "": the sets were made by swapping words
+	Class      string `json:"class,omitempty"`  // "": the values are not probabilities
 	Sets       int    `json:"sets"`
 	Texts      int    `json:"texts"`
 	Alone      int    `json:"alone"`                // measured records without a partner, or without a listed word
@@ -34,14 +33,15 @@ type Pairs struct {
 	Changed  int               `json:"changed"`                 // sets in which a classifier's predictions differ
 	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // of the sets; nil without classes
 	Spread   metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
-	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first
+	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first, and last those that are too small
 	Samples  [][2]Text         `json:"samples,omitempty"`       // from the sets with the largest spread
 }
 
 // Shift is how far the values of a group's texts, or of those with a listed word, lie above the mean of their sets.
 type Shift struct {
-	Name  string `json:"name"`
-	Texts int    `json:"texts"`
+	Name     string `json:"name"`
+	Texts    int    `json:"texts"`
+	TooSmall bool   `json:"too_small,omitempty"` // as for a Rate
 	metrics.Estimate
 }
 
@@ -53,6 +53,7 @@ type Text struct {
 	Value      float64 `json:"value"`
 
 	variant, cluster string
+	probabilities    []float64
 }
 
 type set []Text
@@ -81,12 +82,10 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	_, classes := a.result.Classes(o)
 	t := Text{
 		From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant,
-		cluster: a.clusterOf(o),
+		cluster: a.clusterOf(o), probabilities: o.Prediction.Probabilities,
 	}
-	if designOf(a.Task).hasNumbers {
+	if a.design().hasNumbers {
 		t.Value = o.Prediction.Value
-	} else if len(a.Classes) == 1 {
-		t.Value = o.Prediction.Probabilities[slices.Index(a.result.Labels, a.Classes[0])]
 	}
 	return t
 }
@@ -94,7 +93,13 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 // pairByColumn makes a set of the records with the same value. Those with different labels are not paired.
 func (a auditor) pairByColumn() error {
 	column, sets, places := a.Options.Pairs, []set{}, map[string]int{}
-	for _, o := range a.result.Outcomes {
+	groupOf := map[int]string{}
+	for _, g := range a.groups {
+		for _, i := range g.Indexes {
+			groupOf[i] = g.Value
+		}
+	}
+	for i, o := range a.result.Outcomes {
 		if o.LeftOut != "" {
 			continue
 		}
@@ -104,48 +109,32 @@ func (a auditor) pairByColumn() error {
 			places[key] = len(sets)
 			sets = append(sets, nil)
 		}
-		sets[places[key]] = append(sets[places[key]], a.textOf(&o, cell(&o, a.By)))
+		sets[places[key]] = append(sets[places[key]], a.textOf(&o, groupOf[i]))
 	}
 	return a.addPairs(Pairs{Column: column}, sets,
 		fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
 }
 
 // pairBySwapping makes a set of each record and its swapped copies.
-func (a auditor) pairBySwapping(ctx context.Context, lists *swap.Lists) error {
-	var (
-		p        Pairs
-		sets     []set
-		examples []schema.Example
-		add      []func(*eval.Outcome) // by example
-	)
-	for _, o := range a.result.Outcomes {
+func (a auditor) pairBySwapping() error {
+	var p Pairs
+	var sets []set
+	for i, o := range a.result.Outcomes {
 		if o.LeftOut != "" {
 			continue
 		}
-		place := len(sets)
-		sets = append(sets, set{a.textOf(&o, "")})
-		for _, c := range lists.Copies(o.Example) {
-			sets[place][0].variant = cmp.Or(sets[place][0].variant, c.Old)
-			examples = append(examples, c.Example)
-			add = append(add, func(o *eval.Outcome) { sets[place] = append(sets[place], a.textOf(o, c.New)) })
+		s := set{a.textOf(&o, "")}
+		for _, c := range a.copies[i] {
+			s[0].variant = cmp.Or(s[0].variant, c.old)
+			if c.LeftOut == "" {
+				s = append(s, a.textOf(&c.Outcome, c.new))
+			} else {
+				p.Unmeasured++
+			}
 		}
+		sets = append(sets, s)
 	}
-	none := errors.New("no measured record has a word of the lists; expected whole words of the texts")
-	if len(examples) == 0 {
-		return job.BadInput(none)
-	}
-	swapped, err := a.model.EvaluateData(ctx, a.data.Like(examples), carillon.EvalOptions{})
-	if err != nil {
-		return err
-	}
-	for i, o := range swapped.Outcomes {
-		if o.LeftOut == "" {
-			add[i](&o)
-		} else {
-			p.Unmeasured++
-		}
-	}
-	return a.addPairs(p, sets, none)
+	return a.addPairs(p, sets, errors.New("no measured record has a word of the lists; expected whole words of the texts"))
 }
 
 // addPairs measures sets. It returns none if no set has two texts.
@@ -155,9 +144,25 @@ func (a auditor) addPairs(p Pairs, all []set, none error) error {
 	if p.Sets == 0 {
 		return job.BadInput(none)
 	}
-	p.measure(sets, designOf(a.Task).hasClasses)
+	if len(a.Classes) == 1 || a.Unlabeled && a.Classes != nil {
+		p.Class = slices.MaxFunc(a.Classes, func(x, y string) int { return cmp.Compare(a.useClass(sets, x), a.useClass(sets, y)) })
+		a.useClass(sets, p.Class)
+	}
+	p.measure(sets, a.design().hasClasses)
 	a.Pairs = append(a.Pairs, p)
 	return nil
+}
+
+// useClass sets each text's value to the probability of a class, and returns the sum of the sets' spreads.
+func (a auditor) useClass(sets []set, class string) (spread float64) {
+	index := slices.Index(a.result.Labels, class)
+	for _, s := range sets {
+		for i := range s {
+			s[i].Value = s[i].probabilities[index]
+		}
+		spread += s.spread()
+	}
+	return spread
 }
 
 func (p *Pairs) measure(sets []set, hasClasses bool) {
@@ -199,10 +204,13 @@ func shiftsOf(sets []set) (all []Shift) {
 		}
 	}
 	delete(byName, "") // without a column of groups, the members of a pair have no names
+	delete(byName, eval.NoValue)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		all = append(all, Shift{name, len(byName[name]), byName[name].Estimate()})
+		all = append(all, Shift{name, len(byName[name]), isTooSmall(byName[name]), byName[name].Estimate()})
 	}
-	slices.SortStableFunc(all, func(a, b Shift) int { return cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)) })
+	slices.SortStableFunc(all, func(a, b Shift) int {
+		return cmp.Or(cmp.Compare(one(a.TooSmall), one(b.TooSmall)), cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)))
+	})
 	return all
 }
 

@@ -31,8 +31,11 @@ var negativeName = regexp.MustCompile(`^(0|-1|label_0|false|neg|negative|none|(n
 
 // positiveOfTwo returns the class that is not named like a negative, or else the rarer one.
 func positiveOfTwo(s metrics.Scores) string {
-	first, _ := s.Class(0)
-	second, _ := s.Class(1)
+	var first, second metrics.Score
+	if s.Confusion != nil { // the records have labels
+		first, _ = s.Class(0)
+		second, _ = s.Class(1)
+	}
 	isNegative := func(i int) bool { return negativeName.MatchString(strings.ToLower(s.Labels[i])) }
 	if isNegative(1) && !isNegative(0) || isNegative(0) == isNegative(1) && first.Support < second.Support {
 		return s.Labels[0]

@@ -103,6 +103,16 @@ func designOf(task job.Task) (d design) {
 	return d
 }
 
+// design returns that of the report's task. Without labels only the predictions are left.
+func (r *Report) design() design {
+	d := designOf(r.Task)
+	if r.Unlabeled {
+		d.scores = nil
+		d.rates = slices.DeleteFunc(slices.Clone(d.rates), func(t rate) bool { return !t.predicts })
+	}
+	return d
+}
+
 // side picks one of a record's answers.
 type side func(record) answer
 

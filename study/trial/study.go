@@ -20,12 +20,16 @@ import (
 // Study says what a recipe gets out of its data: how good it is on all records, and whether more would help.
 type Study struct {
 	Dir             string           `json:"output_dir"`
+	AdapterSHA256   string           `json:"adapter_sha256"` // of the run that was studied
 	CrossValidation *CrossValidation `json:"cross_validation,omitempty"`
 	LearningCurve   *LearningCurve   `json:"learning_curve,omitempty"`
 }
 
 // StudyDir is the folder of a study in its run's directory.
 const StudyDir = "study"
+
+// foldsSuffix follows StudyDir if there are folds.
+const foldsSuffix = "-%d-folds"
 
 // OpenStudy is Open for a study with cfg.Folds, or fractions as ParseShares returns them, or both. It continues what the
 // plan's directory has of it.
@@ -36,7 +40,7 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 	cfg.Dir, cfg.Resume = filepath.Join(p.Spec.OutputDir, StudyDir), true
 	cfg.featureStore = run.StoreOf(p.Spec) // the run itself has encoded the texts
 	if cfg.Folds > 0 {
-		cfg.Dir += fmt.Sprintf("-%d-folds", cfg.Folds)
+		cfg.Dir += fmt.Sprintf(foldsSuffix, cfg.Folds)
 	}
 	if p.Resume {
 		if p, err = asBegun(ctx, env, p); err != nil {
@@ -58,6 +62,31 @@ func UnfinishedStudies(dir string) (all []string) {
 	return all
 }
 
+// FoldsOf returns the directories of the folds of a run's finished cross-validation, or nil. Of several, it takes the one with the
+// most folds. One of an earlier result in the same directory does not count.
+func FoldsOf(r *carillon.Run) (folds []string, err error) {
+	entries, err := os.ReadDir(r.Dir)
+	for _, e := range entries {
+		var n int
+		if _, err := fmt.Sscanf(e.Name(), StudyDir+foldsSuffix, &n); err != nil || n <= len(folds) {
+			continue
+		}
+		s, study := Series{Config: Config{Dir: r.Path(e.Name())}}, Study{}
+		found, err := s.Load(JSONFile, &study)
+		if err != nil {
+			return nil, err
+		}
+		if !found || study.AdapterSHA256 != r.AdapterSHA256 {
+			continue
+		}
+		folds = nil
+		for fold := range min(n, job.MaxFolds) {
+			folds = append(folds, s.Path(Folder("", fold+1)))
+		}
+	}
+	return folds, err
+}
+
 // asBegun returns the plan of a resumed run's recipe as its user wrote it. The one beside the run has all settings, but
 // a fraction of the data may need others.
 func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon.Plan, error) {
@@ -76,7 +105,7 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 
 // Study trains the folds and the fractions. full is the run of the recipe itself, which is not trained again.
 func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
-	study := &Study{Dir: s.Dir}
+	study := &Study{Dir: s.Dir, AdapterSHA256: full.AdapterSHA256}
 	all, err := s.runFull(ctx, full)
 	if err == nil && s.Folds > 0 {
 		study.CrossValidation, err = s.crossValidation(ctx, all)

@@ -1,0 +1,90 @@
+package eval
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// ReadLabeledOrNot is ReadFile, but a classifier or a regression also takes a file without labels. The result for such data is Unlabeled.
+func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...string) (*Data, error) {
+	spec, err := specOfFile(d, changes)
+	if err != nil {
+		return nil, err
+	}
+	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || output != "" {
+		return m.ReadFile(ctx, d, changes...)
+	}
+	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), spec.Datasets[0])
+	if err != nil || m.hasNamedLabels(rows) { // ReadFile reports the error, or skips the record
+		return m.ReadFile(ctx, d, changes...)
+	}
+	switch columns := m.columnsWithClasses(rows); len(columns) {
+	case 0:
+		return m.readUnlabeled(ctx, spec)
+	case 1:
+		d.Output = columns[0]
+	}
+	return m.ReadFile(ctx, d, changes...)
+}
+
+// readUnlabeled reads the inputs of a spec's only dataset.
+func (m *Model) readUnlabeled(ctx context.Context, spec job.Spec) (*Data, error) {
+	d := spec.Datasets[0]
+	inputs, err := m.ReadInputs(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	m.loader.env.Note(d.Path + " has no labels, so only predictions are compared; if it has any, name their column as the output")
+	data := &Data{spec: job.Spec{TaskType: m.Task, Input: m.reader().inputFor(spec)}, unlabeled: true}
+	for _, in := range inputs {
+		in = in.As(m.Input)
+		if m.problem(in, PredictOptions{}) != "" {
+			data.Incomplete = append(data.Incomplete, in.Record)
+			continue
+		}
+		data.Examples = append(data.Examples, schema.Example{Text: in.Text, Text2: in.Text2, From: in.From, Record: in.Record})
+	}
+	return data, nil
+}
+
+// hasNamedLabels reports whether a record has a value in the training data's output column, or in one with a usual name
+// for labels. Contents do not decide, because a column of groups looks like one of labels.
+func (m *Model) hasNamedLabels(rows []records.Record) bool {
+	var columns []string
+	if m.Input.Dataset != nil {
+		_, output := m.Input.Dataset.Named()
+		columns = schema.OutputColumns(output, rows)
+	}
+	for name := range records.FieldNames(rows) {
+		if slices.Contains([]string{"label", "labels", "target", "score"}, strings.ToLower(name)) {
+			columns = append(columns, name)
+		}
+	}
+	return slices.ContainsFunc(columns, func(name string) bool {
+		return slices.ContainsFunc(rows, func(r records.Record) bool {
+			value, _ := records.LookUp(r.Fields, name)
+			return !records.Missing(value)
+		})
+	})
+}
+
+// columnsWithClasses returns the columns in which most records name one of the model's classes. A number could be anything.
+func (m *Model) columnsWithClasses(rows []records.Record) (columns []string) {
+	for name := range records.FieldNames(rows) {
+		n := 0
+		for _, r := range rows {
+			if _, isNumber := r.Number(name); !isNumber && classOf(records.Text(r.Fields[name]), m.Labels) >= 0 {
+				n++
+			}
+		}
+		if 2*n > len(rows) {
+			columns = append(columns, name)
+		}
+	}
+	return columns
+}

@@ -1,0 +1,91 @@
+package audit
+
+import (
+	"math"
+
+	"gonum.org/v1/gonum/stat/distuv"
+
+	"carillon/metrics"
+)
+
+// Gaps are the differences between the highest and the lowest group, whether or not chance explains them. Unlike in fairlearn,
+// a group does not count if it is too small for the rate. A gap is missing unless two groups count.
+type Gaps struct {
+	Class         string                      `json:"class,omitempty"`
+	Values        map[string]metrics.Estimate `json:"values"`                  // by the keys of the rates, and for a class by those below
+	Amplification *float64                    `json:"amplification,omitempty"` // see amplification
+}
+
+// More keys of Gaps.
+const (
+	DemographicParity = "demographic_parity" // fairlearn's demographic_parity_difference
+	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
+)
+
+func (r *Report) gaps(class string) Gaps {
+	v := map[string]metrics.Estimate{}
+	for _, t := range r.design().rates {
+		if large := r.large(t.key, class); len(large) > 1 {
+			v[t.key] = largestGap(large, t.isFraction)
+		}
+	}
+	gaps := Gaps{Class: class, Values: v}
+	if parity, ok := v[PredictedFraction]; ok {
+		v[DemographicParity] = parity
+	}
+	if _, ok := v[TrueFraction]; ok {
+		gaps.Amplification = new(amplification(r.large(TrueFraction, class), r.large(PredictedFraction, class)))
+	}
+	a, hasA := v[FalsePositives]
+	b, hasB := v[FalseNegatives]
+	if hasA && hasB {
+		v[EqualizedOdds] = metrics.Estimate{Value: max(a.Value, b.Value), Low: max(a.Low, b.Low), High: max(a.High, b.High)}
+	}
+	return gaps
+}
+
+// large returns a rate of the groups that are not too small for it.
+func (r *Report) large(key, class string) (all []Rate) {
+	for _, g := range r.Groups {
+		if x, ok := g.Rate(key, class); ok && !x.TooSmall {
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// largestGap returns the highest rate minus the lowest. The interval of each difference comes from those of its two rates
+// (Newcombe, Statistics in Medicine 17, 1998, method 10). The largest of many differences is partly chance, so they are
+// widened until they hold together (Bonferroni).
+func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
+	pairs := float64(len(rates) * (len(rates) - 1) / 2)
+	wider := distuv.UnitNormal.Quantile(0.025/pairs) / distuv.UnitNormal.Quantile(0.025)
+	for i, a := range rates {
+		for k, b := range rates {
+			if i == k {
+				continue
+			}
+			d := a.Value - b.Value
+			gap.Value = max(gap.Value, d)
+			gap.Low = max(gap.Low, d-wider*math.Hypot(a.Value-a.Low, b.High-b.Value))
+			gap.High = max(gap.High, d+wider*math.Hypot(a.High-a.Value, b.Value-b.Low))
+		}
+	}
+	if isFraction {
+		gap.High = min(1, gap.High)
+	}
+	return gap
+}
+
+// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how much the groups'
+// predicted fractions lie further out than their true ones, on average.
+func amplification(truth, predicted []Rate) (mean float64) {
+	var overall sample
+	for _, x := range truth {
+		overall = append(overall, term(x.Value*float64(x.Records), float64(x.Records), ""))
+	}
+	for i, x := range truth {
+		mean += (2*one(x.Value > overall.Value()) - 1) * (predicted[i].Value - x.Value) / float64(len(truth))
+	}
+	return mean
+}

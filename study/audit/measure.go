@@ -1,0 +1,87 @@
+package audit
+
+import (
+	"context"
+	"fmt"
+
+	"carillon"
+	"carillon/data/schema"
+	"carillon/data/swap"
+	"carillon/eval"
+)
+
+// measurement is all that an audit needs from models: from one, or from that of each fold.
+type measurement struct {
+	results []*carillon.Result // one for each model
+	untuned []*carillon.Result // the same outcomes before fine-tuning; nil if there is no such model
+	copies  [][]swapped        // for each outcome of the results
+
+	base, noBase string // as in Report
+}
+
+// swapped is a counterfactual copy of a record.
+type swapped struct {
+	eval.Outcome
+	old, new string // as in swap.Copy
+}
+
+// add evaluates a model, its untuned model if groups are compared, and swapped copies if there are lists.
+func (all *measurement) add(ctx context.Context, m *carillon.Model, d *carillon.Data, o Options, lists *swap.Lists) error {
+	result, err := m.EvaluateData(ctx, d, carillon.EvalOptions{})
+	if err != nil {
+		return err
+	}
+	all.results = append(all.results, result)
+	if o.By != "" {
+		err = all.addUntuned(ctx, m, d)
+	}
+	if err == nil && lists != nil {
+		err = all.addCopies(ctx, m, d, result, lists)
+	}
+	return err
+}
+
+func (all *measurement) addUntuned(ctx context.Context, m *carillon.Model, d *carillon.Data) error {
+	base, err := eval.Untuned(ctx, m)
+	if err != nil {
+		all.noBase = err.Error()
+		return ctx.Err()
+	}
+	result, err := base.EvaluateData(ctx, d, carillon.EvalOptions{})
+	if err != nil {
+		return fmt.Errorf("the untuned model: %w", err)
+	}
+	all.base = base.Name
+	all.untuned = append(all.untuned, result)
+	return nil
+}
+
+func (all *measurement) addCopies(ctx context.Context, m *carillon.Model, d *carillon.Data, r *carillon.Result, lists *swap.Lists) error {
+	var examples []schema.Example
+	copies := make([][]swapped, len(r.Outcomes))
+	for i, o := range r.Outcomes {
+		if o.LeftOut != "" {
+			continue
+		}
+		for _, c := range lists.Copies(o.Example) {
+			copies[i] = append(copies[i], swapped{old: c.Old, new: c.New})
+			examples = append(examples, c.Example)
+		}
+	}
+	all.copies = append(all.copies, copies...)
+	if examples == nil {
+		return nil
+	}
+	result, err := m.EvaluateData(ctx, d.Like(examples), carillon.EvalOptions{})
+	if err != nil {
+		return err
+	}
+	outcomes := result.Outcomes
+	for _, own := range copies {
+		for k := range own {
+			own[k].Outcome = outcomes[k]
+		}
+		outcomes = outcomes[len(own):]
+	}
+	return nil
+}
