@@ -18,6 +18,7 @@
 # make pins              trains a tiny job of each task and method, and compares its hashes with test/pins.tsv; UPDATE=1 rewrites them
 # make processors        checks the committed hashes of gradients on an emulated Haswell and Rome; needs qemu-user (eight minutes)
 # make published         fetches a published BERT from the Hugging Face Hub (90 MB), and compares its outputs with the reference
+# make quality           trains the default job on eleven real tasks in the folder DATA, beside Trainer and TF-IDF; QUICK=1 runs five of them
 # make resilience        measures how a cluster recovers and grows, for docs/cluster/fault-tolerance.md (as root; needs an idle machine for an hour)
 # make standin           trains on the stand-in for a GPU, with less and less device memory, up to 0.5 B parameters (ten minutes, 12 GB)
 # make uses              measures the tables of docs/guides/use-cases beside Trainer, on the files in the folder DATA; needs the same as bench, and rouge-score
@@ -78,6 +79,13 @@ uses:
 	mkdir -p out/uses
 	go build -o out/uses/carillon ./cmd/carillon
 	PATH="$$PWD/out/uses:$$PATH" $(or $(CARILLON_PYTHON),python3) -B test/bench/uses.py '$(DATA)' out/uses $(USES)
+
+# Finished runs in out/quality are not repeated, unless the program has changed.
+quality:
+	@test -d "$(DATA)" || { echo "set DATA to the folder with the datasets that docs/internals/testing.md names"; exit 1; }
+	mkdir -p out/quality
+	go build -buildvcs=false -o out/quality/carillon ./cmd/carillon
+	$(or $(CARILLON_PYTHON),python3) -B test/quality/quality.py '$(DATA)' out/quality --carillon out/quality/carillon $(if $(QUICK),--quick)
 
 bench-serve:
 	mkdir -p out/serve
@@ -155,4 +163,4 @@ newcomer:
 cluster-test:
 	go test -count=1 -v -timeout=40m ./test/cluster -cluster
 
-.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop pins processors published newcomer uses cluster-test
+.PHONY: accelerators standin check format vet staticcheck demo bits fuzz bench bench-checkpoint bench-gpu bench-jobs bench-serve bench-sum browser chaos lives mutants resilience interop pins processors published quality newcomer uses cluster-test

@@ -1,0 +1,141 @@
+"""Trains Carillon's default job on real tasks, and compares its test scores with the committed ones of Trainer and PEFT.
+Exits with 1 if Carillon is more than 0.02 behind on a task, or if a run is no better than a constant prediction.
+Finished runs are kept in OUT, so an interrupted pass continues; another binary or other settings run again."""
+import argparse
+import hashlib
+import json
+import pathlib
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+
+import peer
+from tasks import TASKS
+
+PEER_RESULTS = pathlib.Path(__file__).with_name("peer.jsonl")
+QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77": (1,), "stsb": (1,), "goemotions": (1,)}
+TOLERANCE = 0.02
+
+
+class Results:
+    """A JSON lines file with a row for each finished run."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def find(self, **key):
+        rows = map(json.loads, self.path.read_text().splitlines()) if self.path.exists() else []
+        return next((row for row in rows if key.items() <= row.items()), None)
+
+    def get(self, run, **key):
+        """Returns the row with a key. If there is none, run() returns its other fields."""
+        if row := self.find(**key):
+            return row
+        start = time.monotonic()
+        row = {**key, **run(), "seconds": round(time.monotonic() - start)}
+        with self.path.open("a") as f:
+            print(json.dumps(row), file=f)
+        print(json.dumps(row), file=sys.stderr)
+        return row
+
+
+def run_carillon(args, name, sample, directory):
+    task = TASKS[name]
+    train, test = task.split(args.data, sample)
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    inputs = [key for key in train[0] if key != "label"]
+    for file, records in ("train.jsonl", train), ("test.jsonl", [{key: r[key] for key in inputs} for r in test]):
+        (directory / file).write_text("".join(json.dumps(r) + "\n" for r in records))
+
+    def carillon(*command):
+        with (directory / "log").open("a") as log:
+            done = subprocess.run([args.carillon.resolve(), *command], cwd=directory, stdout=log, stderr=log)
+        if done.returncode:
+            sys.exit(f"carillon {command[0]} failed: see {directory / 'log'}")
+
+    settings = [word for setting in args.set for word in ("--set", setting)]
+    carillon("train", "train.jsonl", "--base", task.base, "--type", task.kind, "--input", ",".join(inputs), "--output", "label",
+             "--out", "run", *settings)
+    carillon("predict", "test.jsonl", "--adapter", "run", "--out", "predictions.jsonl")
+    rows = map(json.loads, (directory / "predictions.jsonl").read_text().splitlines())
+    return {"score": task.score(test, [row["answer" if task.kind == "seq2seq" else "prediction"] for row in rows])}
+
+
+def carillon_score(args, name, sample):
+    key = {"task": name, "sample": sample, "binary": hashlib.sha256(args.carillon.read_bytes()).hexdigest()[:12], "set": args.set}
+    directory = args.out / "-".join([name, str(sample), *args.set])
+    return Results(args.out / "results.jsonl").get(lambda: run_carillon(args, name, sample, directory), **key)["score"]
+
+
+def peer_score(args, name, sample):
+    """Returns Trainer's score at the learning rate with the best test score on the first sample; None if it has not been run."""
+    task, results = TASKS[name], Results(PEER_RESULTS)
+
+    def score(sample, rate):
+        def run():
+            train, test = task.split(args.data, sample)
+            return {"score": round(task.score(test, peer.trainer(task, train, test, rate)), 4)}
+
+        key = {"task": name, "sample": sample, "learning_rate": rate}
+        row = results.get(run, **key) if args.peer else results.find(**key)
+        return row and row["score"]
+
+    first = {rate: score(task.samples[0], rate) for rate in peer.LEARNING_RATES}
+    return None if None in first.values() else score(sample, max(first, key=first.get))
+
+
+def baseline_score(args, name, sample, baseline):
+    train, test = TASKS[name].split(args.data, sample)
+    predictions = baseline(TASKS[name], train, test)
+    return predictions and TASKS[name].score(test, predictions)
+
+
+def mean(scores):
+    return None if None in scores else statistics.mean(scores)
+
+
+def compare(args, plan):
+    """Prints the table, and returns what is wrong."""
+    problems, differences = [], []
+    print("| task | records | metric | Carillon | worst sample | Trainer, PEFT | difference | TF-IDF | constant |\n" + "|---" * 9 + "|")
+    for name, samples in plan.items():
+        ours = [carillon_score(args, name, s) for s in samples]
+        theirs = mean([peer_score(args, name, s) for s in samples])
+        tfidf, constant = ([baseline_score(args, name, s, baseline) for s in samples] for baseline in (peer.tfidf, peer.constant))
+        problems += [f"{name}, sample {s}, is no better than a constant" for s, a, b in zip(samples, ours, constant) if a <= b]
+        difference = None if theirs is None else mean(ours) - theirs
+        if difference is not None:
+            differences.append(difference)
+            problems += [f"{name} is {-difference:.3f} behind Trainer"] if difference < -TOLERANCE else []
+        cells = ("" if x is None else f"{x:.3f}" for x in (mean(ours), min(ours), theirs, difference, mean(tfidf), mean(constant)))
+        task = TASKS[name]
+        print(f"| {name}{'' if task.tuned_on else '*'} | {len(samples)} x {task.size} | {task.metric} | {' | '.join(cells)} |", flush=True)
+    if differences:
+        print(f"\nThe mean difference over {len(differences)} tasks is {mean(differences):+.3f}.")
+    return problems
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("data", type=pathlib.Path, help="the directory with the datasets")
+    parser.add_argument("out", type=pathlib.Path, help="the directory for runs and results")
+    parser.add_argument("--carillon", type=pathlib.Path, help="the binary; without it, only the peer runs")
+    parser.add_argument("--quick", action="store_true", help="run fewer tasks and samples")
+    parser.add_argument("--tasks", nargs="+", choices=TASKS, help="run only these tasks")
+    parser.add_argument("--samples", nargs="+", type=int, help="the seeds of the samples, instead of each task's own")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="override a default of Carillon")
+    parser.add_argument("--peer", action="store_true", help=f"run Trainer for the rows that {PEER_RESULTS.name} lacks")
+    args = parser.parse_args()
+    plan = QUICK if args.quick else {name: task.samples for name, task in TASKS.items()}
+    plan = {name: args.samples or plan.get(name, TASKS[name].samples) for name in args.tasks or plan}
+    if args.carillon:
+        return "\n".join(compare(args, plan)) or None
+    for name, samples in plan.items():
+        print(name, *(peer_score(args, name, s) for s in samples))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
