@@ -20,6 +20,9 @@ const (
 // countersSize is the size of encoded Counters in bytes.
 const countersSize = 8 * len(Counters{})
 
+// lossScale is a loss of 1 in the units of Loss.
+const lossScale = 1 << 20
+
 // maxFixedPointLoss limits one lane's loss to 2^30, so that the sum of MaxLanes cannot
 // overflow.
 const maxFixedPointLoss = 1 << 50
@@ -27,7 +30,7 @@ const maxFixedPointLoss = 1 << 50
 // FixedPointLoss converts one lane's summed loss to an integer: loss * 2^20, rounded to
 // even and limited to ±2^50. A loss that is not finite gives 0.
 func FixedPointLoss(loss float32) int64 {
-	x := math.RoundToEven(float64(loss) * (1 << 20))
+	x := math.RoundToEven(float64(loss) * lossScale)
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		return 0
 	}
@@ -40,6 +43,14 @@ func (c *Counters) AddLoss(loss float32) {
 		c[BadLoss]++
 	}
 	c[Loss] += FixedPointLoss(loss)
+}
+
+// MeanLoss returns the loss per token; 0 if there are no tokens. Lanes in BadLoss count as 0.
+func (c Counters) MeanLoss() float64 {
+	if c[Tokens] == 0 {
+		return 0
+	}
+	return float64(c[Loss]) / lossScale / float64(c[Tokens])
 }
 
 // Add adds another node's counters.

@@ -1,8 +1,14 @@
 package checkpoint
 
-import "carillon/allreduce"
+import (
+	"encoding/json"
+	"fmt"
 
-// BestSoFar is the best evaluation of a job so far, for load_best_model_at_end. It depends
+	"carillon/allreduce"
+	"carillon/job"
+)
+
+// BestSoFar is the best evaluation of a job so far (see job.Spec.TracksBest). It depends
 // only on the evaluations and their order, because it compares integers.
 type BestSoFar struct {
 	Step  uint64 `json:"step"`           // step of the newest evaluation that counts; 0: none yet
@@ -27,4 +33,22 @@ func (b BestSoFar) After(e Eval) BestSoFar {
 func (e Eval) better(than Eval) bool {
 	bad, thanBad := e.Counters[allreduce.BadLoss], than.Counters[allreduce.BadLoss]
 	return bad < thanBad || bad == thanBad && e.Counters[allreduce.Loss] < than.Counters[allreduce.Loss]
+}
+
+// ExportsBest reports whether the result of a job whose newest checkpoint is m is the checkpoint that m.BestSoFar names: always
+// with load_best_model_at_end, and otherwise if m's own validation loss exceeds the best by more than max_loss_increase.
+func (m Manifest) ExportsBest() (bool, error) {
+	if m.BestSoFar == nil {
+		return false, nil
+	}
+	var spec job.Spec
+	if err := json.Unmarshal(m.Spec, &spec); err != nil {
+		return false, fmt.Errorf("manifest: spec: %w", err)
+	}
+	return spec.LoadBestModelAtEnd || m.Eval != nil && m.Eval.exceeds(m.BestSoFar.Best, spec.MaxLossIncrease), nil
+}
+
+// exceeds reports whether e's mean loss is higher than best's by more than limit.
+func (e Eval) exceeds(best Eval, limit float64) bool {
+	return e.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] || e.Counters.MeanLoss()-best.Counters.MeanLoss() > limit
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
+	"carillon/job"
 )
 
 func evalOf(step uint64, loss, bad int64) (e Eval) {
@@ -28,6 +29,29 @@ func TestBestIsTheFirstOfTheLowestLosses(t *testing.T) {
 	} {
 		if b = b.After(tt.eval); b.Step != tt.eval.Step || b.Best.Step != tt.best || b.Since != tt.since {
 			t.Errorf("after %+v: %+v; want the best of step %d, %d since", tt.eval, b, tt.best, tt.since)
+		}
+	}
+}
+
+func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
+	const unit, examples = 1 << 20, 10
+	best := evalOf(10, 4*unit, 0) // a mean of 0.4
+	best.Counters[allreduce.Tokens] = examples
+	for _, tt := range []struct {
+		spec     job.Spec
+		sum, bad int64
+		want     bool
+	}{
+		{job.Spec{MaxLossIncrease: 0.2}, 5 * unit, 0, false},
+		{job.Spec{MaxLossIncrease: 0.2}, 7 * unit, 0, true},
+		{job.Spec{MaxLossIncrease: 0.2}, 0, 1, true},
+		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, true},
+	} {
+		last := evalOf(20, tt.sum, tt.bad)
+		last.Counters[allreduce.Tokens] = examples
+		m := Manifest{Spec: tt.spec.Encode(), Eval: &last, BestSoFar: new(BestSoFar{}.After(best).After(last))}
+		if got, err := m.ExportsBest(); got != tt.want || err != nil {
+			t.Errorf("a summed loss of %d, %d not finite: %v, %v; want %v", tt.sum, tt.bad, got, err, tt.want)
 		}
 	}
 }

@@ -36,7 +36,7 @@ type Manifest struct {
 	Params      []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
 	Eval        *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
 	EvalDue     bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar   *BestSoFar      `json:"best_so_far,omitempty"`    // with load_best_model_at_end
+	BestSoFar   *BestSoFar      `json:"best_so_far,omitempty"`    // if job.Spec.TracksBest
 	Size        int64           `json:"size"`                     // bytes of the encoded state
 	Chunks      []Chunk         `json:"chunks"`                   // in order
 

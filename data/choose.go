@@ -18,7 +18,8 @@ func (c *Corpus) Choose(ctx context.Context, spec job.Spec, base Model, env Env)
 		return spec, err
 	}
 	validation := countValidation(c.examples)
-	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec)}
+	facts := job.Facts{Width: base.Width, Examples: c.taskExamples(spec), NewEncoderHead: base.NewEncoderHead}
+	facts.Pairs = slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" })
 	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
 	if !spec.SamplePacking && !slices.ContainsFunc(c.examples, isPlainText) {
 		facts.Validation = validation

@@ -196,7 +196,7 @@ func TestClassesAndNumbers(t *testing.T) {
 	}
 	if _, _, err := tokenize(t, tok, job.Spec{SequenceLen: 6}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
 		!strings.Contains(err.Error(), "x.csv:8: the text has no token") {
-		t.Errorf("err = %v; want one about the text has no token", err)
+		t.Errorf("err = %v; want one that says that the text has no token", err)
 	}
 }
 

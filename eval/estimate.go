@@ -19,13 +19,13 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 		return m.Around(value, 0, n), true
 	}
 	margin := metrics.JackknifeMargin(r.withoutEachBlock(m, blocksOf(r)))
-	if margin < noMargin { // the groups agree, so nothing shows that a group is worth more than one example
+	if margin < noMargin { // all groups have the same score: each counts as one example
 		margin, n = 0, groups
 	}
 	return m.Around(value, margin, n), true
 }
 
-// noMargin is a margin that only rounding has made.
+// noMargin is the size below which a margin is a rounding error.
 const noMargin = 1e-12
 
 // sampleFor returns the number of examples, or of answers, that a score is measured on, and of independent groups among them.

@@ -28,8 +28,8 @@ func (r *Result) trivial() (_ trivial, ok bool) {
 	return trivial{"the untuned base model", r.Untuned, []string{metrics.Loss}, 2 * r.Untuned.losses().Value()}, true
 }
 
-// answering returns the measured outcomes with other predictions, and their losses.
-func (r *Result) answering(predict func(*Outcome) Prediction) *Result {
+// withPredictions returns the measured outcomes with other predictions, and their losses.
+func (r *Result) withPredictions(predict func(*Outcome) Prediction) *Result {
 	other := &Result{Task: r.Task, Labels: r.Labels}
 	for _, measured := range r.measured() {
 		o := *measured
@@ -43,8 +43,8 @@ func (r *Result) answering(predict func(*Outcome) Prediction) *Result {
 // crossEntropyCeiling is ten times the loss of giving all classes the same probability.
 func crossEntropyCeiling(classes int) float64 { return 10 * math.Log(float64(max(2, classes))) }
 
-// rarely is the frequency of a class without records in a constant answer. It keeps the logits finite.
-const rarely = 1e-9
+// pseudoCount is added to the count of each class in a constant answer. It keeps the logits finite.
+const pseudoCount = 1e-9
 
 // Headline returns a score with its interval and its baseline. ok is false if the result lacks the score.
 func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {

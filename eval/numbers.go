@@ -39,7 +39,7 @@ func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func (numberScorer) constant(r *Result) trivial {
 	targets, _ := r.columns(func(*Outcome) float64 { return 0 })
 	mean := stat.Mean(targets, nil)
-	same := r.answering(func(*Outcome) Prediction { return Prediction{Value: mean} })
+	same := r.withPredictions(func(*Outcome) Prediction { return Prediction{Value: mean} })
 	return trivial{"always answering the mean", same, []string{metrics.MSE}, 100 * same.losses().Value()}
 }
 

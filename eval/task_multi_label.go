@@ -93,14 +93,14 @@ func (t labelSetScorer) constant(r *Result) trivial {
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		has := s.Tallies[i].Support
-		logits[i] = math.Log((float64(has) + rarely) / (float64(s.Examples-has) + rarely))
+		logits[i] = math.Log((float64(has) + pseudoCount) / (float64(s.Examples-has) + pseudoCount))
 	}
 	p, all := t.decode(schema.Input{}, logits, r.Labels), r.allLabels()
 	p.Labels = nil
 	for _, i := range slices.Sorted(slices.Values(s.Tallies.BestConstant(s.Examples))) {
 		p.Labels = append(p.Labels, all[i])
 	}
-	same := r.answering(func(*Outcome) Prediction { return p })
+	same := r.withPredictions(func(*Outcome) Prediction { return p })
 	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
 	return trivial{name, same, []string{metrics.MicroF1, metrics.Loss}, crossEntropyCeiling(2)} // the loss needs no threshold
 }

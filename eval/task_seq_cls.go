@@ -111,12 +111,12 @@ func (t classScorer) constant(r *Result) trivial {
 	classes := r.allLabels()
 	c, logits := r.confusion(classes), make([]float64, len(r.Labels))
 	for i := range logits {
-		logits[i] = math.Log(float64(c.Tally(i).Support) + rarely)
+		logits[i] = math.Log(float64(c.Tally(i).Support) + pseudoCount)
 	}
 	commonest, _ := c.Majority()
 	p := t.decode(schema.Input{}, logits, r.Labels)
 	p.Class = classes[commonest]
-	same := r.answering(func(*Outcome) Prediction { return p })
+	same := r.withPredictions(func(*Outcome) Prediction { return p })
 	evidence := []string{metrics.Accuracy, metrics.Matthews} // finding a rare class may cost accuracy
 	return trivial{fmt.Sprintf("always answering %q", p.Class), same, evidence, crossEntropyCeiling(len(r.Labels))}
 }

@@ -133,9 +133,9 @@ func (wordScorer) constant(r *Result) trivial {
 	}
 	commonest, logits := all[floats.MaxIdx(counts)], make([]float64, len(r.Labels))
 	for i := range logits {
-		logits[i] = math.Log(counts[i] + rarely)
+		logits[i] = math.Log(counts[i] + pseudoCount)
 	}
-	same := r.answering(func(o *Outcome) Prediction {
+	same := r.withPredictions(func(o *Outcome) Prediction {
 		return Prediction{Labels: slices.Repeat([]string{commonest}, len(o.labels)), outputs: slices.Repeat(logits, len(o.labels))}
 	})
 	evidence := []string{metrics.Usual(r.Task, r.Labels).Key}

@@ -8,7 +8,7 @@ import (
 	"carillon/metrics"
 )
 
-// spell returns a label as the model spells it. If the model lacks the label, the outcome notes that: no prediction can
+// spell returns a label as the model spells it. If the model lacks the label, spell adds it to o.unknown: no prediction can
 // be right then, and the loss, which would be infinite, leaves the label out.
 func (o *Outcome) spell(label string, labels []string) string {
 	if class := classOf(label, labels); class >= 0 {

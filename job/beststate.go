@@ -38,10 +38,15 @@ func (s Spec) StopsEarly(since int) bool {
 	return s.EarlyStoppingPatience > 0 && since >= s.EarlyStoppingPatience
 }
 
+// TracksBest reports whether the job keeps the checkpoint with the lowest validation loss, which may become its result.
+func (s Spec) TracksBest() bool {
+	return s.LoadBestModelAtEnd || s.MaxLossIncrease > 0 && s.EvalSteps > 0 && s.hasValidation() && !s.IsFitted()
+}
+
 // CountsForBest reports whether the evaluation after a step takes part in the choice of the
 // best state: each regular one does, and the one after the last of all steps.
 func (s Spec) CountsForBest(step, steps uint64) bool {
-	return s.LoadBestModelAtEnd && (step%uint64(s.EvalSteps) == 0 || step == steps)
+	return s.TracksBest() && (step%uint64(s.EvalSteps) == 0 || step == steps)
 }
 
 // ChoosesByScore reports whether the best state is chosen by a metric other than the loss. The nodes measure only the

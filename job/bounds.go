@@ -38,6 +38,8 @@ func (s Spec) bounds() []bound {
 		{"token_dropout", s.TokenDropout, 0, 1, false, true},
 		{"mlm_probability", s.MLMProbability, 0, 1, false, false},
 		{"layer_lr_decay", s.LayerLRDecay, 0, 1, true, false},
+		{"head_learning_rate", s.HeadLearningRate, 0, 1, false, false},
+		{"max_loss_increase", s.MaxLossIncrease, 0, 1e6, false, false},
 		{"neftune_noise_alpha", s.NeftuneNoiseAlpha, 0, 1e6, false, false},
 		{"kl_weight", s.KLWeight, 0, 1e6, false, false},
 		{"kl_texts", float64(s.KLTexts), 0, 1 << 16, false, false},

@@ -9,7 +9,7 @@ import (
 
 // Auto marks the unset keys of a recipe that Choose decides.
 type Auto struct {
-	Rate, Warmup, Epochs, Lengths, Batch, Validation, EvalSteps, Balance bool
+	Rate, HeadRate, Warmup, Epochs, Lengths, Batch, Validation, EvalSteps, LossIncrease, Balance bool
 	// Target is true only after max_target_length was chosen. Until then its value 0 says that it is unset.
 	Target bool
 }
@@ -19,20 +19,24 @@ func (o *Auto) close(key string) {
 	switch key {
 	case "learning_rate":
 		o.Rate, o.Warmup = false, false
+	case "head_learning_rate":
+		o.HeadRate = false
 	case "warmup_ratio", "warmup_steps":
 		o.Warmup = false
 	case "num_epochs":
 		o.Epochs = false
 	case "max_steps": // the size of a step must be known, and there are no epochs to evaluate after
-		o.Epochs, o.Batch, o.EvalSteps = false, false, false
+		o.Epochs, o.Batch, o.EvalSteps, o.LossIncrease = false, false, false, false
 	case "lanes", "micro_batch_size":
 		o.Batch = false
 	case "val_set_size", "test_datasets", "num_folds":
 		o.Validation = false
 	case "balance", "class_weights":
 		o.Balance = false
-	case "eval_steps":
-		o.EvalSteps = false
+	case "eval_steps": // a checkpoint at each evaluation could then take much of the time
+		o.EvalSteps, o.LossIncrease = false, false
+	case "max_loss_increase", "load_best_model_at_end":
+		o.LossIncrease = false
 	case "sequence_len", "length_buckets":
 		o.Lengths = false
 	case "max_target_length":
@@ -43,11 +47,13 @@ func (o *Auto) close(key string) {
 // Facts are the inputs for automatic settings. The number of machines is not
 // among them, so that the same job gives the same bits on any.
 type Facts struct {
-	Width      int   // the base model's hidden size; 0: not known
-	Examples   int   // for training
-	Lengths    []int // every example's length, in tokens; not needed if the recipe sets the lengths
-	Validation int   // examples for evaluation; 0: none, or examples are not rows
-	Target     int   // the longest target's length, in tokens; only for seq2seq_lm
+	Width          int   // the base model's hidden size; 0: not known
+	Examples       int   // for training
+	Lengths        []int // every example's length, in tokens; not needed if the recipe sets the lengths
+	Validation     int   // examples for evaluation; 0: none, or examples are not rows
+	Target         int   // the longest target's length, in tokens; only for seq2seq_lm
+	Pairs          bool  // an example has two texts
+	NewEncoderHead bool  // the base model is an encoder, and the job starts with an untrained classification head
 }
 
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
@@ -57,11 +63,8 @@ const (
 	// warmup is the fraction of the steps in which the learning rate rises, if it was chosen too.
 	warmup = 0.1
 	// usualEpochs is the default of transformers.Trainer, too. With little data these are too few steps to
-	// learn anything: then it is as many epochs as give MinSteps, but at most maxEpochs.
+	// learn anything: then it is as many epochs as give neededSteps, but at most maxEpochs.
 	usualEpochs, maxEpochs = 3, 10
-	// Several examples in a lane are computed faster than one after the other. A lane gets up to maxRows,
-	// if that leaves stepsPerEpoch and is at most laneTokens, which limits the memory.
-	maxRows, stepsPerEpoch, laneTokens = 4, 125, 512
 	// maxEvaluations are enough for a curve.
 	maxEvaluations = 20
 )
@@ -77,17 +80,26 @@ func (s Spec) Choose(f Facts) Spec {
 	}
 	s = s.withLengths(f)
 	if s.Auto.Batch && !s.SamplePacking { // a packed row has several examples already
-		s.MicroBatchSize = max(1, min(maxRows, f.Examples/(stepsPerEpoch*s.Lanes), laneTokens/(s.SequenceLen+s.MaxTargetLength)))
+		s.Lanes, s.MicroBatchSize = s.chooseBatch(f)
+	}
+	if s.Auto.Lengths && len(f.Lengths) > 0 {
+		s.LengthBuckets = chooseLengths(s.batchLengths(f.Lengths), s.SequenceLen)
 	}
 	if s.Auto.Epochs && f.Examples > 0 {
-		enough := math.Ceil(float64(MinSteps*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
+		enough := math.Ceil(float64(s.neededSteps(f)*s.Lanes*s.MicroBatchSize) / float64(f.Examples))
 		s.NumEpochs = min(max(usualEpochs, enough), maxEpochs)
 		if s.Auto.Rate {
 			s.LearningRate = s.rateForSteps(s.TotalSteps(f.Examples))
 		}
 	}
+	if s.Auto.HeadRate && f.NewEncoderHead && f.Width > 0 && !s.IsFitted() {
+		s.HeadLearningRate = s.chooseHeadRate(f.Width)
+	}
 	if s.Auto.EvalSteps && f.Examples > 0 && f.Validation > 0 {
 		s.EvalSteps = s.chooseEvalSteps(f)
+	}
+	if s.Auto.LossIncrease && s.EvalSteps > 0 {
+		s.MaxLossIncrease = s.TaskType.Output().traits().lossIncrease
 	}
 	return s
 }
@@ -99,8 +111,7 @@ func (s Spec) withLengths(f Facts) Spec {
 		s.Auto.Target = true
 	}
 	if s.Auto.Lengths && len(f.Lengths) > 0 {
-		s.LengthBuckets = chooseLengths(f.Lengths, s.SequenceLen)
-		s.SequenceLen = slices.Max(s.LengthBuckets)
+		s.SequenceLen = min(PaddedLength(slices.Max(f.Lengths)), s.SequenceLen)
 	}
 	return s
 }
@@ -112,6 +123,31 @@ func (s Spec) rateForSteps(steps uint64) float64 {
 		return s.LearningRate
 	}
 	return twoDigits(min(MethodNamed(s.Method).MaxRate, s.LearningRate*min(2, MinSteps/float64(steps))))
+}
+
+// neededSteps returns how many steps the epochs should give. A head needs more for each further class. It also needs more to
+// compare two texts, or to predict more than a class, because less of that is in the base model's features.
+func (s Spec) neededSteps(f Facts) int {
+	const perClass = 25
+	steps := MinSteps
+	if s.TaskType.Output() == OneClass {
+		steps = min(MinSteps+perClass*max(0, len(s.Labels)-2), 3*MinSteps)
+	}
+	if s.TaskType.HasHead() && (f.Pairs || s.TaskType.Output() != OneClass) {
+		steps = max(steps, 2*MinSteps)
+	}
+	return steps
+}
+
+// chooseHeadRate returns head_learning_rate. A new head starts at random, so it has further to go than the pretrained weights;
+// while it is poor, its gradient distorts their features (Kumar et al., 2022, https://arxiv.org/abs/2202.10054). A decoder's hidden
+// states are larger, so this rate would be too high for its head.
+func (s Spec) chooseHeadRate(width int) float64 {
+	const times, limit = 10, 5e-3 // the limit is for usualWidth
+	if rate := twoDigits(min(times*s.LearningRate, limit*usualWidth/float64(max(width, usualWidth/2)))); rate > s.LearningRate {
+		return rate
+	}
+	return 0
 }
 
 // chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or if the validation set
@@ -156,13 +192,18 @@ func (s Spec) Chosen() (all []Choice) {
 	trains := !s.IsFitted()
 	add(s.Auto.Rate && trains, "learning_rate", fmt.Sprintf("%.2g", s.LearningRate),
 		"for method "+s.Method+" and this size of model and data")
+	add(s.Auto.HeadRate && s.HeadLearningRate > 0, "head_learning_rate", s.HeadLearningRate, "for the new head")
 	add(s.Auto.Warmup && trains, "warmup_ratio", s.WarmupRatio, "")
 	why := map[float64]string{usualEpochs: "as usual", maxEpochs: "the data is small"}[s.NumEpochs]
-	add(s.Auto.Epochs && trains, "num_epochs", s.NumEpochs, cmp.Or(why, fmt.Sprint("for ", MinSteps, " steps or more")))
+	add(s.Auto.Epochs && trains, "num_epochs", s.NumEpochs, cmp.Or(why, "for enough steps"))
+	add(s.Auto.Batch && trains, "lanes", s.Lanes, fmt.Sprintf("up to %d machines can share the job; for %d, %s",
+		s.Lanes, 2*s.Lanes, s.LanesAdvice(2*s.Lanes)))
 	add(s.Auto.Batch && trains, "micro_batch_size", s.MicroBatchSize,
-		fmt.Sprintf("in each of %d lanes: batches of %d suit this much data", s.Lanes, s.Lanes*s.MicroBatchSize))
+		fmt.Sprintf("in each lane: batches of %d suit this much data", s.Lanes*s.MicroBatchSize))
 	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size", s.ValSetSize, "to measure the result; 0 trains on all")
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps", s.EvalSteps, "to notice overfitting")
+	add(s.Auto.LossIncrease && trains && s.MaxLossIncrease > 0, "max_loss_increase", s.MaxLossIncrease,
+		"if the validation loss rises by more, the best checkpoint is exported")
 	add(s.Auto.Balance && s.Balance != "none", "balance", s.Balance, "a class is rare; none turns it off")
 	add(s.Auto.Lengths, "length_buckets", s.LengthBuckets, "the lengths of the data, in tokens")
 	add(s.Auto.Target, "max_target_length", s.MaxTargetLength, "for the longest target")
@@ -185,6 +226,12 @@ func (s Spec) withChosen(saved Spec) Spec {
 	if s.Auto.Rate {
 		s.LearningRate = saved.LearningRate
 	}
+	if s.Auto.HeadRate {
+		s.HeadLearningRate = saved.HeadLearningRate
+	}
+	if s.Auto.LossIncrease {
+		s.MaxLossIncrease = saved.MaxLossIncrease
+	}
 	if s.Auto.Warmup {
 		s.WarmupRatio, s.WarmupSteps = saved.WarmupRatio, saved.WarmupSteps
 	}
@@ -198,7 +245,7 @@ func (s Spec) withChosen(saved Spec) Spec {
 		s.MaxTargetLength, s.Auto.Target = saved.MaxTargetLength, true
 	}
 	if s.Auto.Batch {
-		s.MicroBatchSize = saved.MicroBatchSize
+		s.Lanes, s.MicroBatchSize = saved.Lanes, saved.MicroBatchSize
 	}
 	if s.Auto.Validation {
 		s.ValSetSize = saved.ValSetSize

@@ -16,14 +16,17 @@ func defaults(file string) Spec {
 	name := strings.TrimSuffix(filepath.Base(file), filepath.Ext(file))
 	return Spec{
 		SequenceLen: 512, OnBadRow: "error", Balance: "none",
-		Lanes: 8, MicroBatchSize: 1, Seed: 42,
+		Lanes: usualLanes, MicroBatchSize: 1, Seed: 42,
 		LayerLRDecay: 1, Optimizer: "adamw", LRScheduler: "cosine", LearningRate: unsetRate,
 		AdamBeta1: 0.9, AdamBeta2: 0.999, AdamEpsilon: 1e-8, MaxGradNorm: 1,
 		Compression: "q8", Algorithm: "auto",
 		SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float32",
 		OutputDir: "runs/" + name,
 		Nodes:     1, MinNodes: 1,
-		Auto: Auto{Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, Validation: true, EvalSteps: true, Balance: true},
+		Auto: Auto{
+			Rate: true, HeadRate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true,
+			Validation: true, EvalSteps: true, LossIncrease: true, Balance: true,
+		},
 	}
 }
 
@@ -66,6 +69,9 @@ func (s Spec) DefaultLearningRate(width int) float64 {
 	m := MethodNamed(s.Method)
 	if m.otherRate != nil && m.otherRate.applies(s) {
 		return m.otherRate.rate
+	}
+	if m.RateWithHead > 0 && s.TaskType.HasHead() {
+		m.LearningRate = m.RateWithHead
 	}
 	if m.MaxRate > 0 && width > 0 {
 		return twoDigits(min(m.MaxRate, m.LearningRate*usualWidth/float64(width)))

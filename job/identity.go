@@ -13,7 +13,7 @@ import (
 )
 
 // identityFormat is the version of what Identity hashes, and of the numbers that a job computes.
-const identityFormat = 5
+const identityFormat = 6
 
 // keysOutsideIdentity are the keys that cannot change the trained weights. They may change
 // when a job is resumed. save_dtype only rounds what method full exports.
@@ -46,7 +46,7 @@ func (s Spec) Identity(base, data [32]byte) [32]byte {
 // steps that it has run would be the same: their learning rates do not follow from max_steps, as
 // with a constant lr_scheduler, and no state is chosen at the end.
 func (s Spec) CanContinue() bool {
-	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.LoadBestModelAtEnd && !s.IsFitted()
+	return s.MaxSteps > 0 && s.LRScheduler == "constant" && s.WarmupRatio == 0 && !s.TracksBest() && !s.IsFitted()
 }
 
 // IdentityDiff returns why s and other are different jobs: a sentence for each key that

@@ -10,10 +10,28 @@ import (
 // tenth of the computation.
 const maxBuckets = 4
 
-// chooseLengths returns the padded length of the longest example, after shorter ones if they save enough. None
+// batchLengths returns the length of each micro batch in an epoch of examples with these lengths. As in training, a step draws
+// its examples at random, and sorts them by length. The order does not depend on the job's seed.
+func (s Spec) batchLengths(lengths []int) (longest []int) {
+	shuffled, key := slices.Clone(lengths), NewRandomKey(0, ForBuckets)
+	slices.Sort(shuffled)
+	for i := range shuffled {
+		j := key.Uint32(uint64(i)) % uint32(i+1)
+		shuffled[i], shuffled[j] = shuffled[j], shuffled[i]
+	}
+	for step := range slices.Chunk(shuffled, s.Lanes*s.MicroBatchSize) {
+		slices.Sort(step)
+		for batch := range slices.Chunk(step, s.MicroBatchSize) {
+			longest = append(longest, slices.Max(batch))
+		}
+	}
+	return longest
+}
+
+// chooseLengths returns the padded length of the longest micro batch, after shorter ones if they save enough. None
 // is above maxLen.
 func chooseLengths(lengths []int, maxLen int) []int {
-	count := map[int]int{} // number of examples, by rounded length
+	count := map[int]int{} // number of micro batches, by padded length
 	for _, n := range lengths {
 		count[min(PaddedLength(n), maxLen)]++
 	}
@@ -46,7 +64,7 @@ func PaddedLength(n int) int {
 	return max(1, (n+step-1)/step) * step
 }
 
-// computed returns the number of tokens if each example is padded to the shortest length that fits.
+// computed returns the number of tokens if each micro batch is padded to the shortest length that fits.
 func computed(count map[int]int, lengths []int) (tokens int) {
 	for n, examples := range count {
 		fits := math.MaxInt

@@ -23,8 +23,9 @@ type Method struct {
 	// With a MaxRate, LearningRate is for a base model of usualWidth. For others it is in proportion to 1/width,
 	// as for Adam in the maximal update parametrization (Yang et al., 2022, table 8): then one value
 	// suits models of any size. MaxRate is the limit for very narrow ones.
-	MaxRate   float64
-	otherRate *otherRate // nil: LearningRate is always the default
+	MaxRate      float64
+	RateWithHead float64    // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
+	otherRate    *otherRate // nil: LearningRate is always the default
 
 	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
 	fullModel     bool // unless it is fitted, its export is a full model, not an adapter
@@ -58,13 +59,13 @@ var Methods = []Method{
 	},
 	{
 		Name: "lora", Use: "several tasks, small files", aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 7.5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
+		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
 		section: "lora", settings: &LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{"all-linear"}, Bias: "none"},
 	},
 	{
 		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base",
 		aliases:  []string{"seq_bn", "houlsby", "pfeiffer"},
-		Examples: 100, LearningRate: 1.5e-3, MaxRate: 3e-3, InitFrom: true, ChangesOutput: true,
+		Examples: 100, LearningRate: 1.5e-3, RateWithHead: 1e-3, MaxRate: 3e-3, InitFrom: true, ChangesOutput: true,
 		otherRate: &otherRate{
 			3e-4, "for par_bn", func(s Spec) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" },
 		}, // its outputs are scaled by 4

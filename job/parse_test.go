@@ -19,7 +19,8 @@ func TestParseFillsInDefaults(t *testing.T) {
 	}
 	want := Spec{
 		Auto: Auto{
-			Rate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true, Validation: true, EvalSteps: true, Balance: true,
+			Rate: true, HeadRate: true, Warmup: true, Epochs: true, Lengths: true, Batch: true,
+			Validation: true, EvalSteps: true, LossIncrease: true, Balance: true,
 		},
 		BaseModel: "demo/base", Datasets: []Dataset{{Path: "d.jsonl"}},
 		SequenceLen: 512, LengthBuckets: []int{512}, OnBadRow: "error", Balance: "none", LayerLRDecay: 1,
@@ -66,10 +67,10 @@ func TestParseReadsEveryKey(t *testing.T) {
 			InitLoraWeights: "gaussian",
 		},
 		Lanes: 16, MicroBatchSize: 2, MaxSteps: 200, Seed: 1 << 63,
-		Optimizer: "adamw", LearningRate: 2e-4, LRScheduler: "linear", WarmupRatio: 0.03, WeightDecay: 0.01,
+		Optimizer: "adamw", LearningRate: 2e-4, HeadLearningRate: 2e-3, LRScheduler: "linear", WarmupRatio: 0.03, WeightDecay: 0.01,
 		AdamBeta1: 0.8, AdamBeta2: 0.95, AdamEpsilon: 1e-6, MaxGradNorm: 0.5,
 		Compression: "q16", Algorithm: "ring", EvalSteps: 50, EvalExamples: 128, MetricForBestModel: "macro_f1",
-		Threshold: 0.3, Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
+		MaxLossIncrease: 0.3, Threshold: 0.3, Watch: "old.csv", WatchPoints: 5, WatchTokens: 900, WatchLimit: 0.2,
 		SaveSteps: 25, SaveMinutes: 2.5, SaveTotalLimit: 2, SaveDtype: "float32", LoggingSteps: 10,
 		OutputDir: "out", Store: "store", Nodes: 3, MinNodes: 2, MaxNodes: 4, Mixed: true, CPUThreads: 2,
 	}
@@ -340,7 +341,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 	}
 	// The weights in demo/base were trained with these settings.
 	want := Spec{
-		Auto: Auto{Balance: true}, BaseModel: "demo/base", ReinitWeights: true,
+		Auto: Auto{HeadRate: true, Balance: true}, BaseModel: "demo/base", ReinitWeights: true,
 		Datasets: []Dataset{{Path: "out/go-source.jsonl", Type: "text"}}, ValSetSize: 0.02,
 		SamplePacking: true, PackingStrategy: Wrapped, SequenceLen: 256, LengthBuckets: []int{256}, OnBadRow: "error", Balance: "none",
 		LayerLRDecay: 1, Method: "full",

@@ -35,6 +35,8 @@ const (
 
 	ForLimit Purpose = 21 // the records that a dataset's limit keeps; seed 0
 
+	ForBuckets Purpose = 22 // the sample of batches from which length_buckets are chosen; seed 0
+
 	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
 
 	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)

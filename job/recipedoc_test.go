@@ -92,8 +92,15 @@ func describeRates() string {
 		if !slices.Contains(rates, m.LearningRate) {
 			rates = append(rates, m.LearningRate)
 		}
+		var others []string
+		if m.RateWithHead > 0 {
+			others = append(others, formatRate(m.RateWithHead)+" with a head")
+		}
 		if o := m.otherRate; o != nil && o.when != "" {
-			m.Name += fmt.Sprintf(" (%s %s)", formatRate(o.rate), o.when)
+			others = append(others, formatRate(o.rate)+" "+o.when)
+		}
+		if others != nil {
+			m.Name += " (" + strings.Join(others, ", ") + ")"
 		}
 		names[m.LearningRate] = append(names[m.LearningRate], m.Name)
 	}

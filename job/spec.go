@@ -160,7 +160,7 @@ type Spec struct {
 
 	// Lanes is the number of lanes: fixed slots of the global batch. The batch size is
 	// Lanes x MicroBatchSize. It does not depend on the number of nodes. At most 4096.
-	// Default: 8.
+	// Default: [4 or 8](../guides/settings.md#defaults), by model and data.
 	Lanes int `json:"lanes" yaml:"lanes"`
 	// MicroBatchSize is the number of examples per lane. Default: [derived](../guides/settings.md#defaults) from the data,
 	// or 1 if you set Lanes or MaxSteps.
@@ -213,6 +213,9 @@ type Spec struct {
 	// LearningRate is the peak learning rate. The defaults of full, lora, adapter and feature are
 	// for a hidden size of 768, and [scaled](../guides/settings.md#defaults) for others. Default: the rate in Methods.
 	LearningRate float64 `json:"learning_rate" yaml:"learning_rate"`
+	// HeadLearningRate is the peak learning rate of the head's output layer, in a task with labels or numbers; 0 is LearningRate.
+	// Default: [up to ten times](../guides/settings.md#defaults) LearningRate for a new classification head on an encoder, otherwise 0.
+	HeadLearningRate float64 `json:"head_learning_rate,omitempty" yaml:"head_learning_rate"`
 	// LRScheduler is the learning rate schedule after the warmup: linear, cosine or
 	// constant, as in transformers. Default: cosine.
 	LRScheduler string `json:"lr_scheduler" yaml:"lr_scheduler"`
@@ -252,6 +255,11 @@ type Spec struct {
 	// LoadBestModelAtEnd exports the checkpoint with the best `metric_for_best_model` instead of the last one. Each
 	// evaluation then saves a checkpoint. Requires `eval_steps`. Default: false.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end" yaml:"load_best_model_at_end"`
+	// MaxLossIncrease is how far the last validation loss may be above the lowest, without `load_best_model_at_end`. If it is
+	// higher, the checkpoint with the lowest is exported. Each evaluation then saves a checkpoint. 0 always exports the
+	// last one, as does a job without evaluations. Default: [chosen for the task](../guides/settings.md#defaults), or 0 if you
+	// set EvalSteps, MaxSteps or LoadBestModelAtEnd.
+	MaxLossIncrease float64 `json:"max_loss_increase,omitempty" yaml:"max_loss_increase"`
 	// MetricForBestModel is the [metric](../guides/challenges/small-datasets.md#choosing-a-metric) that selects the best
 	// checkpoint, the best method in `compare` and the best trial in `sweep`, such as macro_f1. Early stopping always uses
 	// the loss. Default: macro_f1 if a class is rare; otherwise the loss for checkpoints, and the task's default metric for
@@ -357,8 +365,8 @@ type Dataset struct {
 	// QuoteChar is the character around the cells of a table that contain the delimiter, or none if all quotes are text.
 	// Default: detected among the double and the single quote.
 	QuoteChar string `json:"quotechar,omitempty" yaml:"quotechar"`
-	// LabelPosition says that each line of a text file has a label at its start or its end, separated by Delimiter or a space.
-	// The columns are called text and label. Default: detected.
+	// LabelPosition is the position of the label in each line of a text file: start or end. Delimiter or a space separates it
+	// from the text. The columns are called text and label. Default: detected.
 	LabelPosition string `json:"label_position,omitempty" yaml:"label_position"`
 	// Field is the key of the list of records, in a JSON file that is one object. Default: the only list of objects.
 	Field string `json:"field,omitempty" yaml:"field"`

@@ -211,22 +211,27 @@ func (t Task) HF() HFNames { return t.row().hf }
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
 // traits are what several outputs have in common.
-type traits struct{ generates, hasHead, hasClasses, hasLabelLists, perText bool }
+type traits struct {
+	generates, hasHead, hasClasses, hasLabelLists, perText bool
+	// lossIncrease is the default max_loss_increase. A classifier that only grows more confident also has a rising loss, and
+	// a loss that is a mean over mostly absent labels is small.
+	lossIncrease float64
+}
 
 func (o Output) traits() traits {
 	switch o {
 	case NextTokens, TargetTokens:
-		return traits{generates: true}
+		return traits{generates: true, lossIncrease: 0.1}
 	case MaskedTokens:
-		return traits{}
+		return traits{lossIncrease: 0.1}
 	case OneClass:
-		return traits{hasHead: true, hasClasses: true, perText: true}
+		return traits{hasHead: true, hasClasses: true, perText: true, lossIncrease: 0.2}
 	case ClassSet:
-		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, perText: true}
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, perText: true, lossIncrease: 0.03}
 	case TokenClasses:
-		return traits{hasHead: true, hasClasses: true, hasLabelLists: true}
+		return traits{hasHead: true, hasClasses: true, hasLabelLists: true, lossIncrease: 0.1}
 	case Number:
-		return traits{hasHead: true, perText: true}
+		return traits{hasHead: true, perText: true, lossIncrease: 0.1}
 	}
 	return traits{}
 }

@@ -8,20 +8,27 @@ import (
 )
 
 // YAML returns the spec as a recipe that Parse reads again as the same job. Keys without a value are left out.
-// Automatic lengths become a comment: written as keys, they would also truncate the texts that the result gets later.
+// Automatic lengths become a comment: written as keys, they would also truncate the texts that the result gets later. So does
+// an automatic head_learning_rate, which must follow a change of learning_rate.
 func (s Spec) YAML() ([]byte, error) {
 	var n yaml.Node
 	if err := n.Encode(s); err != nil {
 		return nil, err
 	}
-	keys, comment := s.chosenLengths()
+	keys, comment := s.commentedKeys()
 	prune(&n, keys)
 	text, err := yaml.Marshal(&n)
 	return append(text, comment...), err
 }
 
-// chosenLengths returns the keys of the automatic lengths, and comment lines with their values.
-func (s Spec) chosenLengths() (keys []string, comment string) {
+// commentedKeys returns the automatic keys that stay unset, and comment lines with their values.
+func (s Spec) commentedKeys() (keys []string, comment string) {
+	if s.Auto.HeadRate {
+		keys = append(keys, "head_learning_rate")
+	}
+	if s.Auto.HeadRate && s.HeadLearningRate > 0 {
+		comment += fmt.Sprintf("# chosen from learning_rate: head_learning_rate %g\n", s.HeadLearningRate)
+	}
 	if s.Auto.Lengths {
 		keys = append(keys, "sequence_len", "length_buckets")
 		comment += fmt.Sprintf("# chosen from the data: sequence_len %d, length_buckets %v\n", s.SequenceLen, s.LengthBuckets)

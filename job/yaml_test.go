@@ -40,3 +40,22 @@ func TestSpecsAreWrittenAsRecipes(t *testing.T) {
 		}
 	}
 }
+
+// The advice after a failed run changes only learning_rate in the run's recipe.
+func TestHeadLearningRateOfAWrittenRecipeFollowsTheLearningRate(t *testing.T) {
+	f := Facts{Width: 384, Examples: 400, Lengths: []int{20}, NewEncoderHead: true}
+	written, err := parsed(t, small+"task_type: seq_cls\nlearning_rate: 1e-9").Choose(f).YAML()
+	if err != nil {
+		t.Fatal(err)
+	}
+	again := parsed(t, string(written))
+	if got := again.Choose(f).HeadLearningRate; got != 1e-8 {
+		t.Errorf("the same recipe has the rate %g, want 1e-8", got)
+	}
+	if err := again.Set("learning_rate", "1e-4"); err != nil {
+		t.Fatal(err)
+	}
+	if got := again.Choose(f).HeadLearningRate; got != 1e-3 {
+		t.Errorf("the changed recipe has the rate %g, want 1e-3", got)
+	}
+}

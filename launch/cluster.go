@@ -138,8 +138,8 @@ func describeLanes(s job.Spec) string {
 	}
 	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", s.Lanes, english.WordSeries(even, "or"))
 	if s.MaxNodes > s.Lanes {
-		text += fmt.Sprintf("; to use %d nodes set lanes: %d, which changes the batch size, and so the result",
-			s.MaxNodes, roster.ChooseLanes(s.MinNodes, s.MaxNodes))
+		text += fmt.Sprintf("; to use %d nodes %s, which changes the result",
+			s.MaxNodes, s.LanesAdvice(roster.ChooseLanes(s.MinNodes, s.MaxNodes)))
 	}
 	return text
 }

@@ -26,7 +26,7 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 		c.Memory /= int64(n)
 	}
 	if devices := len(c.Devices); j.Spec.Lanes < devices {
-		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; set lanes: %[2]d, or a multiple", j.Spec.Lanes, devices))
+		env.Note(fmt.Sprintf("%d lanes leave some of the %d devices idle; %s", j.Spec.Lanes, devices, j.Spec.LanesAdvice(devices)))
 	}
 	if advice := SpeedAdvice(c.Kind, j.Spec, j.Base); advice != "" && c.HasBF16() {
 		env.Note(advice)

@@ -96,8 +96,8 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 		return nil, job.BadInput(err)
 	}
 	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
-		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost",
-			t.spec.Nodes, t.spec.Lanes, spare))
+		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost; "+
+			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
 	}
 	p, flags, err := l.predict(ctx, t.env, t.plan)
 	t.run.Origin.Backend = p.platform

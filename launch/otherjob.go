@@ -36,7 +36,8 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 // batch and evaluations are not chosen then.
 func differences(spec, saved job.Spec) []string {
 	if spec.MaxSteps > 0 && saved.MaxSteps == 0 {
-		spec.MicroBatchSize, spec.EvalSteps = saved.MicroBatchSize, saved.EvalSteps
+		spec.Lanes, spec.MicroBatchSize = saved.Lanes, saved.MicroBatchSize
+		spec.EvalSteps, spec.MaxLossIncrease = saved.EvalSteps, saved.MaxLossIncrease
 	}
 	return spec.IdentityDiff(saved)
 }
@@ -65,8 +66,8 @@ type LongerError struct {
 
 func (e *LongerError) Error() string {
 	return e.Err.Error() +
-		". A run can be extended only with max_steps and lr_scheduler constant, without warmup_ratio and load_best_model_at_end. " +
-		"To train longer, start another run from its result"
+		". A run can be extended only with max_steps and lr_scheduler constant, " +
+		"without warmup_ratio, load_best_model_at_end and max_loss_increase. To train longer, start another run from its result"
 }
 
 // withLongerAdvice returns a *LongerError if only the number of steps differs, and else err.

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"carillon/allreduce"
+	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/run"
-	"carillon/train"
 )
 
 // export summarizes a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
@@ -41,17 +42,31 @@ func (w *watcher) export(ctx context.Context) error {
 	r.AdapterSHA256, r.Digest = e.SHA256, e.Newest.Digest
 	r.Seconds = time.Since(w.began).Seconds()
 	if eval := e.Newest.Eval; eval != nil {
-		r.ValidationLoss = new(train.MeanLoss(eval.Counters))
+		r.ValidationLoss = new(eval.Counters.MeanLoss())
 	}
-	if v := e.Newest.BestSoFar; v != nil {
+	if v := e.Newest.BestSoFar; v != nil && (w.spec.LoadBestModelAtEnd || e.Step != e.Newest.Step) {
+		if !w.spec.LoadBestModelAtEnd {
+			w.keepWarning(describeLossIncrease(v.Best, *e.Newest.Eval))
+		}
 		r.BestStep = e.Step
-		r.ValidationLoss = new(train.MeanLoss(v.Best.Counters))
+		r.ValidationLoss = new(v.Best.Counters.MeanLoss())
 		r.EarlyStopped = w.spec.StopsEarly(v.Since)
 	}
 	if r.Choice != nil {
 		r.BestStep, r.ValidationLoss = e.Step, nil // the evaluation sets it
 	}
 	return nil
+}
+
+// describeLossIncrease says why the result is the best checkpoint, and not the last.
+func describeLossIncrease(best, last checkpoint.Eval) string {
+	rise := fmt.Sprintf("rose from %.4f after step %d to %.4f after step %d",
+		best.Counters.MeanLoss(), best.Step, last.Counters.MeanLoss(), last.Step)
+	if last.Counters[allreduce.BadLoss] > 0 { // the mean leaves such losses out
+		rise = fmt.Sprintf("is not finite after step %d", last.Step)
+	}
+	return fmt.Sprintf("the validation loss %s, so the result is the checkpoint of step %d; the validation set chose it, "+
+		"so its scores are optimistic (a job with max_loss_increase: 0 exports the last)", rise, best.Step)
 }
 
 // afterStop returns ctx, or if its end has stopped the job a context that is not cancelled.
@@ -92,4 +107,6 @@ func (t *training) keepWarning(text string) {
 	t.env.Emit(run.Warning{Text: text})
 }
 
-func (t *training) newHealth() run.Health { return run.Health{Weighted: t.spec.ClassWeights != nil} }
+func (t *training) newHealth() run.Health {
+	return run.Health{Weighted: t.spec.ClassWeights != nil}
+}

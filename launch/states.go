@@ -72,7 +72,7 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
 		err := t.withState(ctx, state, nil, func(m *eval.Model) error {
-			m, err := t.asResult(ctx, m)
+			m, err := t.withOwnThreshold(ctx, m)
 			if err != nil {
 				return err
 			}

@@ -24,9 +24,9 @@ func (t *training) thresholdFor(ctx context.Context, m *eval.Model) (float64, er
 	return m.ChooseThreshold(ctx, corpus, t.spec)
 }
 
-// asResult gives a state the threshold that it would have as the result, if it is multi-label: at 0.5 it may predict
-// nothing. The threshold of two classes moves too rarely to be worth a pass over the training examples for each state.
-func (t *training) asResult(ctx context.Context, m *eval.Model) (*eval.Model, error) {
+// withOwnThreshold gives a multi-label checkpoint the threshold that it would have as the result: at 0.5 it may predict
+// nothing. A binary classifier usually keeps 0.5, so it is spared a pass over the training examples for each checkpoint.
+func (t *training) withOwnThreshold(ctx context.Context, m *eval.Model) (*eval.Model, error) {
 	if t.spec.TaskType.Output() != job.ClassSet {
 		return m, nil
 	}

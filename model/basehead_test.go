@@ -1,6 +1,7 @@
 package model
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -125,6 +126,31 @@ func TestOnlyANewHeadStartsAtTheJobsBias(t *testing.T) {
 		if got := initialValues(t, spec, tt.name); slices.Equal(got, bias) != tt.isNew || !HeadHasBias(dir, tt.task) {
 			t.Errorf("%+v: the bias starts as %v", tt, got)
 		}
+		if KeepsHead(spec) == tt.isNew {
+			t.Errorf("%+v: KeepsHead is %v", tt, tt.isNew)
+		}
+	}
+}
+
+func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
+	m, err := Load(backendtest.Go(t), "testdata/roberta-cls", Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	s, err := m.NewSession(job.Spec{Method: "full", LayerLRDecay: 1, TaskType: job.SeqCls, LearningRate: 0.25, HeadLearningRate: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	rates := map[string]float64{}
+	for _, p := range s.Params() {
+		if p.Rate > 1 {
+			rates[p.Name] = p.Rate
+		}
+	}
+	if want := map[string]float64{"classifier.out_proj.weight": 4, "classifier.out_proj.bias": 4}; !maps.Equal(rates, want) {
+		t.Errorf("rates %v, want %v", rates, want)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"carillon/methods"
 	"carillon/model/backend"
 	"carillon/model/precision"
+	"carillon/nn"
 )
 
 // Facts describe a base model and a method; no program runs to find them.
@@ -71,14 +72,12 @@ func architectureIn(dir string) (families.Architecture, error) {
 	return arch, nil
 }
 
-// Shape returns the longest sequence of the model in dir, in tokens, and the width of its hidden states:
-// 0 if its config.json is of an unknown type.
-func Shape(dir string) (context, width int) {
+// Traits returns the traits of the model in dir; the zero value if its config.json is of an unknown type.
+func Traits(dir string) nn.Traits {
 	if arch, _ := architectureIn(dir); arch != nil {
-		traits := arch.Describe()
-		return traits.Context, traits.Width
+		return arch.Describe()
 	}
-	return 0, 0
+	return nn.Traits{}
 }
 
 // Classes returns the names of the classes of the model in dir, by number, or nil if it is not a classifier.
@@ -104,6 +103,16 @@ func IsRegression(dir string) bool { return OwnTask(dir).Output() == job.Number 
 func IsTuned(dir string) bool {
 	arch, _ := architectureIn(dir)
 	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")
+}
+
+// KeepsHead reports whether a job starts from the trained head of its base model.
+func KeepsHead(spec job.Spec) bool {
+	arch, _ := architectureIn(spec.BaseModel)
+	if arch == nil {
+		return false
+	}
+	t, _ := taskOf(spec, arch) // Inspect reports the error
+	return t.baseHead == keptHead || t.baseHead == widenedHead
 }
 
 // HeadHasBias reports whether the head that the model in dir has for a task adds a bias. In transformers the heads of

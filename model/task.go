@@ -21,6 +21,7 @@ type task struct {
 	scale      job.Scale // the head of a regression predicts standardized targets
 	newHead    bool      // the base model's head is not known to have the targets' unit
 	bias       []float32 // the initial bias of a new head; nil: 0
+	headRate   float64   // factor of the output layer's learning rate; 0: the method decides
 	packed     bool      // rows hold several examples that do not attend to each other
 	noise      float64   // NEFTune's alpha; 0: none
 	bf16       bool      // matrix products have bfloat16 factors
@@ -85,6 +86,9 @@ func taskOf(spec job.Spec, arch families.Architecture) (task, error) {
 	}
 	for _, w := range spec.ClassWeights {
 		t.weights = append(t.weights, float32(w))
+	}
+	if spec.HeadLearningRate > 0 {
+		t.headRate = spec.HeadLearningRate / spec.LearningRate
 	}
 	t.packed, t.noise = spec.SamplePacking, spec.NeftuneNoiseAlpha
 	t.bf16, t.flash, t.recompute = spec.BF16, spec.FlashAttention, spec.GradientCheckpointing

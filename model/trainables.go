@@ -54,6 +54,11 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 			t.params[i].Rate = rate
 		}
 	}
+	for i, d := range t.decls {
+		if task.headRate > 0 && methods.InOutputLayer(d.Name) {
+			t.params[i].Rate = task.headRate
+		}
+	}
 	size := partSize
 	if t.size <= singlePartLimit {
 		size = t.size

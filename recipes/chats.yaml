@@ -11,6 +11,8 @@ method: lora
 learning_rate: 0.0017 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
 num_epochs: 10 # higher for small datasets
-micro_batch_size: 1 # the batch size is 8 times this
+lanes: 4 # at most this many machines or devices can share the work
+micro_batch_size: 2 # the batch size is lanes times this
 eval_steps: 6 # steps between evaluations
+max_loss_increase: 0.1 # if the validation loss rises by more, the best checkpoint is exported instead of the last
 output_dir: "runs/chats"

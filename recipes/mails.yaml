@@ -10,9 +10,12 @@ val_set_size: 0.2 # the fraction of the 300 examples that is used for validation
 method: lora
 # sequence_len: 48 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
 # length_buckets: [32, 48] # each example is padded to the smallest length that fits
-learning_rate: 0.0015 # the most important setting; chosen for the method and the model size
+learning_rate: 0.001 # the most important setting; chosen for the method and the model size
+# head_learning_rate: 0.01 # for the new head; it follows learning_rate unless you set it
 warmup_ratio: 0.1
-num_epochs: 4 # higher for small datasets
-micro_batch_size: 1 # the batch size is 8 times this
-eval_steps: 30 # steps between evaluations
+num_epochs: 10 # higher for small datasets
+lanes: 4 # at most this many machines or devices can share the work
+micro_batch_size: 4 # the batch size is lanes times this
+eval_steps: 15 # steps between evaluations
+max_loss_increase: 0.2 # if the validation loss rises by more, the best checkpoint is exported instead of the last
 output_dir: "runs/mails"

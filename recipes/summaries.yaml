@@ -7,11 +7,13 @@ datasets:
 val_set_size: 0.2 # the fraction of the 120 examples that is used for validation
 method: lora
 # sequence_len: 56 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: [48, 56] # each example is padded to the smallest length that fits
+# length_buckets: [56] # each example is padded to the smallest length that fits
 # max_target_length: 16 # each target is padded to this length
 learning_rate: 0.0011 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
 num_epochs: 9 # higher for small datasets
-micro_batch_size: 1 # the batch size is 8 times this
+lanes: 4 # at most this many machines or devices can share the work
+micro_batch_size: 2 # the batch size is lanes times this
 eval_steps: 12 # steps between evaluations
+max_loss_increase: 0.1 # if the validation loss rises by more, the best checkpoint is exported instead of the last
 output_dir: "runs/summaries"

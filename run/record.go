@@ -36,7 +36,7 @@ type Record struct {
 
 	Steps        uint64   `json:"steps"`                   // done and saved
 	EarlyStopped bool     `json:"early_stopped,omitempty"` // the validation loss stopped improving
-	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, with load_best_model_at_end
+	BestStep     uint64   `json:"best_step,omitempty"`     // the exported state, if the validation set chose it
 	Choice       *Choice  `json:"choice,omitempty"`        // if a metric other than the loss selected it
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
 	Threshold    float64  `json:"threshold,omitempty"`     // the one that the export stores

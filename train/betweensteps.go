@@ -59,14 +59,14 @@ func (t *Trainer) saveDue() (due, needed bool) {
 	return due && step > max(t.orders.savedLocally, t.orders.saved), needed
 }
 
-// mayBeBest reports whether load_best_model_at_end may choose the state after this step.
+// mayBeBest reports whether the state after this step may be the best one.
 // t.mu is held.
 func (t *Trainer) mayBeBest() bool {
 	return t.state.Step > 0 && t.cfg.Spec.CountsForBest(t.state.Step, t.cfg.Steps)
 }
 
-// awaitSaved waits until the current state is saved, if load_best_model_at_end may choose
-// it. Only then the coordinators have counted its evaluation, and no later checkpoint may
+// awaitSaved waits until the current state is saved, if it may be the best
+// one. Only then the coordinators have counted its evaluation, and no later checkpoint may
 // overtake it.
 func (t *Trainer) awaitSaved(ctx context.Context) error {
 	return t.await(ctx, func() bool { return t.orders.saved >= t.state.Step || !t.mayBeBest() })

@@ -21,22 +21,14 @@ type Metrics struct {
 
 // NewMetrics turns the sums of a record into means.
 func NewMetrics(r Record) Metrics {
-	m := Metrics{StepInfo: r.StepInfo, Loss: MeanLoss(r.Counters), GradNorm: r.Norm, Tokens: r.Counters[allreduce.Tokens]}
+	m := Metrics{StepInfo: r.StepInfo, Loss: r.Counters.MeanLoss(), GradNorm: r.Norm, Tokens: r.Counters[allreduce.Tokens]}
 	if r.Seconds > 0 {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.EvalCounters != nil {
-		m.EvalLoss = new(MeanLoss(*r.EvalCounters))
+		m.EvalLoss = new(r.EvalCounters.MeanLoss())
 	}
 	return m
-}
-
-// MeanLoss returns the loss per token from summed counters; 0 if there are no tokens.
-func MeanLoss(sums allreduce.Counters) float64 {
-	if sums[allreduce.Tokens] == 0 {
-		return 0
-	}
-	return float64(sums[allreduce.Loss]) / (1 << 20) / float64(sums[allreduce.Tokens])
 }
 
 // ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a

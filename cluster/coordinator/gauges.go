@@ -13,7 +13,6 @@ import (
 
 	"carillon/cluster/leader"
 	"carillon/objstore"
-	"carillon/train"
 )
 
 // Gauges are a coordinator's Prometheus metrics.
@@ -77,7 +76,7 @@ func (g *Gauges) Register(c *Coordinator) {
 		if s.Record == nil {
 			return 0
 		}
-		return train.MeanLoss(s.Record.Counters)
+		return s.Record.Counters.MeanLoss()
 	})
 	counter := func(name, help string, value func() uint64) {
 		g.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {

@@ -182,8 +182,8 @@ func setFingerprint(v *view) decision {
 	return decision{}
 }
 
-// countEvaluation records the next evaluation, from which load_best_model_at_end chooses
-// the best state. After an early stop none counts.
+// countEvaluation records the next evaluation, from which the best state is
+// chosen. After an early stop none counts.
 func countEvaluation(v *view) decision {
 	best := v.job.BestSoFar
 	if v.job.Incarnation == 0 || v.spec.StopsEarly(best.Since) {

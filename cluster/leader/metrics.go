@@ -128,7 +128,7 @@ func (j *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) e
 	var text bytes.Buffer
 	for _, m := range lines {
 		if m.Step == e.Step {
-			m.EvalLoss = new(train.MeanLoss(e.Counters))
+			m.EvalLoss = new(e.Counters.MeanLoss())
 		}
 		if err := json.NewEncoder(&text).Encode(m); err != nil {
 			return fmt.Errorf("step %d: %w", m.Step, err)

@@ -50,7 +50,7 @@ type Job struct {
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
 	Requeues       int         `json:"requeues,omitempty"`  // how often it yielded to the queue since its last checkpoint
 
-	// BestSoFar is zero unless the recipe has load_best_model_at_end.
+	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
 
 	Fired []job.Drill `json:"fired"`

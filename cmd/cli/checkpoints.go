@@ -14,7 +14,6 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/objstore"
-	"carillon/train"
 )
 
 func checkpointsCommand() *cobra.Command {
@@ -94,7 +93,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 			Newest: m.Key() == head.Manifest, Best: m.Name() == best, Pinned: slices.Contains(pins, m.Name()),
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
-			loss := train.MeanLoss(m.Eval.Counters)
+			loss := m.Eval.Counters.MeanLoss()
 			row.Validation = &loss
 		}
 		out = append(out, row)

@@ -13,7 +13,7 @@ import (
 	"carillon/job"
 )
 
-// withCommands returns the text of an error, and below it the commands that get past it. args are those that root has failed with.
+// withCommands returns the text of an error, and below it the commands that fix it. args are the arguments of the failed command.
 func withCommands(err error, root *cobra.Command, args []string) string {
 	command := append([]string{root.Name()}, args...)
 	if u, ok := errors.AsType[*carillon.UndecidedError](err); ok {

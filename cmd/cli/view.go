@@ -63,7 +63,7 @@ type view struct {
 	drawn     bool   // the status line is on the screen
 	line      string // the status line
 	shown     uint64 // step of the last status line in a pipe
-	validated uint64 // step of the last evaluation that a pipe has got
+	validated uint64 // step of the last evaluation that was printed to a pipe
 	rosters   int
 	pace      run.Pace
 	quiet     *time.Timer // in a pipe: prints the status line; nil: it is not running
@@ -134,8 +134,8 @@ func (v *view) stopQuiet() {
 	}
 }
 
-// showStatus updates the status line. A pipe gets a line for each evaluation, and one every few steps. These lack what
-// would be repeated: the validation loss, and the short activities of a single node.
+// showStatus updates the status line. A pipe gets a line for each evaluation, and a status line every few steps. That
+// line omits the validation loss and the activities of a single node, which it would repeat.
 func (v *view) showStatus(s run.Status) {
 	now := time.Now()
 	if s.Step == nil || v.terminal {

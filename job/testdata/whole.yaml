@@ -75,6 +75,7 @@ load_in_8bit: false
 gradient_checkpointing: true
 optimizer: adamw
 learning_rate: 2e-4
+head_learning_rate: 2e-3
 lr_scheduler: linear
 warmup_ratio: 0.03
 weight_decay: 0.01
@@ -88,6 +89,7 @@ eval_steps: 50
 eval_examples: 128
 early_stopping_patience: 0
 load_best_model_at_end: false
+max_loss_increase: 0.3
 metric_for_best_model: macro_f1
 save_steps: 25
 save_minutes: 2.5

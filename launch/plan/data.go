@@ -91,13 +91,24 @@ func labelsAtStart(spec job.Spec) []string {
 	return info.Spec.Labels
 }
 
+// hasNewClassifier reports whether a job starts with an untrained classification head.
+func hasNewClassifier(spec job.Spec) bool {
+	if !spec.TaskType.HasClasses() {
+		return false
+	}
+	if spec.InitFrom != "" {
+		return !slices.Equal(labelsAtStart(spec), spec.Labels)
+	}
+	return !model.KeepsHead(spec)
+}
+
 // choose chooses the automatic settings.
 func (p *Plan) choose(ctx context.Context, env run.Env) (err error) {
-	var m data.Model
+	traits := model.Traits(p.Spec.BaseModel)
+	m := data.Model{ContextLength: traits.Context, Width: traits.Width, NewEncoderHead: !traits.Causal && hasNewClassifier(p.Spec)}
 	if m.Tokenizer, err = model.OpenTokenizer(p.Spec.BaseModel); err != nil {
 		return err
 	}
-	m.ContextLength, m.Width = model.Shape(p.Spec.BaseModel)
 	p.Spec, err = p.corpus.Choose(ctx, p.Spec, m, env)
 	return err
 }
@@ -114,6 +125,8 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return err
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
+	case p.Spec.TracksBest() && p.Report().Validation == 0:
+		return errors.New("max_loss_increase needs validation examples; set it to 0, or raise val_set_size")
 	case p.Spec.IsFitted() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
 			p.Report().Train, p.Spec.Method, linear.Folds)

@@ -52,10 +52,17 @@ method: {{.Spec.Method}}
 {{- end}}
 {{- if .Trains}}
 learning_rate: {{short .Spec.LearningRate}} # the most important setting; chosen for the method and the model size
+{{- with .Spec.HeadLearningRate}}
+# head_learning_rate: {{short .}} # for the new head; it follows learning_rate unless you set it
+{{- end}}
 warmup_ratio: {{.Spec.WarmupRatio}}
 num_epochs: {{.Spec.NumEpochs}} # higher for small datasets
-micro_batch_size: {{.Spec.MicroBatchSize}} # the batch size is {{.Spec.Lanes}} times this
+lanes: {{.Spec.Lanes}} # at most this many machines or devices can share the work
+micro_batch_size: {{.Spec.MicroBatchSize}} # the batch size is lanes times this
 eval_steps: {{.Spec.EvalSteps}} # steps between evaluations
+{{- with .Spec.MaxLossIncrease}}
+max_loss_increase: {{.}} # if the validation loss rises by more, the best checkpoint is exported instead of the last
+{{- end}}
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}
 `))

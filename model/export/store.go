@@ -32,7 +32,7 @@ type Job struct {
 	ID       job.ID
 	Identity string // hex; "": any
 	Step     uint64 // the newest checkpoint is of this step or a later one
-	// the name of the checkpoint to export; "": the one with the lowest validation loss if the job keeps that, else the newest
+	// the name of the checkpoint to export; "": the job's result (see checkpoint.Manifest.ExportsBest)
 	State string
 
 	Progress func(what string, done, total int) // may be nil; one goroutine calls it at a time
@@ -66,7 +66,7 @@ func (j Job) check(m checkpoint.Manifest) error {
 }
 
 // FromStore exports the newest checkpoint of a job to the directory out, or the best one
-// if the job has load_best_model_at_end. The result is a full model or an adapter, as
+// if checkpoint.Manifest.ExportsBest says so. The result is a full model or an adapter, as
 // job.Methods says. baseDir is the base model's directory; "" is the one in the
 // spec. The error is objstore.ErrNotExist if the job has saved nothing.
 func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
@@ -97,10 +97,14 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
-// exported returns the checkpoint to export: the named one, else the best one if the newest names it, else the newest.
+// exported returns the checkpoint to export: the named one, else the best one if that is the job's result, else the newest.
 func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manifest, name string) (checkpoint.Manifest, error) {
-	if best := newest.BestSoFar; best != nil {
-		name = cmp.Or(name, best.Name)
+	exportsBest, err := newest.ExportsBest()
+	if err != nil {
+		return newest, err
+	}
+	if exportsBest {
+		name = cmp.Or(name, newest.BestSoFar.Name)
 	}
 	if name == "" || name == newest.Name() {
 		return newest, nil

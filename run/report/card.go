@@ -121,6 +121,9 @@ func ofRun(dir string) (spec job.Spec, scores string) {
 	if recipe, err := r.Settings(); err == nil {
 		spec = recipe.Spec()
 	}
+	if trained, err := job.DecodeSpec(r.Origin.Spec); err == nil { // the recipe has an automatic rate only as a comment
+		spec.HeadLearningRate, spec.Auto.HeadRate = trained.HeadLearningRate, false
+	}
 	switch {
 	case r.Scores != nil:
 		return spec, r.Scores.Main().String()

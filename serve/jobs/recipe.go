@@ -81,7 +81,7 @@ func (r Request) Asked() Hyperparameters {
 // The limits of a request.
 const (
 	maxBatchSize = 1 << 16
-	maxLanes     = 8 // for a batch_size: a recipe's default
+	maxLanes     = 8 // for a batch_size: the most that a recipe gets by default
 	maxNodes     = 8 // processes on the server's machine
 	maxMetadata  = 16
 )

@@ -49,8 +49,7 @@ func (t Table) Advise() Advice {
 }
 
 // choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.
-// It prefers rows that have learned, then those that forget little,
-// then language models that can be merged, then the cheapest.
+// It prefers rows that have learned, then those that forget little, then language models that can be merged, then the cheapest.
 func (t Table) choose() (choice Row, why string) {
 	best, _ := t.Best()
 	trained, _ := t.split()

@@ -30,6 +30,7 @@ func ParseMethods(list string) (methods []string, err error) {
 var ownKeys = []string{
 	"learning_rate", "lr_scheduler", "num_epochs", "max_steps", "warmup_ratio", "warmup_steps", "weight_decay", "max_grad_norm",
 	"adam_beta1", "adam_beta2", "adam_epsilon", "unfrozen_parameters", "layer_lr_decay", "neftune_noise_alpha", "gradient_checkpointing",
+	"head_learning_rate",
 }
 
 // ParseSettings splits changes of a recipe into those for all methods (key=value) and those

@@ -61,7 +61,9 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 
 // derivedKeys follow from the data and the base model, and are not in a saved recipe.
-var derivedKeys = []string{"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head", "head_bias"}
+var derivedKeys = []string{
+	"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head", "head_bias", "head_learning_rate",
+}
 
 func (x *reproduction) compareSettings() {
 	then, explained := x.recorded, x.result.Causes != nil

@@ -103,7 +103,7 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 	}
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
 	// a deadline may cut an evaluation short
-	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.LoadBestModelAtEnd)
+	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.TracksBest())
 	o.NoResult = x.From > 0 || last != r.Steps || !hasResult
 	if !o.NoResult && atItsEnd {
 		o.PauseAfter = 0

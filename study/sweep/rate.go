@@ -51,8 +51,8 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 // shortRun returns the changes for a job of rateSteps, with the batches of the full job.
 func shortRun(s job.Spec) []string {
 	changes := []string{
-		fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("micro_batch_size=", s.MicroBatchSize), "eval_steps=0",
-		"load_best_model_at_end=false", "early_stopping_patience=0",
+		fmt.Sprint("max_steps=", rateSteps), fmt.Sprint("lanes=", s.Lanes), fmt.Sprint("micro_batch_size=", s.MicroBatchSize),
+		"eval_steps=0", "load_best_model_at_end=false", "early_stopping_patience=0",
 	}
 	if s.WarmupSteps > 0 {
 		changes = append(changes, fmt.Sprint("warmup_steps=", min(s.WarmupSteps, rateSteps/10)))

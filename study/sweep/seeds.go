@@ -13,8 +13,8 @@ import (
 // maxSeeds limits a range of seeds.
 const maxSeeds = 100
 
-// withoutSeeds returns the space without the key seed, and its values as changes of the recipe. A seed is not a setting:
-// the best one is only lucky. So each trial is trained with all of them, and has their mean score.
+// withoutSeeds returns the space without the key seed, and its values as changes of the recipe. Seeds differ only by
+// chance, so each trial is trained with all of them, and has their mean score.
 func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
 	i := slices.IndexFunc(s, func(d Dimension) bool { return d.Key == "seed" })
 	if i < 0 {

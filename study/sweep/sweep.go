@@ -222,7 +222,7 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 
 // trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
-	best := s.trialsOf(s.table.Rows[0])[0] // the first seed, not the luckiest
+	best := s.trialsOf(s.table.Rows[0])[0] // the first seed: the score of the best one would be optimistic
 	w, hasTest := &s.table.Winner, s.Plan.Spec.TestDatasets != nil
 	if w.Recipe, err = s.WriteBest(ctx, best.Changes); err != nil {
 		return err

@@ -25,7 +25,7 @@ type CrossValidation struct {
 	Score       Score          `json:"score"`
 	Scores      metrics.Scores `json:"scores"`               // of all folds' predictions together
 	Predictions string         `json:"predictions"`          // a file with all records
-	Optimistic  bool           `json:"optimistic,omitempty"` // each fold has also chosen its best state
+	Optimistic  bool           `json:"optimistic,omitempty"` // a fold has also selected the checkpoint that it scores
 
 	LikelyWrong     int          `json:"likely_wrong_labels"`
 	LikelyWrongFile string       `json:"likely_wrong_file,omitempty"`
@@ -44,7 +44,7 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
 	v := &CrossValidation{
 		Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"),
-		Optimistic: s.Plan.Spec.LoadBestModelAtEnd,
+		Optimistic: slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.BestStep > 0 }),
 	}
 	v.Scores.Headline = &r.Headline // its interval knows how the folds differ
 	v.Scores.SetInterval(v.Metric, r.Estimate)
@@ -81,8 +81,7 @@ func (v *CrossValidation) sections() []report.Section {
 		s.Warnings = append(s.Warnings, doubt)
 	}
 	if v.Optimistic {
-		s.Warnings = append(s.Warnings,
-			"the score is optimistic: with load_best_model_at_end, each fold was also used to select the checkpoint that it scores")
+		s.Warnings = append(s.Warnings, "the score is optimistic: a fold was also used to select the checkpoint that it scores")
 	}
 	return []report.Section{s, v.doubts()}
 }

@@ -3,6 +3,7 @@ package system
 import (
 	"math"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"carillon/internal/testtool"
@@ -46,6 +47,29 @@ func TestBestStateHasSameBits(t *testing.T) {
 	}
 	if resumed.AdapterSHA256 != want.adapter || !resumed.EarlyStopped {
 		t.Errorf("resume of a job that had stopped early: %+v", resumed)
+	}
+}
+
+// A run whose model is destroyed delivers the checkpoint from before, says so, and has the same bits under faults.
+func TestAWorseModelIsNotDelivered(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	keys := func(limit string) job.Spec {
+		return spec(t, "max_loss_increase="+limit, "eval_steps=2", "max_steps=12",
+			"method=full", "learning_rate=0.5", "warmup_steps=11")
+	}
+	res, want := start(t, keys("0.1"), 1, "").runToEnd(t)
+	warned := strings.Contains(strings.Join(res.Warnings, "\n"), "the validation set chose it")
+	if res.BestStep == 0 || res.BestStep == res.Steps || !warned {
+		t.Fatalf("step %d of %d is exported, with the warnings %q", res.BestStep, res.Steps, res.Warnings)
+	}
+	if got, bits := start(t, keys("0.1"), 3, "kill=n2@3,kill=coordinator@4").runToEnd(t); bits != want || got.BestStep != res.BestStep {
+		t.Errorf("with faults: step %d, %v; want step %d, %v", got.BestStep, bits, res.BestStep, want)
+	}
+	_, last := start(t, keys("0"), 1, "").runToEnd(t)
+	got, bits := start(t, keys("1000"), 1, "").runToEnd(t)
+	if got.BestStep != 0 || bits.adapter != last.adapter || last.adapter == want.adapter {
+		t.Errorf("within the limit: best step %d, %v; want the last checkpoint, %v", got.BestStep, bits, last)
 	}
 }
 

@@ -10,7 +10,7 @@ var Strengths = []float64{0.001, 0.01, 0.1, 1, 10, 100, 1000}
 // of scikit-learn's LogisticRegression. labels has a class in [0, n) for each row.
 //
 // C is the one among Strengths that has the smallest loss in five-fold cross-validation; the accuracy
-// would not tell good probabilities from timid ones. That loss is returned too: the weighted mean, in nats per
+// would not penalize underconfident probabilities. That loss is returned too: the weighted mean, in nats per
 // row. Choose stops after two strengths in a row that are worse than the best. seed draws the folds.
 func Choose(rows Rows, labels []int, n int, weights Weights, seed uint64) (m *Model, c, loss float64, err error) {
 	if err := check(rows, labels, n); err != nil {
