@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -93,11 +94,12 @@ func (f auditFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, args []string) (*audit.Report, error) {
-	folds, err := f.folds(args)
+	folds, threshold, err := f.folds(cmd, args)
 	if err != nil {
 		return nil, err
 	}
 	if folds != nil {
+		f.eval.threshold = cmp.Or(f.eval.threshold, threshold)
 		open := func(fold string) (*carillon.Model, *carillon.Data, error) { return f.open(cmd, env, fold, fold) }
 		return audit.RunFolds(cmd.Context(), args[0], folds, open, f.options)
 	}
@@ -109,16 +111,24 @@ func (f auditFlags) audit(cmd *cobra.Command, env carillon.Env, args []string) (
 	return audit.Run(cmd.Context(), m, d, f.options)
 }
 
-// folds returns the runs that are audited in place of the named one, or nil.
-func (f auditFlags) folds(args []string) ([]string, error) {
+// folds returns the runs that are audited in place of the named one, or nil, and the threshold of its recipe, or 0. A threshold
+// that the run has chosen is not for the folds, because it has seen their validation examples.
+func (f auditFlags) folds(cmd *cobra.Command, args []string) (folds []string, threshold float64, err error) {
 	if len(args) > 1 || f.noFolds {
-		return nil, nil
+		return nil, 0, nil
 	}
 	r, err := carillon.OpenRun(args[0])
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return trial.FoldsOf(r)
+	recipe, err := r.Settings()
+	if err == nil {
+		recipe, err = f.eval.recipe.change(cmd, recipe)
+	}
+	if err == nil {
+		folds, err = trial.FoldsOf(r)
+	}
+	return folds, recipe.Spec().Threshold, err
 }
 
 // open opens a model, and reads a file or a run's validation set for it.

@@ -55,7 +55,7 @@ func (f modelFlags) open(cmd *cobra.Command, env carillon.Env) ([]*carillon.Mode
 	}
 	o := carillon.OpenOptions{Base: f.base, Unquantized: f.unquantized, BaseBits: f.baseBits}
 	models, err := carillon.OpenAll(cmd.Context(), env, o, adapters...)
-	if err != nil || !cmd.Flags().Changed("threshold") {
+	if err != nil || f.threshold == 0 && !cmd.Flags().Changed("threshold") {
 		return models, err
 	}
 	for i, m := range models {
