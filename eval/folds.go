@@ -2,6 +2,7 @@ package eval
 
 import (
 	"carillon/data"
+	"carillon/metrics"
 )
 
 // Pool joins the evaluations of folds, which have the same labels.
@@ -20,6 +21,19 @@ func Pool(folds []*Result) *Result {
 		all.Untuned = Pool(untuned)
 	}
 	return &all
+}
+
+// OverFolds returns the estimate of pooled folds with an interval that knows how they differ, and the score of each. With
+// one fold, or if one lacks the metric, the estimate is unchanged and there are no scores.
+func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ metrics.Estimate, scores []float64) {
+	for _, r := range folds {
+		x, ok := r.Scores().Values[m.Key]
+		if !ok || len(folds) == 1 {
+			return pooled, nil
+		}
+		scores = append(scores, x)
+	}
+	return m.OverFolds(pooled, scores), scores
 }
 
 // InOrderOf returns the pooled folds of a recipe's first datasets in the order of the data, and with the records that

@@ -98,6 +98,17 @@ func TestTheIntervalOfTheLossFollowsGroups(t *testing.T) {
 	}
 }
 
+func TestTheIntervalOfFoldsKnowsHowTheyDiffer(t *testing.T) {
+	folds := []*Result{classified(strings.Repeat("aa bb ", 20), 1, 1), classified(strings.Repeat("aa ba ", 20), 1, 1)}
+	m, pooled := metrics.Named(metrics.Accuracy), metrics.Estimate{Value: 0.75, Low: 0.65, High: 0.85}
+	if e, scores := OverFolds(m, pooled, folds); e.Low >= 0.5 || fmt.Sprint(scores) != "[1 0.5]" {
+		t.Errorf("%v for the scores %v", e, scores)
+	}
+	if e, scores := OverFolds(m, pooled, folds[:1]); e != pooled || scores != nil {
+		t.Errorf("one fold gives %v and %v", e, scores)
+	}
+}
+
 // Random answers have a higher macro F1 than a constant one.
 func TestGuessingIsRarelyTakenForLearning(t *testing.T) {
 	random, learned := rand.New(rand.NewPCG(5, 6)), 0

@@ -138,6 +138,10 @@ type auditor struct {
 func (a auditor) analyze() (_ *Report, err error) {
 	a.result = eval.Pool(a.results)
 	a.Task, a.Unlabeled, a.Scores = a.result.Task, a.result.Unlabeled, a.result.Judged()
+	if h := a.Scores.Headline; h != nil && a.Folds > 0 {
+		h.Estimate, _ = eval.OverFolds(metrics.Named(h.Metric), h.Estimate, a.results)
+		a.Scores.SetInterval(h.Metric, h.Estimate)
+	}
 	a.By, a.Base, a.NoBase, a.Findings = a.Options.By, a.base, a.noBase, []Finding{}
 	if a.Unlabeled {
 		a.Scores.Labels = a.result.Labels

@@ -27,15 +27,7 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 		return s, planError{fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
 	s.Loss = s.Outcomes.Scores().Values[metrics.Loss]
-	for _, r := range folds {
-		x, ok := r.Scores().Values[m.Key]
-		if !ok || len(folds) == 1 {
-			s.Folds = nil
-			return s, nil
-		}
-		s.Folds = append(s.Folds, x)
-	}
-	s.Estimate = m.OverFolds(s.Estimate, s.Folds)
+	s.Estimate, s.Folds = eval.OverFolds(m, s.Estimate, folds)
 	return s, nil
 }
 
