@@ -25,6 +25,18 @@ func (c *Corpus) Examples() []schema.Example { return c.examples }
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
+// GroupBy gives the examples of a corpus with one dataset their groups, as split_by does. The column is optional: an example
+// without a value in it stays on its own.
+func (c *Corpus) GroupBy(name string) {
+	column := c.report.Sources[0].Reading.Column(name)
+	if column == nil {
+		return
+	}
+	for i, x := range c.examples {
+		c.examples[i].Group, _ = groupOf(x.Record, column) // "" with an error
+	}
+}
+
 // Load is LoadFor a decoder. The base model does not matter if the datasets have their types, as those of a resolved
 // spec do.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {

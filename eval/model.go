@@ -31,6 +31,7 @@ type Model struct {
 
 	initFrom string // of a run
 	metric   string // of its run's headline
+	splitBy  string // of its run
 
 	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
 
@@ -80,6 +81,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.PlainBase(ctx)
 	if err == nil {
 		base.Input, base.network.Input = m.Input, m.Input
+		base.splitBy = m.splitBy
 		base.network.ChatTemplate = cmp.Or(m.network.ChatTemplate, m.network.Tokenizer().ChatTemplate())
 	}
 	return base, err

@@ -122,8 +122,8 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 			m.BaseName, m.initFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
 		}
 	}
-	if r := run.Around(m.Dir); r != nil && r.Scores != nil {
-		m.metric = r.Scores.Main().Metric
+	if r := run.Around(m.Dir); r != nil {
+		m.followRun(r)
 	}
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
@@ -137,6 +137,16 @@ func (l *loader) open(ctx context.Context, a Adapter) (m *Model, err error) {
 	}
 	return nil, job.BadInput(fmt.Errorf("%s is not a run (%s), adapter (adapter_config.json), model (config.json) or classifier",
 		a.Path, run.RecordFile))
+}
+
+// followRun makes a run's result read and score new records as the run did its own.
+func (m *Model) followRun(r *run.Run) {
+	if r.Scores != nil {
+		m.metric = r.Scores.Main().Metric
+	}
+	recipe, _ := r.Settings() // one that cannot be read has no keys
+	spec := recipe.Spec()
+	m.splitBy = spec.SplitBy
 }
 
 // locate returns the directory of a model, or of a run's result.

@@ -23,12 +23,13 @@ type reader struct {
 	task            job.Task
 	labels          []string
 	input           job.InputFormat
-	hasChatTemplate bool // the model's tokenizer has one
+	hasChatTemplate bool   // the model's tokenizer has one
+	splitBy         string // of the model's run
 }
 
 func (m *Model) reader() reader {
 	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
-	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate}
+	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy}
 }
 
 // ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
@@ -50,6 +51,9 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		r.env.Note(note)
 	}
 	r.nameLabels(c, spec.Labels)
+	if spec.SplitBy == "" && r.splitBy != "" {
+		c.GroupBy(r.splitBy)
+	}
 	spec.Input = r.inputFor(spec)
 	return &Data{Examples: c.Examples(), Skipped: c.Sources()[0].Skipped, Incomplete: c.Sources()[0].Incomplete, spec: spec}, nil
 }
