@@ -29,9 +29,10 @@ type Model struct {
 	Labels   []string        // the names of a classifier's classes
 	Input    job.InputFormat // how the training data became its input
 
-	initFrom string // of a run
-	metric   string // of its run's headline
-	splitBy  string // of its run
+	initFrom string      // of a run
+	metric   string      // of its run's headline
+	splitBy  string      // of its run
+	file     job.Dataset // its run's first dataset
 
 	storedThreshold, setThreshold float64 // in its files, and by the user; 0: none
 
@@ -81,7 +82,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.PlainBase(ctx)
 	if err == nil {
 		base.Input, base.network.Input = m.Input, m.Input
-		base.splitBy = m.splitBy
+		base.splitBy, base.file = m.splitBy, m.file
 		base.network.ChatTemplate = cmp.Or(m.network.ChatTemplate, m.network.Tokenizer().ChatTemplate())
 	}
 	return base, err

@@ -147,6 +147,9 @@ func (m *Model) followRun(r *run.Run) {
 	recipe, _ := r.Settings() // one that cannot be read has no keys
 	spec := recipe.Spec()
 	m.splitBy = spec.SplitBy
+	if len(spec.Datasets) > 0 {
+		m.file = spec.Datasets[0]
+	}
 }
 
 // locate returns the directory of a model, or of a run's result.

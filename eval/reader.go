@@ -23,13 +23,14 @@ type reader struct {
 	task            job.Task
 	labels          []string
 	input           job.InputFormat
-	hasChatTemplate bool   // the model's tokenizer has one
-	splitBy         string // of the model's run
+	hasChatTemplate bool        // the model's tokenizer has one
+	splitBy         string      // of the model's run
+	file            job.Dataset // that run's first dataset
 }
 
 func (m *Model) reader() reader {
 	hasChatTemplate := m.network != nil && m.network.Tokenizer().ChatTemplate() != ""
-	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy}
+	return reader{m.loader.env, m.Name, m.Task, m.Labels, m.Input, hasChatTemplate, m.splitBy, m.file}
 }
 
 // ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
@@ -43,6 +44,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	if err != nil {
 		return nil, err
 	}
+	spec.Datasets[0] = r.withFileKeys(ctx, spec.Datasets[0])
 	c, err := r.readAsTrained(ctx, spec)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -152,6 +154,7 @@ func (m *Model) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 }
 
 func (r reader) readInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
+	d = r.withFileKeys(ctx, d)
 	rows, err := schema.ReadRecords(ctx, r.env.Hub(), d)
 	if err != nil {
 		return nil, job.BadInput(err)

@@ -19,6 +19,8 @@ func (m *Model) ReadLabeledOrNot(ctx context.Context, d job.Dataset, changes ...
 	if _, output := spec.Datasets[0].Named(); !m.Task.PerText() || output != "" {
 		return m.ReadFile(ctx, d, changes...)
 	}
+	spec.Datasets[0] = m.reader().withFileKeys(ctx, spec.Datasets[0])
+	d = d.InFileOf(spec.Datasets[0])
 	rows, err := schema.ReadRecords(ctx, m.loader.env.Hub(), spec.Datasets[0])
 	if err != nil || m.hasNamedLabels(rows) { // ReadFile reports the error, or skips the record
 		return m.ReadFile(ctx, d, changes...)

@@ -95,6 +95,7 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	}
 	text, err := decodeAs(f, data, "windows-1252")
 	if err == nil {
+		f.GuessedEncoding = true
 		word, _ := decodeAs(f, wordAt(data, at), "windows-1252") // a part of what was decoded
 		f.note("not UTF-8: read as Windows-1252, which gives %q in line %d (encoding sets another)", word, lineAt(data, at))
 	}

@@ -14,6 +14,8 @@ type File struct {
 	Notes   []string            // what was decided about it, for the user: its encoding, that it has no header, ...
 	Classes map[string][]string // Parquet only: for each field with named classes, their names by number
 
+	GuessedEncoding bool // it is not Unicode, and was taken for Windows-1252
+
 	plainText    bool
 	decimalMarks map[string]byte   // tables only: '.' or ',' by column; missing if a column has both
 	units        map[string]string // tables only: see Record.Unit

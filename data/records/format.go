@@ -77,17 +77,18 @@ func cutCompression(name string) (inner, compression string) {
 	return name, ""
 }
 
-func extension(name string) string {
+// Extension returns the extension of a file's format, in lower case: .csv for a.CSV.gz.
+func Extension(name string) string {
 	inner, _ := cutCompression(name)
 	return strings.ToLower(filepath.Ext(inner))
 }
 
 // IsFileName reports whether a name has a data file's extension.
-func IsFileName(name string) bool { return slices.Contains(extensions(""), extension(name)) }
+func IsFileName(name string) bool { return slices.Contains(extensions(""), Extension(name)) }
 
 // formatOf returns a file's format: ds_type, or what its extension says.
 func formatOf(name, dsType string) (fileFormat, error) {
-	ext := extension(name)
+	ext := Extension(name)
 	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
 		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type",
 			name, ext, strings.Join(extensions(""), ", "))

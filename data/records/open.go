@@ -124,7 +124,7 @@ func folderFiles(d job.Dataset) ([]dataFile, error) {
 	var formats []string
 	for _, e := range entries {
 		format, _ := formatOf(e.Name(), "")
-		if e.IsDir() || strings.HasPrefix(e.Name(), ".") || !slices.Contains(extensions(d.DsType), extension(e.Name())) {
+		if e.IsDir() || strings.HasPrefix(e.Name(), ".") || !slices.Contains(extensions(d.DsType), Extension(e.Name())) {
 			continue
 		}
 		names = append(names, e.Name())

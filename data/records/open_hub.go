@@ -55,8 +55,8 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 // selectFiles fetches the files of a split, and returns their names in the folder dir.
 func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset) (names []string, dir string, err error) {
 	isData := func(name string) bool {
-		return slices.Contains(extensions(d.DsType), extension(name)) && !strings.HasPrefix(path.Base(name), ".") &&
-			extension(name) != ".md" && path.Base(name) != "dataset_infos.json"
+		return slices.Contains(extensions(d.DsType), Extension(name)) && !strings.HasPrefix(path.Base(name), ".") &&
+			Extension(name) != ".md" && path.Base(name) != "dataset_infos.json"
 	}
 	var all []string
 	hasCard := false

@@ -22,7 +22,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 	for _, name := range []string{"x.jsonl", "x.jsonl.gz", "x.jsonl.zst", "x.json", "x.csv", "x.tsv", "x.parquet", "x.txt"} {
 		b.Run(name, func(b *testing.B) {
-			data := benchFile(b, extension(name), records)
+			data := benchFile(b, Extension(name), records)
 			path := filepath.Join(b.TempDir(), name)
 			if err := os.WriteFile(path, compress(b, name, data), 0o644); err != nil {
 				b.Fatal(err)

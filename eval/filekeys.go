@@ -1,0 +1,76 @@
+package eval
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// withKeysOf returns d with another dataset's keys that say how a file is parsed. columns and header are not among them,
+// because nothing would show that a new file has its columns in another order.
+func withKeysOf(d, o job.Dataset) job.Dataset {
+	d.DsType, d.Delimiter, d.QuoteChar, d.Encoding = o.DsType, o.Delimiter, o.QuoteChar, o.Encoding
+	d.LabelPosition, d.Field = o.LabelPosition, o.Field
+	return d
+}
+
+// fileKeys returns a line of YAML for each of these keys that d sets.
+func fileKeys(d job.Dataset) []string { return withKeysOf(job.Dataset{}, d).Lines() }
+
+// withFileKeys returns d with the keys that the training file was parsed with, unless it has its own. They must give
+// mostly usable records, and no fewer than detection does. The encoding is only for a file that is not Unicode.
+func (r reader) withFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
+	if fileKeys(d) != nil || fileKeys(r.file) == nil || records.Extension(d.Path) != records.Extension(r.file.Path) {
+		return d
+	}
+	same := withKeysOf(d, r.file)
+	unicode := same
+	unicode.Encoding = ""
+	best, most := d, 0.5
+	for _, candidate := range []job.Dataset{unicode, same, d} {
+		if fraction := r.usableFraction(ctx, candidate); fraction > most {
+			best, most = candidate, fraction
+		}
+		if most == 1 {
+			break
+		}
+	}
+	if keys := fileKeys(best); keys != nil {
+		r.env.Note(fmt.Sprintf("%s: read like the training data, with %s", d.Path, strings.Join(keys, ", ")))
+	}
+	return best
+}
+
+// usableFraction returns the fraction of a dataset's records that are like those of the training file.
+func (r reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
+	inputs, _ := d.Named()
+	if inputs == nil {
+		inputs = r.input.Columns()
+	}
+	usable, all := 0, 0
+	for row, err := range records.Read(ctx, r.env.Hub(), d) {
+		lacks := func(name string) bool { return !schema.HasField([]records.Record{row}, name) }
+		all++
+		switch {
+		case err != nil || slices.ContainsFunc(inputs, lacks):
+		case r.file.Encoding != "" && row.File != nil && row.File.GuessedEncoding:
+		case r.file.LabelPosition != "" && !r.hasLabel(row): // the line would lose a word of its text
+		default:
+			usable++
+		}
+	}
+	return float64(usable) / float64(max(1, all))
+}
+
+// hasLabel reports whether the label of a line is a number, or names one of the model's classes.
+func (r reader) hasLabel(line records.Record) bool {
+	cell := records.Text(line.Fields["label"])
+	labels, _ := schema.SeparatorOf(map[string]int{cell: 1}).Labels(cell)
+	_, isNumber := line.Number("label")
+	return isNumber || slices.ContainsFunc(append(labels, cell), func(label string) bool { return classOf(label, r.labels) >= 0 })
+}
