@@ -161,6 +161,10 @@ var publishedFiles = []publishedFile{
 		text: repeated("{DESC:manner|ENTY:cremat|HUM:ind} {How|Why} {S} ?"),
 	},
 	{
+		name: "fastText's cooking", path: "cooking.txt", reads: "120 multi_label text -> label",
+		text: repeated("__label__{a|b|c|d|e|f|g} __label__{h|i|j|k|l} __label__{m|n|o} {S}"),
+	},
+	{
 		name: "10kGNAD", path: "test.csv", reads: "120 classification column2 -> column1", shows: "the quotes around cells are '",
 		text: each("\r\n", func(i int) string {
 			return filled([]string{`{Web|Sport};'{S}; so, it''s "loud"'`, `{Web|Sport};{S}, too`, `{Web|Sport};"Oh", {S}`}[i%3], i)

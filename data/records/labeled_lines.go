@@ -21,7 +21,7 @@ var (
 	plainName = regexp.MustCompile(`^-?[\pL\d][\pL\d_:/+-]*$`)
 	// Any line starts and ends with a word, so beside a space a label must not look like one.
 	fastTextLabel = regexp.MustCompile(`^` + fastTextPrefix + `\S+$`)
-	markedName    = regexp.MustCompile(`^(` + fastTextPrefix + `\S+|[A-Z][A-Z_]+(:\w+)?|[-+]?\d)$`)
+	markedName    = regexp.MustCompile(`^([A-Z][A-Z_]+(:\w+)?|[-+]?\d)$`)
 )
 
 // lineLayouts are the layouts that are detected.
@@ -31,8 +31,8 @@ var lineLayouts = []lineLayout{
 	{job.LabelAtStart, "|", plainName}, {job.LabelAtEnd, "|", plainName},
 	{job.LabelAtStart, ";", plainName}, {job.LabelAtEnd, ";", plainName},
 	{job.LabelAtEnd, ",", plainName},
-	{job.LabelAtStart, " ", markedName}, // TREC, fastText, SST
-	{job.LabelAtEnd, " ", fastTextLabel},
+	{job.LabelAtStart, " ", markedName}, // TREC, SST
+	{job.LabelAtStart, " ", fastTextLabel}, {job.LabelAtEnd, " ", fastTextLabel},
 }
 
 // findLineLayout returns the layout that a dataset names, or else the one that the start of its text clearly has.
@@ -48,7 +48,7 @@ func findLineLayout(start string, d job.Dataset) (_ lineLayout, ok bool) {
 	return lineLayout{}, false
 }
 
-// fits reports whether nearly all lines have a label and several words, and the labels repeat.
+// fits reports whether nearly all lines have a label and several words, and the labels repeat or have fastText's prefix.
 func (l lineLayout) fits(text string) bool {
 	const enoughLines = 10
 	rows, labels, labeled, sentences := l.rows(text), map[string]bool{}, 0, 0
@@ -60,7 +60,7 @@ func (l lineLayout) fits(text string) bool {
 		}
 	}
 	return labeled >= enoughLines && float64(labeled) >= nearlyAll*float64(len(rows)) && 2*sentences > labeled &&
-		len(labels) > 1 && 2*len(labels) <= labeled
+		len(labels) > 1 && (2*len(labels) <= labeled || l.label == fastTextLabel)
 }
 
 // rows returns the text and the label of each line that is not blank. A line without a label has one cell.
