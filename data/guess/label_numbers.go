@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 var (
@@ -45,8 +46,20 @@ func (c *Column) hasLabelNumbers() bool {
 	if 50*several < c.filled || grouped == several || !ascend && 2*shared < len(later) {
 		return false
 	}
-	const quarters = 3
-	return 20*(c.filled-c.numbers) > c.filled || 2*several < c.filled && (c.numbers < c.filled || len(later) > quarters)
+	return 20*(c.filled-c.numbers) > c.filled || 2*several < c.filled && (c.numbers < c.filled || !c.areDecimals(later))
+}
+
+// areDecimals reports whether the numbers after a comma are as few as those of halves and quarters. In a column with a name
+// such as labels, they must be those.
+func (c *Column) areDecimals(endings map[int]bool) bool {
+	quarters := []int{25, 5, 50, 75}
+	isPlural := c.says(label|target) && strings.HasSuffix(strings.ToLower(c.Name), "s")
+	for n := range endings {
+		if isPlural && !slices.Contains(quarters, n) {
+			return false
+		}
+	}
+	return len(endings) <= 3
 }
 
 // numbersIn returns the numbers of a numberList.
