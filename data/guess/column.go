@@ -230,3 +230,6 @@ func (c *Column) describe() string {
 func (c *Column) isUnfilledLabel() bool {
 	return (c.Kind == Empty || c.Kind == Constant) && c.says(label) && c.hasPlainName()
 }
+
+// isSparseLabel reports whether the column is called the label, but is nearly empty.
+func (c *Column) isSparseLabel() bool { return c.nearlyEmpty && c.says(label) }

@@ -25,6 +25,12 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
 	}
+	if _, named := given.Named(); named == "" && !c.says(label|target|answer) {
+		for _, sparse := range t.free().where((*Column).isSparseLabel) {
+			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
+				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
+		}
+	}
 	if read.Type == schema.TypeAlpaca && t.Base == ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))

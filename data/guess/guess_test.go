@@ -165,6 +165,10 @@ func TestNearlyEmptyColumnIsNoOutput(t *testing.T) {
 	if got := summary(Read(job.Dataset{}, all, Options{})); !strings.Contains(got, `"label" has a value in only 8 of 200 records`) {
 		t.Errorf("%s, want an error about the label", got)
 	}
+	r, err := Read(job.Dataset{}, all, Options{Base: Encoder})
+	if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, "to train on these, set output: label") {
+		t.Errorf("%v, warnings %q; want one about the label", err, got)
+	}
 	if got := summary(Read(job.Dataset{Output: "label"}, all, Options{})); got != "classification text -> label" {
 		t.Errorf("%s, want the output that is named", got)
 	}

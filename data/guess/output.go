@@ -101,7 +101,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 // another task.
 func (t *table) checkNoSparseLabel() error {
 	for _, c := range t.free() {
-		if c.nearlyEmpty && c.says(label) {
+		if c.isSparseLabel() {
 			return fmt.Errorf("column %q has a value in only %d of %d records: name it as the output to train on these, or set type",
 				c.Name, c.filled, len(t.records))
 		}
