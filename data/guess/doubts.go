@@ -31,6 +31,12 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
 		}
 	}
+	for _, mark := range []string{"-", "?"} { // they are not missing values, because - may be the opposite of +
+		if read.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
+			warnings = append(warnings,
+				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
+		}
+	}
 	if read.Type == schema.TypeAlpaca && t.Base == ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))

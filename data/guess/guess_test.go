@@ -174,6 +174,17 @@ func TestNearlyEmptyColumnIsNoOutput(t *testing.T) {
 	}
 }
 
+func TestDashAsAClassIsDoubted(t *testing.T) {
+	for labels, want := range map[string]int{"yes no -": 1, "yes no ?": 1, "+ 0 -": 0} {
+		all := recordsOf(t, "t.csv", csvOf("text,label", 30, func(i int) string {
+			return fmt.Sprintf("this is what guest %d has said,%s", i+1, strings.Fields(labels)[i%3])
+		}))
+		if r, err := Read(job.Dataset{}, all, Options{}); err != nil || len(r.Warnings) != want {
+			t.Errorf("%s: %v, warnings %q; want %d", labels, err, r.Warnings, want)
+		}
+	}
+}
+
 func TestAlpacaPromptForAChatModelIsDoubted(t *testing.T) {
 	all := madeUp(t, "instruction:long output:long", 20, 1)
 	for base, want := range map[Base]int{Decoder: 0, ChatModel: 1} {
