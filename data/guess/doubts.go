@@ -41,6 +41,11 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}
+	if i := slices.Index(read.Input, "system_prompt"); i >= 0 && len(read.Input) > 1 && read.Type == schema.TypeInstruction {
+		others := slices.Delete(slices.Clone(read.Input), i, i+1)
+		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
+			"set input: %s and field_system: %[1]s", read.Input[i], strings.Join(others, ",")))
+	}
 	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
 	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != read.Output {
 		warnings = append(warnings,

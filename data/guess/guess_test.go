@@ -185,6 +185,21 @@ func TestDashAsAClassIsDoubted(t *testing.T) {
 	}
 }
 
+func TestSystemPromptInTheUsersMessageIsDoubted(t *testing.T) {
+	all, o := madeUp(t, "system_prompt:prompts question:long response:long", 60, 1), Options{Base: ChatModel}
+	r, err := Read(job.Dataset{}, all, o)
+	if err != nil || !strings.Contains(fmt.Sprint(r.Warnings), "set input: question and field_system: system_prompt") {
+		t.Errorf("%v, warnings %q; want the keys for a system message", err, r.Warnings)
+	}
+	if r, err = Read(job.Dataset{Input: []string{"question"}, FieldSystem: "system_prompt"}, all, o); err != nil || len(r.Warnings) > 0 {
+		t.Fatalf("with these keys: %v, warnings %q", err, r.Warnings)
+	}
+	f := job.InputFormat{Dataset: new(r.Schema.Dataset(r.Dataset)), Template: job.InstructionPrompt}
+	if _, messages := (schema.Input{Text: "why", Record: all[0]}).Prompt(f); messages[0].Role != "system" {
+		t.Errorf("a new record gives %v, want its system message first", messages)
+	}
+}
+
 func TestAlpacaPromptForAChatModelIsDoubted(t *testing.T) {
 	all := madeUp(t, "instruction:long output:long", 20, 1)
 	for base, want := range map[Base]int{Decoder: 0, ChatModel: 1} {

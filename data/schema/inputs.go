@@ -110,6 +110,9 @@ func (in Input) As(f job.InputFormat) Input {
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
 	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
 	system := in.field("system")
+	if f.Dataset != nil && f.Dataset.FieldSystem != "" {
+		system = cmp.Or(in.field(f.Dataset.FieldSystem), system)
+	}
 	if f.Dataset != nil && f.InputField == "" && f.Dataset.FieldInstruction != "" { // it was trained without one
 		input = ""
 	}
