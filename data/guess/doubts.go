@@ -72,7 +72,7 @@ func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { retur
 // unusedTexts returns the texts that are not used, unless they only describe a record or are made from an input.
 func (t *table) unusedTexts(inputs columns) columns {
 	return t.columns.where(func(c *Column) bool {
-		return c.Role == NotUsed && (c.isText() || c.Kind == List) && (!c.says(aside) || c.meanWords() > classWords) &&
+		return c.Role == NotUsed && (c.isText() || c.Kind == List && !c.says(answer)) && (!c.says(aside) || c.meanWords() > classWords) &&
 			2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
 	})
 }

@@ -31,7 +31,7 @@ func (u *unnester) next() (Record, error) {
 			return r, err
 		}
 		if u.waiting = unnest(r); u.waiting == nil {
-			return r, nil
+			return withAnswerColumn(r), nil
 		}
 	}
 	r := u.waiting[0]
@@ -80,6 +80,26 @@ func leaves(object jinja.Dict, path []string) (all []jinja.Dict, ok bool) {
 	return all, isList
 }
 
+const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
+
+// withAnswerColumn is withFirstAnswer for SQuAD as Hugging Face's datasets writes it: answers: {text: [...], answer_start: [...]}.
+// The lists stay, because a template may name them.
+func withAnswerColumn(r Record) Record {
+	answers, _ := r.Fields["answers"].(jinja.Dict)
+	if _, taken := r.Fields["answer"]; taken || answers == nil {
+		return r
+	}
+	if texts, isList := answers.Map()["text"].([]any); isList {
+		r.File.note(firstAnswerNote)
+		r.Columns = append(slices.Clip(r.Names()), "answer")
+		r.Fields["answer"] = nil
+		if len(texts) > 0 {
+			r.Fields["answer"] = texts[0]
+		}
+	}
+	return r
+}
+
 // withFirstAnswer replaces SQuAD's answers, which are alternatives, by the text of the first. Without any it is null.
 func withFirstAnswer(f *File, example jinja.Dict) jinja.Dict {
 	for i, pair := range example {
@@ -87,7 +107,7 @@ func withFirstAnswer(f *File, example jinja.Dict) jinja.Dict {
 		if pair.Key != "answers" || !isList {
 			continue
 		}
-		f.note(`the column "answer" has the text of the first of the "answers"`)
+		f.note(firstAnswerNote)
 		example[i] = jinja.Pair{Key: "answer"}
 		if len(answers) > 0 {
 			example[i].Value = answers[0]
