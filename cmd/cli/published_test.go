@@ -212,6 +212,11 @@ var filesWithAdvice = []publishedFile{
 			`{"text": "up", "label": "a"}, {"text": "down", "label": "b"}, {"text": "high", "label": "a"}, {"text": "low", "label": "b"}]}`,
 	},
 	{
+		name: "CLINC150", path: "data_full.json", asks: []string{"120 classification column1 -> column2"},
+		text: `{"train": [` + each(",", func(i int) string { return filled(`["{S}", "{alarm|timer|date}"]`, i) }) + `], "val": [` +
+			each(",", func(i int) string { return filled(`["{S}?", "{alarm|timer}"]`, i) }) + "]}",
+	},
+	{
 		name: "splits in folders", path: "imdb", asks: []string{"80 classification text -> label"},
 		folder: classFolders("train/pos", "train/neg", "test/pos"),
 	},

@@ -62,6 +62,9 @@ func readDocument(l lineReader) (Record, error) {
 // such a list is a record itself.
 func recordsOfDocument(f *File, document Record, field string) (rowReader, error) {
 	lists := listsOfRecords(document.object())
+	if lists == nil && hasOnlyRows(document.Fields) {
+		lists = document.Names()
+	}
 	if field == "" {
 		switch {
 		case isDataFrame(document.Fields) && !slices.Contains(lists, "data"):
@@ -82,13 +85,39 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 	q := &queue{}
 	for i, item := range items {
 		from := fmt.Sprintf("%s, element %d of %q", f.Name, i+1, field)
-		if object, ok := item.(jinja.Dict); ok {
+		if object, ok := asObject(item); ok {
 			q.waiting = append(q.waiting, queued{record: recordOf(object, from)})
 		} else {
 			q.waiting = append(q.waiting, queued{err: Errorf(from, "%s instead of an object: expected a list of objects", Describe(item))})
 		}
 	}
 	return q, nil
+}
+
+// hasOnlyRows reports whether each field is a list of lists, as in CLINC150. Beside other fields such a list is a part of one record.
+func hasOnlyRows(fields map[string]any) bool {
+	for _, value := range fields {
+		rows, _ := value.([]any)
+		if len(rows) == 0 {
+			return false
+		}
+		if _, isList := rows[0].([]any); !isList {
+			return false
+		}
+	}
+	return true
+}
+
+// asObject returns an object, or a list as an object whose keys are those of a table without a header.
+func asObject(item any) (object jinja.Dict, ok bool) {
+	cells, isList := item.([]any)
+	if !isList {
+		object, ok = item.(jinja.Dict)
+	}
+	for i, cell := range cells {
+		object = append(object, jinja.Pair{Key: fmt.Sprint("column", i+1), Value: cell})
+	}
+	return object, ok || isList
 }
 
 // chooseField adds the keys that have records to an error.

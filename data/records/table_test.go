@@ -137,6 +137,8 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"key.json", "{\n\"v\": 1,\n\"rows\": [{\"z\":1,\"a\":2}]\n}", job.Dataset{}, "z|a / 1|2", []string{`under the key "rows"`}},
 		{"deep.json", `{"result":{"items":[{"a":1}]}}`, job.Dataset{}, "a / 1", []string{`under the key "result.items"`}},
 		{"splits.json", `{"train":[{"a":1}],"test":[{"a":2}]}`, job.Dataset{Field: "test"}, "a / 2", nil},
+		{"rows.json", `{"train":[["a",1],["b",2]]}`, job.Dataset{}, "column1|column2 / a|1 / b|2", []string{`under the key "train"`}},
+		{"history.json", `{"id":1,"history":[["a","b"]]}`, job.Dataset{}, "id|history / 1|", nil},
 		{"one.json", "{\n\"a\": 1\n}", job.Dataset{}, "a / 1", nil},
 		{"chat.json", `{"id":1,"messages":[{"role":"user","content":"x"}]}`, job.Dataset{}, "id|messages / 1|", nil},
 		{
