@@ -160,6 +160,12 @@ var publishedFiles = []publishedFile{
 		}),
 	},
 	{
+		name: "PubMedQA", path: "ori_pqal.json", reads: "120 classification QUESTION -> final_decision", shows: `["CONTEXTS"] are not used`,
+		text: "{" + each(",", func(i int) string {
+			return filled(`"2164{N}": {"QUESTION": "{S}?", "CONTEXTS": ["{S}", "{S}"], "final_decision": "{yes|no|maybe}"}`, i)
+		}) + "}",
+	},
+	{
 		name: "Financial PhraseBank", path: "Sentences.txt", base: "chat", reads: "120 classification text -> label",
 		text: repeated("{S} , said the caf\xe9 {.|, too .}@{neutral|positive|negative}\r"),
 	},

@@ -46,7 +46,7 @@ func FuzzCoNLL(f *testing.F) {
 func TestWholeTablesOfPandasAreRefused(t *testing.T) {
 	for text, refused := range map[string]bool{
 		`{"a":{"0":"x","1":"y"},"b":{"0":1,"1":2}}`:    true,
-		`{"0":{"a":"x"},"1":{"a":"y"}}`:                true,
+		`{"0":{"a":"x"},"1":{"a":"y"}}`:                false,
 		`{"columns":["a"],"index":[0],"data":[["x"]]}`: true,
 		`{"translation":{"en":"x","de":"y"}}`:          false,
 		`{"a":{"0":"x"}}` + "\n" + `{"a":{"0":"y"}}`:   false,

@@ -67,6 +67,8 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 	}
 	if field == "" {
 		switch {
+		case isKeyedByID(document.Fields):
+			return recordsByID(f, document), nil
 		case isDataFrame(document.Fields) && !slices.Contains(lists, "data"):
 			return nil, dataFrameError(f.Name)
 		case len(lists) == 0:

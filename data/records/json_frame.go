@@ -21,15 +21,39 @@ func isDataFrame(fields map[string]any) bool {
 	if _, hasRows := fields["data"].([]any); hasRows {
 		return fields["columns"] != nil || fields["schema"] != nil
 	}
-	var inner []string
+	return areWhole(commonKeys(fields)) || isKeyedByID(fields)
+}
+
+// isKeyedByID reports whether an object has a record under each key, as PubMedQA and pandas' orient index do. Keys that
+// are not numbers must be too many to be the names of fields.
+func isKeyedByID(fields map[string]any) bool {
+	const manyFields = 20
+	inner := commonKeys(fields)
+	return inner != nil && !areWhole(inner) && (areWhole(slices.Collect(maps.Keys(fields))) || len(fields) > max(manyFields, len(inner)))
+}
+
+// recordsByID returns the records of a document that isKeyedByID. Each has its key in the field id, unless it has its own.
+func recordsByID(f *File, document Record) rowReader {
+	f.note(`the value of each key is a record, with the key in the column "id"`)
+	q := &queue{}
+	for _, pair := range document.object() {
+		object := slices.Concat(jinja.Dict{{Key: "id", Value: pair.Key}}, pair.Value.(jinja.Dict))
+		q.waiting = append(q.waiting, queued{record: recordOf(object, fmt.Sprintf("%s, key %q", f.Name, pair.Key))})
+	}
+	return q
+}
+
+// commonKeys returns the keys of the values, or nil unless all are objects with the same keys.
+func commonKeys(fields map[string]any) (common []string) {
 	for _, value := range fields {
 		object, _ := value.(jinja.Dict)
 		keys := slices.Sorted(maps.Keys(object.Map()))
-		if len(keys) == 0 || inner != nil && !slices.Equal(keys, inner) {
-			return false
+		if len(keys) == 0 || common != nil && !slices.Equal(keys, common) {
+			return nil
 		}
-		inner = keys
+		common = keys
 	}
-	areRowNumbers := func(keys []string) bool { return len(keys) > 0 && !slices.ContainsFunc(keys, notWhole) }
-	return areRowNumbers(inner) || areRowNumbers(slices.Collect(maps.Keys(fields)))
+	return common
 }
+
+func areWhole(keys []string) bool { return len(keys) > 0 && !slices.ContainsFunc(keys, notWhole) }

@@ -139,6 +139,7 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"splits.json", `{"train":[{"a":1}],"test":[{"a":2}]}`, job.Dataset{Field: "test"}, "a / 2", nil},
 		{"rows.json", `{"train":[["a",1],["b",2]]}`, job.Dataset{}, "column1|column2 / a|1 / b|2", []string{`under the key "train"`}},
 		{"history.json", `{"id":1,"history":[["a","b"]]}`, job.Dataset{}, "id|history / 1|", nil},
+		{"ids.json", `{"71":{"a":"x"},"9":{"a":"y"}}`, job.Dataset{}, "id|a / 71|x / 9|y", []string{"the value of each key"}},
 		{"one.json", "{\n\"a\": 1\n}", job.Dataset{}, "a / 1", nil},
 		{"chat.json", `{"id":1,"messages":[{"role":"user","content":"x"}]}`, job.Dataset{}, "id|messages / 1|", nil},
 		{
