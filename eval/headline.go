@@ -62,6 +62,9 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	if t, ok := r.trivial(); ok {
 		theirs := t.result.Scores().Values // what is undefined for a constant, such as a correlation, counts as 0
 		h.Baseline, h.BaselineValue, h.Standing = t.name, theirs[m.Key], r.standing(t, theirs)
+		if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 { // the lead is in a score that is not shown
+			h.Standing = metrics.NoBetter
+		}
 	}
 	return h, true
 }

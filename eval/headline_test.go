@@ -75,6 +75,8 @@ func TestHeadlines(t *testing.T) {
 		{"groups that agree", classified(n("aa bb ", 80), 40, 1), `^accuracy 1.0000 .* interval 0.5101 to 1.0000.* better$`},
 		{"one class", classified(n("aa ", 45)+n("ba ", 15), 1, 1), `^accuracy 0.7500 .* gives 0.7500 no_better$`},
 		{"ahead by chance", classified(n("aa bb ", 11)+n("ab ba ", 9), 1, 1), ` unclear$`},
+		{"level by chance", classified(n("aa ", 8)+n("ab ba bb ", 3)+n("ba ", 3), 1, 1), `^accuracy 0.5500 .* gives 0.5500 no_better$`},
+		{"behind by chance", classified(n("aa ab ba bb ", 5)+n("aa ab ", 2)+"bb ab", 1, 1), `^accuracy 0.5000 .* no_better$`},
 		{"diverged", classified(n("aa ", 45)+n("ba ", 15), 1, 1e6), ` far_worse$`},
 		{"a rare class costs accuracy", rare, `^macro F1 0.7024 \(500 examples; 95 % interval 0.6\d+ to 0.7\d+\); .* gives 0.4737 better$`},
 		{"numbers", numbers(0.8), `^mean squared error 0.01 .*; always answering the mean gives 0.25 better$`},
