@@ -38,8 +38,17 @@ func (c Curve) HasRisen() bool {
 }
 
 // IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the steps,
-// or it had hardly any.
+// or it had hardly any. It has not if its validation loss has risen.
 func (c Curve) IsStillFalling() bool {
+	var validation []float64
+	for _, m := range c {
+		if m.EvalLoss != nil {
+			validation = append(validation, *m.EvalLoss)
+		}
+	}
+	if n := len(validation); n > 0 && validation[n-1] > slices.Min(validation) {
+		return false
+	}
 	return len(c) > 0 && (len(c) < 50 || c.meanLoss(0.8, 1) < 0.9*c.meanLoss(0.6, 0.8))
 }
 
