@@ -9,12 +9,15 @@ import (
 // are never rounded.
 type Counters [8]int64
 
-// The indices of Counters. Those from 4 on are reserved and zero.
+// The indices of Counters. Those from 6 on are reserved and zero.
 const (
 	Tokens   = 0 // tokens with loss
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
+	// An evaluation may also have Tokens and Loss of some training examples (job.Spec.EvaluatesTrainingLoss).
+	TrainingTokens = 4
+	TrainingLoss   = 5
 )
 
 // countersSize is the size of encoded Counters in bytes.
@@ -45,12 +48,17 @@ func (c *Counters) AddLoss(loss float32) {
 	c[Loss] += FixedPointLoss(loss)
 }
 
-// MeanLoss returns the loss per token; 0 if there are no tokens. Lanes in BadLoss count as 0.
-func (c Counters) MeanLoss() float64 {
-	if c[Tokens] == 0 {
+// MeanLoss returns the loss per token; 0 if there are no tokens.
+func (c Counters) MeanLoss() float64 { return meanLoss(c[Loss], c[Tokens]) }
+
+// MeanTrainingLoss is MeanLoss for the training examples of an evaluation.
+func (c Counters) MeanTrainingLoss() float64 { return meanLoss(c[TrainingLoss], c[TrainingTokens]) }
+
+func meanLoss(sum, tokens int64) float64 {
+	if tokens == 0 {
 		return 0
 	}
-	return float64(c[Loss]) / lossScale / float64(c[Tokens])
+	return float64(sum) / lossScale / float64(tokens)
 }
 
 // Add adds another node's counters.

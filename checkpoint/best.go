@@ -36,7 +36,7 @@ func (e Eval) better(than Eval) bool {
 }
 
 // ExportsBest reports whether the result of a job whose newest checkpoint is m is the checkpoint that m.BestSoFar names: always
-// with load_best_model_at_end, and otherwise if m's own validation loss exceeds the best by more than max_loss_increase.
+// with load_best_model_at_end, and otherwise if m itself is clearly worse.
 func (m Manifest) ExportsBest() (bool, error) {
 	if m.BestSoFar == nil {
 		return false, nil
@@ -45,10 +45,17 @@ func (m Manifest) ExportsBest() (bool, error) {
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return false, fmt.Errorf("manifest: spec: %w", err)
 	}
-	return spec.LoadBestModelAtEnd || m.Eval != nil && m.Eval.exceeds(m.BestSoFar.Best, spec.MaxLossIncrease), nil
+	return spec.LoadBestModelAtEnd || m.Eval != nil && m.Eval.isClearlyWorse(m.BestSoFar.Best, spec), nil
 }
 
-// exceeds reports whether e's mean loss is higher than best's by more than limit.
-func (e Eval) exceeds(best Eval, limit float64) bool {
-	return e.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] || e.Counters.MeanLoss()-best.Counters.MeanLoss() > limit
+// isClearlyWorse reports whether e's mean loss is higher than best's by more than max_loss_increase, unless e is of a classifier
+// that still fits its training set.
+func (e Eval) isClearlyWorse(best Eval, spec job.Spec) bool {
+	if e.Counters[allreduce.BadLoss] > best.Counters[allreduce.BadLoss] {
+		return true
+	}
+	if spec.EvaluatesTrainingLoss() && e.Counters.MeanTrainingLoss() <= spec.MaxLossIncrease {
+		return false
+	}
+	return e.Counters.MeanLoss()-best.Counters.MeanLoss() > spec.MaxLossIncrease
 }

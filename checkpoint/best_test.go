@@ -37,21 +37,26 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 	const unit, examples = 1 << 20, 10
 	best := evalOf(10, 4*unit, 0) // a mean of 0.4
 	best.Counters[allreduce.Tokens] = examples
+	classifier := job.Spec{MaxLossIncrease: 0.2, TaskType: job.SeqCls, EvalSteps: 10, ValSetSize: 0.2}
 	for _, tt := range []struct {
-		spec     job.Spec
-		sum, bad int64
-		want     bool
+		spec               job.Spec
+		sum, bad, training int64
+		want               bool
 	}{
-		{job.Spec{MaxLossIncrease: 0.2}, 5 * unit, 0, false},
-		{job.Spec{MaxLossIncrease: 0.2}, 7 * unit, 0, true},
-		{job.Spec{MaxLossIncrease: 0.2}, 0, 1, true},
-		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, true},
+		{job.Spec{MaxLossIncrease: 0.2}, 5 * unit, 0, 0, false},
+		{job.Spec{MaxLossIncrease: 0.2}, 7 * unit, 0, 0, true},
+		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, 0, true},
+		{classifier, 7 * unit, 0, unit, false}, // it has only grown confident
+		{classifier, 7 * unit, 0, 7 * unit, true},
+		{classifier, 5 * unit, 0, 7 * unit, false},
+		{classifier, 0, 1, 0, true},
 	} {
 		last := evalOf(20, tt.sum, tt.bad)
 		last.Counters[allreduce.Tokens] = examples
+		last.Counters[allreduce.TrainingTokens], last.Counters[allreduce.TrainingLoss] = examples, tt.training
 		m := Manifest{Spec: tt.spec.Encode(), Eval: &last, BestSoFar: new(BestSoFar{}.After(best).After(last))}
 		if got, err := m.ExportsBest(); got != tt.want || err != nil {
-			t.Errorf("a summed loss of %d, %d not finite: %v, %v; want %v", tt.sum, tt.bad, got, err, tt.want)
+			t.Errorf("summed losses %d and %d, %d not finite: %v, %v; want %v", tt.sum, tt.training, tt.bad, got, err, tt.want)
 		}
 	}
 }

@@ -43,6 +43,13 @@ func (s Spec) TracksBest() bool {
 	return s.LoadBestModelAtEnd || s.MaxLossIncrease > 0 && s.EvalSteps > 0 && s.hasValidation() && !s.IsFitted()
 }
 
+// EvaluatesTrainingLoss reports whether an evaluation also computes the loss of the first step's examples. The validation loss of a
+// classifier rises when it grows confident, although its accuracy does not fall (Guo et al., 2017, https://arxiv.org/abs/1706.04599,
+// section 3). So max_loss_increase applies only if its training loss is high too.
+func (s Spec) EvaluatesTrainingLoss() bool {
+	return s.TracksBest() && !s.LoadBestModelAtEnd && s.TaskType.HasClasses()
+}
+
 // CountsForBest reports whether the evaluation after a step takes part in the choice of the
 // best state: each regular one does, and the one after the last of all steps.
 func (s Spec) CountsForBest(step, steps uint64) bool {

@@ -213,8 +213,7 @@ func (t Task) LinearModel() LinearModel { return t.row().linear }
 // traits are what several outputs have in common.
 type traits struct {
 	generates, hasHead, hasClasses, hasLabelLists, perText bool
-	// lossIncrease is the default max_loss_increase. A classifier that only grows more confident also has a rising loss, and
-	// a loss that is a mean over mostly absent labels is small.
+	// lossIncrease is the default max_loss_increase. A loss that is a mean over mostly absent labels is small.
 	lossIncrease float64
 }
 

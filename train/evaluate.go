@@ -21,6 +21,11 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	if err != nil {
 		return err
 	}
+	if t.cfg.Spec.EvaluatesTrainingLoss() {
+		if err := t.addTrainingLoss(ctx, &counters, lanes); err != nil {
+			return err
+		}
+	}
 	mesh.Begin(t.state.Step, evaluationRound)
 	sumCtx, cancel := t.untilStalled(ctx, laneTimeout)
 	defer cancel()
@@ -58,6 +63,29 @@ func (t *Trainer) evaluateLanes(ctx context.Context, lanes []int) (counters allr
 		return nil
 	})
 	return counters, err
+}
+
+// addTrainingLoss adds the losses of the lanes' batches of the first step.
+func (t *Trainer) addTrainingLoss(ctx context.Context, counters *allreduce.Counters, lanes []int) error {
+	defer t.activity.Begin("evaluating", 0, int64(len(lanes)))()
+	var mu sync.Mutex // guards counters
+	return t.concurrently(ctx, len(lanes), func(i int) error {
+		defer t.activity.Add(1)
+		var b shard.Batch
+		t.cfg.Data.Batch(&b, t.cfg.Sampler, 0, lanes[i])
+		if b.Real == 0 {
+			return nil
+		}
+		loss, err := t.cfg.Model.Loss(&b)
+		if err != nil {
+			return fmt.Errorf("training loss of lane %d: %w", lanes[i], err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		counters[allreduce.TrainingTokens] += b.Predicted()
+		counters[allreduce.TrainingLoss] += allreduce.FixedPointLoss(loss)
+		return nil
+	})
 }
 
 // evaluationDue reports whether the recipe wants an evaluation after this step, and a member lacks
