@@ -203,7 +203,7 @@ func (s Spec) Chosen() (all []Choice) {
 	add(s.Auto.Validation && s.ValSetSize > 0, "val_set_size", s.ValSetSize, "to measure the result; 0 trains on all")
 	add(s.Auto.EvalSteps && trains && s.EvalSteps > 0, "eval_steps", s.EvalSteps, "to notice overfitting")
 	add(s.Auto.LossIncrease && trains && s.MaxLossIncrease > 0, "max_loss_increase", s.MaxLossIncrease,
-		"if the validation loss rises by more, the best checkpoint is exported")
+		"the best checkpoint is exported if the last is clearly worse")
 	add(s.Auto.Balance && s.Balance != "none", "balance", s.Balance, "a class is rare; none turns it off")
 	add(s.Auto.Lengths, "length_buckets", s.LengthBuckets, "the lengths of the data, in tokens")
 	add(s.Auto.Target, "max_target_length", s.MaxTargetLength, "for the longest target")

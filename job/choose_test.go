@@ -122,7 +122,7 @@ func TestChosen(t *testing.T) {
 			{"lanes", "4", "up to 4 machines can share the job; for 8, set lanes: 8 and micro_batch_size: 1"},
 			{"micro_batch_size", "2", "in each lane: batches of 8 suit this much data"},
 			{"eval_steps", "30", "to notice overfitting"},
-			{"max_loss_increase", "0.1", "if the validation loss rises by more, the best checkpoint is exported"},
+			{"max_loss_increase", "0.1", "the best checkpoint is exported if the last is clearly worse"},
 			lengths,
 		},
 	} {

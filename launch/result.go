@@ -107,6 +107,4 @@ func (t *training) keepWarning(text string) {
 	t.env.Emit(run.Warning{Text: text})
 }
 
-func (t *training) newHealth() run.Health {
-	return run.Health{Weighted: t.spec.ClassWeights != nil}
-}
+func (t *training) newHealth() run.Health { return run.Health{Weighted: t.spec.ClassWeights != nil} }

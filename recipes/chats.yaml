@@ -14,5 +14,5 @@ num_epochs: 10 # higher for small datasets
 lanes: 4 # at most this many machines or devices can share the work
 micro_batch_size: 2 # the batch size is lanes times this
 eval_steps: 6 # steps between evaluations
-max_loss_increase: 0.1 # if the validation loss rises by more, the best checkpoint is exported instead of the last
+max_loss_increase: 0.1 # the best checkpoint is exported if the last is clearly worse
 output_dir: "runs/chats"

@@ -61,7 +61,7 @@ lanes: {{.Spec.Lanes}} # at most this many machines or devices can share the wor
 micro_batch_size: {{.Spec.MicroBatchSize}} # the batch size is lanes times this
 eval_steps: {{.Spec.EvalSteps}} # steps between evaluations
 {{- with .Spec.MaxLossIncrease}}
-max_loss_increase: {{.}} # if the validation loss rises by more, the best checkpoint is exported instead of the last
+max_loss_increase: {{.}} # the best checkpoint is exported if the last is clearly worse
 {{- end}}
 {{- end}}
 output_dir: {{quote .Spec.OutputDir}}
