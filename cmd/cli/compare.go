@@ -48,7 +48,7 @@ records, by cross-validation.
 The output directory keeps the table, also as report.html, all trained models, and best.yaml:
 the recipe with the best method and settings.
 
-With load_best_model_at_end, or if its validation loss rises by more than max_loss_increase, a
+With load_best_model_at_end, or if its last checkpoint is clearly worse (max_loss_increase), a
 method is scored with its best checkpoint. That checkpoint was chosen on the same validation
 data, so the score is slightly optimistic.`,
 		Example: `  carillon compare recipe.yaml --methods full,lora,prefix --seeds 3 --budget 10m
