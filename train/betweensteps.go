@@ -54,20 +54,20 @@ func (t *Trainer) saveDue() (due, needed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	step, every := t.state.Step, uint64(t.cfg.Spec.SaveSteps)
-	needed = step == t.orders.final || t.mayBeBest()
-	due = needed || step == t.orders.saveAfter || every > 0 && step%every == 0 || t.cfg.Spec.KeepsState(step, t.cfg.Steps)
+	needed = step == t.orders.final || t.isReadLater()
+	due = needed || step == t.orders.saveAfter || every > 0 && step%every == 0
 	return due && step > max(t.orders.savedLocally, t.orders.saved), needed
 }
 
-// mayBeBest reports whether the state after this step may be the best one.
+// isReadLater reports whether the state after this step may be the best one, or is evaluated after training.
 // t.mu is held.
-func (t *Trainer) mayBeBest() bool {
-	return t.state.Step > 0 && t.cfg.Spec.CountsForBest(t.state.Step, t.cfg.Steps)
+func (t *Trainer) isReadLater() bool {
+	spec, step := t.cfg.Spec, t.state.Step
+	return step > 0 && (spec.CountsForBest(step, t.cfg.Steps) || spec.KeepsState(step, t.cfg.Steps))
 }
 
-// awaitSaved waits until the current state is saved, if it may be the best
-// one. Only then the coordinators have counted its evaluation, and no later checkpoint may
-// overtake it.
+// awaitSaved waits until the current state is saved, if it is read later. The coordinators commit only the newest
+// complete checkpoint, so a later one must not overtake it.
 func (t *Trainer) awaitSaved(ctx context.Context) error {
-	return t.await(ctx, func() bool { return t.orders.saved >= t.state.Step || !t.mayBeBest() })
+	return t.await(ctx, func() bool { return t.orders.saved >= t.state.Step || !t.isReadLater() })
 }

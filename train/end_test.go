@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"carillon/allreduce"
 	"carillon/internal/testtool"
@@ -26,6 +27,22 @@ func TestSaveDirectiveSavesAtOneStep(t *testing.T) {
 		s.checkOutcome(want)
 		if len(s.saves) != 2 || s.saves[0] < 5 || s.saves[0] > 6 {
 			t.Errorf("saved at %v, want 5 or 6, and the last step", s.saves)
+		}
+	})
+}
+
+// No later checkpoint overtakes one for the forgetting curve.
+func TestTrainingWaitsForAWatchedCheckpoint(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSystem(t)
+		s.spec.Watch, s.spec.WatchPoints = "old.txt", 2
+		s.allShares = true
+		m := s.startAll(2)
+		s.withheld = m[1].id
+		s.offer(s.roster(roster.Forced, m...))
+		<-time.After(time.Minute)
+		if got := m[0].trainer.Status().Step; got != 6 {
+			t.Errorf("at step %d without the checkpoint of step 6, want 6", got)
 		}
 	})
 }

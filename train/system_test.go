@@ -44,6 +44,7 @@ type system struct {
 	checkpoint State // the newest
 	saves      []uint64
 	allShares  bool                  // a checkpoint counts when all ranks have saved; else when the first has
+	withheld   job.NodeID            // this node's share never reaches the store
 	shares     map[job.NodeID]uint64 // the last step that each node saved
 }
 
@@ -253,7 +254,9 @@ func (m *member) Release(func()) {}
 func (m *member) Save(st *State, rank, size int, _ bool) error {
 	s := m.s
 	s.mu.Lock()
-	s.shares[m.id] = st.Step
+	if m.id != s.withheld {
+		s.shares[m.id] = st.Step
+	}
 	ready := 0
 	for _, step := range s.shares {
 		if step == st.Step {
