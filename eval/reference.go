@@ -14,10 +14,10 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/internal/hub"
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
-	"carillon/run"
 )
 
 // referenceVersion is the version of the format of a Reference.
@@ -75,7 +75,7 @@ func parseReference(text []byte) (r Reference, err error) {
 // WriteReference writes the hashes of the model's files and its outputs for the probes into its directory.
 func (p Prober) WriteReference(ctx context.Context) (err error) {
 	m := p.Model
-	r := Reference{Backend: m.Backend(), Program: run.Program()}
+	r := Reference{Backend: m.Backend(), Program: version.Program()}
 	if r.Probes, err = p.Outputs(ctx); err != nil {
 		return err
 	}

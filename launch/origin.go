@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"carillon/internal/version"
 	"carillon/run"
 )
 
@@ -14,8 +15,8 @@ func (t *training) recordOrigin() {
 		o.Programs = earlier.Origin.Programs
 	}
 	o.Spec = t.spec.Encode()
-	if !slices.Contains(o.Programs, run.Program()) {
-		o.Programs = append(o.Programs, run.Program())
+	if !slices.Contains(o.Programs, version.Program()) {
+		o.Programs = append(o.Programs, version.Program())
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model"
 	"carillon/run"
@@ -92,5 +93,5 @@ func (x *reproduction) explainIdentity(dataHash string) {
 
 func (x *reproduction) versions() string {
 	then := cmp.Or(strings.Join(x.run.Origin.Programs, " and "), "not recorded")
-	return fmt.Sprintf("this program is version %s, and the run's was %s", run.Program(), then)
+	return fmt.Sprintf("this program is version %s, and the run's was %s", version.Program(), then)
 }

@@ -27,6 +27,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/internal/version"
 	"carillon/model/backend"
 	"carillon/run"
 	"carillon/run/report"
@@ -145,7 +146,7 @@ func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.R
 		return ctx.Err()
 	}
 	worst, distance := farthest(got, want.Probes)
-	alike := m.Backend() == want.Backend && strings.HasPrefix(want.Backend, backend.CPU+"/") && run.Program() == want.Program
+	alike := m.Backend() == want.Backend && strings.HasPrefix(want.Backend, backend.CPU+"/") && version.Program() == want.Program
 	switch {
 	case distance == 0:
 		r.add("probes", true, "all %d give the stored outputs, to the last bit", len(got))
@@ -153,7 +154,7 @@ func (r *Result) checkProbes(ctx context.Context, m *carillon.Model, want eval.R
 		r.add("probes", true,
 			"all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, "+
 				"and this is %s of version %s",
-			len(got), distance, Tolerance, want.Backend, want.Program, m.Backend(), run.Program())
+			len(got), distance, Tolerance, want.Backend, want.Program, m.Backend(), version.Program())
 	default:
 		r.add("probes", false, "%q gives %.8g; expected %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
 	}
