@@ -1,8 +1,6 @@
 package launch
 
 import (
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,7 +24,7 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s",
 			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
-	if err := checkFormat(t.spec, m); err != nil {
+	if err := t.spec.CheckVersion(m.Identity, m.BaseHash, m.DataHash); err != nil {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
@@ -40,20 +38,6 @@ func differences(spec, saved job.Spec) []string {
 		spec.EvalSteps, spec.MaxLossIncrease = saved.EvalSteps, saved.MaxLossIncrease
 	}
 	return spec.IdentityDiff(saved)
-}
-
-// checkFormat refuses a job of this recipe, base model and data that another version of this program
-// started, if the two versions give different bits.
-func checkFormat(s job.Spec, m checkpoint.Manifest) error {
-	base, err1 := hex.DecodeString(m.BaseHash)
-	data, err2 := hex.DecodeString(m.DataHash)
-	if err := errors.Join(err1, err2); err != nil || len(base) != 32 || len(data) != 32 {
-		return fmt.Errorf("the manifest has hashes %q and %q; expected 64 hex digits each", m.BaseHash, m.DataHash)
-	}
-	if id := s.Identity([32]byte(base), [32]byte(data)); hex.EncodeToString(id[:]) != m.Identity {
-		return errors.New("this job was started by another version of carillon, which gives different results: finish it with that version")
-	}
-	return nil
 }
 
 // LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that

@@ -39,6 +39,7 @@ import (
 	"carillon/cluster/spot"
 	"carillon/cluster/wire"
 	"carillon/internal/durable"
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model/backend"
 )
@@ -233,6 +234,10 @@ func (a *Agent) deviceNames() (names []string) {
 func (a *Agent) sendHeartbeat(ctx context.Context, hb wire.Heartbeat) (wire.HeartbeatReply, error) {
 	hb.Host, _ = os.Hostname()
 	hb.PID = os.Getpid()
+	hb.Program = version.Program()
+	if a.hasExternalCert() {
+		hb.Expires = a.identity.Expires()
+	}
 	reply, err := a.control.SendHeartbeat(ctx, hb)
 	if err != nil {
 		a.warnNoAnswer(err)
@@ -252,6 +257,9 @@ const noAnswerTimeout = 10 * time.Second
 func (a *Agent) warnNoAnswer(err error) {
 	if now := time.Now(); now.Sub(a.lastAnswered) > noAnswerTimeout && now.Sub(a.lastWarned) > 6*noAnswerTimeout {
 		a.lastWarned = now
+		if _, expired := a.identity.CheckExpiry(now); expired != nil && a.hasExternalCert() {
+			err = expired
+		}
 		a.log.Warn("no coordinator answers; trying again", "error", err)
 		select {
 		case a.unanswered <- struct{}{}:

@@ -13,6 +13,7 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -86,6 +87,37 @@ func TestMachineWithAnEndedCertificateComesBack(t *testing.T) {
 		defer a.control.Close()
 		if id, err := pki.Load(a.certFiles()); err != nil || time.Until(id.Expires()) < 20*time.Hour {
 			t.Errorf("%d: its certificate ends at %v, %v", when, id.Expires(), err)
+		}
+	}
+}
+
+// The leader warns of a certificate that the user must replace, and not of one that the machine renews.
+func TestMachineReportsTheExpiryOfAnExternalCertificate(t *testing.T) {
+	hub, err := wire.Serve(wire.HubConfig{Listen: "127.0.0.1:0", Log: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hub.Close()
+	hub.HandleHeartbeat(func(hb wire.Heartbeat) wire.HeartbeatReply {
+		return wire.HeartbeatReply{Leader: true, Drain: pki.ExpiresSoon(hb.Expires, time.Now())}
+	})
+	files := pki.FilesIn(pkitest.New(t).Issue(t, "node/m1")) // for a day
+	a := &Agent{log: quiet}
+	if a.identity, err = pki.Load(files); err != nil {
+		t.Fatal(err)
+	}
+	if a.control, err = wire.Dial(wire.ControlConfig{Coordinators: []string{hub.Addr()}, Self: "m1-1", Log: quiet}); err != nil {
+		t.Fatal(err)
+	}
+	defer a.control.Close()
+	for _, a.cfg.TLS = range []pki.Files{{}, files} {
+		var reply wire.HeartbeatReply
+		testtool.Until(t, "a reply", func() bool {
+			reply, err = a.sendHeartbeat(t.Context(), wire.Heartbeat{ID: "m1-1"})
+			return err == nil
+		})
+		if reply.Drain != a.hasExternalCert() {
+			t.Errorf("with the files %q, the leader sees an expiry: %t", a.cfg.TLS, reply.Drain)
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"carillon/cluster/node"
 	"carillon/cluster/wire"
 	"carillon/internal/subprocess"
-	"carillon/job"
 	"carillon/model/backend"
 )
 
@@ -38,7 +37,7 @@ func (a *Agent) runNode(ctx context.Context, s NodeStart) error {
 
 // startNode chooses a device's backend, and starts its node.
 func (a *Agent) startNode(s NodeStart) (*subprocess.Process, error) {
-	spec, err := job.DecodeSpec(s.Job.Spec)
+	spec, err := s.Job.DecodeSpec()
 	if err != nil {
 		return nil, err
 	}

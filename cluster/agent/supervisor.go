@@ -43,6 +43,7 @@ type Supervisor struct {
 	leave   context.CancelCauseFunc
 	atRisk  atomic.Bool
 	run     *jobRun // used only by Run; nil between jobs
+	refusal string  // used only by Run; from the leader's last reply
 }
 
 // NewSupervisor returns a Supervisor without a job.
@@ -124,10 +125,18 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context) (wire.HeartbeatReply, bo
 	if reply.Drain {
 		s.Leave("drained by a user")
 	}
-	if reply.Refused != "" {
-		s.cfg.Log.Error("refused", "why", reply.Refused)
+	if err == nil {
+		s.noteRefusal(reply.Refused)
 	}
 	return reply, err == nil
+}
+
+// noteRefusal logs why the leader refuses this machine, once. The machine stays: the next leader may accept it.
+func (s *Supervisor) noteRefusal(why string) {
+	if why != "" && why != s.refusal {
+		s.cfg.Log.Error("this machine is refused", "why", why)
+	}
+	s.refusal = why
 }
 
 // follow starts the current job, after the nodes of the previous one have ended.

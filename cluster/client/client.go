@@ -30,7 +30,10 @@ import (
 )
 
 // Client is safe for concurrent use.
-type Client struct{ control *wire.Control }
+type Client struct {
+	control *wire.Control
+	user    *pki.Identity // nil on loopback
+}
 
 // Dial starts to connect to coordinators: host or host:port, separated by commas. user is nil on loopback.
 func Dial(coordinators string, user *pki.Identity) (*Client, error) {
@@ -46,7 +49,7 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{control}, nil
+	return &Client{control, user}, nil
 }
 
 // Close ends the connections.
@@ -156,6 +159,9 @@ func (c *Client) send(ctx context.Context, limit time.Duration, verb string, pay
 	answer, err := c.control.Request(ctx, verb, payload)
 	if remote, ok := errors.AsType[*wire.RemoteError](err); ok {
 		return nil, remote
+	}
+	if _, expired := c.user.CheckExpiry(time.Now()); err != nil && expired != nil { // since Dial, or before
+		return nil, expired
 	}
 	return answer, err
 }

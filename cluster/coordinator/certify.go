@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
@@ -122,17 +121,4 @@ func (c *Coordinator) applyRevocations() {
 		c.hub.CloseRevoked()
 		c.ledger.CloseRevoked()
 	}
-}
-
-// expiryNotice is how long before its expiry a coordinator's certificate is reported. Only the
-// holder of ca.key can renew it.
-const expiryNotice = 30 * 24 * time.Hour
-
-// expiryWarning says when this coordinator's certificate expires, if that is soon.
-func (c *Coordinator) expiryWarning(now time.Time) string {
-	if c.cfg.Identity == nil || c.cfg.Identity.Expires().Sub(now) > expiryNotice {
-		return ""
-	}
-	return fmt.Sprintf("the certificate of coordinator %s expires at %s; replace its directory with a new one from carillon ca issue",
-		c.cfg.ID, c.cfg.Identity.Expires().Format(time.RFC3339))
 }

@@ -99,15 +99,6 @@ func TestMachineJoinsAgainWithItsLastCertificate(t *testing.T) {
 	}
 }
 
-// The certificate of a coordinator cannot renew itself, so a user must learn of its end in time.
-func TestStatusNamesACertificateThatEndsSoon(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, pkitest.New(t), "c1") // for a day
-	if errs := c.status().Errors; len(errs) != 1 || !strings.Contains(errs[0], "certificate of coordinator c1 expires") {
-		t.Errorf("errors: %q", errs)
-	}
-}
-
 // A power failure can leave the file of the id empty, or none.
 func TestLostIDOfACoordinator(t *testing.T) {
 	t.Parallel()

@@ -60,6 +60,7 @@ type Coordinator struct {
 	self         ledger.Peer                   // only with Config.Cluster
 
 	gaveUp    atomic.Pointer[resignation] // nil: it has not, or has led again since
+	otherJobs atomic.Value                // a string: see versionFault
 	reportsMu sync.Mutex                  // guards reports
 	reports   map[string]receivedReport   // the coordinators' reports, by id
 }
@@ -185,16 +186,18 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	return err
 }
 
-// ledgerInterval is how often a coordinator looks for revocations in the ledger.
+// ledgerInterval is how often a coordinator looks for revocations and new jobs in the ledger.
 const ledgerInterval = 50 * time.Millisecond
 
-// watchLedger applies the ledger's revocations until ctx ends, or the ledger has an entry that this
-// program cannot read.
+// watchLedger applies the ledger's revocations and checks its jobs until ctx ends, or the ledger has an entry
+// that this program cannot read.
 func (c *Coordinator) watchLedger(ctx context.Context) error {
 	tick := time.NewTicker(ledgerInterval)
 	defer tick.Stop()
+	var jobs jobChecker
 	for ctx.Err() == nil && c.ledger.Err() == nil {
 		c.applyRevocations()
+		c.setVersionFault(jobs.check(c.ledger.State()))
 		select {
 		case <-ctx.Done():
 		case <-tick.C:

@@ -22,6 +22,7 @@ type report struct {
 	Fault   string   `json:"fault,omitempty"`   // why it cannot lead, or why it stepped down
 	Heard   []string `json:"heard,omitempty"`   // machines that have sent it heartbeats lately
 	Reached []string `json:"reached,omitempty"` // these, and the machines that are connected to it
+	Details
 }
 
 // successor returns the coordinator that should lead instead of me, and why. It returns nil if
@@ -109,7 +110,9 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			continue
 		}
 		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
-		c.gaveUp.Store(&resignation{now, term, why})
+		if why != c.versionFault() { // a follower knows when that one ends
+			c.gaveUp.Store(&resignation{now, term, why})
+		}
 		c.ledger.Resign(to.ID)
 	}
 }
@@ -128,10 +131,11 @@ const resignationMemory = time.Hour
 // ownReport returns what this coordinator tells the others.
 func (c *Coordinator) ownReport(now time.Time) report {
 	if fault := c.stallReason(now); fault != "" { // it serves nobody
-		return report{ID: c.voterID(), Fault: fault}
+		return report{ID: c.voterID(), Fault: fault, Details: c.ownDetails()}
 	}
 	h := c.leader.Health()
-	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
+	r := report{ID: c.voterID(), Fault: cmp.Or(h.Fault, c.versionFault()), Heard: h.Heard, Reached: slices.Clone(h.Heard)}
+	r.Details = c.ownDetails()
 	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
 		r.Fault = fmt.Sprintf("stepped down at %s: %s", g.at.Format(time.TimeOnly), g.why)
 	}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"carillon/cluster/wire"
+	"carillon/internal/version"
 	"carillon/job"
 )
 
@@ -91,11 +93,40 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 
 // coordinatorFaults lists what is wrong with the coordinators, for the job's status.
 func (c *Coordinator) coordinatorFaults(now time.Time) (out []string) {
-	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: c.stallReason(now)})
+	all := append(c.otherReports(now), report{ID: c.voterID(), Fault: cmp.Or(c.stallReason(now), c.versionFault())})
 	for _, r := range all {
 		if r.Fault != "" {
 			out = append(out, fmt.Sprintf("coordinator %s: %s", job.NodeID(r.ID).Name(), r.Fault))
 		}
 	}
 	return out
+}
+
+// Details are the part of a coordinator's report that is only for users.
+type Details struct {
+	Program string    `json:"program"`                      // the version of its program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate
+}
+
+func (c *Coordinator) ownDetails() Details {
+	d := Details{Program: version.Program()}
+	if c.cfg.Identity != nil {
+		d.Expires = c.cfg.Identity.Expires()
+	}
+	return d
+}
+
+// details returns what the ledger's coordinators have reported last, by id. Old reports count too: an expired certificate may be
+// why no newer one has come.
+func (c *Coordinator) details() map[string]Details {
+	all := map[string]Details{c.voterID(): c.ownDetails()}
+	servers := c.ledger.Servers()
+	c.reportsMu.Lock()
+	defer c.reportsMu.Unlock()
+	for _, p := range servers {
+		if r, heard := c.reports[p.ID]; heard && p.ID != c.voterID() {
+			all[p.ID] = r.Details
+		}
+	}
+	return all
 }

@@ -36,7 +36,7 @@ type handler = func(payload []byte) ([]byte, error)
 func (c *Coordinator) userHandlers() map[string]handler {
 	l := c.leader
 	return map[string]handler{
-		VerbSubmit:   decoding(func(info wire.JobInfo) ([]byte, error) { return nil, l.Submit(info) }),
+		VerbSubmit:   decoding(c.submit),
 		VerbStatus:   decoding(func(id job.ID) ([]byte, error) { return encode(c.status(id)) }),
 		VerbStop:     decoding(func(r leader.StopRequest) ([]byte, error) { return nil, l.Stop(r) }),
 		VerbMetrics:  decoding(l.Metrics),
@@ -72,9 +72,7 @@ func encode[T any](answer T, err error) ([]byte, error) {
 // status returns a job's status, with what is wrong with the coordinators.
 func (c *Coordinator) status(id job.ID) (leader.Status, error) {
 	s, err := c.leader.Status(id)
-	if text := c.expiryWarning(time.Now()); text != "" {
-		s.Errors = append(s.Errors, text)
-	}
+	s.Errors = append(s.Errors, c.expiryWarnings(time.Now())...)
 	s.Errors = append(s.Errors, c.coordinatorFaults(time.Now())...)
 	return s, err
 }
@@ -101,6 +99,8 @@ type ClusterStatus struct {
 	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
 	Revoked      []string       `json:"revoked"`
 	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
+
+	Details map[string]Details `json:"details"` // by coordinator id; one that the leader has not heard from is missing
 }
 
 // cluster answers VerbCluster.
@@ -108,7 +108,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
 	out := ClusterStatus{
 		Store: c.cfg.StoreAddr, Leader: c.cfg.ID, Coordinators: c.ledger.Servers(), Nonvoters: c.ledger.Nonvoters(),
-		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{},
+		Refused: c.hub.Refused(), Revoked: s.Revoked, Tokens: map[string]int{}, Details: c.details(),
 	}
 	for id, t := range s.Tokens {
 		out.Tokens[id] = len(t.Machines)

@@ -31,6 +31,7 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 		return reply
 	}
 	hb.Name = hb.ID.Name()
+	hb = leavingIfOtherVersion(hb)
 	before := l.nodes.record(now, j, hb)
 	reply.Revoked = l.cfg.Ledger.State().Revoked
 	reply.Leader = l.isElected() && !l.mayHaveMissedJob(now, hb, j)
@@ -50,6 +51,7 @@ func (l *Leader) Heartbeat(hb wire.Heartbeat) (reply wire.HeartbeatReply) {
 		l.fillOrders(v, s, hb, &reply)
 		l.wake()
 	}
+	limitReply(j, hb, &reply)
 	return reply
 }
 

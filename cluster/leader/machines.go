@@ -20,6 +20,9 @@ type Machine struct {
 	Silent  float64      `json:"silent_seconds"`
 	Error   string       `json:"error,omitempty"` // why it cannot run the current job
 	Nodes   []NodeStatus `json:"nodes"`           // the current job's nodes on this machine
+
+	Program string    `json:"program"`                      // the version of its program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
 }
 
 // States of machines, besides those that they report themselves.
@@ -27,6 +30,7 @@ const (
 	StateLeft     = "left"
 	StateLost     = "lost"
 	StateDraining = "draining"
+	StateRefused  = "refused" // it runs another version
 	StateFailing  = "failing" // Error says why
 )
 
@@ -60,6 +64,7 @@ func (l *Leader) Machines(r MachinesRequest) ([]Machine, error) {
 func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 	hb := n.heartbeat
 	m := Machine{Name: hb.Name, Host: hb.Host, State: hb.State, Devices: hb.Devices, Silent: v.now.Sub(n.lastSeen).Seconds()}
+	m.Program, m.Expires = programOf(hb), hb.Expires
 	m.Error = wire.Shorten(v.machineError(n), maxErrorSize)
 	switch {
 	case hb.Leaving && !v.alive(n):
@@ -68,6 +73,8 @@ func (v *view) describeMachine(n *nodeState, nodes []NodeStatus) Machine {
 		m.State = StateLost
 	case n.draining:
 		m.State = StateDraining
+	case hb.IsOtherVersion():
+		m.State = StateRefused
 	case m.Error != "":
 		m.State = StateFailing
 	}

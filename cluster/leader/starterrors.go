@@ -53,12 +53,12 @@ func (v *view) firstStartError() error {
 	return nil
 }
 
-// failedStarts returns the lowest failure count of the machines that are not leaving, and one
+// failedStarts returns the lowest failure count of the machines that could take the job, and one
 // of the errors. It returns 0 if a node is ready, or there is no machine.
 func (v *view) failedStarts() (count int, why error) {
 	for _, m := range v.machines {
 		switch hb := m.heartbeat; {
-		case !v.alive(m) || hb.Leaving:
+		case !v.alive(m) || hb.Leaving || hb.IsOtherVersion():
 		case hb.FailedStarts == 0 || v.machineError(m) == "":
 			return 0, nil
 		case count == 0 || hb.FailedStarts < count:
@@ -68,8 +68,11 @@ func (v *view) failedStarts() (count int, why error) {
 	return count, why
 }
 
-// machineError returns why a machine's nodes of this job have failed, unless one is ready now.
+// machineError returns why a machine is refused, or why its nodes of this job have failed, unless one is ready now.
 func (v *view) machineError(m *nodeState) string {
+	if m.heartbeat.IsOtherVersion() {
+		return otherVersion(m.heartbeat)
+	}
 	works := func(n *nodeState) bool {
 		hb := n.heartbeat
 		return n.machine() == m.heartbeat.Name && v.alive(n) && hb.Ready && hb.Error == "" && v.mayTrain(hb)

@@ -99,6 +99,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) Status {
 			s.Errors = append(s.Errors, e.text)
 		}
 	}
+	s.Errors = append(s.Errors, l.expiringMachines(now)...)
 	if j == nil {
 		return s
 	}

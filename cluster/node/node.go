@@ -20,7 +20,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -146,7 +145,7 @@ func (n *node) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	spec, err := job.DecodeSpec(info.Spec)
+	spec, err := info.DecodeSpec()
 	if err != nil {
 		return err
 	}
@@ -174,10 +173,8 @@ func (n *node) work(ctx context.Context) error {
 // train runs a trainer. The replies to heartbeats bring it rosters and orders.
 func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
 	identity := spec.Identity(m.BaseHash, data.Hash())
-	if got := hex.EncodeToString(identity[:]); got != info.Identity {
-		return fmt.Errorf("this node has job identity %.16s, the coordinator %.16s: "+
-			"make sure that base_model %s has the same files on both machines, and that this version of carillon has submitted the job",
-			got, info.Identity, spec.BaseModel)
+	if err := checkIdentity(info, spec, identity); err != nil {
+		return err
 	}
 	states := stateLoader{n, store, info, m, identity, data.Hash()}
 	start, err := states.first(ctx)

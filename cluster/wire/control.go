@@ -132,7 +132,7 @@ func (c *Control) SendHeartbeat(ctx context.Context, hb Heartbeat) (HeartbeatRep
 	var answer HeartbeatReply
 	err = c.sendToLeader(ctx, heartbeatTimeout, heartbeatSubject(hb.ID), data, func(reply []byte) error {
 		var a HeartbeatReply
-		if err := json.Unmarshal(reply, &a); err != nil {
+		if err := decodeAnyVersion(reply, &a, &a.Version); err != nil {
 			return fmt.Errorf("parse the reply: %w", err)
 		}
 		answer = a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -277,16 +278,19 @@ func TestASilentLeaderIsAskedOnce(t *testing.T) {
 	}
 }
 
-func TestAnotherVersionIsRefused(t *testing.T) {
+// Another version may have other fields, and other types. The leader gets what both versions have.
+func TestHeartbeatOfAnotherVersionIsDelivered(t *testing.T) {
 	h := serve(t)
-	h.HandleHeartbeat(func(Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true} })
+	h.HandleHeartbeat(func(hb Heartbeat) HeartbeatReply { return HeartbeatReply{Leader: true, SavedStep: hb.Step} })
 	c := dial(t, "n0", h.Addr())
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
-	old, _ := json.Marshal(Heartbeat{Version: Version + 1, ID: "n0"})
-	reply, err := c.hubs[0].request(t.Context(), time.Second, heartbeatSubject("n0"), old)
-	var a HeartbeatReply
-	if err != nil || json.Unmarshal(reply, &a) != nil || !strings.Contains(a.Refused, "one version of carillon") {
-		t.Errorf("got %s, %v; want a refusal", reply, err)
+	for version, isDelivered := range map[int]bool{Version + 1: true, Version - 1: true, Version: false, 0: false} {
+		hb := fmt.Appendf(nil, `{"version": %d, "id": "n0", "suspects": "other type", "unknown": 1, "step": 7}`, version)
+		reply, err := c.hubs[0].request(t.Context(), testtool.Limit(t), heartbeatSubject("n0"), hb)
+		var a HeartbeatReply
+		if err != nil || json.Unmarshal(reply, &a) != nil || (a.SavedStep == 7) != isDelivered || (a.Refused == "") != isDelivered {
+			t.Errorf("version %d: got %s, %v", version, reply, err)
+		}
 	}
 }
 

@@ -220,15 +220,14 @@ func (h *Hub) answerHeartbeat(m *nats.Msg) {
 	h.mu.Unlock()
 	var hb Heartbeat
 	reply := HeartbeatReply{Version: Version}
-	switch err := json.Unmarshal(m.Data, &hb); {
+	switch err := decodeAnyVersion(m.Data, &hb, &hb.Version); {
 	case err != nil:
 		reply.Refused = fmt.Sprintf("cannot parse the heartbeat: %v", err)
 	case m.Subject != heartbeatSubject(hb.ID):
 		reply.Refused = fmt.Sprintf("the heartbeat of %s was sent on the subject of %s",
 			hb.ID, strings.TrimPrefix(m.Subject, heartbeatSubject("")))
-	case hb.Version != Version:
-		reply.Refused = fmt.Sprintf("%s has message version %d, this coordinator %d; run one version of carillon everywhere",
-			hb.ID, hb.Version, Version)
+	case hb.Version == 0:
+		reply.Refused = fmt.Sprintf("the heartbeat of %s has no version", hb.ID)
 	case hb.textSize() > maxTextSize:
 		reply.Refused = fmt.Sprintf("the heartbeat's strings have %d bytes, more than %d", hb.textSize(), maxTextSize)
 	case fn != nil:

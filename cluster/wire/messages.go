@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/json"
 	"strings"
+	"time"
 
 	"carillon/checkpoint"
 	"carillon/internal/errcode"
@@ -12,7 +13,7 @@ import (
 )
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
-// Processes with different versions refuse each other.
+// Processes with different versions do not train together: see version.go.
 const Version = 5
 
 // FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
@@ -79,6 +80,10 @@ type Heartbeat struct {
 	Error         string       `json:"error,omitempty"`          // the error that ended this node, or a machine's last node
 	ErrorCode     errcode.Code `json:"error_code,omitempty"`     // of Error
 	RefusedCount  uint64       `json:"refused_count,omitempty"`  // connections and messages that this node has refused
+
+	// Machines only:
+	Program string    `json:"program,omitempty"`            // version.Program
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero: it has no certificate, or renews it by itself
 }
 
 // A coordinator keeps the strings of a node's last heartbeat, and sends them to users.
@@ -99,7 +104,7 @@ func Shorten(text string, size int) string {
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
 func (hb *Heartbeat) textSize() int {
-	n := len(hb.Devices) + len(hb.ErrorCode)
+	n := len(hb.Devices) + len(hb.ErrorCode) + len(hb.Program)
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
 		hb.State, hb.Activity, hb.Error, hb.StoreError,

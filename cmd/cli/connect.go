@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -43,7 +45,7 @@ func (f *certFlags) files(cmd *cobra.Command) (pki.Files, error) {
 	return given, nil
 }
 
-// identity reads the certificate, which must be for the role. It returns nil if none is
+// identity reads the certificate, which must be for the role and not have expired. It returns nil if none is
 // given, as on loopback.
 func (f *certFlags) identity(cmd *cobra.Command, role pki.Role) (*pki.Identity, error) {
 	files, err := f.files(cmd)
@@ -54,8 +56,15 @@ func (f *certFlags) identity(cmd *cobra.Command, role pki.Role) (*pki.Identity, 
 	if errors.Is(err, fs.ErrNotExist) && f.dir != "" {
 		return nil, usage(cmd, "--tls %s: %v; carillon ca issue creates such a directory", f.dir, err)
 	}
-	if err == nil && id.Name().Role != role {
-		err = usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), role)
+	if err != nil {
+		return nil, err
+	}
+	if id.Name().Role != role {
+		return nil, usage(cmd, "%s: the certificate is for %s; expected one for role %s", files.Cert, id.Name(), role)
+	}
+	warning, err := id.CheckExpiry(time.Now())
+	if warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
 	return id, err
 }

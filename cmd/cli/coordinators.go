@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +18,8 @@ func coordinatorsCommand() *cobra.Command {
 	cmd := group("coordinators", "Lists or removes a cluster's coordinators")
 	cmd.Long = `Lists or removes a cluster's coordinators. To add one, start it with --join and an empty --dir.`
 	list := clusterQuery("list", "Lists the coordinators",
-		"Lists the coordinators, the store, the number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
+		"Lists the coordinators with their versions and the expiry of their certificates, the store, the\n"+
+			"number of refused connections, and revoked names.", (*client.Client).Cluster, printCluster)
 	remove := clusterVerb("remove NAME", "Removes a coordinator from the cluster",
 		"Removes a coordinator from the cluster, permanently, and ends its process. A majority of the\n"+
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),
@@ -37,10 +40,20 @@ func printCluster(w io.Writer, all coordinator.ClusterStatus) {
 		case slices.Contains(all.Nonvoters, p):
 			mark = "catching up, does not vote yet"
 		}
-		fmt.Fprintf(w, "coordinator\t%s\t%s\t%s\n", p.ID, p.Addr, mark)
+		d := all.Details[p.ID]
+		fmt.Fprintf(w, "coordinator\t%s\t%s\t%s\t%s\n", p.ID, p.Addr, formatDetails(d.Program, d.Expires), mark)
 	}
 	fmt.Fprintf(w, "refused\t%d connections and messages (counted by the leader)\n", all.Refused)
 	for _, r := range all.Revoked {
 		fmt.Fprintf(w, "revoked\t%s\n", r)
 	}
+}
+
+// formatDetails returns the version of a coordinator or a machine, and the expiry of its certificate unless that is zero.
+func formatDetails(program string, expires time.Time) string {
+	text := "version " + cmp.Or(program, "unknown")
+	if !expires.IsZero() {
+		text += ", certificate valid until " + expires.UTC().Format(time.DateOnly)
+	}
+	return text
 }

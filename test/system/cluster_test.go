@@ -21,6 +21,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/spot"
 	"carillon/internal/testtool"
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model/backend"
 	"carillon/objstore/dir"
@@ -185,6 +186,9 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 	want.check(t, testtool.Receive(t, second))
 	if !slices.ContainsFunc(c.status().Nodes, func(m leader.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
 		t.Error("the killed node did not come back with a new id")
+	}
+	if all, err := c.user.Machines(t.Context()); err != nil || len(all) != 1 || all[0].Program != version.Program() {
+		t.Errorf("the machines are %+v, %v; want one, with its version", all, err)
 	}
 }
 

@@ -1,0 +1,57 @@
+package coordinator
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"carillon/cluster/pki"
+	"carillon/cluster/pki/pkitest"
+	"carillon/internal/testtool"
+	"carillon/internal/version"
+)
+
+// The certificate of a coordinator cannot renew itself, so a user must learn of its end in time, whichever one leads.
+func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	c := newChangedCluster(t, func(cfg *Config) {
+		if cfg.ID != "c2" {
+			return // its certificate is valid for a day
+		}
+		var err error
+		if cfg.Identity, err = pki.Load(pki.FilesIn(a.IssueFor(t, "coordinator/c2", 40*24*time.Hour))); err != nil {
+			t.Fatal(err)
+		}
+	}, a, "c1", "c2", "c3")
+	testtool.Until(t, "warnings of c1 and c3", func() bool {
+		text := strings.Join(c.status().Errors, "\n")
+		return strings.Contains(text, "coordinator c1 expires") && strings.Contains(text, "coordinator c3 expires")
+	})
+	var all ClusterStatus
+	testtool.Until(t, "the details of all", func() bool {
+		all = c.cluster()
+		return len(all.Details) == 3
+	})
+	if errs := c.status().Errors; strings.Contains(strings.Join(errs, "\n"), "coordinator c2 expires") {
+		t.Errorf("errors: %q", errs)
+	}
+	g := NewGauges()
+	g.RegisterExpiry(c.members[all.Leader].coordinator())
+	metrics := httptest.NewRecorder()
+	promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{}).ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
+	for i, name := range names(all.Coordinators) {
+		want := c.members[name].cfg.Identity.Expires()
+		if d := all.Details[all.Coordinators[i].ID]; !d.Expires.Equal(want) || d.Program != version.Program() {
+			t.Errorf("%s: %+v; want the expiry %v", name, d, want)
+		}
+		line := fmt.Sprintf("carillon_certificate_expiry_timestamp_seconds{coordinator=%q} %g\n", name, float64(want.Unix()))
+		if !strings.Contains(metrics.Body.String(), line) {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+}

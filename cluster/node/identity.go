@@ -1,0 +1,21 @@
+package node
+
+import (
+	"encoding/hex"
+	"fmt"
+
+	"carillon/cluster/wire"
+	"carillon/job"
+)
+
+// checkIdentity returns why the identity that this node has derived is not the job's, or nil.
+func checkIdentity(info wire.JobInfo, spec job.Spec, identity [32]byte) error {
+	if hex.EncodeToString(identity[:]) == info.Identity {
+		return nil
+	}
+	if err := info.CheckVersion(); err != nil {
+		return err
+	}
+	return fmt.Errorf("this node has job identity %.8x, the coordinator %.16s: "+
+		"make sure that base_model %s has the same files on both machines", identity, info.Identity, spec.BaseModel)
+}
