@@ -41,6 +41,7 @@ type Config struct {
 	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
 	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: leader.DefaultHeartbeatTimeout
 	Patience         time.Duration // a leader that cannot serve for longer steps down; 0: DefaultPatience
+	Linger           time.Duration // how long Run continues after the end of its context, while machines are connected
 	Log              *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: see ledger.Config
@@ -161,6 +162,8 @@ func (c *Coordinator) peer(id string) (p Peer) {
 // Run does the coordinator's work until ctx ends, then closes it. A leader first hands
 // over to another voter.
 func (c *Coordinator) Run(ctx context.Context) error {
+	ctx, stop := c.lingering(ctx)
+	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var background sync.WaitGroup
 	if c.cfg.Cluster != nil {

@@ -56,6 +56,7 @@ coordinators only. Except on loopback a certificate is needed (carillon ca issue
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for Prometheus, which reads /metrics over plain HTTP (default: none)")
 	f.cert.add(cmd)
 	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
+	flags.Lookup("until-stdin-ends").Usage += ", and not on a signal"
 	return cmd
 }
 
@@ -72,14 +73,27 @@ func (f coordinatorFlags) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		select {
-		case reason := <-leave:
-			cfg.Log.Info("leaving", "why", reason)
-			cancel(context.Canceled)
-		case <-ctx.Done():
-		}
+		f.awaitLeave(ctx, leave, cfg.Log)
+		cancel(context.Canceled)
 	}()
 	return f.serve(ctx, cfg)
+}
+
+// awaitLeave returns when the coordinator should leave. With --until-stdin-ends a signal is no reason: Slurm sends it to
+// all processes at once, and the others need a leader to save the job.
+func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, log *slog.Logger) {
+	for {
+		select {
+		case reason := <-leave:
+			if !f.untilStdinEnds || reason == inputEnded {
+				log.Info("leaving", "why", reason)
+				return
+			}
+			log.Info("staying until standard input ends", "signal", reason)
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // serve opens the store and runs the coordinator.
@@ -139,6 +153,9 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 	}
 	cfg = coordinator.Config{
 		Cluster: k, Dir: f.dir, OutputDir: filepath.Join(f.dir, "jobs"), Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+	}
+	if f.untilStdinEnds {
+		cfg.Linger = orphanTimeout
 	}
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {
 		return cfg, err

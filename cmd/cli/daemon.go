@@ -29,8 +29,11 @@ func spotFlag(cmd *cobra.Command, cloud *string) {
 }
 
 // orphanTimeout is how long a process may take to leave after the command that started it has ended.
-// Its coordinators end, too, so it may have nobody to hand over to.
+// The coordinators wait as long for the nodes to save.
 const orphanTimeout = 25 * time.Second
+
+// inputEnded is the reason to leave that is not a signal.
+const inputEnded = "standard input has ended"
 
 // notifyLeave returns a channel that gets the reason when this process should leave: a
 // signal, or with untilStdinEnds the end of standard input. A second Ctrl-C ends the
@@ -43,7 +46,7 @@ func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-ch
 	if untilStdinEnds {
 		go func() { // a read cannot be cancelled, so this goroutine may live as long as the process
 			_, _ = io.Copy(io.Discard, cmd.InOrStdin())
-			leave <- "standard input has ended"
+			leave <- inputEnded
 			time.AfterFunc(orphanTimeout, cancel)
 		}()
 	}

@@ -34,6 +34,9 @@ import (
 func TestMain(m *testing.M) {
 	testtool.NoRaceExitDelay()
 	testtool.Overlap(3)
+	if strings.HasPrefix(filepath.Base(os.Args[0]), "carillon-") { // the copy that launch puts on a host
+		Main(Carillon())
+	}
 	testscript.Main(m, map[string]func(){"carillon": func() { Main(Carillon()) }})
 }
 

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -63,11 +65,15 @@ func catchHangup() {
 }
 
 func (r *training) start() {
+	r.startProcess()
+	r.awaitSteps(3)
+}
+
+func (r *training) startProcess() {
 	if err := r.Start(); err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() { _, _ = r.Process.Kill(), r.Wait() }) // before its folder is removed; its children end with it
-	r.awaitSteps(3)
 }
 
 func (r *training) steps() uint64 {
@@ -147,21 +153,65 @@ func TestRunIsSavedWhileItsOutputIsBlocked(t *testing.T) {
 	})
 }
 
-// systemd and Slurm signal all processes of a run, and the launcher's own stop comes on top.
-func TestSignalToAllProcessesSavesTheRun(t *testing.T) {
-	t.Parallel()
-	r := newTraining(t)
-	r.start()
-	children, err := (&process.Process{Pid: int32(r.Process.Pid)}).Children()
-	if err != nil || len(children) != 2 {
-		t.Fatalf("its children are %v, %v", children, err)
+// descendants returns the children of a process, and all of theirs.
+func descendants(p *process.Process) (all []*process.Process) {
+	children, _ := p.Children() // it may have none
+	for _, c := range children {
+		all = append(append(all, c), descendants(c)...)
+	}
+	return all
+}
+
+// signalAll checks that the run is saved if its other processes get a signal first. The launcher's own stop comes on top.
+func (r *training) signalAll(s syscall.Signal, processes int) {
+	all := descendants(&process.Process{Pid: int32(r.Process.Pid)})
+	if len(all) != processes {
+		r.t.Fatalf("its processes are %v; want %d", all, processes)
 	}
 	r.stop(stoppedStatus, func() {
-		for _, c := range append(children, children...) {
-			_ = c.SendSignal(syscall.SIGTERM)
+		for _, p := range append(all, all...) {
+			_ = p.SendSignal(s)
 		}
-		r.signal(syscall.SIGTERM)
+		r.signal(s)
 	})
+}
+
+// systemd and Slurm signal all processes of a run.
+func TestSignalToAllProcessesSavesTheRun(t *testing.T) {
+	t.Parallel()
+	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
+		r := newTraining(t)
+		r.start()
+		r.signalAll(s, 2) // coordinator and node
+	}
+}
+
+// Slurm's preemption and scancel do the same to the processes that srun has started.
+func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	r := newTraining(t)
+	r.write("srun", `while [ "${1#--}" != "$1" ]; do shift; done; exec "$@"`)
+	_, port, _ := net.SplitHostPort(testtool.FreePorts(t, 3)[0])
+	r.Args = strings.Fields("carillon launch job.yaml --out run --store run/store --devices go --backend go")
+	r.Args = append(r.Args, "--srun", "sh srun", "--port", port, "--set", "max_nodes=1", "--set", "logging_steps=1")
+	r.Env = append(r.Environ(), "SLURM_JOB_NODELIST=127.0.0.1", "HOME="+r.Dir)
+	log, err := os.Create(r.path("launch.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	r.Stderr = io.MultiWriter(log, &r.output)
+	r.Stdout = r.Stderr
+	r.startProcess()
+	testtool.Until(t, "a step", func() bool { // metrics.jsonl comes only at the end
+		text, _ := os.ReadFile(log.Name())
+		return bytes.Contains(text, []byte("/1000000  loss"))
+	})
+	r.signalAll(syscall.SIGTERM, 3) // coordinator, machine and node
+	if r.savedStep() == 0 {
+		t.Errorf("no step is saved:\n%s", &r.output)
+	}
 }
 
 // An ssh connection without a terminal breaks: there is no signal, but nobody reads the output.

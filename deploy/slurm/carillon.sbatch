@@ -21,7 +21,8 @@ pid=$!
 trap 'kill -TERM "$pid" 2>/dev/null' TERM
 wait "$pid"; status=$?
 while kill -0 "$pid" 2>/dev/null; do wait "$pid"; status=$?; done # the signal also ends wait
-if [ "$status" = 3 ]; then # saved, but not finished
+# Status 3 is saved, but not finished. After scancel the job is no longer running, and must not come back.
+if [ "$status" = 3 ] && [ "$(squeue --noheader --jobs "$SLURM_JOB_ID" --format %T)" = RUNNING ]; then
 	scontrol requeue "$SLURM_JOB_ID"
 fi
 exit "$status"

@@ -140,6 +140,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	c.write("srun", srun)
 	c.write("scontrol", scontrol)
+	c.write("squeue", "#!/bin/sh\necho RUNNING\n")
 	slurm := []string{
 		"SLURM_JOB_ID=7", "SLURM_JOB_NODELIST=127.0.0.[2-4]", "HOME=" + c.path("home"), "XDG_CACHE_HOME=" + cacheDir(t),
 		"PATH=" + c.dir + ":" + os.Getenv("PATH"),
