@@ -283,8 +283,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "reinit_weights: true\n", "r.yaml:4: reinit_weights: most weights would stay random with method lora"},
 		{small + "save_dtype: float16\n", "save_dtype: float16; adapters are always saved as float32"},
 		{"base_model: b\ndatasets: {path: x}\nmethod: full\nlora: {r: 4}\n", "r.yaml:4: lora: configures method lora, but method is full"},
-		{small + "nodes: 2\nmin_nodes: 3\n", "r.yaml:5: min_nodes: 3 is above nodes 2"},
-		{small + "nodes: 3\nmax_nodes: 2\n", "r.yaml:5: max_nodes: 2 is below nodes 3"},
+		{small + "min_nodes: 3\nmax_nodes: 2\n", "r.yaml:5: max_nodes: 2 is below min_nodes 3"},
 		{"a: &a [*a]\n", "r.yaml"},
 		{"base_model: b\nmethod: full\ndatasets: &d\n- path: x\n  columns: *d\n", "r.yaml"},
 	} {

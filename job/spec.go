@@ -302,7 +302,8 @@ type Spec struct {
 	// store in OutputDir.
 	Store string `json:"store" yaml:"store"`
 
-	// Nodes is the number of nodes that training waits for before it starts. Default: 1.
+	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to
+	// MaxNodes. Default: 1.
 	Nodes int `json:"nodes" yaml:"nodes"`
 	// MinNodes is the number of nodes that is enough to start, after waiting ten seconds for more, or five minutes for nodes
 	// that are still preparing. Default: 1.

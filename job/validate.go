@@ -244,14 +244,26 @@ func (s Spec) checkTogether() *keyError {
 		}
 	case len(s.ClassWeights) > 0 && s.Balance == "sampling":
 		return &keyError{"class_weights", "set with balance: sampling; expected one of the two"}
+	case s.MaxNodes > 0 && s.MaxNodes < s.MinNodes:
+		return &keyError{
+			"max_nodes", fmt.Sprintf("%d is below min_nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.MinNodes),
+		}
+	}
+	return s.checkBuckets()
+}
+
+// CheckNodes returns an error if nodes is not between min_nodes and max_nodes. It is not part of Validate, because a
+// cluster ignores nodes.
+func (s Spec) CheckNodes() error {
+	switch {
 	case s.MinNodes > s.Nodes:
-		return &keyError{"min_nodes", fmt.Sprintf("%d is above nodes %d", s.MinNodes, s.Nodes)}
+		return &keyError{"min_nodes", fmt.Sprintf("%d is above nodes %d; expected at most as many", s.MinNodes, s.Nodes)}
 	case s.MaxNodes > 0 && s.MaxNodes < s.Nodes:
 		return &keyError{
 			"max_nodes", fmt.Sprintf("%d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes),
 		}
 	}
-	return s.checkBuckets()
+	return nil
 }
 
 func (s Spec) checkBuckets() *keyError {

@@ -92,6 +92,9 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 	if n := l.coordinators(); n != 1 && n != 3 {
 		return nil, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
 	}
+	if err := t.spec.CheckNodes(); err != nil {
+		return nil, job.BadInput(err)
+	}
 	if err := checkDrills(t.spec, l.Drills); err != nil {
 		return nil, job.BadInput(err)
 	}

@@ -320,3 +320,17 @@ func checkNobodyLost(t *testing.T, res *run.Run) {
 		}
 	}
 }
+
+// A cluster replaces the recipe's nodes, so min_nodes may be above it.
+func TestClusterTakesMinNodesWithoutNodes(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	r := start(t, spec(t, "min_nodes=2"), 1, "")
+	r.runner = carillon.Cluster{Client: c.user, NoWait: true}
+	if _, err := r.train(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if s := c.status(); s.State != job.Waiting {
+		t.Errorf("the job is %s; want that it waits for machines", s.State)
+	}
+}
