@@ -137,10 +137,26 @@ func (t *training) compareWithStore(ctx context.Context) error {
 	if err := t.checkSameJob(m); err != nil {
 		return job.BadInput(err)
 	}
-	if m, err = t.recoverCheckpoint(ctx, m); err != nil {
+	if err := t.loadStoredData(ctx, m.DataHash); err != nil {
 		return err
 	}
-	return t.loadStoredData(ctx, m)
+	if !t.leavesCheckToNodes(ctx) {
+		if m, err = t.recoverCheckpoint(ctx, m); err != nil {
+			return err
+		}
+	}
+	return t.resumeFrom(m)
+}
+
+// leavesCheckToNodes reports whether a cluster's nodes will read the newest checkpoint. If they find it damaged, the leader
+// goes back and says so, and this machine need not download it. They read none that ends the job, or has a damaged manifest.
+func (t *training) leavesCheckToNodes(ctx context.Context) bool {
+	if _, isLocal := t.runner().(Local); isLocal || t.data == nil {
+		return false
+	}
+	m, err := checkpoint.Latest(ctx, t.store, t.run.Job)
+	stoppedEarly := m.BestSoFar != nil && t.spec.StopsEarly(m.BestSoFar.Since)
+	return err == nil && !stoppedEarly && m.Step < t.spec.LastStep(t.spec.TotalSteps(t.data.train))
 }
 
 // recoverCheckpoint goes back to the newest complete checkpoint, or to the start, if the newest is damaged.
@@ -174,15 +190,23 @@ func (t *training) locationKey() string {
 }
 
 // loadStoredData loads the data from the store, because a resumed job does not read its source again.
-func (t *training) loadStoredData(ctx context.Context, m checkpoint.Manifest) (err error) {
-	t.data, err = t.fetchShard(ctx, m.DataHash)
+func (t *training) loadStoredData(ctx context.Context, hash string) (err error) {
+	t.data, err = t.fetchShard(ctx, hash)
 	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
-		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(m.DataHash), err) // so that it is replaced; else a node reports it
+		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(hash), err) // so that it is replaced; else a node reports it
 		t.env.Note(fmt.Sprintf("the store has lost the job's dataset (%v): reading its source again, which must not have changed", err))
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("load the job's dataset from the store: %w", err)
+	}
+	return nil
+}
+
+// resumeFrom checks that the job can continue from a checkpoint, and says so. Without the data, its steps are not known.
+func (t *training) resumeFrom(m checkpoint.Manifest) error {
+	if t.data == nil {
+		return nil
 	}
 	t.run.Steps, t.resumedStep = m.Step, m.Step
 	switch steps := t.spec.TotalSteps(t.data.train); {

@@ -144,8 +144,9 @@ func (w *watcher) update(s leader.Status) {
 	w.updateRosters(s)
 	w.noteLostSteps(s)
 	w.warnOfDevices(s.Nodes)
+	wentBack := s.Generation != w.status.Generation && s.State != job.Failed // the job may end before the next status
 	for _, e := range s.Errors {
-		if slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead
+		if wentBack || slices.Contains(w.status.Errors, e) { // when it is seen again: one that ends the job is returned instead
 			w.tellOnce(e)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -234,7 +235,7 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 	want.check(t, testtool.Receive(t, next))
 }
 
-// The newest checkpoint of a cancelled job is damaged. A submission resumes it from the one before.
+// The newest checkpoint of a cancelled job is damaged. The nodes find that, and it resumes from the one before.
 func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
@@ -250,12 +251,38 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 		t.Fatalf("cancelled: %+v", res)
 	}
 	c.damageNewest("one")
-	want.check(t, testtool.Receive(t, c.submit("one", spec(t, oneNode...), resume)))
+	var notes syncBuffer
+	listen := func(r *trial) { r.note = func(text string) { fmt.Fprintln(&notes, text) } }
+	want.check(t, testtool.Receive(t, c.submit("one", spec(t, oneNode...), resume, listen)))
+	if text := notes.String(); !strings.Contains(text, "WENT BACK") || strings.Contains(text, "ROLLING BACK") {
+		t.Errorf("the user was told:\n%s\nwant the leader's message: the user's machine must not read the checkpoint", text)
+	}
+	c.checkWentBackOnce("one")
+}
+
+// No node reads the last checkpoint of a job, so the user's machine has to find that it is damaged.
+func TestFinishedJobResumesFromAnOlderCheckpoint(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c := startCluster(t)
+	c.machine("m1", "go")
+	first := testtool.Receive(t, c.submit("one", spec(t, "max_nodes=1")))
+	c.damageNewest("one")
+	again := testtool.Receive(t, c.submit("one", spec(t, "max_nodes=1"), resume))
+	if again.State != job.Finished || again.AdapterSHA256 != first.AdapterSHA256 {
+		t.Errorf("the job is %s with adapter %s; want %s", again.State, again.AdapterSHA256, first.AdapterSHA256)
+	}
+	c.checkWentBackOnce("one")
+}
+
+func (c *cluster) checkWentBackOnce(id job.ID) {
+	t := c.t
+	t.Helper()
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if head, _, err := checkpoint.ReadHead(t.Context(), store, "one"); err != nil || head.Generation != 1 {
+	if head, _, err := checkpoint.ReadHead(t.Context(), store, id); err != nil || head.Generation != 1 {
 		t.Errorf("HEAD is %v, %v; want generation 1, because the job went back once", head, err)
 	}
 }
