@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -115,12 +116,11 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 			wrong = append(wrong, err)
 			continue
 		}
-		for i, chunk := range m.Chunks {
-			object := chunkKey(m.Job, m.Generation, m.Step, chunk.SHA256)
-			if !named[object] {
-				named[object] = true
-				wrong = append(wrong, checkChunk(ctx, store, m, i, object))
-			}
+		for _, chunk := range m.Chunks {
+			named[chunkKey(m.Job, m.Generation, m.Step, chunk.SHA256)] = true
+		}
+		for _, err := range damageOf(ctx, store, m) {
+			wrong = append(wrong, err)
 		}
 		saved = append(saved, Info{m.Generation, m.Step, key, m.Identity, m.Digest, m.Size})
 	}
@@ -132,8 +132,29 @@ func (c *storedCheckpoint) check(ctx context.Context, store objstore.Store) (sav
 	return saved, orphans, errors.Join(wrong...)
 }
 
-// checkChunk reads chunk i of m and verifies its size and hash.
-func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, key string) error {
+// damageOf reads a checkpoint, and yields the key of each object that is wrong, with the reason.
+func damageOf(ctx context.Context, store objstore.Store, m Manifest) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		state, whole := newStreamHasher(m.Size), true
+		for i, c := range m.Chunks {
+			key := chunkKey(m.Job, m.Generation, m.Step, c.SHA256)
+			err := checkChunk(ctx, store, m, i, key, state)
+			if err != nil && !yield(key, err) {
+				return
+			}
+			whole = whole && err == nil
+		}
+		if !whole {
+			return
+		}
+		if err := m.checkHashes(state.hashes(), true); err != nil {
+			yield(m.key, err)
+		}
+	}
+}
+
+// checkChunk copies chunk i of m to a writer, and verifies its size and hash.
+func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, key string, to io.Writer) error {
 	r, _, err := store.Get(ctx, key, 0, -1)
 	if errors.Is(err, objstore.ErrNotExist) {
 		return &MissingError{m.Name(), []int{i}}
@@ -143,7 +164,7 @@ func checkChunk(ctx context.Context, store objstore.Store, m Manifest, i int, ke
 	}
 	defer r.Close()
 	h := sha256.New()
-	n, err := io.Copy(h, r)
+	n, err := io.Copy(io.MultiWriter(h, to), r)
 	if err != nil {
 		return fmt.Errorf("chunk %d (%s): %w", i, key, err)
 	}

@@ -31,7 +31,7 @@ type StateHasher struct {
 
 // NewStateHasher returns a hasher of three vectors of one length.
 func NewStateHasher(w, m, v []float32) *StateHasher {
-	blocks := (len(w) + HashBlock - 1) / HashBlock
+	blocks := blocksOf(len(w))
 	return &StateHasher{[3][]float32{w, m, v}, blocks, make([][16]byte, 3*blocks)}
 }
 
@@ -39,18 +39,16 @@ func NewStateHasher(w, m, v []float32) *StateHasher {
 // only the last may be shorter. Blocks may be hashed concurrently.
 func (h *StateHasher) HashRange(from, to int) {
 	for k, vector := range h.vectors {
-		h.hashes[k*h.blocks+from/HashBlock] = xxh3.Hash128(floatbytes.Of(vector[from:to])).Bytes()
+		h.hashes[k*h.blocks+from/HashBlock] = hashBlock(vector[from:to])
 	}
 }
 
 // Sum returns the state's hash. Every block must be hashed before.
-func (h *StateHasher) Sum() [32]byte {
-	all := sha256.New()
-	for _, hash := range h.hashes {
-		all.Write(hash[:])
-	}
-	return [32]byte(all.Sum(nil))
-}
+func (h *StateHasher) Sum() [32]byte { return sumOfBlocks(h.hashes) }
+
+func blocksOf(size int) int { return (size + HashBlock - 1) / HashBlock }
+
+func hashBlock(block []float32) [16]byte { return xxh3.Hash128(floatbytes.Of(block)).Bytes() }
 
 // InitialDigest returns the digest of a job's state before the first step.
 func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {

@@ -26,19 +26,20 @@ type Manifest struct {
 	DataHash     string `json:"data_hash"`             // hash of the tokenized data
 	Fingerprint  string `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
 	// a backend with another fingerprint has taken part: the state is not reproducible
-	Mixed       bool            `json:"mixed,omitempty"`
-	Incarnation uint64          `json:"incarnation"`
-	Generation  uint64          `json:"generation"` // number of restores before it was saved
-	Step        uint64          `json:"step"`       // steps done
-	Digest      string          `json:"digest"`     // the training state's SHA-256, in hex
-	Updates     uint64          `json:"updates,omitempty"`
-	Spec        json.RawMessage `json:"spec,omitempty"`           // job.Spec
-	Params      []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
-	Eval        *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
-	EvalDue     bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar   *BestSoFar      `json:"best_so_far,omitempty"`    // if job.Spec.TracksBest
-	Size        int64           `json:"size"`                     // bytes of the encoded state
-	Chunks      []Chunk         `json:"chunks"`                   // in order
+	Mixed       bool   `json:"mixed,omitempty"`
+	Incarnation uint64 `json:"incarnation"`
+	Generation  uint64 `json:"generation"` // number of restores before it was saved
+	Step        uint64 `json:"step"`       // steps done
+	Digest      string `json:"digest"`     // the training state's SHA-256, in hex
+	Hashes
+	Updates   uint64          `json:"updates,omitempty"`
+	Spec      json.RawMessage `json:"spec,omitempty"`           // job.Spec
+	Params    []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
+	Eval      *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
+	EvalDue   bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
+	BestSoFar *BestSoFar      `json:"best_so_far,omitempty"`    // if job.Spec.TracksBest
+	Size      int64           `json:"size"`                     // bytes of the encoded state
+	Chunks    []Chunk         `json:"chunks"`                   // in order
 
 	key string // set when the manifest was read
 }

@@ -151,7 +151,10 @@ func ReadVectors(ctx context.Context, store objstore.Store, of Manifest, w, m, v
 		eachVector(r, [][]float32{w, m, v}, func(vector []byte, at int64) { copy(vector, b[at:]) })
 		return nil
 	})
-	return updates, err
+	if err != nil {
+		return 0, err
+	}
+	return updates, of.checkHashes(HashesOf(w, m, v), m != nil)
 }
 
 // eachChunk calls read for each chunk of a checkpoint, several at the same time. It returns a *MissingError with all

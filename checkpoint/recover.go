@@ -85,6 +85,29 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 	return head, damage, nil
 }
 
+// DiscardFrom removes the checkpoints of the job's present generation from a step on, because their states may be wrong. Then
+// it moves HEAD from head to the newest intact checkpoint before that step, or to the start, with a new incarnation and
+// generation. It returns that checkpoint's step. If it is interrupted, HEAD is at worst damaged, which Recover fixes.
+func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head, step uint64) (uint64, error) {
+	stored, err := scan(ctx, store, id)
+	if err != nil {
+		return 0, err
+	}
+	for _, c := range stored {
+		if c.generation != head.Generation || c.step < step {
+			continue
+		}
+		if err := c.remove(ctx, store); err != nil {
+			return 0, err
+		}
+	}
+	m, err := newestIntact(ctx, store, id, step)
+	if err != nil {
+		return 0, err
+	}
+	return m.Step, restoreFrom(ctx, store, head, m)
+}
+
 // RestoreTo moves HEAD to any checkpoint of a job, with a new incarnation and generation,
 // which the job's ledger reads from HEAD. The checkpoint gets a pin and keeps it, because
 // another process may be pruning by the older HEAD.
@@ -169,11 +192,8 @@ func verify(ctx context.Context, store objstore.Store, key string) (Manifest, er
 	if err != nil {
 		return m, confirmMissing(ctx, store, key, err)
 	}
-	for i, c := range m.Chunks {
-		chunk := chunkKey(m.Job, m.Generation, m.Step, c.SHA256)
-		if err := checkChunk(ctx, store, m, i, chunk); err != nil {
-			return m, confirmMissing(ctx, store, chunk, err)
-		}
+	for key, err := range damageOf(ctx, store, m) {
+		return m, confirmMissing(ctx, store, key, err)
 	}
 	return m, nil
 }

@@ -1,0 +1,94 @@
+package checkpoint
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+
+	"github.com/zeebo/xxh3"
+
+	"carillon/internal/parallel"
+)
+
+// Hashes identify the values of a state as the update left them. A chunk's own hash is computed later, so it would also
+// cover a bit that has flipped in between (docs/internals/protocol.md#a-checkpoint-has-the-hash-of-its-state).
+type Hashes struct {
+	State   string `json:"state_hash,omitempty"`   // StateHash, in hex
+	Weights string `json:"weights_hash,omitempty"` // the same of the parameters alone, which is all that an export reads
+}
+
+// HashesOf returns the hashes of the parameters w and the moments m and v. If m and v are nil, only Weights is meaningful.
+func HashesOf(w, m, v []float32) Hashes {
+	var blocks [][16]byte
+	for _, vector := range [][]float32{w, m, v} {
+		hashes := make([][16]byte, blocksOf(len(vector)))
+		parallel.Chunks(len(vector), HashBlock, func(from, to int) { hashes[from/HashBlock] = hashBlock(vector[from:to]) })
+		blocks = append(blocks, hashes...)
+	}
+	return hashesOfBlocks(blocks, len(w))
+}
+
+// hashesOfBlocks returns the hashes of a state with size parameters, from those of its blocks.
+func hashesOfBlocks(blocks [][16]byte, size int) Hashes {
+	state, weights := sumOfBlocks(blocks), sumOfBlocks(blocks[:blocksOf(size)])
+	return Hashes{hex.EncodeToString(state[:]), hex.EncodeToString(weights[:])}
+}
+
+func sumOfBlocks(hashes [][16]byte) [32]byte {
+	all := sha256.New()
+	for _, hash := range hashes {
+		all.Write(hash[:])
+	}
+	return [32]byte(all.Sum(nil))
+}
+
+// checkHashes returns an ErrDamaged if the values that were read are not the manifest's. It compares the moments only if
+// they were read. A checkpoint of an earlier version has no hashes.
+func (m Manifest) checkHashes(got Hashes, withMoments bool) error {
+	want := m.Hashes
+	if want == (Hashes{}) || got.Weights == want.Weights && (!withMoments || got.State == want.State) {
+		return nil
+	}
+	return damagef("checkpoint %s is damaged: its values do not have the hash of the state that was saved; "+
+		"a machine that stored it may have bad memory", m.Name())
+}
+
+// streamHasher computes the Hashes of an encoded state that is written to it in order.
+type streamHasher struct {
+	size   int   // parameters
+	offset int64 // bytes written
+	block  *xxh3.Hasher
+	blocks [][16]byte
+}
+
+func newStreamHasher(stateSize int64) *streamHasher {
+	return &streamHasher{size: int((stateSize - stateHeader) / 12), block: xxh3.New()}
+}
+
+func (h *streamHasher) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0 && h.size > 0; {
+		left := h.leftInBlock()
+		n := min(int64(len(rest)), left)
+		if h.offset >= stateHeader {
+			_, _ = h.block.Write(rest[:n]) // never fails
+			if n == left {
+				h.blocks = append(h.blocks, h.block.Sum128().Bytes())
+				h.block.Reset()
+			}
+		}
+		h.offset += n
+		rest = rest[n:]
+	}
+	return len(b), nil
+}
+
+// leftInBlock returns the bytes up to the end of the header, or of the current block.
+func (h *streamHasher) leftInBlock() int64 {
+	if h.offset < stateHeader {
+		return stateHeader - h.offset
+	}
+	vector := 4 * int64(h.size)
+	at := (h.offset - stateHeader) % vector
+	return min(4*HashBlock-at%(4*HashBlock), vector-at)
+}
+
+func (h *streamHasher) hashes() Hashes { return hashesOfBlocks(h.blocks, h.size) }
