@@ -191,15 +191,10 @@ func (t *trainables) allocate() error {
 		t.flat = make([]float32, t.size)
 		return nil
 	}
-	const spare = backend.ViewAlignment / 4
-	memory := make([]float32, t.size+spare)
+	t.flat = alignedVector(t.size)
 	t.pin = &runtime.Pinner{}
-	t.pin.Pin(unsafe.SliceData(memory))
+	t.pin.Pin(unsafe.SliceData(t.flat))
 	pins.Store(t.pin, true)
-	for uintptr(unsafe.Pointer(unsafe.SliceData(memory)))%backend.ViewAlignment != 0 {
-		memory = memory[1:]
-	}
-	t.flat = memory[:t.size:t.size]
 	for i, p := range t.packs {
 		var err error
 		if t.weights[i], err = t.model.engine.View(p.of(t.flat, 0), p.shape); err != nil {
@@ -207,6 +202,15 @@ func (t *trainables) allocate() error {
 		}
 	}
 	return nil
+}
+
+// alignedVector returns a vector that an engine can view.
+func alignedVector(size int) []float32 {
+	memory := make([]float32, size+backend.ViewAlignment/4)
+	for uintptr(unsafe.Pointer(unsafe.SliceData(memory)))%backend.ViewAlignment != 0 {
+		memory = memory[1:]
+	}
+	return memory[:size:size]
 }
 
 // Memory returns the host's memory of the trainable parameters. Whoever changes it calls Upload afterwards, and runs

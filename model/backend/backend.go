@@ -123,6 +123,14 @@ type Choice struct {
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
 
+// DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits.
+func (c Choice) DeviceKind() string {
+	if c.Kind == StandIn {
+		return StandIn
+	}
+	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
+}
+
 // Flags returns the flags with which a child process opens exactly this backend.
 func (c Choice) Flags() []string {
 	flags := []string{"--backend", c.Name, "--offline"}

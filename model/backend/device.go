@@ -194,14 +194,15 @@ func installedPlugin(d device, dirs []string) string {
 	return ""
 }
 
-// hasNVIDIA reports whether the driver has made a device file for a GPU. An empty
-// CUDA_VISIBLE_DEVICES, or -1, hides all GPUs.
+// hasNVIDIA reports whether the driver has made a device file for a GPU.
 func hasNVIDIA(root string) bool {
+	return !hidesGPUs() && (anyFile(root, "dev/nvidia[0-9]*") || anyFile(root, "dev/dxg")) // dxg: Windows Subsystem for Linux
+}
+
+// hidesGPUs reports whether CUDA_VISIBLE_DEVICES is empty or -1, which hides all GPUs.
+func hidesGPUs() bool {
 	visible, set := os.LookupEnv("CUDA_VISIBLE_DEVICES")
-	if set && (visible == "" || visible == "-1") {
-		return false
-	}
-	return anyFile(root, "dev/nvidia[0-9]*") || anyFile(root, "dev/dxg") // dxg: Windows Subsystem for Linux
+	return set && (visible == "" || visible == "-1")
 }
 
 // tpuDeviceIDs are the device ids of Google's TPUs on the PCI bus. Its other devices,
@@ -216,16 +217,32 @@ func hasTPU(root string) bool {
 	if os.Getenv("TPU_NAME") != "" {
 		return true
 	}
-	vendors, err := filepath.Glob(filepath.Join(root, "sys/bus/pci/devices/*/vendor"))
-	if err != nil {
-		return false
+	return hasPCIDevice(root, googleVendor, "device", tpuDeviceIDs)
+}
+
+const nvidiaVendor = "0x10de"
+
+// displayClasses are the PCI classes of GPUs: VGA controller and 3D controller.
+var displayClasses = []string{"0x030000", "0x030200"}
+
+// Accelerator returns CUDA or TPU if the machine whose files are under root has such a device, else "". It also finds
+// a GPU whose driver has not loaded.
+func Accelerator(root string) string {
+	switch {
+	case hasNVIDIA(root) || !hidesGPUs() && hasPCIDevice(root, nvidiaVendor, "class", displayClasses):
+		return CUDA
+	case hasTPU(root):
+		return TPU
 	}
-	for _, file := range vendors {
-		if readTrimmed(file) == googleVendor && slices.Contains(tpuDeviceIDs, readTrimmed(filepath.Join(filepath.Dir(file), "device"))) {
-			return true
-		}
-	}
-	return false
+	return ""
+}
+
+// hasPCIDevice reports whether a device of a vendor has one of some values in a file of its folder in sysfs.
+func hasPCIDevice(root, vendor, file string, values []string) bool {
+	devices, _ := filepath.Glob(filepath.Join(root, "sys/bus/pci/devices/*")) // none without sysfs
+	return slices.ContainsFunc(devices, func(dir string) bool {
+		return readTrimmed(filepath.Join(dir, "vendor")) == vendor && slices.Contains(values, readTrimmed(filepath.Join(dir, file)))
+	})
 }
 
 func anyFile(root, pattern string) bool {

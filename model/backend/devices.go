@@ -94,18 +94,15 @@ func (l *DeviceList) Set(text string) error {
 // maxStandIns is the most devices that the stand-in has.
 const maxStandIns = 16
 
-// FailureEnv is the environment variable that simulates a device failure: with 2@100, device 2 of the stand-in breaks
-// after 100 programs.
+// FailureEnv is the environment variable that simulates a faulty device: with 2@100, device 2 of the stand-in fails
+// after 100 programs. With 2@100:hang it hangs instead; standin.ParseFault lists the others.
 const FailureEnv = "CARILLON_STANDIN_FAILS"
 
 // standIn returns a backend on the host as a stand-in for devices with o.Memory bytes each.
 func (b *Backend) standIn(o Options) (_ *Backend, err error) {
-	broken, lifetime := -1, int64(0)
-	if text := os.Getenv(FailureEnv); text != "" {
-		if _, err := fmt.Sscanf(text, "%d@%d", &broken, &lifetime); err != nil || broken < 0 || broken >= o.standIns {
-			return nil, fmt.Errorf("%s is %q; expected a device from 0 to %d and a number of programs, as in 0@100",
-				FailureEnv, text, o.standIns-1)
-		}
+	fault, err := standin.ParseFault(os.Getenv(FailureEnv), o.standIns)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", FailureEnv, err)
 	}
 	size := "no limit on the memory"
 	if o.Memory > 0 {
@@ -117,10 +114,6 @@ func (b *Backend) standIn(o Options) (_ *Backend, err error) {
 		return nil, err
 	}
 	return onDevices(c, o.Log, func(number int) compute.Backend {
-		device := standin.New(b.compute, o.Memory, temporaryBytes)
-		if number == broken {
-			standin.FailAfter(device, lifetime)
-		}
-		return device
+		return standin.New(b.compute, o.Memory, temporaryBytes, fault.Of(number))
 	}), nil
 }

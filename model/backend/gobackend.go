@@ -61,5 +61,5 @@ func ForGraphs() (compute.Backend, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
 	}
-	return standin.New(be, 0, temporaryBytes), nil
+	return standin.New(be, 0, temporaryBytes, standin.Fault{}), nil
 }

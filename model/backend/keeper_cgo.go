@@ -18,6 +18,7 @@ import (
 // such as a model's block programs, are compiled and in memory once.
 type keeper struct {
 	compiled, loaded atomic.Int64 // number of programs that were compiled, and that came from the cache
+	compiling        atomic.Int64 // number of programs that are being compiled or loaded
 	opening          *client      // the one that go-xla is creating; guarded by openMu
 
 	mu      sync.Mutex // guards the fields below
@@ -45,6 +46,9 @@ var kept = &keeper{clients: map[unsafe.Pointer]*client{}, shared: map[programID]
 
 // Compilations returns how many programs XLA has compiled in this process, and how many it has loaded from the cache.
 func Compilations() (compiled, loaded int) { return int(kept.compiled.Load()), int(kept.loaded.Load()) }
+
+// IsCompiling reports whether XLA compiles a program in this process now.
+func IsCompiling() bool { return kept.compiling.Load() > 0 }
 
 // open opens the plugin in a file for c, with go-xla's options and the plugin's. openMu is held.
 func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (be *xla.Backend, err error) {
@@ -85,6 +89,8 @@ func (k *keeper) clientOf(handle unsafe.Pointer) *client {
 // compile finds a program in this process or in the cache, or compiles it. It returns PJRT's
 // error, or nil.
 func (k *keeper) compile(r *compileRequest) unsafe.Pointer {
+	k.compiling.Add(1)
+	defer k.compiling.Add(-1)
 	c := k.clientOf(r.client)
 	file := c.cache.file(r.texts())
 	defer file.lock()()

@@ -42,6 +42,9 @@ func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 // ProgramID returns 0: only XLA compiles equal programs once.
 func (b *Backend) ProgramID(compute.Executable) uintptr { return 0 }
 
+// IsCompiling returns false: it is about XLA.
+func IsCompiling() bool { return false }
+
 // MachineDependent returns nil: it is about XLA's programs.
 func MachineDependent() []string { return nil }
 

@@ -55,7 +55,7 @@ func StandIn(t testing.TB, memory int64) *backend.Backend {
 // StandInOnGo is StandIn on the Go backend, which compiles nothing and is always there.
 func StandInOnGo(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
-	device := standin.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 })
+	device := standin.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 }, standin.Fault{})
 	return backend.OnDevice(device, backend.Choice{Kind: backend.StandIn, Memory: memory}, slog.New(slog.DiscardHandler))
 }
 

@@ -38,7 +38,8 @@ type chain struct {
 // newChain returns ten blocks on a device that has so many units, and of which the Device believes it has so many.
 func newChain(t *testing.T, has, believed int64) *chain {
 	c, none := &chain{}, func(compute.Executable) int64 { return 0 }
-	c.Device = offload.New(standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none), 0, believed*unit+believed*unit/30, none,
+	device := standin.New(backendtest.Go(t).Compute(), has*unit+unit/2, none, standin.Fault{})
+	c.Device = offload.New(device, 0, believed*unit+believed*unit/30, none,
 		slog.New(slog.NewTextHandler(&c.log, nil)))
 	c.programs = backend.NewPrograms(c.Device)
 	for i := range 10 {

@@ -16,20 +16,18 @@ import (
 // device counts the bytes of its buffers, independently of package offload.
 type device struct {
 	compute.Backend
-	limit          int64
-	temporary      func(compute.Executable) int64
-	used           atomic.Int64
-	runs, lifetime atomic.Int64 // see FailAfter
+	limit     int64
+	temporary func(compute.Executable) int64
+	used      atomic.Int64
+	fault     Fault
+	runs      atomic.Int64 // programs so far
 }
 
 // New returns host as a device with limit bytes of memory; 0 means no limit. temporary returns the bytes that a
 // program of host needs besides its inputs and outputs.
-func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64) compute.Backend {
-	return &device{Backend: host, limit: limit, temporary: temporary}
+func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64, fault Fault) compute.Backend {
+	return &device{Backend: host, limit: limit, temporary: temporary, fault: fault}
 }
-
-// FailAfter makes a device of New fail permanently after it has run that many programs.
-func FailAfter(be compute.Backend, programs int64) { be.(*device).lifetime.Store(programs) }
 
 func (d *device) allocate(bytes int64) error {
 	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
@@ -93,9 +91,6 @@ func (p *program) Unwrap() compute.Executable { return p.Executable }
 
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute.DeviceNum) ([]compute.Buffer, error) {
 	d, need := p.device, p.device.temporary(p.Executable)
-	if lifetime := d.lifetime.Load(); d.runs.Add(1) > lifetime && lifetime > 0 {
-		return nil, fmt.Errorf("the stand-in failed after %d programs, as requested", lifetime)
-	}
 	for _, shape := range p.Outputs() {
 		need += int64(shape.ByteSize())
 	}
@@ -106,7 +101,8 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	for i, b := range inputs {
 		onHost[i] = b.(*buffer).Buffer
 	}
-	outputs, err := p.Executable.Execute(onHost, donate, number)
+	execute := func() ([]compute.Buffer, error) { return p.Executable.Execute(onHost, donate, number) }
+	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
 		outputs[i] = &buffer{b, d, size}

@@ -1,0 +1,110 @@
+package standin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+)
+
+// Fault is what goes wrong with one device, permanently. The zero value is no fault.
+type Fault struct {
+	device int
+	after  int64  // programs that it runs correctly
+	kind   string // a key of faults
+}
+
+// execution runs a program on the host.
+type execution func() ([]compute.Buffer, error)
+
+// faults are the ways in which a faulty device runs a program.
+var faults = map[string]func(host compute.Backend, execute execution) ([]compute.Buffer, error){
+	"fail":  fail,
+	"hang":  hang,
+	"abort": abort,
+	"slow":  crawl,
+	"wrong": miscompute,
+}
+
+// ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, for a stand-in with this many devices; "" is no fault. After that
+// many programs the device returns errors (fail, the default), never returns (hang), kills the process (abort), takes ten
+// times as long (slow), or flips a bit of its results (wrong).
+func ParseFault(text string, devices int) (f Fault, err error) {
+	if text == "" {
+		return Fault{}, nil
+	}
+	where, kind, _ := strings.Cut(text, ":")
+	f.kind = cmp.Or(kind, "fail")
+	_, err = fmt.Sscanf(where+"\n", "%d@%d\n", &f.device, &f.after)
+	if err != nil || f.device < 0 || f.device >= devices || f.after < 0 || faults[f.kind] == nil {
+		return Fault{}, fmt.Errorf("%q; expected a device from 0 to %d, a number of programs, and optionally one of %s, as in 0@100:hang",
+			text, devices-1, strings.Join(slices.Sorted(maps.Keys(faults)), ", "))
+	}
+	return f, nil
+}
+
+// Of returns the fault of a device.
+func (f Fault) Of(device int) Fault {
+	if device != f.device {
+		return Fault{}
+	}
+	return f
+}
+
+// run runs a device's nth program, counted from 1.
+func (f Fault) run(n int64, host compute.Backend, execute execution) ([]compute.Buffer, error) {
+	if f.kind == "" || n <= f.after {
+		return execute()
+	}
+	return faults[f.kind](host, execute)
+}
+
+func fail(compute.Backend, execution) ([]compute.Buffer, error) {
+	return nil, errors.New("the stand-in fails, as requested")
+}
+
+func hang(compute.Backend, execution) ([]compute.Buffer, error) { select {} }
+
+func abort(compute.Backend, execution) ([]compute.Buffer, error) {
+	return nil, syscall.Kill(syscall.Getpid(), syscall.SIGKILL)
+}
+
+func crawl(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
+	began := time.Now()
+	defer func() { time.Sleep(9 * time.Since(began)) }()
+	return execute()
+}
+
+// miscompute flips a bit in the mantissa of the first element of each float32 output, which no loss curve would show.
+func miscompute(host compute.Backend, execute execution) ([]compute.Buffer, error) {
+	outputs, err := execute()
+	for i := 0; err == nil && i < len(outputs); i++ {
+		outputs[i], err = flipped(host, outputs[i])
+	}
+	if err != nil {
+		return nil, err
+	}
+	return outputs, nil
+}
+
+func flipped(host compute.Backend, b compute.Buffer) (compute.Buffer, error) {
+	shape, err := b.Shape()
+	if err != nil || shape.DType != dtypes.Float32 || shape.Size() == 0 {
+		return b, err
+	}
+	values := make([]float32, shape.Size())
+	number, err := b.DeviceNum()
+	if err := errors.Join(err, b.ToFlatData(values), b.Finalize()); err != nil {
+		return nil, err
+	}
+	values[0] = math.Float32frombits(math.Float32bits(values[0]) ^ 1<<16)
+	return host.BufferFromFlatData(number, values, shape)
+}

@@ -1,0 +1,63 @@
+package model
+
+import (
+	"errors"
+	"runtime"
+
+	"github.com/gomlx/compute"
+
+	"carillon/job"
+	"carillon/model/backend"
+)
+
+// SelfTest returns a hash of the loss and the gradient of a test batch, as Fingerprint does for one length. It runs the
+// job's programs, but with constant numbers in place of the trainable parameters, which it neither reads nor changes. So a
+// device that works returns the same hash at every step. No other method may run meanwhile.
+func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, err error) {
+	key := job.NewRandomKey(seed, job.ForFingerprint, uint64(rows))
+	weights, free, err := s.trainables.testWeights(key)
+	defer func() { err = errors.Join(err, free()) }()
+	if err != nil {
+		return nil, err
+	}
+	s.swapWeights(&weights)
+	defer s.swapWeights(&weights)
+	t := testBatch{s, key, rows, target}
+	return t.hashGradient(t.input(length))
+}
+
+func (s *Session) swapWeights(weights *[]compute.Buffer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.trainables.weights, *weights = *weights, s.trainables.weights
+}
+
+// testWeights returns a buffer of random numbers for each pack. All packs begin at the same place of one vector, so the
+// test takes only the memory of the largest.
+func (t *trainables) testWeights(key job.RandomKey) (weights []compute.Buffer, free func() error, err error) {
+	size := 0
+	for _, p := range t.packs {
+		size = max(size, p.size())
+	}
+	test := &trainables{model: t.model, task: t.task, decls: t.decls, flat: alignedVector(size)}
+	perturb(test.flat, key)
+	var pin runtime.Pinner
+	pin.Pin(&test.flat[0])
+	for _, p := range t.packs {
+		p.from = 0
+		var b compute.Buffer
+		if t.pin != nil {
+			b, err = t.model.engine.View(p.of(test.flat, 0), p.shape)
+		} else {
+			b, err = test.packBuffer(p)
+		}
+		if err != nil {
+			break
+		}
+		weights = append(weights, b)
+	}
+	return weights, func() error {
+		defer pin.Unpin()
+		return backend.Free(weights...)
+	}, err
+}
