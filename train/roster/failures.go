@@ -1,7 +1,9 @@
 package roster
 
 import (
+	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -37,8 +39,11 @@ func (f Failure) pause() time.Duration {
 	if f.Count < 2 {
 		return 0
 	}
-	return min(maxPause, firstPause<<min(f.Count-2, 10))
+	return backOff(f.Count - 2)
 }
+
+// backOff returns firstPause, doubled n times, up to maxPause.
+func backOff(n int) time.Duration { return min(maxPause, firstPause<<min(n, 10)) }
 
 // keepsApart reports whether the two nodes must not be in one roster now. A clock that was
 // set back ends the pause.
@@ -53,43 +58,101 @@ func (f Failure) isOver(now time.Time, step uint64) bool {
 	return now.Sub(f.Time) > 2*f.pause()+calmTime && step >= f.Step+calmSteps
 }
 
-func (f Failure) isBetween(a, b string) bool {
-	return f.From == a && f.To == b || f.From == b && f.To == a
+// Failures are those of a roster. A split network has one for each pair of nodes across the split, so JSON has one element
+// for all that differ only in To.
+type Failures []Failure
+
+// failureGroup is a Failure, and more of the same with these nodes as To.
+type failureGroup struct {
+	Failure
+	Also []string `json:"also,omitempty"`
 }
 
-// withFailure adds a failure, or counts it if the two nodes have failed before. Both may
-// report it, which counts once.
-func withFailure(all []Failure, f Failure) []Failure {
-	i := slices.IndexFunc(all, func(old Failure) bool { return old.isBetween(f.From, f.To) })
-	switch {
-	case i < 0:
-		return append(all, f)
-	case all[i].Roster != f.Roster:
-		f.Count = all[i].Count + 1
-		all[i] = f
+// MarshalJSON implements json.Marshaler.
+func (all Failures) MarshalJSON() ([]byte, error) {
+	var groups []failureGroup
+	index := map[Failure]int{}
+	for _, f := range all {
+		key := f
+		key.To, key.Time = "", f.Time.UTC()
+		if i, ok := index[key]; ok {
+			groups[i].Also = append(groups[i].Also, f.To)
+			continue
+		}
+		index[key] = len(groups)
+		groups = append(groups, failureGroup{Failure: f})
 	}
-	return all
+	return json.Marshal(groups)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (all *Failures) UnmarshalJSON(data []byte) error {
+	var groups []failureGroup
+	err := json.Unmarshal(data, &groups)
+	*all = nil
+	for _, g := range groups {
+		for _, g.To = range append([]string{g.To}, g.Also...) {
+			*all = append(*all, g.Failure)
+		}
+	}
+	return err
+}
+
+// failureIndex finds the failure of two nodes.
+type failureIndex struct {
+	all    []Failure
+	byPair map[[2]string]int // indices of all; made when it is first needed
+}
+
+func pairOf(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
+
+// between returns the failure of two nodes, or nil.
+func (x *failureIndex) between(a, b string) *Failure {
+	if x.byPair == nil {
+		x.byPair = make(map[[2]string]int, len(x.all))
+		for i, f := range x.all {
+			x.byPair[pairOf(f.From, f.To)] = i
+		}
+	}
+	if i, ok := x.byPair[pairOf(a, b)]; ok {
+		return &x.all[i]
+	}
+	return nil
+}
+
+// add adds a failure, or counts it if the two nodes have failed before. Both may report it, which counts once.
+func (x *failureIndex) add(f Failure) {
+	switch old := x.between(f.From, f.To); {
+	case old == nil:
+		x.byPair[pairOf(f.From, f.To)] = len(x.all)
+		x.all = append(x.all, f)
+	case old.Roster != f.Roster:
+		f.Count = old.Count + 1
+		*old = f
+	}
 }
 
 // remember adds what the members report on which a sum of cur failed.
 func (v *view) remember(failed []Heartbeat) {
+	names := map[job.NodeID]string{}
+	for _, m := range v.cur.Members {
+		names[m.ID] = m.Name
+	}
 	for _, b := range failed {
 		for _, id := range b.Suspects {
-			if r := v.cur.Rank(id); r >= 0 && id != b.ID {
-				f := Failure{From: b.Name, To: v.cur.Members[r].Name, Roster: v.cur.Number, Time: v.now, Step: v.step, Count: 1}
-				v.failures = withFailure(v.failures, f)
+			if name, ok := names[id]; ok && id != b.ID {
+				v.failures.add(Failure{From: b.Name, To: name, Roster: v.cur.Number, Time: v.now, Step: v.step, Count: 1})
 			}
 		}
 	}
 }
 
 // apart returns the failure that keeps two nodes apart now, if there is one.
-func (v *view) apart(a, b string) (f Failure, ok bool) {
-	i := slices.IndexFunc(v.failures, func(f Failure) bool { return f.isBetween(a, b) && f.keepsApart(v.now) })
-	if i < 0 {
-		return f, false
+func (v *view) apart(a, b string) (_ Failure, ok bool) {
+	if f := v.failures.between(a, b); f != nil && f.keepsApart(v.now) {
+		return *f, true
 	}
-	return v.failures[i], true
+	return Failure{}, false
 }
 
 // fits reports whether a node may train with all these members.
@@ -100,105 +163,56 @@ func (v *view) fits(b Heartbeat, members []Heartbeat) bool {
 	})
 }
 
-// compatible returns the largest set of nodes of which no two are kept apart. So the node
-// that fails with most others stays out. Of two that fail only with each other it is the
-// last, which is the newest.
-func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
-	if !slices.ContainsFunc(v.failures, func(f Failure) bool { return f.keepsApart(v.now) }) {
-		return nodes
-	}
-	apart := make(pairs, len(nodes))
-	all := make([]int, len(nodes))
-	recent := make([]int, len(nodes))
-	for i, a := range nodes {
-		all[i] = i
-		apart[i] = make([]bool, len(nodes))
-		for j, b := range nodes {
-			_, apart[i][j] = v.apart(a.Name, b.Name)
-			if v.failedNow(a.Name, b.Name) {
-				recent[i]++
-			}
-		}
-	}
-	branches := maxBranches
-	var out []Heartbeat
-	for _, i := range apart.largest(all, recent, &branches) {
-		out = append(out, nodes[i])
-	}
-	return out
-}
-
-// failedNow reports whether two nodes have failed together on the current roster.
-func (v *view) failedNow(a, b string) bool {
-	return slices.ContainsFunc(v.failures, func(f Failure) bool { return f.isBetween(a, b) && f.Roster == v.cur.Number })
-}
-
-// pairs records for each pair of nodes, by index, whether they are kept apart.
-type pairs [][]bool
-
-// maxBranches limits the search for the largest set. After that, the node with most pairs is
-// left out each time, which gives nearly as large a set.
-const maxBranches = 1000
-
-// largest returns the largest subset of nodes without a pair. Either the node with most pairs
-// stays out, or all its partners do. If several have as many, it is the one with most recent
-// failures: a node that reaches nobody must not drive out one after another.
-func (p pairs) largest(nodes, recent []int, branches *int) []int {
-	worst, most := -1, 0
-	for _, i := range nodes {
-		n := 0
-		for _, j := range nodes {
-			if p[i][j] {
-				n++
-			}
-		}
-		if n > 0 && (n > most || n == most && recent[i] >= recent[worst]) {
-			worst, most = i, n
-		}
-	}
-	if worst < 0 {
-		return nodes
-	}
-	*branches--
-	rest := p.largest(without(nodes, func(i int) bool { return i == worst }), recent, branches)
-	if most == 1 || *branches < 0 {
-		return rest
-	}
-	if with := p.largest(without(nodes, func(i int) bool { return p[worst][i] }), recent, branches); len(with) > len(rest) {
-		return with
-	}
-	return rest
-}
-
-func without(nodes []int, out func(int) bool) []int {
-	return slices.DeleteFunc(slices.Clone(nodes), out)
-}
+// maxReasons is how many reasons KeptOut gives.
+const maxReasons = 4
 
 // KeptOut says why a node that is ready stays outside cur: which members it cannot reach, or cannot
-// be reached by, and at which address. It returns "" if there is no such reason.
+// be reached by, and at which address; or that it is too slow. It returns "" if there is no such reason.
 func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 	if cur.Has(b.ID) {
 		return ""
 	}
 	var why []string
-	for _, m := range cur.Members {
-		if slices.Contains(b.Unreachable, m.ID) {
-			why = append(why, fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr))
+	for reason := range reasonsToStayOut(now, cur, b) {
+		if len(why) == maxReasons {
+			return strings.Join(why, "; ") + "; and more"
 		}
+		why = append(why, reason)
 	}
-	for _, f := range cur.Failures {
-		if !f.keepsApart(now) {
-			continue
+	return strings.Join(why, "; ")
+}
+
+func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if cur.IsTooSlow(b.Name) && !yield("it is too slow to help, and joins again when it is faster") {
+			return
 		}
-		until := f.Time.Add(f.pause()).UTC().Format(time.TimeOnly)
 		for _, m := range cur.Members {
-			switch {
-			case f.To == b.Name && f.From == m.Name:
-				why = append(why, fmt.Sprintf("%s got no valid answer from this node at %s; next try at %s UTC", m.Name, b.Addr, until))
-			case f.From == b.Name && f.To == m.Name:
-				why = append(why, fmt.Sprintf("this node got no valid answer from %s at %s; next try at %s UTC", m.Name, m.Addr, until))
+			if slices.Contains(b.Unreachable, m.ID) && !yield(fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr)) {
+				return
+			}
+		}
+		for i := range cur.Failures {
+			if why := cur.Failures[i].keepsOut(now, cur, b); why != "" && !yield(why) {
+				return
 			}
 		}
 	}
-	return strings.Join(why, "; ")
+}
+
+// keepsOut says how the failure keeps a node out of a roster, or "" if it does not.
+func (f *Failure) keepsOut(now time.Time, cur Roster, b Heartbeat) string {
+	if f.From != b.Name && f.To != b.Name || !f.keepsApart(now) {
+		return ""
+	}
+	until := f.Time.Add(f.pause()).UTC().Format(time.TimeOnly)
+	for _, m := range cur.Members {
+		switch {
+		case f.To == b.Name && f.From == m.Name:
+			return fmt.Sprintf("%s got no valid answer from this node at %s; next try at %s UTC", m.Name, b.Addr, until)
+		case f.From == b.Name && f.To == m.Name:
+			return fmt.Sprintf("this node got no valid answer from %s at %s; next try at %s UTC", m.Name, m.Addr, until)
+		}
+	}
+	return ""
 }

@@ -202,15 +202,17 @@ func TestLargestSetOfManyNodes(t *testing.T) {
 	const size = 100
 	p, all := make(pairs, size), make([]int, size)
 	for i := range p {
-		all[i], p[i] = i, make([]bool, size)
-		for j := range p[i] {
-			p[i][j] = i%2 != j%2 || (i*j)%17 == 1 && i != j
+		all[i], p[i] = i, newNodeSet(size)
+		for j := range size {
+			if i%2 != j%2 || (i*j)%17 == 1 && i != j {
+				p[i].add(j)
+			}
 		}
 	}
 	branches := maxBranches
 	got := p.largest(all, make([]int, len(all)), &branches)
 	if len(got) < size/4 ||
-		slices.ContainsFunc(got, func(i int) bool { return slices.ContainsFunc(got, func(j int) bool { return p[i][j] }) }) {
+		slices.ContainsFunc(got, func(i int) bool { return slices.ContainsFunc(got, p[i].has) }) {
 		t.Errorf("%d nodes: %v", len(got), got)
 	}
 }

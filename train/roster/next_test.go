@@ -576,11 +576,11 @@ func TestLanesFollowTheDevices(t *testing.T) {
 		{8, []int{3, 1}, []int{6, 2}}, {8, []int{0, 2, 1}, []int{2, 4, 2}}, {3, []int{8, 8, 1}, []int{1, 1, 1}},
 		{5, []int{8, 1}, []int{4, 1}},
 	} {
-		var members []Member
+		var nodes []Heartbeat
 		for _, n := range tt.devices {
-			members = append(members, Member{Devices: n})
+			nodes = append(nodes, Heartbeat{Devices: n})
 		}
-		distributeLanes(tt.lanes, members)
+		members := (&view{policy: Policy{Lanes: tt.lanes}}).withLanes(nodes)
 		var all, counts []int
 		for _, m := range members {
 			all, counts = append(all, m.Lanes...), append(counts, len(m.Lanes))

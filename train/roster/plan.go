@@ -14,7 +14,7 @@ import (
 // cur has replaced.
 func (v *view) onReplacedPlan() (Heartbeat, bool) {
 	i := slices.IndexFunc(v.alive, func(b Heartbeat) bool {
-		return !v.cur.IsJoiner(b.ID) && v.cur.Base.Less(b.Roster) && b.Roster.Less(v.cur.Number)
+		return v.cur.Base.Less(b.Roster) && b.Roster.Less(v.cur.Number) && !v.cur.IsJoiner(b.ID)
 	})
 	if i < 0 {
 		return Heartbeat{}, false
@@ -22,7 +22,19 @@ func (v *view) onReplacedPlan() (Heartbeat, bool) {
 	return v.alive[i], true
 }
 
-// joinAndLeave makes a planned roster if nodes want to join or leave.
+// withoutLeavers returns the living members that stay, and "n2 leaves" for each other one.
+func (v *view) withoutLeavers() (members []Heartbeat, why []string) {
+	for _, b := range v.alive {
+		if b.Leaving {
+			why = append(why, b.Name+" leaves")
+		} else {
+			members = append(members, b)
+		}
+	}
+	return members, why
+}
+
+// joinAndLeave makes a planned roster if nodes want to join or leave, or else if other lanes would be faster.
 func (v *view) joinAndLeave() (Roster, string) {
 	candidates := v.candidates()
 	why := v.lostJoiners(candidates)
@@ -34,14 +46,8 @@ func (v *view) joinAndLeave() (Roster, string) {
 			return v.cur, fmt.Sprintf("%s is not on roster %v yet", b.Name, v.cur.Number)
 		}
 	}
-	var members []Heartbeat
-	for _, b := range v.alive {
-		if b.Leaving {
-			why = append(why, b.Name+" leaves")
-		} else {
-			members = append(members, b)
-		}
-	}
+	members, leaving := v.withoutLeavers()
+	why = append(why, leaving...)
 	staying := len(members)
 	if staying == 0 {
 		return v.cur, "" // if all want to leave, the coordinators stop the job
@@ -49,14 +55,13 @@ func (v *view) joinAndLeave() (Roster, string) {
 	for _, b := range candidates {
 		// A node that may be dead must not join. It may be one that was just left out
 		// because another one suspected it.
-		recent := v.now.Sub(b.LastSeen) <= v.policy.SuspectTimeout
-		if recent && v.isNear(b) && len(members) < v.maxMembers() && v.fits(b, members) {
+		if v.isRecent(b) && v.isNear(b) && len(members) < v.maxMembers() && v.fits(b, members) && v.helps(b) {
 			members = append(members, b)
 			why = append(why, b.Name+" joins")
 		}
 	}
 	if len(why) == 0 {
-		return v.cur, ""
+		return v.rebalance()
 	}
 	r := v.newRoster(members, strings.Join(why, ", "))
 	r.Kind, r.Joiners = Planned, len(members)-staying
@@ -102,15 +107,19 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 	if len(v.alive) == 0 {
 		return nil
 	}
-	room := v.maxMembers()
-	for _, b := range v.alive {
-		if !b.Leaving {
-			room--
-		}
+	staying, _ := v.withoutLeavers()
+	room, needsStorer := v.maxMembers()-len(staying), v.noneCanStore()
+	if needsStorer {
+		room = max(room, 1)
 	}
-	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return !v.fits(b, v.alive) })
-	// Those that cannot join for now must not take the others' places.
-	slices.SortStableFunc(candidates, func(a, b Heartbeat) int { return cmp.Compare(len(a.Unreachable), len(b.Unreachable)) })
+	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
+		return !v.fits(b, v.alive) || needsStorer && b.CannotStore || !needsStorer && !v.helps(b)
+	})
+	// Those that are slow, or cannot join for now, must not take the others' places.
+	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {
+		slower := cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
+		return cmp.Or(cmp.Compare(len(a.Unreachable), len(b.Unreachable)), slower)
+	})
 	for _, b := range candidates[:max(0, min(room, len(candidates)))] {
 		ids = append(ids, b.ID)
 	}

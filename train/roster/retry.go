@@ -43,8 +43,8 @@ const reportTime = 300 * time.Millisecond
 // heartbeat of each suspect, or time for the others to report whom they suspect.
 func (v *view) waitForReports(failed []Heartbeat) string {
 	for _, f := range failed {
-		for _, b := range v.alive {
-			if b.ID != f.ID && slices.Contains(f.Suspects, b.ID) && !b.LastSeen.After(f.FailedSince) {
+		for _, id := range f.Suspects {
+			if b := v.byID[id]; id != f.ID && v.isMember[id] && !b.LastSeen.After(f.FailedSince) {
 				return fmt.Sprintf("a sum failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, b.Name)
 			}
 		}

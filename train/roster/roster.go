@@ -16,6 +16,8 @@
 // Nodes that cannot reach each other fail together. The rosters remember that (Failure), so
 // that the fewest possible nodes stay out, and are tried again later.
 //
+// Lanes go by the measured speed of the nodes (Pace), and a node that does not help becomes a spare.
+//
 // # Who decides
 //
 // The coordinators' leader calls Next. The roster counts once raft has applied its ledger
@@ -43,11 +45,14 @@ type Roster struct {
 	Base    job.RosterNumber `json:"base"`    // the roster that it follows
 	Members []Member         `json:"members"` // in rank order
 	Reason  string           `json:"reason"`
-	Step    uint64           `json:"step"` // the highest step that a node had done when the roster was made
+	Step    uint64           `json:"step"`            // the highest step that a node had done when the roster was made
+	Saved   uint64           `json:"saved,omitempty"` // the step of the newest checkpoint then; the leader sets it
 
-	Joiners  int       `json:"joiners,omitempty"`  // in a planned roster: how many of the last members are not on its base
-	Replaces bool      `json:"replaces,omitempty"` // it replaces another planned roster with the same base
-	Failures []Failure `json:"failures,omitempty"` // which nodes could not train together
+	Joiners  int      `json:"joiners,omitempty"`  // in a planned roster: how many of the last members are not on its base
+	Replaces bool     `json:"replaces,omitempty"` // it replaces another planned roster with the same base
+	Waits    bool     `json:"waits,omitempty"`    // it has fewer members than the job needs: they save, and run no step
+	Balance  Balance  `json:"balance,omitzero"`
+	Failures Failures `json:"failures,omitempty"` // which nodes could not train together
 }
 
 // Member is a node with its lanes.
@@ -77,70 +82,6 @@ func (r Roster) staying() []Member {
 
 // Emptied returns the roster without members. It keeps its number, from which the next one counts.
 func (r Roster) Emptied() Roster {
-	r.Members, r.Joiners = nil, 0
+	r.Members, r.Joiners, r.Waits = nil, 0, false
 	return r
-}
-
-// AssignLanes spreads lanes evenly over members; the first members get one more if the lanes do not
-// divide evenly. The examples of a step get shorter from lane to lane, so the lanes are dealt back and
-// forth (snake order), from the last member on. Each member's lanes ascend.
-func AssignLanes(lanes, members int) [][]int {
-	out := make([][]int, members)
-	for lane := range lanes {
-		round, i := lane/members, lane%members
-		if round%2 == 0 && round < lanes/members {
-			i = members - 1 - i
-		}
-		out[i] = append(out[i], lane)
-	}
-	return out
-}
-
-// distributeLanes gives lanes to members by their devices: AssignLanes deals them to each member's first device, then to each
-// second one, and so on. So every member gets a lane before any gets two.
-func distributeLanes(lanes int, members []Member) {
-	var owners []int
-	for round, total := 0, devicesOf(members); len(owners) < total; round++ {
-		for i, m := range members {
-			if round < max(1, m.Devices) {
-				owners = append(owners, i)
-			}
-		}
-	}
-	for device, own := range AssignLanes(lanes, len(owners)) {
-		m := &members[owners[device]]
-		m.Lanes = append(m.Lanes, own...)
-		slices.Sort(m.Lanes)
-	}
-}
-
-func devicesOf(members []Member) (n int) {
-	for _, m := range members {
-		n += max(1, m.Devices)
-	}
-	return n
-}
-
-// Efficiency is the fraction of the time that n nodes spend computing v lanes. In the rest,
-// nodes with fewer lanes wait for those with more.
-func Efficiency(v, n int) float64 {
-	maxLanes := (v + n - 1) / n // lanes of one node
-	return float64(v) / float64(n*maxLanes)
-}
-
-// ChooseLanes returns a number of lanes for a job of minNodes to maxNodes nodes, between maxNodes and
-// 2*maxNodes: the one with the best average Efficiency over these numbers of nodes. If several
-// are equal it returns the smallest, because more lanes make a larger batch.
-func ChooseLanes(minNodes, maxNodes int) (best int) {
-	highest := -1.0
-	for v := maxNodes; v <= 2*maxNodes; v++ {
-		sum := 0.0
-		for n := max(1, minNodes); n <= maxNodes; n++ {
-			sum += Efficiency(v, n)
-		}
-		if sum > highest+1e-9 {
-			best, highest = v, sum
-		}
-	}
-	return best
 }

@@ -1,0 +1,49 @@
+package roster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file has the rules for members that run no more steps, so that no planned roster could begin.
+
+// refill makes a forced roster when enough nodes are ready for one that waits
+// (docs/internals/protocol.md#a-job-waits-below-min-nodes).
+func (v *view) refill() (Roster, string) {
+	members, why := v.withoutLeavers()
+	staying := len(members)
+	if staying == 0 {
+		return v.cur, "" // if all want to leave, the coordinators stop the job
+	}
+	for _, b := range v.candidates() {
+		if v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) {
+			members = append(members, b)
+		}
+	}
+	switch {
+	case len(members) >= v.minMembers():
+		return v.forced(members, strings.Join(append(why, strings.Join(namesOf(members[staying:]), ", ")+" can train"), ", "))
+	case len(why) > 0:
+		return v.forced(members[:staying], strings.Join(why, ", "))
+	}
+	return v.cur, fmt.Sprintf("%d nodes are ready, and min_nodes is %d", len(members), v.minMembers())
+}
+
+// noneCanStore reports whether the job waits for a checkpoint that the store refuses from each living member.
+func (v *view) noneCanStore() bool {
+	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.CannotStore })
+}
+
+// addStorer makes a forced roster with a node that has the state, and may be able to store it. It replaces the last member
+// if the roster is full (docs/internals/protocol.md#a-member-that-cannot-store-has-not-finished).
+func (v *view) addStorer() (Roster, string) {
+	const why = "no member can store the checkpoint"
+	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]
+	for _, b := range v.candidates() {
+		if !b.CannotStore && v.isRecent(b) && v.isNear(b) && v.fits(b, members) {
+			return v.forced(append(slices.Clone(members), b), fmt.Sprintf("%s, so %s tries", why, b.Name))
+		}
+	}
+	return v.cur, why
+}

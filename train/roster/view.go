@@ -1,0 +1,160 @@
+package roster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/job"
+)
+
+// view is Next's input, sorted.
+type view struct {
+	now        time.Time
+	cur        Roster
+	policy     Policy
+	heartbeats []Heartbeat
+	byID       map[job.NodeID]*Heartbeat
+	planned    bool                // cur is a planned roster, and nobody has switched to it yet
+	members    []Member            // cur's members; if planned, without its joiners
+	isMember   map[job.NodeID]bool // of members
+	alive      []Heartbeat         // the living members' heartbeats, in rank order
+	lost       []string            // "n2 is lost (why)" for each lost member
+	step       uint64              // the highest step that a living node has done
+	typical    Pace                // of the living members
+	failures   failureIndex        // which nodes could not train together
+}
+
+func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view {
+	v := &view{now: now, cur: cur, policy: p, heartbeats: heartbeats, members: cur.Members, byID: indexByID(heartbeats)}
+	if stay := cur.staying(); cur.Kind == Planned && v.areStillOn(cur.Base, stay) {
+		v.planned, v.members = true, stay
+	}
+	v.sortMembers()
+	for _, b := range heartbeats {
+		if v.lostReason(b) == "" {
+			v.step = max(v.step, b.Step)
+		}
+	}
+	v.typical = typicalPace(v.alive)
+	v.failures.all = slices.DeleteFunc(slices.Clone(cur.Failures), func(f Failure) bool { return f.isOver(now, v.step) })
+	return v
+}
+
+func indexByID(heartbeats []Heartbeat) map[job.NodeID]*Heartbeat {
+	byID := make(map[job.NodeID]*Heartbeat, len(heartbeats))
+	for i, b := range heartbeats {
+		byID[b.ID] = &heartbeats[i]
+	}
+	return byID
+}
+
+// sortMembers divides the members into the living and the lost.
+func (v *view) sortMembers() {
+	suspectedBy := v.suspicions()
+	v.isMember = make(map[job.NodeID]bool, len(v.members))
+	v.alive = make([]Heartbeat, 0, len(v.members))
+	for _, m := range v.members {
+		v.isMember[m.ID] = true
+		b, why := v.byID[m.ID], "it never sent a heartbeat"
+		if b != nil {
+			why = cmp.Or(v.lostReason(*b), v.suspectReason(*b, suspectedBy[m.ID]))
+		}
+		if why != "" {
+			v.lost = append(v.lost, fmt.Sprintf("%s is lost (%s)", m.Name, why))
+		} else {
+			v.alive = append(v.alive, *b)
+		}
+	}
+}
+
+// suspicions returns for each suspected node a member that suspects it: if possible, one that has waited for it on cur.
+func (v *view) suspicions() map[job.NodeID]*Heartbeat {
+	by := map[job.NodeID]*Heartbeat{}
+	for _, m := range v.cur.Members {
+		f := v.byID[m.ID]
+		if f == nil || !f.Failed {
+			continue
+		}
+		for _, id := range f.Suspects {
+			if id != f.ID && (by[id] == nil || v.hasWaitedInVain(f)) {
+				by[id] = f
+			}
+		}
+	}
+	return by
+}
+
+func (v *view) hasWaitedInVain(f *Heartbeat) bool { return f.Stalled && f.Roster == v.cur.Number }
+
+// areStillOn reports whether all these members are known to be on a roster, and at least one
+// is alive.
+func (v *view) areStillOn(r job.RosterNumber, members []Member) (alive bool) {
+	for _, m := range members {
+		b := v.byID[m.ID]
+		if b == nil || b.Roster != r {
+			return false
+		}
+		alive = alive || v.lostReason(*b) == ""
+	}
+	return alive
+}
+
+// lostReason says why a node is lost, or "" if it is not.
+func (v *view) lostReason(b Heartbeat) string {
+	switch silent := v.now.Sub(b.LastSeen); {
+	case b.Disconnected:
+		return "its connection broke"
+	case b.Broken:
+		return "it ended with an error"
+	case silent > v.policy.HeartbeatTimeout:
+		return fmt.Sprintf("last seen %.1f s ago", silent.Seconds())
+	}
+	return ""
+}
+
+// suspectReason says why a member that another one suspects counts as lost, or "" if it does not. by may be nil.
+func (v *view) suspectReason(b Heartbeat, by *Heartbeat) string {
+	switch {
+	case by == nil:
+		return ""
+	case !v.isRecent(b):
+		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", by.Name, v.now.Sub(b.LastSeen).Seconds())
+	case v.hasWaitedInVain(by) && b.Roster != v.cur.Number:
+		return fmt.Sprintf("it makes no progress, and has not begun roster %v", v.cur.Number)
+	}
+	return ""
+}
+
+// isRecent reports whether a node's last heartbeat is so new that no suspicion could make it lost.
+func (v *view) isRecent(b Heartbeat) bool { return v.now.Sub(b.LastSeen) <= v.policy.SuspectTimeout }
+
+// minMembers is the smallest number of members that run steps.
+func (v *view) minMembers() int { return max(1, min(v.policy.MinNodes, v.maxMembers())) }
+
+// maxMembers is the largest number of members. Further nodes are spares.
+func (v *view) maxMembers() int {
+	return min(cmp.Or(v.policy.MaxNodes, v.policy.Lanes), v.policy.Lanes)
+}
+
+// candidates returns the nodes outside cur that may join now, sorted by name. One that has done
+// the last step is only needed if no member is left that can save it.
+func (v *view) candidates() []Heartbeat {
+	var out []Heartbeat
+	for _, b := range v.heartbeats {
+		fits := v.policy.Fingerprint == "" || b.Fingerprint == v.policy.Fingerprint
+		if fits && b.Ready && !b.Leaving && !(b.Finished && len(v.alive) > 0) && v.isDue(b) && v.lostReason(b) == "" && !v.isMember[b.ID] {
+			out = append(out, b)
+		}
+	}
+	slices.SortFunc(out, func(a, b Heartbeat) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
+	return out
+}
+
+// isDue reports whether a drill lets a node join: after its step, or when no member is left that could reach that.
+func (v *view) isDue(b Heartbeat) bool {
+	return b.JoinAfter <= v.step || len(v.alive) == 0 && len(v.lost) > 0
+}
